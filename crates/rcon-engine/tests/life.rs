@@ -1,13 +1,11 @@
 //! The life of containers, with the real shim and the real kernel.
 
-mod support;
-
+use crate::support::{Host, create, log_text, output, request, until, within};
 use rcon_engine::{
     AttachRequest, ContainerState, CreateRequest, EngineError, EventKind, ExecRequest, InputFrame, ListFilter, LogQuery, NetworkFiles,
     StopRequest,
 };
 use rcon_types::FailureKind;
-use support::{Host, create, log_text, output, request, until, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_is_created_runs_ends_and_is_removed() {

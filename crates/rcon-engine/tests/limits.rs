@@ -1,9 +1,7 @@
 //! Limits of containers through the engine: changed while they run, and told when memory runs out.
 
-mod support;
-
+use crate::support::{Host, log_text, output, request, within};
 use rcon_engine::{Ceiling, CreateRequest, EventKind, ExecRequest, IpcNamespace, PidNamespace, Resources, Security};
-use support::{Host, log_text, output, request, within};
 
 fn memory(mib: u64) -> Resources {
     Resources { memory: Some(Ceiling::At(mib << 20)), ..Resources::default() }

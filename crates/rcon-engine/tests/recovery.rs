@@ -1,15 +1,13 @@
 //! What an engine finds when the one before it was killed at the worst moment.
 
-mod support;
-
 use std::fs;
 
+use crate::support::{Host, create, log_text, request, until, within};
 use rcon_engine::{
     ContainerState, CreateRequest, Engine, EngineError, EventKind, ExecRequest, ListFilter, LogQuery, NetworkFiles, OutputFrame,
     StopRequest,
 };
 use rcon_types::FailureKind;
-use support::{Host, create, log_text, request, until, within};
 
 /// Runs work with an engine, and then lets the engine's whole runtime go without a word, as SIGKILL would: nothing is
 /// closed, no task ends its work. (The lock and the store's file are let go, as the kernel would.)

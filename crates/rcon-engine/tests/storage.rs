@@ -1,11 +1,9 @@
 //! Root file systems as snapshots of btrfs.
 
-mod support;
-
 use std::fs;
 
+use crate::support::{Host, log_text, request, until, within};
 use rcon_engine::{CommitRequest, CreateRequest, Engine, EngineOptions, LogQuery, StorageDriver};
-use support::{Host, log_text, request, until, within};
 
 async fn changes(engine: &Engine, id: rcon_types::ContainerId) -> Vec<String> {
     engine.diff(id).await.unwrap().iter().map(|change| format!("{:?} {}", change.kind, change.path)).collect()

@@ -1,12 +1,10 @@
 //! Captures of a real fabric.
 
-mod support;
-
 use std::net::Ipv4Addr;
 use std::process::Stdio;
 
+use crate::support::{TestLab, machine_can, soon};
 use rcon_lab::capture::{Direction, Ports};
-use support::{TestLab, machine_can, soon};
 
 #[test]
 fn every_port_is_heard_also_one_that_is_plugged_in_later() {

@@ -1,16 +1,14 @@
 //! The disk that keeps only what was synced, under a real kernel and real programs.
 
-mod support;
-
+use crate::support::{TestLab, soon};
 use rcon_lab::DataDisk;
-use support::{TestLab, soon};
 
 fn machine_can() -> bool {
     let can = DataDisk::SyncedOnly.is_available();
     if !can {
         eprintln!("SKIPPED: there is no /dev/fuse");
     }
-    can && support::machine_can()
+    can && crate::support::machine_can()
 }
 
 /// Runs shell lines in the data directory of the only host.

@@ -1,9 +1,7 @@
 //! Faults of the fabric on the real kernel.
 
-mod support;
-
+use crate::support::{TestLab, machine_can, soon};
 use rcon_lab::{Direction, LabError};
-use support::{TestLab, machine_can, soon};
 
 #[test]
 fn a_partition_cuts_hosts_off_from_the_others_until_it_is_healed() {

@@ -1,9 +1,7 @@
 //! Hosts of the lab on the real kernel: what each has for itself, and what happens to its processes.
 
-mod support;
-
+use crate::support::{TestLab, machine_can, soon};
 use rcon_lab::{DataDisk, LabError};
-use support::{TestLab, machine_can, soon};
 
 #[test]
 fn a_host_has_its_own_name_processes_devices_run_directory_and_cgroup_root() {

@@ -1,12 +1,10 @@
 //! What a lab leaves behind: nothing, however it ends.
 
-mod support;
-
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use crate::support::{TestLab, machine_can, options, soon};
 use rcon_lab::{Daemon, Lab, LabError, LabName};
-use support::{TestLab, machine_can, options, soon};
 
 /// Cgroups of the lab and processes of its directory.
 fn traces(name: &LabName) -> Vec<String> {
@@ -86,7 +84,7 @@ fn make_a_lab_and_be_killed() {
 
 fn start_maker(name: &LabName) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["make_a_lab_and_be_killed", "--exact", "--ignored"])
+        .args(["leftovers::make_a_lab_and_be_killed", "--exact", "--ignored"])
         .envs([("LAB_DIRECTORY", name.directory.as_os_str()), ("LAB_ID", name.id.as_ref())])
         .stdout(Stdio::null())
         .stderr(Stdio::null())

@@ -1,12 +1,10 @@
 //! Hosts that are virtual machines: what of them is like other hosts, and what they have besides.
 
-mod support;
-
 use std::io::Write;
 use std::process::Stdio;
 
+use crate::support::{TestLab, machine_can, soon};
 use rcon_lab::{Machine, VirtualMachine};
-use support::{TestLab, machine_can, soon};
 
 /// One boot for all of it: most of the time of this test is the machine's.
 #[test]

@@ -1,8 +1,6 @@
 //! Containers that ask for an address before it is there learn of it when it comes, not when they ask again.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::{
     net::{IpAddr, SocketAddr, UdpSocket},
     path::{Path, PathBuf},
@@ -10,12 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rcon_packet::announce::announcement;
-use support::{
+use crate::support::{
     DEADLINE, Lab, World, addresses, eventually,
     frames::{self, Tap},
     inside, lab, network, run, would_block,
 };
+use rcon_packet::announce::announcement;
 
 const PORT: u16 = 7000;
 /// Between questions of a container that waits for an answer.

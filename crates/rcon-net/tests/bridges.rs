@@ -1,21 +1,19 @@
 //! Bridges of one host, on the real kernel: who reaches whom, by which address, and what damage costs.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::{
     net::{IpAddr, SocketAddr, TcpListener, TcpStream},
     path::Path,
     time::{Duration, Instant},
 };
 
-use rcon_netplan::{BridgeNetwork, BridgeSubnet, HostNetwork, Inbound, LocalEndpoint};
-use rcon_types::{ContainerId, EndpointId, MacAddr, NetworkId};
-use support::{
+use crate::support::{
     DEADLINE, SILENCE,
     bridges::{bridge, is_cut_off, reaches, settle, v4, v6},
     container, eventually, inside, lab, run,
 };
+use rcon_netplan::{BridgeNetwork, BridgeSubnet, HostNetwork, Inbound, LocalEndpoint};
+use rcon_types::{ContainerId, EndpointId, MacAddr, NetworkId};
 
 /// A container's port among the host's interfaces.
 fn first_port(host: &Path) -> String {

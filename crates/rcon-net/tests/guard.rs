@@ -1,22 +1,20 @@
 //! What a host must not do for containers, nor because of them, on the real kernel.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     path::Path,
 };
 
-use rcon_netplan::GATEWAY_MAC;
-use rcon_types::NetworkId;
-use support::{
+use crate::support::{
     DEADLINE, SILENCE, World, addresses,
     bridges::{bridge, caller, is_cut_off, reaches, settle},
     eventually,
     frames::{self, Tap},
     inside, lab, network, run,
 };
+use rcon_netplan::GATEWAY_MAC;
+use rcon_types::NetworkId;
 
 /// What `socket` hears, if anything.
 fn hears(socket: &UdpSocket, patience: std::time::Duration) -> Option<Vec<u8>> {

@@ -1,19 +1,17 @@
 //! What a host has, what stands in the way, and encrypted networks as far as the host's network makes them.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::net::{Ipv4Addr, UdpSocket};
 
-use rcon_net::{Capabilities, probe, tunnel_tables};
-use rcon_netplan::EncryptedBackend;
-use rcon_packet::control::ValidTables;
-use rcon_types::Revision;
-use support::{
+use crate::support::{
     SILENCE, World, addresses, eventually,
     frames::{self, Tap},
     inside, lab, network, run,
 };
+use rcon_net::{Capabilities, probe, tunnel_tables};
+use rcon_netplan::EncryptedBackend;
+use rcon_packet::control::ValidTables;
+use rcon_types::Revision;
 
 #[test]
 fn this_host_has_what_overlays_need() {
@@ -118,7 +116,7 @@ fn the_link_to_the_host_avoids_what_the_host_routes() {
 
 #[test]
 fn the_overlays_subnet_may_be_the_hosts_own() {
-    let Some(lab) = support::lab_on(2, "10.10.1", "fd10:1::a") else { return };
+    let Some(lab) = crate::support::lab_on(2, "10.10.1", "fd10:1::a") else { return };
     for host in &lab.hosts {
         run(&host.namespace, "sysctl -qw net.ipv4.conf.all.rp_filter=1");
     }
@@ -133,7 +131,7 @@ fn the_overlays_subnet_may_be_the_hosts_own() {
 fn the_underlay_of_an_address_is_found() {
     let Some(lab) = lab(1) else { return };
     let found = lab.wait(lab.net(0).underlay(lab.hosts[0].address)).unwrap().unwrap();
-    assert_eq!((found.interface.as_str(), found.mtu.0), ("eth0", support::UNDERLAY_MTU));
+    assert_eq!((found.interface.as_str(), found.mtu.0), ("eth0", crate::support::UNDERLAY_MTU));
     assert_eq!(lab.wait(lab.net(0).underlay([192, 0, 2, 1].into())).unwrap(), None);
 }
 

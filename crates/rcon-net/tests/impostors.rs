@@ -1,19 +1,17 @@
 //! Containers, and hosts in bad hands, that speak in another's name: nobody believes them.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::{
     net::{Ipv4Addr, Ipv6Addr, UdpSocket},
     path::Path,
 };
 
-use rcon_netplan::GATEWAY_MAC;
-use support::{
+use crate::support::{
     DEADLINE, Lab, SILENCE, World, addresses, ear,
     frames::{self, Tap},
     hears, inside, lab, network, run, try_run,
 };
+use rcon_netplan::GATEWAY_MAC;
 
 const PORT: u16 = 6000;
 

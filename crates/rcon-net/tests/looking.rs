@@ -1,11 +1,9 @@
 //! What is told of a host's networks: how the kernel differs from what it should be, and what went through.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::net::{IpAddr, UdpSocket};
 
-use support::{DEADLINE, Lab, SILENCE, World, addresses, eventually, inside, lab, network, run};
+use crate::support::{DEADLINE, Lab, SILENCE, World, addresses, eventually, inside, lab, network, run};
 
 /// One container on each of two hosts of a plain network.
 fn two(lab: &Lab) {

@@ -1,11 +1,9 @@
 //! Containers on the wire of an interface of the host. The wire is a veth here; VLANs need a kernel that has them.
 #![allow(missing_docs)]
 
-mod support;
-
+use crate::support::{container, eventually, lab, run, try_run};
 use rcon_netplan::{HostNetwork, LocalEndpoint, MacvlanMode, MacvlanNetwork, OverlaySubnet};
 use rcon_types::{EndpointId, NetworkId};
-use support::{container, eventually, lab, run, try_run};
 
 /// On the fabric itself, with these containers; the router is somebody else.
 fn wire(containers: &[u8]) -> HostNetwork {

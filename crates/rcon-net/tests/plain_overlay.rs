@@ -1,8 +1,6 @@
 //! Plain overlays between hosts that are namespaces, on the real kernel.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::{
     io::{Read, Write},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
@@ -11,13 +9,13 @@ use std::{
     time::Instant,
 };
 
-use rcon_netplan::{DNS_ADDRESS, DNS_PORT, GATEWAY_MAC, names};
-use rcon_types::Mtu;
-use support::{
+use crate::support::{
     DEADLINE, Lab, SILENCE, World, addresses, ear, eventually,
     frames::{self, Tap},
     hears, inside, lab, network, run, try_run,
 };
+use rcon_netplan::{DNS_ADDRESS, DNS_PORT, GATEWAY_MAC, names};
+use rcon_types::Mtu;
 
 /// A server in one namespace, a client in another: what the client is told.
 fn page(server: &Path, address: IpAddr, client: &Path) -> Result<String, std::io::Error> {
@@ -328,7 +326,7 @@ fn a_container_that_is_gone_leaves_no_port_and_a_new_one_takes_its_address() {
     let Some(lab) = lab(2) else { return };
     let world = two(&lab);
     // One that ends by way of us is no loss, though the cluster may want its endpoint for a moment longer.
-    lab.wait(lab.net(0).delete_container_namespace(support::container(11), false)).unwrap();
+    lab.wait(lab.net(0).delete_container_namespace(crate::support::container(11), false)).unwrap();
     let report = lab.apply(0, &world.seen_by(&lab, 0));
     assert!(report.problems.is_empty(), "{report:?}");
     lab.container(0, 11);

@@ -1,8 +1,6 @@
 //! Published ports in the real kernel: who reaches them, as whom, and what becomes of clients when a port changes hands.
 #![allow(missing_docs)]
 
-mod support;
-
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
@@ -11,9 +9,9 @@ use std::{
     time::Duration,
 };
 
+use crate::support::{Lab, World, bridges::bridge, container, eventually, inside, lab, lab_on, network, run, try_run};
 use rcon_netplan::{BridgeNetwork, HostNetwork, PublishedPort};
 use rcon_types::{ContainerId, NetworkId, Protocol};
-use support::{Lab, World, bridges::bridge, container, eventually, inside, lab, lab_on, network, run, try_run};
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -257,15 +255,15 @@ fn a_client_of_datagrams_that_keeps_its_port_reaches_the_next_container_at_once(
         client.set_read_timeout(Some(patience)).unwrap();
         who_answers(&client)
     };
-    assert_eq!(answer_within(support::SILENCE), None, "nobody is there, and the kernel remembers that it asked");
+    assert_eq!(answer_within(crate::support::SILENCE), None, "nobody is there, and the kernel remembers that it asked");
     let desired = world.seen_by(&lab, 0);
     for (number, name) in [(11, "first"), (12, "second"), (11, "first")] {
         lab.apply(0, &publishing(desired.clone(), &[(container(number), port(Protocol::Udp, None, 53))]));
-        assert_eq!(answer_within(support::DEADLINE).as_deref(), Some(name));
+        assert_eq!(answer_within(crate::support::DEADLINE).as_deref(), Some(name));
     }
     // The host's own questions to others are none of it.
     lab.apply(0, &desired);
-    assert_eq!(answer_within(support::SILENCE), None);
+    assert_eq!(answer_within(crate::support::SILENCE), None);
 }
 
 #[test]
@@ -319,7 +317,7 @@ fn nothing_inside_reaches_the_hosts_loopback_through_the_link() {
     lab.apply(0, &publishing(world.seen_by(&lab, 0), &[(container(11), port(Protocol::Tcp, None, 8080))]));
     assert_eq!(run(&host, "sysctl -n net.ipv4.conf.rcon-link.route_localnet").trim(), "1");
     let secret = inside(&host, || UdpSocket::bind("127.0.0.1:7000").unwrap());
-    secret.set_read_timeout(Some(support::SILENCE)).unwrap();
+    secret.set_read_timeout(Some(crate::support::SILENCE)).unwrap();
     // As if somebody had the namespace of all overlays in hand.
     let overlay = lab.overlay(0);
     run(&overlay, "ip route add table 77 127.0.0.1 via 169.254.213.1 dev rcl0; ip rule add pref 0 to 127.0.0.1 table 77");
@@ -329,5 +327,5 @@ fn nothing_inside_reaches_the_hosts_loopback_through_the_link() {
         let _ = socket.send_to(b"secret", "127.0.0.1:7000");
     });
     let mut buffer = [0; 16];
-    assert!(secret.recv(&mut buffer).is_err_and(|error| support::would_block(&error)));
+    assert!(secret.recv(&mut buffer).is_err_and(|error| crate::support::would_block(&error)));
 }

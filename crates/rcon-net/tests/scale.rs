@@ -1,13 +1,11 @@
 //! 100 networks with 1,000 endpoints on two hosts: more neighbours than the kernel's table takes of those that it learns by itself
 //! (`gc_thresh3`, 1,024 for all namespaces together).
 
-mod support;
-
 use std::{collections::BTreeMap, net::IpAddr};
 
+use crate::support::{Lab, addresses, eventually, lab, network, run, try_run};
 use rcon_netplan::{HostNetwork, LocalEndpoint, RemoteEndpoint, RemoteHost};
 use rcon_types::{ContainerId, EndpointId, NetworkId};
-use support::{Lab, addresses, eventually, lab, network, run, try_run};
 
 const NETWORKS: u8 = 100;
 /// Containers a host, each on every network.

@@ -1,10 +1,8 @@
 //! Containers that are the masters of their own namespace: whatever they do there is nobody else's trouble.
 #![allow(missing_docs)]
 
-mod support;
-
+use crate::support::{DEADLINE, Lab, World, addresses, container, eventually, inside, lab, network, run};
 use rcon_net::Report;
-use support::{DEADLINE, Lab, World, addresses, container, eventually, inside, lab, network, run};
 
 /// What is wrong names the container that is to blame, and its network has everybody else.
 fn others_come_and_go(lab: &Lab, world: &World, before: &Report) {

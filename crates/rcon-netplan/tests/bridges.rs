@@ -1,15 +1,13 @@
 //! Bridges of the host alone: what is wanted and what is there, with the steps between them as text.
 #![allow(missing_docs)]
 
-mod support;
-
+use crate::support::{CONTAINER, applied, bare, text, wanted};
 use rcon_netplan::{
     BridgeNetwork, BridgeSubnet, GATEWAY_MAC, HostNetwork, Inbound, KernelState, LocalEndpoint, Namespace, PublishedPort, Wanted,
     kernel::{Link, LinkKind},
     plan,
 };
 use rcon_types::{EndpointId, Mtu, NetworkId, Protocol};
-use support::{CONTAINER, applied, bare, text, wanted};
 
 const NETWORK: NetworkId = NetworkId::from_bytes([1; 16]);
 
@@ -203,7 +201,7 @@ fn a_container_on_a_bridge_and_an_overlay_has_an_end_in_each_place() {
 #[test]
 fn a_host_that_somebody_has_forward_goes_on_and_is_closed_to_nobody() {
     use rcon_netplan::{Forwards, firewall, guard};
-    let mut facts = support::facts();
+    let mut facts = crate::support::facts();
     let closed = |wanted: &Wanted| wanted.state.namespaces[&Namespace::Host].tables[firewall::INET].sets.contains_key(guard::SWITCHING);
     assert!(closed(&wanted(&one_bridge())));
     facts.forwarding.v4 = Forwards::ForAll;

@@ -1,14 +1,12 @@
 //! Tables of what is wanted and what is there, with the steps between them as text.
 #![allow(missing_docs)]
 
-mod support;
-
+use crate::support::{CONTAINER, applied, bare, wanted};
 use rcon_netplan::{
     EncryptedBackend, HostNetwork, KernelState, LocalEndpoint, Member, Namespace, OverlayNetwork, OverlaySubnet, RemoteEndpoint,
     RemoteHost, announcements, constants::MAX_ANNOUNCEMENTS, firewall, kernel::LinkKind, plan,
 };
 use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId, NodeId, Vni};
-use support::{CONTAINER, applied, bare, wanted};
 
 fn network_id(number: u8) -> NetworkId {
     NetworkId::from_bytes([number; 16])

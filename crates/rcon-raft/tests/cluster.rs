@@ -1,18 +1,16 @@
 //! Three managers over mutual TLS: what they agree on survives the leader, a restart and a repetition.
 
-mod support;
-
 use std::{
     collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use crate::support::{Cluster, DEADLINE, eventually, patient};
 use rcon_identity::Lock;
 use rcon_proto::{convert, v1};
 use rcon_raft::{Consensus, ProposeError, RaftError, Timing};
 use rcon_types::{FailureKind, Role};
-use support::{Cluster, DEADLINE, eventually, patient};
 
 fn has(consensus: &Consensus, name: &str) -> bool {
     consensus.state().network_by_name(name).is_some()

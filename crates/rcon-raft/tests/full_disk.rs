@@ -1,11 +1,9 @@
 //! A file system that fills up under a manager: it must not be the end of it.
 
-mod support;
-
 use std::{fs, path::PathBuf, process::Command, time::Instant};
 
+use crate::support::{Cluster, DEADLINE};
 use rcon_raft::{DiskLimits, ProposeError, Timing};
-use support::{Cluster, DEADLINE};
 
 /// Set in the copy of this test that runs inside a mount namespace of its own.
 const INSIDE: &str = "RCON_RAFT_FULL_DISK";
@@ -31,8 +29,10 @@ fn in_a_small_file_system(test: &str) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let script =
-        format!("mount -t tmpfs -o size=24m rcon-test {0} && exec \"$0\" --exact {test} --ignored --nocapture", directory.path().display());
+    let script = format!(
+        "mount -t tmpfs -o size=24m rcon-test {0} && exec \"$0\" --exact full_disk::{test} --ignored --nocapture",
+        directory.path().display()
+    );
     let status = Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-c", &script])
         .arg(std::env::current_exe().unwrap())
@@ -65,7 +65,7 @@ fn inside_the_leaders_small_file_system() {
 async fn fill_up_the_leader(path: PathBuf) {
     let directory = tempfile::tempdir_in(&path).unwrap();
     let disk = DiskLimits { ballast_bytes: 128 << 10, refuse_below_bytes: 4 << 20 };
-    let mut cluster = Cluster::found(directory, support::patient(), disk).await;
+    let mut cluster = Cluster::found(directory, crate::support::patient(), disk).await;
     let elsewhere = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         cluster.join_in(elsewhere.path()).await;

@@ -1,15 +1,13 @@
 //! The unix socket, and the channel inside one process.
 #![allow(missing_docs)]
 
-mod common;
-
 use std::{
     os::unix::fs::PermissionsExt,
     path::Path,
     time::{Duration, SystemTime},
 };
 
-use common::{Cluster, Echo, HOUR, node, soon, told};
+use crate::common::{Cluster, Echo, HOUR, node, soon, told};
 use rcon_proto::v1 as wire;
 use rcon_rpc::{Channel, LocalSocket, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient as Client};
 use rcon_types::{Failure, FailureKind, Role};

@@ -1,14 +1,12 @@
 //! Servers and channels over real sockets.
 #![allow(missing_docs)]
 
-mod common;
-
 use std::{
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
-use common::{Cluster, Echo, HOUR, Running, node, soon, told, until_over};
+use crate::common::{Cluster, Echo, HOUR, Running, node, soon, told, until_over};
 use rcon_identity::JoinSecret;
 use rcon_proto::v1 as wire;
 use rcon_rpc::{

@@ -1,10 +1,8 @@
 //! What a container's processes may do: the kernel's own account of them, compared with runc's.
 
-mod common;
-
 use std::{fs, path::PathBuf};
 
-use common::{Container, can_run, exec_process, shim_program, status_line, wait_until};
+use crate::common::{Container, can_run, exec_process, shim_program, status_line, wait_until};
 use rcon_oci::{
     ContainerSpec, ProcessUser, SeccompChoice,
     log::LogStream,

@@ -1,10 +1,8 @@
 //! A container's life with a real kernel: start, streams, log, exit, what is left behind.
 
-mod common;
-
 use std::{fs, process::Command};
 
-use common::{Client, Container, can_run, exec_process, shim_program, wait_until};
+use crate::common::{Client, Container, can_run, exec_process, shim_program, wait_until};
 use rcon_oci::{
     Ceiling,
     log::LogStream,

@@ -1,7 +1,5 @@
 //! Limits, devices and mounts of containers: the kernel's own account of them, compared with runc's.
 
-mod common;
-
 use std::{
     collections::BTreeSet,
     fs,
@@ -9,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use common::{Container, can_run, wait_until};
+use crate::common::{Container, can_run, wait_until};
 use rcon_oci::{
     Ceiling, ContainerSpec, Device, DeviceKind, Limit, LimitKind, MountKind, MountSpec, Namespace, SharedMemory, log::LogStream,
 };

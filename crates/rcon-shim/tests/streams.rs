@@ -1,10 +1,8 @@
 //! Streams through the shim: whole, in order, fast, and none in another's way.
 
-mod common;
-
 use std::time::Instant;
 
-use common::{Container, can_run, exec_process, wait_until};
+use crate::common::{Container, can_run, exec_process, wait_until};
 use rcon_oci::{
     log::LogStream,
     shim::{ExecProcess, Frame, MAX_DATA_BYTES, Request, Response, StreamSet, WindowSize},

@@ -1,7 +1,5 @@
 //! Containers on different hosts, joined by real tunnels, in namespaces.
 
-mod lab;
-
 use std::{
     io::{Read, Write},
     net::{IpAddr, Ipv4Addr, UdpSocket},
@@ -9,7 +7,7 @@ use std::{
     thread,
 };
 
-use lab::{DEADLINE, Lab, MTU, be_a_tunnel, eventually, node, noise, possible, run, station, transfer};
+use crate::lab::{DEADLINE, Lab, MTU, be_a_tunnel, eventually, node, noise, possible, run, station, transfer};
 use nix::sys::socket::{setsockopt, sockopt};
 use rcon_packet::control::{Command, DropReason, Network, Reply, Request, Station, VERSION};
 use rcon_types::{FailureKind, Mtu, Revision, Vni};
@@ -215,7 +213,7 @@ fn the_underlay_may_be_ipv6() {
     for at in 0..2 {
         lab.hosts[at].start();
         let mut tables = lab.tables(at);
-        tables.peers[0].endpoint = Some(format!("[fd09::{}]:{}", 2 - at, lab::PORT).parse().unwrap());
+        tables.peers[0].endpoint = Some(format!("[fd09::{}]:{}", 2 - at, crate::lab::PORT).parse().unwrap());
         lab.hosts[at].apply(tables);
         lab.hosts[at].plug("tap0", MTU);
     }
@@ -341,18 +339,20 @@ fn garbage_at_the_control_socket_hurts_nobody() {
     let say = |bytes: &[u8]| {
         let mut stream = a.connect().unwrap();
         stream.write_all(bytes).unwrap();
-        lab::read(&mut stream)
+        crate::lab::read(&mut stream)
     };
     assert!(matches!(say(&[0xff; 4]), Some(Reply::Failed(_))), "a length beyond the limit");
     assert!(matches!(say(b"\0\0\0\x02{}"), Some(Reply::Failed(_))));
     assert!(matches!(say(b"\0\0\0\x04null"), Some(Reply::Failed(_))));
     let mut stream = a.connect().unwrap();
     let request = Request { version: VERSION + 1, command: Command::Status };
-    let Reply::Failed(failure) = lab::exchange(&mut stream, &request) else { panic!("taken") };
+    let Reply::Failed(failure) = crate::lab::exchange(&mut stream, &request) else { panic!("taken") };
     assert!(failure.hint.is_some());
     let mut wrong = lab.tables(0);
     wrong.private_key_file = "/nowhere".into();
-    let Reply::Failed(failure) = lab::exchange(&mut stream, &Request::new(Command::SetTables(Box::new(wrong)))) else { panic!("taken") };
+    let Reply::Failed(failure) = crate::lab::exchange(&mut stream, &Request::new(Command::SetTables(Box::new(wrong)))) else {
+        panic!("taken")
+    };
     assert_eq!(failure.kind, FailureKind::FailedPrecondition);
     // More connections than are served are closed, and the next one after that is served.
     let many: Vec<_> = (0..40).map(|_| a.connect().unwrap()).collect();
@@ -400,7 +400,7 @@ fn many_small_datagrams_keep_their_bounds() {
 }
 
 /// Sends numbered datagrams, one a millisecond; gives the numbers that did not arrive.
-fn stream(from: &lab::Namespace, to: &lab::Namespace, address: &str, count: u32) -> Vec<u32> {
+fn stream(from: &crate::lab::Namespace, to: &crate::lab::Namespace, address: &str, count: u32) -> Vec<u32> {
     let far = to.inside(|| UdpSocket::bind((address, 7100)).unwrap());
     let near = from.inside(|| UdpSocket::bind("0.0.0.0:0").unwrap());
     setsockopt(&far, sockopt::RcvBufForce, &(32 << 20)).unwrap();
@@ -429,7 +429,7 @@ fn a_tunnel_is_replaced_under_load_without_losing_a_packet() {
         return;
     }
     let mut lab = Lab::with_tunnels(2);
-    let views: Vec<_> = lab.hosts.iter().map(|host| lab::Host::view(&host.container.name, host.number)).collect();
+    let views: Vec<_> = lab.hosts.iter().map(|host| crate::lab::Host::view(&host.container.name, host.number)).collect();
     thread::scope(|scope| {
         let there = scope.spawn(|| stream(&views[0].container, &views[1].container, "10.0.0.2", 3000));
         let back = scope.spawn(|| stream(&views[1].container, &views[0].container, "10.0.0.1", 3000));
@@ -450,7 +450,7 @@ fn keys_change_under_load_without_losing_a_packet() {
         return;
     }
     let mut lab = Lab::with_tunnels(2);
-    let views: Vec<_> = lab.hosts.iter().map(|host| lab::Host::view(&host.container.name, host.number)).collect();
+    let views: Vec<_> = lab.hosts.iter().map(|host| crate::lab::Host::view(&host.container.name, host.number)).collect();
     thread::scope(|scope| {
         let there = scope.spawn(|| stream(&views[0].container, &views[1].container, "10.0.0.2", 3000));
         let back = scope.spawn(|| stream(&views[1].container, &views[0].container, "10.0.0.1", 3000));

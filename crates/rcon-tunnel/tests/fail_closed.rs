@@ -1,7 +1,5 @@
 //! Whatever happens, nothing but WireGuard leaves a host, and nothing but what a member may say comes in.
 
-mod lab;
-
 use std::{
     net::{Ipv4Addr, SocketAddr, UdpSocket},
     sync::atomic::{AtomicBool, Ordering},
@@ -9,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use lab::{
+use crate::lab::{
     DEADLINE, Host, Lab, PORT, View, be_a_tunnel,
     capture::{Capture, assert_closed},
     eventually, possible, run,
@@ -115,7 +113,7 @@ fn only_wireguard_leaves_a_host_through_kills_and_restarts() {
             lab.hosts[at].start();
             let tables = lab.tables(at);
             lab.hosts[at].apply(tables);
-            lab.hosts[at].plug("tap0", lab::MTU);
+            lab.hosts[at].plug("tap0", crate::lab::MTU);
         }
         eventually("containers reach each other", || lab.hosts[0].container.pings("10.0.0.2").then_some(()));
         transfer(&lab.hosts[0].container, &lab.hosts[1].container, "10.0.0.2".parse().unwrap(), &MARKER.repeat(100_000));
@@ -147,7 +145,7 @@ fn without_the_right_key_nothing_is_sent_at_all() {
             // Each believes that the other has a key which it does not have.
             tables.peers[0].public_key = PublicKey(boringtun::x25519::PublicKey::from([at as u8 + 77; 32]).to_bytes());
             lab.hosts[at].apply(tables);
-            lab.hosts[at].plug("tap0", lab::MTU);
+            lab.hosts[at].plug("tap0", crate::lab::MTU);
         }
         let dropped = |host: &Host| host.status().unwrap().peers[0].drops.get(&DropReason::NoSession).copied();
         eventually("packets are dropped", || dropped(&lab.hosts[0]).filter(|count| *count > 100));
@@ -172,7 +170,7 @@ fn tunnel_and_speaker(lab: &mut Lab) -> Speaker {
     // Only the speaker calls, so that the handshakes do not cross.
     tables.peers[0].endpoint = None;
     lab.hosts[0].apply(tables);
-    lab.hosts[0].plug("tap0", lab::MTU);
+    lab.hosts[0].plug("tap0", crate::lab::MTU);
     Speaker::new(&lab.hosts[1], &lab.hosts[0])
 }
 

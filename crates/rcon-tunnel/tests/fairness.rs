@@ -1,10 +1,8 @@
 //! Nobody has the tunnel for himself: what one network or one peer is sent, or sends, costs the others nothing but their share.
 
-mod lab;
-
 use std::{net::UdpSocket, thread, time::Duration};
 
-use lab::{DEADLINE, Host, Lab, MTU, PORT, be_a_tunnel, beside, eventually, node, noise, possible, run, transfer, underlay};
+use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, be_a_tunnel, beside, eventually, node, noise, possible, run, transfer, underlay};
 use nix::sys::socket::{setsockopt, sockopt};
 use rcon_packet::control::{Network, Station};
 use rcon_types::{MacAddr, Mtu, Revision, Vni};
@@ -76,7 +74,7 @@ fn a_flood_from_one_peer_or_of_handshakes_takes_no_room_from_another() {
     let [a, b, c] = &lab.hosts[..] else { unreachable!() };
     for host in [b, c] {
         // Nobody answers while the tunnel is stopped.
-        host.container.ip(&format!("neigh replace 10.0.0.1 lladdr {} dev eth0", lab::station(1)));
+        host.container.ip(&format!("neigh replace 10.0.0.1 lladdr {} dev eth0", crate::lab::station(1)));
     }
     let far = ear(a);
     let stranger = b.host.inside(|| UdpSocket::bind("0.0.0.0:0").unwrap());
@@ -103,7 +101,7 @@ fn a_peer_behind_a_slow_path_holds_up_nobody_else() {
     tc("class add dev wan parent 1: classid 1:2 htb rate 100kbit");
     tc("qdisc add dev wan parent 1:2 pfifo limit 1000000");
     tc(&format!("filter add dev wan parent 1: protocol ip u32 match ip dst {} flowid 1:2", underlay(2)));
-    a.container.ip(&format!("neigh replace 10.0.0.2 lladdr {} dev eth0", lab::station(2)));
+    a.container.ip(&format!("neigh replace 10.0.0.2 lladdr {} dev eth0", crate::lab::station(2)));
     let sent = || a.status().unwrap().peers[0].tx_bytes;
     let flood = || {
         say(a, "10.0.0.2:9", 100);

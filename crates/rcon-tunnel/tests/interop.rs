@@ -1,10 +1,8 @@
 //! The bytes on the wire are those of others: a userspace WireGuard with a kernel VXLAN device on it is a full peer.
 
-mod lab;
-
 use std::process::{Child, Stdio};
 
-use lab::{DEADLINE, Host, Lab, MTU, PORT, be_a_tunnel, eventually, noise, possible, run, transfer, underlay, vtep};
+use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, be_a_tunnel, eventually, noise, possible, run, transfer, underlay, vtep};
 use rcon_types::Vni;
 
 #[test]

@@ -1,11 +1,9 @@
 //! A tunnel on a kernel without offloads for UDP and without steering: this program's own versions of three calls refuse them, and pass all else on.
 #![allow(unsafe_code)]
 
-mod lab;
-
 use std::{net::UdpSocket, path::Path};
 
-use lab::{CHILD, DEADLINE, Lab, be_a_tunnel, noise, possible, transfer};
+use crate::lab::{CHILD, DEADLINE, Lab, be_a_tunnel, noise, possible, transfer};
 use libc::{c_int, c_uint, c_ulong, c_void};
 use nix::errno::Errno;
 

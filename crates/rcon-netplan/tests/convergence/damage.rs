@@ -8,7 +8,7 @@ use rcon_netplan::{
 };
 use rcon_types::MacAddr;
 
-use crate::model::{Model, links};
+use super::model::{Model, links};
 
 /// One thing that goes wrong, and with which interface or namespace, by number.
 #[derive(Debug, Clone, Copy)]

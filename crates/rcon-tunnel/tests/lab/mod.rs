@@ -295,7 +295,7 @@ impl Host {
         let child = self
             .host
             .process(std::env::current_exe().unwrap().to_str().unwrap())
-            .args(["--exact", "a_tunnel_in_a_process_of_its_own", "--nocapture", "--test-threads=1"])
+            .args(["--exact", "datapath::a_tunnel_in_a_process_of_its_own", "--nocapture", "--test-threads=1"])
             .env(CHILD, self.directory.path())
             .env(PROCESSORS, self.processors.to_string())
             .stdout(Stdio::null())

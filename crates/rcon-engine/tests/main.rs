@@ -1,0 +1,7 @@
+//! The integration tests of `rcon-engine`, as one program: each file beside this one is a module.
+
+mod life;
+mod limits;
+mod recovery;
+mod storage;
+mod support;

@@ -1,0 +1,4 @@
+//! The integration tests of `rcon-image`, as one program: each file beside this one is a module.
+
+mod store;
+mod unpack;

@@ -1,0 +1,9 @@
+//! The integration tests of `rcon-lab`, as one program: each file beside this one is a module.
+
+mod capture;
+mod disk;
+mod faults;
+mod hosts;
+mod leftovers;
+mod support;
+mod vm;

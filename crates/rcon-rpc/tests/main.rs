@@ -1,0 +1,5 @@
+//! The integration tests of `rcon-rpc`, as one program: each file beside this one is a module.
+
+mod common;
+mod local;
+mod network;

@@ -1,0 +1,4 @@
+//! The integration tests of `rcon-state`, as one program: each file beside this one is a module.
+
+mod operations;
+mod properties;
