@@ -1,0 +1,1 @@
+//! Programs installed with `cargo install`.

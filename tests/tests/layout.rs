@@ -1,0 +1,1 @@
+//! Every test file is part of a test program.

@@ -1,0 +1,1 @@
+//! Lists that are larger than one message, and filters that the daemon evaluates.

@@ -1,0 +1,1 @@
+//! A missing, empty or older store of records deletes and kills nothing.
