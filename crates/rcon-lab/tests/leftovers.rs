@@ -69,22 +69,23 @@ fn the_same_lab_is_not_made_twice() {
     Lab::down(lab.name()).unwrap();
 }
 
-/// Runs as the process that is killed while it makes a lab; see the test below.
-#[test]
-#[ignore = "run by the test below"]
-fn make_a_lab_and_be_killed() {
+/// In a child of [`start_maker`], makes a lab and never returns. Does nothing in any other process.
+fn run_maker_if_child() {
     let (Ok(place), Ok(id)) = (std::env::var("LAB_DIRECTORY"), std::env::var("LAB_ID")) else { return };
     let mut options = options(Path::new(&place), 4, |_| {});
     options.name.id = id;
     options.temporary = true;
     let _ = Lab::up(&options);
     // Complete: wait to be killed.
-    std::thread::park();
+    loop {
+        std::thread::park();
+    }
 }
 
+/// Runs the current test again in a child process. The test must call [`run_maker_if_child`] first.
 fn start_maker(name: &LabName) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["leftovers::make_a_lab_and_be_killed", "--exact", "--ignored"])
+        .args([std::thread::current().name().expect("a test runs on a thread with its name"), "--exact"])
         .envs([("LAB_DIRECTORY", name.directory.as_os_str()), ("LAB_ID", name.id.as_ref())])
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -94,6 +95,7 @@ fn start_maker(name: &LabName) -> Child {
 
 #[test]
 fn a_lab_abandoned_at_any_moment_of_its_making_goes_without_trace() {
+    run_maker_if_child();
     if !machine_can() {
         return;
     }
@@ -114,6 +116,7 @@ fn a_lab_abandoned_at_any_moment_of_its_making_goes_without_trace() {
 
 #[test]
 fn a_temporary_lab_of_a_dead_process_goes_when_the_next_lab_is_made() {
+    run_maker_if_child();
     if !machine_can() {
         return;
     }

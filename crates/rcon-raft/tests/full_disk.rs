@@ -1,26 +1,36 @@
 //! A file system that fills up under a manager: it must not be the end of it.
 
-use std::{fs, path::PathBuf, process::Command, time::Instant};
+use std::{
+    fs,
+    path::PathBuf,
+    process::{Command, Stdio},
+    time::Instant,
+};
 
 use crate::support::{Cluster, DEADLINE};
 use rcon_raft::{DiskLimits, ProposeError, Timing};
 
 /// Set in the copy of this test that runs inside a mount namespace of its own.
 const INSIDE: &str = "RCON_RAFT_FULL_DISK";
+/// Printed by that copy at its end: a test program also succeeds when its filter matches no test.
+const FINISHED: &str = "finished in the small file system";
 
 #[test]
 fn a_disk_that_fills_up_stops_writes_and_not_the_manager() {
-    in_a_small_file_system("inside_a_small_file_system");
+    in_a_small_file_system(fill_up);
 }
 
 #[test]
 fn a_leader_whose_disk_is_full_makes_way_for_one_that_has_room() {
-    in_a_small_file_system("inside_the_leaders_small_file_system");
+    in_a_small_file_system(fill_up_the_leader);
 }
 
-/// Runs a test of this file again, in a mount namespace where [`INSIDE`] names a file system of 24 MiB.
-fn in_a_small_file_system(test: &str) {
-    if std::env::var_os(INSIDE).is_some() {
+/// Runs the current test again in a mount namespace, where [`INSIDE`] names a file system of 24 MiB and `body` gets its path.
+fn in_a_small_file_system<F: Future<Output = ()>>(body: impl FnOnce(PathBuf) -> F) {
+    if let Some(path) = std::env::var_os(INSIDE) {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        runtime.block_on(body(path.into()));
+        println!("{FINISHED}");
         return;
     }
     let root = Command::new("id").arg("-u").output().is_ok_and(|out| out.stdout == b"0\n");
@@ -29,37 +39,17 @@ fn in_a_small_file_system(test: &str) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let script = format!(
-        "mount -t tmpfs -o size=24m rcon-test {0} && exec \"$0\" --exact full_disk::{test} --ignored --nocapture",
-        directory.path().display()
-    );
-    let status = Command::new("unshare")
+    let test = std::thread::current().name().expect("a test runs on a thread with its name").to_owned();
+    let script = format!("mount -t tmpfs -o size=24m rcon-test {} && exec \"$0\" --exact {test} --nocapture", directory.path().display());
+    let output = Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-c", &script])
         .arg(std::env::current_exe().unwrap())
         .env(INSIDE, directory.path())
-        .status();
-    assert!(status.unwrap().success());
-}
-
-fn inside<F: Future<Output = ()>>(test: impl FnOnce(PathBuf) -> F) {
-    let Some(path) = std::env::var_os(INSIDE) else {
-        eprintln!("SKIPPED: there is no small file system here");
-        return;
-    };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    runtime.block_on(test(path.into()));
-}
-
-#[test]
-#[ignore = "runs inside the mount namespace that the other test makes"]
-fn inside_a_small_file_system() {
-    inside(fill_up);
-}
-
-#[test]
-#[ignore = "runs inside the mount namespace that the other test makes"]
-fn inside_the_leaders_small_file_system() {
-    inside(fill_up_the_leader);
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && stdout.contains(FINISHED), "{}: {stdout}", output.status);
 }
 
 async fn fill_up_the_leader(path: PathBuf) {

@@ -7,15 +7,10 @@ use std::{
     thread,
 };
 
-use crate::lab::{DEADLINE, Lab, MTU, be_a_tunnel, eventually, node, noise, possible, run, station, transfer};
+use crate::lab::{DEADLINE, Lab, MTU, eventually, node, noise, possible, run, station, transfer};
 use nix::sys::socket::{setsockopt, sockopt};
 use rcon_packet::control::{Command, DropReason, Network, Reply, Request, Station, VERSION};
 use rcon_types::{FailureKind, Mtu, Revision, Vni};
-
-#[test]
-fn a_tunnel_in_a_process_of_its_own() {
-    be_a_tunnel();
-}
 
 #[test]
 fn containers_exchange_whatever_they_like() {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::lab::{
-    DEADLINE, Host, Lab, PORT, View, be_a_tunnel,
+    DEADLINE, Host, Lab, PORT, View,
     capture::{Capture, assert_closed},
     eventually, possible, run,
     speaker::{Speaker, datagram, in_vxlan},
@@ -23,11 +23,6 @@ use rcon_packet::{
 use rcon_types::{MacAddr, Revision, Vni};
 
 const MARKER: &[u8] = b"rcon-marker-that-nobody-may-see";
-
-#[test]
-fn a_tunnel_in_a_process_of_its_own() {
-    be_a_tunnel();
-}
 
 /// A lab whose fabric carries every datagram by itself, so that a capture sees each.
 fn lab_without_offloads() -> Lab {

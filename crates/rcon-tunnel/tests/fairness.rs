@@ -2,18 +2,13 @@
 
 use std::{net::UdpSocket, thread, time::Duration};
 
-use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, be_a_tunnel, beside, eventually, node, noise, possible, run, transfer, underlay};
+use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, beside, eventually, node, noise, possible, run, transfer, underlay};
 use nix::sys::socket::{setsockopt, sockopt};
 use rcon_packet::control::{Network, Station};
 use rcon_types::{MacAddr, Mtu, Revision, Vni};
 
 /// Datagrams of somebody who asks for little.
 const FEW: usize = 50;
-
-#[test]
-fn a_tunnel_in_a_process_of_its_own() {
-    be_a_tunnel();
-}
 
 /// Port 7000 of a host's container, with room for all that these tests send.
 fn ear(host: &Host) -> UdpSocket {

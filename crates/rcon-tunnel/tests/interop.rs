@@ -2,13 +2,8 @@
 
 use std::process::{Child, Stdio};
 
-use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, be_a_tunnel, eventually, noise, possible, run, transfer, underlay, vtep};
+use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, eventually, noise, possible, run, transfer, underlay, vtep};
 use rcon_types::Vni;
-
-#[test]
-fn a_tunnel_in_a_process_of_its_own() {
-    be_a_tunnel();
-}
 
 /// A host whose WireGuard is `wireguard-go` and whose VXLAN is the kernel's.
 struct OtherBackend(Child);

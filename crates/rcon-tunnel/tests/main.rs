@@ -1,8 +1,8 @@
-//! The integration tests of `rcon-tunnel`, as one program: each file beside this one is a module.
+//! The integration tests of `rcon-tunnel`, as one program: each file beside this one is a module, except the
+//! programs that `Cargo.toml` lists.
 
 mod datapath;
 mod fail_closed;
 mod fairness;
 mod interop;
 mod lab;
-mod old_kernel;

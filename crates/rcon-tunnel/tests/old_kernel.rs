@@ -1,9 +1,11 @@
 //! A tunnel on a kernel without offloads for UDP and without steering: this program's own versions of three calls refuse them, and pass all else on.
 #![allow(unsafe_code)]
 
+mod lab;
+
 use std::{net::UdpSocket, path::Path};
 
-use crate::lab::{CHILD, DEADLINE, Lab, be_a_tunnel, noise, possible, transfer};
+use lab::{CHILD, DEADLINE, Lab, noise, possible, transfer};
 use libc::{c_int, c_uint, c_ulong, c_void};
 use nix::errno::Errno;
 
@@ -43,11 +45,6 @@ unsafe extern "C" fn sendmmsg(socket: c_int, messages: *mut libc::mmsghdr, _coun
     }
     // SAFETY: the caller's arguments; any call may send fewer messages than it was given.
     unsafe { libc::syscall(libc::SYS_sendmmsg, socket, messages, 1, flags) as c_int }
-}
-
-#[test]
-fn a_tunnel_in_a_process_of_its_own() {
-    be_a_tunnel();
 }
 
 #[test]

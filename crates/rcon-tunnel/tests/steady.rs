@@ -19,7 +19,7 @@ use boringtun::{
     noise::{Tunn, TunnResult},
     x25519::{PublicKey, StaticSecret},
 };
-use lab::{Host, Lab, MTU, PORT, be_a_tunnel, beside, eventually, node, noise, possible, transfer, underlay};
+use lab::{Host, Lab, MTU, PORT, beside, eventually, node, noise, transfer, underlay};
 use rcon_packet::control::{self, DropReason, Network, Station};
 use rcon_types::{MacAddr, Mtu, Revision, Vni};
 
@@ -47,8 +47,8 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-#[test]
-fn a_tunnel_in_a_process_of_its_own() {
+/// Like [`lab::possible`], but a tunnel process also serves its allocation count.
+fn possible(programs: &[&str]) -> bool {
     if let Ok(directory) = std::env::var(lab::CHILD) {
         let socket = counter(Path::new(&directory));
         // A predecessor's.
@@ -60,7 +60,7 @@ fn a_tunnel_in_a_process_of_its_own() {
             }
         });
     }
-    be_a_tunnel();
+    lab::possible(programs)
 }
 
 /// Where a tunnel's process tells how often it has allocated memory.

@@ -56,7 +56,10 @@ pub fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T 
 }
 
 /// Whether these tests can run here; says why when not.
+///
+/// Every test calls this first: [`Host::start`] runs the current test again in a child process, which becomes the tunnel here.
 pub fn possible(programs: &[&str]) -> bool {
+    be_a_tunnel();
     let missing = |what: &str| {
         eprintln!("SKIPPED: {what}");
         false
@@ -74,8 +77,8 @@ pub fn possible(programs: &[&str]) -> bool {
     }
 }
 
-/// A tunnel in this process, if it was started to be one: the first line of every test that starts tunnels calls this.
-pub fn be_a_tunnel() {
+/// A tunnel in this process, if it was started to be one.
+fn be_a_tunnel() {
     let Ok(directory) = std::env::var(CHILD) else { return };
     let directory = PathBuf::from(directory);
     let result = rcon_tunnel::run(Options {
@@ -167,6 +170,8 @@ pub struct Host {
     /// What its next tunnel makes threads for.
     pub processors: usize,
     tunnel: Option<Child>,
+    /// Name of the test that made this host.
+    test: String,
 }
 
 pub struct Lab {
@@ -275,7 +280,8 @@ impl Host {
         let secret = [number.wrapping_mul(37).wrapping_add(11); 32];
         std::fs::write(directory.path().join("key"), secret).unwrap();
         let public = boringtun::x25519::PublicKey::from(&boringtun::x25519::StaticSecret::from(secret));
-        Self { number, host, overlay, container, directory, public_key: PublicKey(public.to_bytes()), processors: 2, tunnel: None }
+        let test = thread::current().name().expect("a test runs on a thread with its name").to_owned();
+        Self { number, host, overlay, container, directory, public_key: PublicKey(public.to_bytes()), processors: 2, tunnel: None, test }
     }
 
     /// Gives the host another key, which the tunnel reads with its next tables.
@@ -295,7 +301,7 @@ impl Host {
         let child = self
             .host
             .process(std::env::current_exe().unwrap().to_str().unwrap())
-            .args(["--exact", "datapath::a_tunnel_in_a_process_of_its_own", "--nocapture", "--test-threads=1"])
+            .args(["--exact", &self.test, "--include-ignored", "--nocapture", "--test-threads=1"])
             .env(CHILD, self.directory.path())
             .env(PROCESSORS, self.processors.to_string())
             .stdout(Stdio::null())
