@@ -35,6 +35,10 @@ fn managers(count: usize, planted_bug: Option<&str>) -> Cluster {
     let host = HostOptions { data: DataDisk::SyncedOnly, environment, ..HostOptions::default() };
     let cluster = Cluster::hosts_with(vec![host; count]);
     cluster.init();
+    if planted_bug.is_some() {
+        let log = std::fs::read_to_string(cluster.lab.daemon_log("h1")).unwrap();
+        assert!(log.contains("a bug is planted"), "this rcond ignores RCON_PLANTED_BUG: the trial needs a debug build");
+    }
     (2..=count).for_each(|number| cluster.join(&format!("h{number}"), "manager"));
     cluster.wait_until_whole(count);
     cluster
@@ -89,6 +93,7 @@ fn notices(bug: &str, fault: Fault) {
 }
 
 #[test]
+#[ignore = "up to five clusters in a row; `./dev test --all` runs it"]
 fn a_manager_that_acknowledges_before_its_disk_has_it_is_noticed() {
     if machine_can() {
         notices("acknowledge-before-fsync", Fault { kind: Kind::PowerOff, victims: Victims { leader: true, followers: 2 } });
@@ -96,6 +101,7 @@ fn a_manager_that_acknowledges_before_its_disk_has_it_is_noticed() {
 }
 
 #[test]
+#[ignore = "up to five clusters in a row; `./dev test --all` runs it"]
 fn a_manager_that_reads_without_asking_a_quorum_is_noticed() {
     if machine_can() {
         notices("read-without-quorum", Fault { kind: Kind::Partition, victims: Victims { leader: true, followers: 0 } });

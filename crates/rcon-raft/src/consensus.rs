@@ -174,7 +174,7 @@ impl Consensus {
     /// # Errors
     /// When no quorum confirms it; within 2 s when too few managers answer.
     pub async fn read(&self) -> Result<State, RaftError> {
-        if self.manager.context.options.planted.read_without_quorum {
+        if crate::Planted::COMPILED_IN && self.manager.context.options.planted.read_without_quorum {
             return Ok(self.state());
         }
         let index = self.manager.read_index().await?;
@@ -343,8 +343,8 @@ fn check_options(options: &RaftOptions, identity: &Identity) -> Result<(), RaftE
     if options.node_id != identity.node_id() {
         return refuse(format!("node {} has the identity of node {}", options.node_id, identity.node_id()));
     }
-    if options.planted.any() && std::env::var_os("RCON_PLANTED_BUG").is_none() {
-        return refuse("a bug is planted, which is for tests only; they set RCON_PLANTED_BUG".to_owned());
+    if options.planted.any() && !(crate::Planted::COMPILED_IN && std::env::var_os("RCON_PLANTED_BUG").is_some()) {
+        return refuse("a bug is planted, which is for tests of a debug build only".to_owned());
     }
     Ok(())
 }

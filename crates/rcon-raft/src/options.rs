@@ -95,7 +95,8 @@ impl Default for DiskLimits {
     }
 }
 
-/// Deliberate bugs, to prove that the history checker finds them. Refused unless the environment has `RCON_PLANTED_BUG`.
+/// Deliberate bugs, to prove that the history checker finds them. Refused in release builds, and unless the
+/// environment has `RCON_PLANTED_BUG`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Planted {
     /// Says that an entry is on disk before it is: an acknowledged write is lost by a power-off.
@@ -105,6 +106,9 @@ pub struct Planted {
 }
 
 impl Planted {
+    /// Whether this build contains the bugs. Each use is guarded by this constant, so release builds have no code for them.
+    pub const COMPILED_IN: bool = cfg!(debug_assertions);
+
     /// Whether any bug is planted.
     #[must_use]
     pub const fn any(self) -> bool {

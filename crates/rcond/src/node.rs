@@ -211,8 +211,11 @@ impl Node {
     }
 }
 
-/// The deliberate bug that the environment asks for, with which tests prove that they would find it.
+/// The deliberate bug that the environment asks for, with which tests prove that they would find it. Release builds have none.
 fn planted_bug() -> Planted {
+    if !Planted::COMPILED_IN {
+        return Planted::default();
+    }
     let bug = std::env::var("RCON_PLANTED_BUG").unwrap_or_default();
     if !bug.is_empty() {
         error!(bug, "a bug is planted in this daemon (RCON_PLANTED_BUG): it loses data or reads stale");

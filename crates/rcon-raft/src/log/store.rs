@@ -222,7 +222,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.write(|open, shared| {
             let segment = open.log.append(sealed)?;
             open.wrote(segment);
-            if self.acknowledge_early {
+            if crate::Planted::COMPILED_IN && self.acknowledge_early {
                 callback.io_completed(Ok(()));
                 return open.write_out(shared);
             }
