@@ -71,11 +71,11 @@ async fn an_automatic_removal_leaves_nothing_and_wait_sees_the_end_of_it() {
     let engine = host.engine().await;
     let created = engine.create(CreateRequest { auto_remove: true, ..request("", "exit 4") }).await.unwrap();
     assert!(created.name.as_str().contains('_'), "a random name");
-    host.start(&engine, created.id).await;
-    let exit = within(engine.wait(created.id)).await;
-    // Gone before we asked is right, too.
-    assert!(exit.is_err() || exit.unwrap().code == 4);
-    until("the removal", || engine.list(ListFilter::All).is_empty()).await;
+    // The wait begins before the start, so it cannot miss the container.
+    let (exit, _) = tokio::join!(biased; within(engine.wait(created.id)), host.start(&engine, created.id));
+    assert_eq!(exit.unwrap().code, 4);
+    assert!(engine.list(ListFilter::All).is_empty(), "the wait ended before the removal");
+    assert!(matches!(engine.wait(created.id).await, Err(EngineError::Unknown(_))));
     until("the clearing up", || host.leftovers().is_empty()).await;
     engine.close().await;
 }

@@ -6,7 +6,6 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     path::Path,
     thread,
-    time::Instant,
 };
 
 use crate::support::{
@@ -414,17 +413,26 @@ fn leaving_removes_everything_from_the_host() {
 }
 
 #[test]
-fn an_endpoint_is_attached_in_a_few_milliseconds() {
+fn an_endpoint_works_as_soon_as_its_attachment_is_reported() {
     let Some(lab) = lab(2) else { return };
     let world = two(&lab);
-    lab.container(0, 13);
-    let joined = world.place(0, 0, 13).seen_by(&lab, 0);
-    let begin = Instant::now();
-    let report = lab.apply(0, &joined);
-    let took = begin.elapsed();
-    assert!(report.applied && report.steps < 20, "{report:?}");
-    eprintln!("attached one endpoint with {} steps in {took:?}", report.steps);
-    assert!(took < DEADLINE);
+    let (existing, added) = (lab.container(0, 11), lab.container(0, 13));
+    // A recreated interface would have another index.
+    let index = || run(&existing, "ip -o link show eth0 | cut -d: -f1");
+    let index_before = index();
+    assert!(!run(&added, "ip -br link").contains("eth0"));
+    let joined = world.place(0, 0, 13);
+    assert!(lab.apply(1, &joined.seen_by(&lab, 1)).applied);
+    let report = lab.apply(0, &joined.seen_by(&lab, 0));
+    assert!(report.applied && report.problems.is_empty() && (1..20).contains(&report.steps), "{report:?}");
+    // No waiting: `page` binds the address at once, which fails while it is missing or tentative.
+    for address in addresses(&network(1, false), 13).0 {
+        for client in [&existing, &lab.container(1, 12)] {
+            assert_eq!(page(&added, address, client).unwrap(), "the page");
+        }
+    }
+    assert_eq!(index(), index_before);
+    assert_eq!(lab.wait(lab.net(0).resync()).unwrap().steps, 0, "the report came after the last step");
 }
 
 #[test]
