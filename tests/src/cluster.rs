@@ -45,10 +45,16 @@ impl Cluster {
 
     /// The same with hosts of other kinds.
     pub fn hosts_with(hosts: Vec<HostOptions>) -> Self {
+        Self::with_shipped_timing(hosts.into_iter().map(patient).collect())
+    }
+
+    /// These hosts exactly as given, without the longer election timeouts of other tests. A test that uses this needs the machine to
+    /// itself (`.config/nextest.toml`).
+    pub fn with_shipped_timing(hosts: Vec<HostOptions>) -> Self {
         static CLUSTERS: AtomicU32 = AtomicU32::new(0);
         let id = format!("test-{}-{}", std::process::id(), CLUSTERS.fetch_add(1, Ordering::Relaxed));
         let name = LabName::new(&id).expect("the id is made of letters, digits and dashes");
-        let options = LabOptions { hosts: hosts.into_iter().map(patient).collect(), temporary: true, ..LabOptions::new(name, 0) };
+        let options = LabOptions { hosts, temporary: true, ..LabOptions::new(name, 0) };
         let lab = Lab::up(&options).unwrap_or_else(|error| panic!("{}", chain(&error)));
         let secrecy = Secrecy::begin(&lab);
         Self { lab, secrecy }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use rcon_lab::HostOptions;
 use rcon_tests::{Cluster, eventually, eventually_within, machine_can};
 
 /// The longest that a write may be refused after the leader is gone (the bench aims at a second).
@@ -75,7 +76,10 @@ fn after_the_leader_was_killed_the_next_write_is_accepted_and_nothing_is_lost() 
     if !machine_can() {
         return;
     }
-    let cluster = Cluster::up(3);
+    let cluster = Cluster::with_shipped_timing(vec![HostOptions::default(); 3]);
+    cluster.init();
+    ["h2", "h3"].into_iter().for_each(|host| cluster.join(host, "manager"));
+    cluster.wait_until_whole(3);
     create(&cluster, "h1", "before").unwrap();
     let leader = cluster.rconctl("h1").leader().unwrap();
     let others: Vec<&str> = ["h1", "h2", "h3"].into_iter().filter(|host| *host != leader).collect();
