@@ -20,6 +20,7 @@ mod peer;
 mod probe;
 mod raft;
 mod report;
+mod revoke;
 mod site;
 mod start;
 
@@ -77,6 +78,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "logs", run: logs::run },
     Bench { name: "failover", run: failover::run },
     Bench { name: "heal", run: heal::run },
+    Bench { name: "revoke", run: revoke::run },
     Bench { name: "attach", run: attach::run },
     Bench { name: "overlay", run: overlay::run },
     Bench { name: "raft", run: raft::run },
