@@ -6,6 +6,8 @@ use rcon_lab::wait;
 
 /// How long a test waits for what should take seconds at most.
 const USUAL_DEADLINE: Duration = Duration::from_secs(30);
+/// The longest extra pause between two attempts.
+const LONGEST_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Tries until it succeeds and gives its value; panics with the last failure after half a minute.
 #[track_caller]
@@ -30,6 +32,8 @@ pub fn within<T>(deadline: Duration, what: &str, mut attempt: impl FnMut() -> an
         Ok(value) => Ok(Some(value)),
         Err(error) => {
             last = Some(error);
+            // Most attempts start processes. Without a backoff, a test that waits for seconds keeps a core busy.
+            std::thread::park_timeout((begin.elapsed() / 8).min(LONGEST_BACKOFF));
             Ok(None)
         }
     });

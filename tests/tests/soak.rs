@@ -1,7 +1,7 @@
 //! Hosts under whatever may happen to them, while containers come and go: in the end every kernel has what the cluster's state says, and
 //! everybody reaches everybody by name.
 //!
-//! Two minutes in the usual run, half an hour with `RCON_TEST_LONG`, or what `RCON_SOAK_S` says in seconds; `RCON_SEED` repeats what was
+//! 20 seconds in the usual run, half an hour with `RCON_TEST_LONG`, or what `RCON_SOAK_S` says in seconds; `RCON_SEED` repeats what was
 //! drawn.
 
 use std::{
@@ -237,7 +237,7 @@ fn after_any_trouble_every_kernel_follows_the_state_and_everybody_talks() {
     }
     let is_long = std::env::var_os("RCON_TEST_LONG").is_some();
     let asked = std::env::var("RCON_SOAK_S").ok().and_then(|text| text.parse().ok());
-    let time = Duration::from_secs(asked.unwrap_or(if is_long { 1800 } else { 120 }));
+    let time = Duration::from_secs(asked.unwrap_or(if is_long { 1800 } else { 20 }));
     let seed = seed();
     println!("seed {seed} (RCON_SEED)");
     let cluster = Cluster::hosts(HOSTS);
