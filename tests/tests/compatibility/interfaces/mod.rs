@@ -1,0 +1,58 @@
+//! Each interface of the current build is described as a list of facts, which must contain the list of every release.
+
+mod command_line;
+mod exit_codes;
+mod facts;
+mod json;
+mod metrics;
+mod protobuf;
+mod recording;
+mod routes;
+mod sample_cluster;
+mod settings;
+
+use rcon_tests::{Cluster, machine_can};
+
+use recording::{check, check_except, proto_directory};
+
+#[test]
+fn released_verbs_and_flags_are_accepted() {
+    check("command-line", &command_line::observe());
+}
+
+#[test]
+fn released_settings_are_accepted_with_their_types() {
+    if machine_can() {
+        check("settings", &settings::observe());
+    }
+}
+
+#[test]
+fn released_protobuf_definitions_are_unchanged() {
+    check("protobuf", &protobuf::describe(&protobuf::compile(&proto_directory())));
+}
+
+#[test]
+fn released_grpc_routes_are_served() {
+    if machine_can() {
+        check("grpc-routes", &routes::observe(&Cluster::hosts(1), &protobuf::compile(&proto_directory())));
+    }
+}
+
+#[test]
+fn released_exit_codes_are_unchanged() {
+    if machine_can() {
+        check("exit-codes", &exit_codes::observe(&Cluster::hosts(1)));
+    }
+}
+
+#[test]
+fn released_json_fields_and_metrics_keep_their_names_and_types() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = sample_cluster::start();
+    check("json", &json::observe(&cluster));
+    let unavailable: &[&str] = if sample_cluster::has_userspace_tunnel(&cluster) { &[] } else { &metrics::OF_USERSPACE_TUNNEL };
+    check_except("metrics", &metrics::observe(&cluster), unavailable);
+}

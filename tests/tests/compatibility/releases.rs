@@ -1,0 +1,20 @@
+//! Where the recordings of each release are.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// `tests/fixtures`.
+pub fn fixtures() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures")
+}
+
+/// The directory of each recorded release; there is at least one.
+pub fn releases() -> Vec<PathBuf> {
+    let entries = fs::read_dir(fixtures()).unwrap().map(|entry| entry.unwrap().path());
+    let mut releases: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
+    assert!(!releases.is_empty(), "no release is recorded in {}", fixtures().display());
+    releases.sort();
+    releases
+}
