@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    path::Path,
     sync::atomic::{AtomicBool, AtomicU32, Ordering},
     time::Duration,
 };
@@ -10,6 +11,8 @@ use anyhow::ensure;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rcon_lab::Binaries;
 use rcon_tests::{Cluster, IMAGE, Programs, Rconctl, eventually, eventually_within, history::seed, machine_can, older_build};
+
+use crate::upgrade::{LEVEL_1, RELEASE};
 
 /// Containers that run all the time.
 const STEADY: usize = 4;
@@ -163,11 +166,23 @@ fn an_upgrade_to_another_build_loses_no_container_and_no_line_of_a_log() {
     if !machine_can() {
         return;
     }
+    // Other files with the same programs are another build, too, to whoever looks at files.
+    upgrade_from(&older_build(LEVEL_1).unwrap_or_else(|| Binaries::find().unwrap().directory().to_owned()));
+}
+
+#[test]
+fn an_upgrade_from_the_release_loses_no_container_and_no_line_of_a_log() {
+    if !machine_can() {
+        return;
+    }
+    let Some(release) = older_build(RELEASE) else { return };
+    upgrade_from(&release);
+}
+
+fn upgrade_from(old: &Path) {
     let directory = tempfile::tempdir().unwrap();
     let new = Binaries::find().unwrap().directory().to_owned();
-    // Other files with the same programs are another build, too, to whoever looks at files.
-    let old = older_build().unwrap_or_else(|| new.clone());
-    let programs = Programs::of(&old);
+    let programs = Programs::of(old);
     let cluster = Cluster::hosts_with(vec![programs.host()]);
     cluster.init();
     cluster.import_image("h1");

@@ -3,6 +3,11 @@
 use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can, older_build};
 
+/// The last commit whose managers know feature level 1 alone.
+pub const LEVEL_1: &str = "618c8de";
+/// The first release, which every later build must be able to replace (`docs/compatibility.md`).
+pub const RELEASE: &str = "4c19c85";
+
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
 fn level(cluster: &Cluster, host: &str) -> anyhow::Result<u32> {
@@ -77,7 +82,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_one_node_at_a_time_and_loses_noth
     if !machine_can() {
         return;
     }
-    let Some(older) = older_build() else { return };
+    let Some(older) = older_build(LEVEL_1) else { return };
     let programs = [(); 3].map(|()| Programs::of(&older));
     let cluster = cluster(&programs);
     for host in HOSTS {
@@ -103,4 +108,64 @@ fn a_cluster_of_an_earlier_version_is_upgraded_one_node_at_a_time_and_loses_noth
     }
     rises(&cluster, 2);
     cluster.rconctl("h2").run(&["swarm", "update", "--autolock"]).unwrap();
+}
+
+#[test]
+fn a_cluster_of_the_release_is_upgraded_under_traffic_and_no_connection_breaks() {
+    if !machine_can() {
+        return;
+    }
+    let Some(release) = older_build(RELEASE) else { return };
+    let programs = [(); 4].map(|()| Programs::of(&release));
+    let cluster = Cluster::hosts_with(programs.iter().map(Programs::host).collect());
+    // The release's own client is a program written against it: it drives the daemons before and after their upgrade.
+    let client = release.join("rconctl").display().to_string();
+    let released = |host: &str, arguments: &[&str]| -> anyhow::Result<String> {
+        Ok(cluster.lab.run(host, &[&[client.as_str()], arguments].concat())?.success()?)
+    };
+    cluster.init();
+    cluster.join("h2", "manager");
+    cluster.join("h3", "manager");
+    cluster.wait_until_whole(3);
+    cluster.join("h4", "worker");
+    ["h1", "h4"].into_iter().for_each(|host| cluster.import_image(host));
+    let run = |host, name, network, command: &[&str]| -> anyhow::Result<String> {
+        released(host, &[&["run", "-d", "--name", name, "--network", network], command].concat())
+    };
+    released("h1", &["network", "create", "-d", "overlay", "--attachable", "-o", "encrypted", "encrypted"]).unwrap();
+    released("h1", &["network", "create", "-d", "overlay", "--attachable", "plain"]).unwrap();
+    run("h4", "web", "encrypted", &["-p", "8080:80", IMAGE, "httpd", "-f", "-h", "/www"]).unwrap();
+    released("h4", &["network", "connect", "plain", "web"]).unwrap();
+    // Each reader holds one TCP connection, and exits when that breaks.
+    let readers = [("via-encrypted", "encrypted", "web"), ("via-plain", "plain", "web"), ("via-port", "bridge", "10.99.0.14:8080")];
+    for (name, network, server) in readers {
+        let page = format!("http://{server}");
+        eventually("the server answers", || released("h1", &["run", "--rm", "--network", network, IMAGE, "wget", "-qO-", &page]));
+        run("h1", name, network, &[IMAGE, "wget", "-qO-", &format!("{page}/cgi-bin/ticks")]).unwrap();
+    }
+    let pids = || readers.map(|(name, ..)| released("h1", &["inspect", "--format", "{{.State.Pid}}", name]).unwrap());
+    let before = pids();
+
+    for (step, (number, host)) in [(2, "h3"), (3, "h4"), (0, "h1"), (1, "h2")].into_iter().enumerate() {
+        programs[number].upgrade(&cluster, host);
+        eventually("all nodes are ready", || {
+            let states = released("h1", &["node", "ls", "--format", "{{.Status}}"])?;
+            ensure!(states.lines().eq(["Ready"; 4]), "{states}");
+            Ok(())
+        });
+        for manager in HOSTS {
+            agree(&cluster, manager, &format!("step-{step}-{manager}"));
+        }
+        for (name, network, server) in readers {
+            let ticks = || released("h1", &["logs", name]).map(|log| log.lines().count());
+            let seen = ticks().unwrap();
+            eventually(&format!("{name} goes on reading after the upgrade of {host}"), || {
+                ensure!(ticks()? > seen + 2, "it stays at {seen} lines");
+                Ok(())
+            });
+            let page = ["run", "--rm", "--network", network, IMAGE, "wget", "-qO-", &format!("http://{server}")];
+            assert_eq!(eventually("a new container reaches the server", || released("h1", &page)), "a page");
+        }
+        assert_eq!(pids(), before, "a reader has ended");
+    }
 }
