@@ -1,1 +1,48 @@
 //! A missing, empty or older store of records deletes and kills nothing.
+
+use std::fs;
+
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+
+#[test]
+fn the_doctor_reports_what_an_empty_store_sets_aside_and_the_right_store_brings_it_back() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    let id = h1.run(&["run", "-d", "--name", "db", "--network", "none", "-v", "vol:/data", IMAGE, "sleep", "10000"]).unwrap();
+    h1.run(&["exec", "db", "sh", "-c", "echo shared > /data/file; echo own > /own"]).unwrap();
+    let pid = || h1.object(&["container", "inspect", "db"]).unwrap()["State"]["Pid"].clone();
+    let pid_before = pid();
+    let data = cluster.lab.status().unwrap().hosts[0].data_dir.clone();
+    let swap_store = |content: &[u8]| {
+        cluster.lab.kill("h1", None).unwrap();
+        let replaced = fs::read(data.join("engine.redb")).unwrap();
+        fs::write(data.join("engine.redb"), content).unwrap();
+        cluster.lab.start("h1").unwrap();
+        eventually("the daemon answers", || h1.run(&["info"]));
+        replaced
+    };
+    let findings = || -> Vec<String> {
+        let report = h1.finish(&["doctor", "--format", "json"]).unwrap().stdout;
+        report.lines().filter(|line| line.contains(r#""Subject":"records""#)).map(str::to_owned).collect()
+    };
+
+    let current = swap_store(b"");
+    let reported = findings();
+    let [container, volume] = &reported[..] else { panic!("{reported:?}") };
+    let directory = data.join("containers").join(&id).display().to_string();
+    assert!(["`db`", "still running", &directory, "restore"].iter().all(|words| container.contains(words)), "{container}");
+    assert!(volume.contains("rconctl volume create vol"), "{volume}");
+    assert!(fs::read_to_string(cluster.lab.daemon_log("h1")).unwrap().contains(&directory));
+
+    assert_eq!(h1.run(&["run", "--rm", "--network", "none", "-v", "vol:/data", IMAGE, "cat", "/data/file"]).unwrap(), "shared");
+    assert_eq!(findings().len(), 1, "the volume has a record again");
+    assert!(h1.fail(&["volume", "rm", "vol"]).unwrap().contains("db (set aside"));
+
+    swap_store(&current);
+    assert_eq!((pid(), findings()), (pid_before, vec![]));
+    assert_eq!(h1.run(&["exec", "db", "cat", "/own", "/data/file"]).unwrap(), "own\nshared");
+}

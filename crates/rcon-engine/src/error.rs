@@ -241,7 +241,10 @@ impl EngineError {
     #[must_use]
     pub fn failure(&self) -> Failure {
         match self {
-            Self::Image(image) => return image.failure(),
+            Self::Image(image) => {
+                let failure = image.failure();
+                return Failure { hint: self.hint().or(failure.hint), ..failure };
+            }
             Self::Confinement(error) => return error.failure(),
             _ => {}
         }
@@ -323,6 +326,11 @@ impl EngineError {
             Self::Paused(container) => format!("let it go on with `rconctl unpause {container}`"),
             Self::UnknownVolume(_) => "`rconctl volume ls` lists the volumes of this host".into(),
             Self::VolumeDiffers { .. } => "choose another name, or remove that volume first".into(),
+            Self::VolumeInUse { users, .. } | Self::Image(ImageError::InUse { users, .. })
+                if users.iter().any(|user| user.ends_with(crate::unrecorded::NO_RECORD)) =>
+            {
+                "`rconctl doctor` says how to recover or delete a container that is set aside".into()
+            }
             Self::VolumeInUse { users, .. } => format!("remove the containers first: `rconctl rm {}`", users.join(" ")),
             Self::VolumeUsedSince(_) => "try again while no container takes it".into(),
             Self::VolumeHasFiles(_) => "give the name of a new volume".into(),

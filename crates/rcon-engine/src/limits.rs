@@ -63,3 +63,5 @@ pub const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Deepest directory of a container that is walked one level in the other; each level holds two descriptors, and its part of the stack.
 pub const TREE_DEPTH: usize = 400;
+/// How long the store remembers a removed container; file systems write a rename to disk within 30 s.
+pub(crate) const REMOVAL_RETENTION: Duration = Duration::from_secs(120);

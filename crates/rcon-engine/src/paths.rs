@@ -106,6 +106,16 @@ impl ContainerPaths {
         self.config().join("journal")
     }
 
+    /// Its name and dependencies, for the case that its record is lost.
+    pub(crate) fn summary(&self) -> PathBuf {
+        self.0.join("summary.json")
+    }
+
+    /// The summary while the container is being created.
+    pub(crate) fn creation_marker(&self) -> PathBuf {
+        self.0.join("creating.json")
+    }
+
     /// The directory of the log and its rotated files.
     pub(crate) fn log_dir(&self) -> PathBuf {
         self.0.join("log")
@@ -121,3 +131,11 @@ impl ContainerPaths {
 pub(crate) fn containers(data_dir: &Path) -> PathBuf {
     data_dir.join("containers")
 }
+
+/// Where the files of a container wait for their removal.
+pub(crate) fn trash(data_dir: &Path, id: ContainerId) -> PathBuf {
+    containers(data_dir).join(format!("{TRASH}{id}"))
+}
+
+/// How the names of directories begin that wait for their removal.
+pub(crate) const TRASH: &str = "removed-";

@@ -51,6 +51,16 @@ pub(crate) fn decide(record: &ContainerRecord, observed: &Observed, now_ms: u64)
     }
 }
 
+/// The record without a pending stop that was meant for an earlier run than the one found, as an older copy of the store may hold.
+pub(crate) fn without_stale_stop(record: &ContainerRecord, pid: u32, started_ms: u64) -> ContainerRecord {
+    // Process ids repeat, so the time counts too: a record notes a start no earlier than the shim does.
+    let is_same_run = record.pid == Some(pid) && record.started_ms.is_some_and(|noted| started_ms <= noted);
+    if is_same_run || record.kill_at_ms.is_none() {
+        return record.clone();
+    }
+    ContainerRecord { kill_at_ms: None, restarts: record.restarts.started_by_user(), ..record.clone() }
+}
+
 fn ended(exit: &ExitRecord) -> Recovery {
     let started_ms = (exit.started_at_ns > 0).then_some(exit.started_at_ns / 1_000_000);
     Recovery::Ended { exit: exit_of(exit), started_ms }
@@ -115,6 +125,18 @@ mod tests {
                 panic!("not ended")
             };
             assert_eq!((exit.code, exit.oom_killed, exit.finished_ms, started_ms), (3, true, 9, Some(5)));
+        }
+    }
+
+    #[test]
+    fn a_pending_stop_applies_only_to_the_run_that_it_was_meant_for() {
+        let running = record(1, "c").starting(false).unwrap().running(11, 5).unwrap();
+        let stopping = ContainerRecord { kill_at_ms: Some(50), restarts: running.restarts.stopped_by_user(), ..running.clone() };
+        for started_ms in [4, 5] {
+            assert_eq!(without_stale_stop(&stopping, 11, started_ms), stopping);
+        }
+        for (pid, started_ms) in [(12, 5), (11, 20)] {
+            assert_eq!(without_stale_stop(&stopping, pid, started_ms), running);
         }
     }
 

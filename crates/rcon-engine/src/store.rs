@@ -5,6 +5,7 @@
 //! write, and holds what it held before.
 
 use std::{
+    collections::BTreeSet,
     fs::{File, Permissions},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::Path,
@@ -12,10 +13,10 @@ use std::{
 };
 
 use rcon_types::{ContainerId, VolumeName};
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle};
 use tokio::sync::oneshot;
 
-use crate::{error::EngineError, limits::STORE_QUEUE, record::ContainerRecord, volume::VolumeRecord};
+use crate::{error::EngineError, limits::STORE_QUEUE, record::ContainerRecord, removals, volume::VolumeRecord};
 
 /// Id in hexadecimal → record as JSON.
 const CONTAINERS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("containers");
@@ -74,6 +75,8 @@ struct Write {
 /// The store. Dropped, it finishes what waits and closes the file.
 #[derive(Debug)]
 pub(crate) struct Store {
+    /// The containers that had recently been removed when the file was opened.
+    pub(crate) removals: BTreeSet<ContainerId>,
     queue: Option<SyncSender<Write>>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
@@ -84,11 +87,12 @@ impl Store {
         let failed = |source: AnyError| EngineError::Store { action: "open", source };
         let database = open_database(path).map_err(failed)?;
         let records = load(&database).map_err(failed)?;
+        let removals = removals::load(&database).map_err(|error| failed(error.into()))?;
         let (queue, writes) = sync_channel(STORE_QUEUE);
         let path = path.to_owned();
         let thread = std::thread::Builder::new().name("engine-store".into()).spawn(move || write_all(&path, database, &writes));
         let thread = thread.map_err(|error| failed(error.into()))?;
-        Ok((Self { queue: Some(queue), thread: Some(thread) }, records))
+        Ok((Self { removals, queue: Some(queue), thread: Some(thread) }, records))
     }
 
     /// Writes changes, all of them or none; on disk when this returns.
@@ -198,6 +202,9 @@ fn commit(database: &Database, batch: &[Write]) -> Result<(), AnyError> {
         match &change.record {
             Some(record) => drop(table.insert(change.key.as_str(), record.as_slice())?),
             None => drop(table.remove(change.key.as_str())?),
+        }
+        if change.record.is_none() && change.table.name() == CONTAINERS.name() {
+            removals::record(&transaction, &change.key)?;
         }
     }
     transaction.commit()?;

@@ -2,6 +2,7 @@
 
 mod life;
 mod limits;
+mod lost_records;
 mod recovery;
 mod storage;
 mod support;

@@ -190,7 +190,7 @@ fn a_power_off_ends_what_ran_and_clears_what_was_half_done() {
         assert!(engine.inspect(doomed).is_err());
         assert_eq!(engine.list(ListFilter::All).len(), 2);
         assert_eq!(host.leftovers(), Vec::<String>::new());
-        assert!(!dir(&"ab".repeat(32)).exists() && !dir("removed-x").exists());
+        assert!(dir(&"ab".repeat(32)).exists() && !dir("removed-x").exists());
         // What was lost of the created one is only its empty directories.
         host.start(&engine, created).await;
         assert_eq!(within(engine.wait(created)).await.unwrap().code, 0);

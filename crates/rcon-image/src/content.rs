@@ -38,13 +38,19 @@ impl ContentStore {
     /// # Errors
     /// When its directories cannot be made or cleared.
     pub fn open(root: &Path) -> Result<Self, ImageError> {
-        let (blobs, temporary, partial) = (root.join("sha256"), root.join("tmp"), root.join("partial"));
-        for dir in [&blobs, &temporary, &partial] {
+        let store = Self::at(root);
+        let Self { blobs, temporary, partial, .. } = &store;
+        for dir in [blobs, temporary, partial] {
             make_private_dir(dir).map_err(ImageError::io("make", dir))?;
         }
-        clear_dir(&temporary).map_err(ImageError::io("clear", &temporary))?;
-        remove_old(&partial).map_err(ImageError::io("clear", &partial))?;
-        Ok(Self { blobs, temporary, partial, next: AtomicU64::new(0) })
+        clear_dir(temporary).map_err(ImageError::io("clear", temporary))?;
+        remove_old(partial).map_err(ImageError::io("clear", partial))?;
+        Ok(store)
+    }
+
+    /// The store in `root` as it is, for reading.
+    pub(crate) fn at(root: &Path) -> Self {
+        Self { blobs: root.join("sha256"), temporary: root.join("tmp"), partial: root.join("partial"), next: AtomicU64::new(0) }
     }
 
     /// Begins a blob; nobody sees it before it has its name.
@@ -216,6 +222,14 @@ impl Drop for BlobWriter<'_> {
 }
 
 impl SyncedBlob<'_> {
+    pub(crate) fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Gives the blob its name, durably: its digest, which must be `expected` if that is given. Returns it and the size.
     pub(crate) fn name(self, expected: Option<Digest>) -> Result<(Digest, u64), ImageError> {
         if let Some(expected) = expected.filter(|expected| *expected != self.digest) {

@@ -39,12 +39,15 @@ impl IndexFile {
         Self(path)
     }
 
-    /// What the file says; nothing when there is none.
+    /// What the file says; nothing when there is none, or it is empty.
     pub(crate) fn load(&self) -> Result<Vec<IndexEntry>, ImageError> {
         let bytes = match fs::read(&self.0) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             other => other.map_err(ImageError::io("read", &self.0))?,
         };
+        if bytes.is_empty() {
+            return Ok(Vec::new());
+        }
         let damaged = |source| ImageError::Damaged { what: self.0.display().to_string(), source };
         let document: Document = serde_json::from_slice(&bytes).map_err(damaged)?;
         if document.version != VERSION {

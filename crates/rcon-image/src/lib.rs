@@ -17,6 +17,7 @@ mod error;
 mod health;
 mod image;
 mod index;
+mod intents;
 mod layers;
 mod limits;
 mod owners;
@@ -44,7 +45,7 @@ pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest};
 pub use repository::Repository;
 pub use store::{
     Collected, CommitRequest, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest, Imported, Loaded, Names, PruneFilter, Pruned,
-    Removed, Step, Usage,
+    Removed, Step, UnindexedImage, Usage, unindexed_images,
 };
 pub use transfer::{
     BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, RegistryError,

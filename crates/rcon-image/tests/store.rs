@@ -197,6 +197,8 @@ fn layers_that_containers_stand_on_are_no_garbage() {
     let store = open(dir.path());
     store.import(&request("web", &[]), &mut &archive("1")[..]).unwrap();
     let layer = store.resolve("web").unwrap().layers[0];
+    // Without its manifest no image is left on disk, only the layer.
+    fs::remove_file(store.content().path(&store.resolve("web").unwrap().manifest)).unwrap();
     fs::remove_file(dir.path().join("images.json")).unwrap();
     let store = open(dir.path());
     assert!(store.collect_garbage(&[layer]).unwrap().layers.is_empty());
@@ -313,4 +315,45 @@ fn a_link_to_a_file_below_makes_no_bytes_out_of_its_holes() {
     let found = fs::metadata(top.join("other")).unwrap();
     assert_eq!((found.len(), found.nlink()), (size, 2));
     assert!(found.blocks() < 100, "{} blocks", found.blocks());
+}
+
+#[test]
+fn images_missing_from_the_index_are_kept_until_they_are_tagged_or_removed() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let index = dir.path().join("images.json");
+    let store = open(dir.path());
+    store.import(&request("old", &[]), &mut &archive("1")[..]).unwrap();
+    let older = fs::read(&index).unwrap();
+    let sharing = store.import(&request("sharing", &["USER a"]), &mut &archive("1")[..]).unwrap().id;
+    let unwanted = store.import(&request("unwanted", &[]), &mut &archive("2")[..]).unwrap().id;
+    fs::write(&index, older).unwrap();
+
+    let store = open(dir.path());
+    assert_eq!(store.collect_garbage(&[]).unwrap(), Default::default());
+    assert_eq!(store.unindexed().len(), 2);
+    store.remove("old", false, &NOBODY).unwrap();
+    assert_eq!(store.remove(&unwanted.short(), false, &NOBODY).unwrap().deleted, [unwanted, Digest::of(&archive("2"))]);
+    store.tag(&sharing.short(), "back").unwrap();
+    assert!(store.unindexed().is_empty() && open(dir.path()).unindexed().is_empty());
+    assert!(store.dirs_of(&store.resolve("back").unwrap().layers)[0].join("file").exists());
+    store.remove("back", false, &NOBODY).unwrap();
+    assert_empty(dir.path());
+}
+
+#[test]
+fn an_image_that_never_reached_the_index_is_garbage() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    // The index cannot be written, so the import ends as one that is killed just before that step.
+    fs::create_dir(dir.path().join("images.new")).unwrap();
+    open(dir.path()).import(&request("web", &[]), &mut &archive("1")[..]).unwrap_err();
+    let store = open(dir.path());
+    assert!(store.unindexed().is_empty());
+    assert_eq!(store.collect_garbage(&[]).unwrap().layers.len(), 1);
+    assert_empty(dir.path());
 }

@@ -6,7 +6,7 @@ use rcon_types::{ContainerId, ContainerName};
 
 use crate::{
     btrfs,
-    engine::{Engine, Inner, blocking, container::Container, end::remove_all, mounts::Claimed, now_ms},
+    engine::{Engine, Inner, blocking, container::Container, mounts::Claimed, now_ms},
     error::EngineError,
     event::EventKind,
     names::random_name,
@@ -15,6 +15,7 @@ use crate::{
     request::{CreateRequest, Created},
     root::{ContainerRoot, Storage, StorageDriver},
     store::Change,
+    summary::Summary,
 };
 
 /// Tries to find a free random name.
@@ -60,9 +61,8 @@ impl Inner {
             }
             Err(error) => {
                 self.table().release(&name, id);
-                let paths = self.paths(id);
                 // What is left is cleared at the next opening.
-                let _ = blocking(move || remove_all(paths.dir())).await;
+                let _ = self.delete_directory(id).await;
                 Err(error)
             }
         }
@@ -111,13 +111,15 @@ impl Inner {
     /// The directories and the record, at the same time: neither is of use without the other, and a half is cleared.
     async fn put_down(&self, record: &ContainerRecord, claimed: &Claimed) -> Result<(), EngineError> {
         let root = self.root(record);
+        let (paths, summary) = (root.paths.clone(), Summary::of(record));
+        let make = move || summary.begin_creation(&root.paths).and_then(|()| make_dirs(&root));
         if claimed.needs_filling() {
-            let root = root.clone();
-            blocking(move || make_dirs(&root)).await?;
+            blocking(make.clone()).await?;
             self.fill_volumes(record, claimed).await?;
         }
         let changes = claimed.changes()?.into_iter().chain([Change::put(record)?]).collect();
-        let (dirs, stored) = tokio::join!(blocking(move || make_dirs(&root)), self.write(changes));
+        let (dirs, stored) = tokio::join!(blocking(make), self.write(changes));
+        let dirs = if dirs.is_ok() && stored.is_ok() { blocking(move || Summary::finish_creation(&paths)).await } else { dirs };
         if dirs.is_err() && stored.is_ok() {
             self.write(claimed.removals().chain([Change::remove(record.id)]).collect()).await?;
         }

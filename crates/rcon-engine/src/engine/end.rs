@@ -1,6 +1,6 @@
 //! The end of a container: noticing it, clearing up after it, and removing it.
 
-use std::{fs, io, path::Path, path::PathBuf, sync::Arc};
+use std::{fs, io, path::Path, sync::Arc};
 
 use rcon_oci::shim::{Request, Response, RunDirectory};
 use rcon_types::ContainerId;
@@ -18,7 +18,7 @@ use crate::{
     limits::{KILL_DEADLINE, RECONNECT_INTERVAL},
     mounts::MountPoint,
     overlay::unmount_container,
-    paths::containers,
+    paths::trash,
     quota,
     record::{ContainerRecord, Exit},
     recovery::{Recovery, decide, exit_of},
@@ -271,14 +271,6 @@ impl Inner {
         Ok(())
     }
 }
-
-/// Where the files of a container wait for their removal.
-pub(super) fn trash(data_dir: &Path, id: ContainerId) -> PathBuf {
-    containers(data_dir).join(format!("{TRASH}{id}"))
-}
-
-/// How the names of directories begin that wait for their removal.
-pub(super) const TRASH: &str = "removed-";
 
 /// Removes a directory with all in it; one that is not there is no error.
 pub(super) fn remove_all(path: &Path) -> Result<(), EngineError> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rcon_image::{ImageStore, ImportRequest, Imported, Loaded, Platform, PruneFilter, Pruned, Removed, Usage};
+use rcon_image::{ImageId, ImageStore, ImportRequest, Imported, Loaded, Platform, PruneFilter, Pruned, Removed, Usage};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     sync::mpsc,
@@ -91,8 +91,9 @@ impl Engine {
         let _image_use = self.inner.image_use.write().await;
         let inner = self.inner.clone();
         blocking(move || {
-            let layers = inner.table().layers();
-            let done = work(&inner.images, &Usage { users: &|id| inner.table().users(id), layers: &layers });
+            let layers = [inner.table().layers(), inner.unrecorded.layers.clone()].concat();
+            let users = |id: &ImageId| [inner.table().users(id), inner.unrecorded.image_users(id)].concat();
+            let done = work(&inner.images, &Usage { users: &users, layers: &layers });
             sweep(&inner.snapshots, &inner.images);
             done
         })

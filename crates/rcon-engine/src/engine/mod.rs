@@ -18,6 +18,7 @@ mod open;
 mod pause;
 mod probe;
 mod rename;
+mod set_aside;
 mod start;
 mod stats;
 mod stop;
@@ -56,6 +57,7 @@ use crate::{
     shim::ShimProgram,
     snapshots::Snapshots,
     store::{Change, Store},
+    unrecorded::Unrecorded,
     volume::VolumeRecord,
 };
 
@@ -111,6 +113,7 @@ struct Inner {
     volumes: Arc<Volumes>,
     store: tokio::sync::RwLock<Option<Store>>,
     table: Mutex<Table>,
+    unrecorded: Unrecorded,
     events: broadcast::Sender<Event>,
     volume_events: broadcast::Sender<VolumeEvent>,
     stopping: CancellationToken,

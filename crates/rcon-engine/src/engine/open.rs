@@ -8,21 +8,14 @@ use std::{
 };
 
 use rcon_image::{ImageStore, ImageStoreOptions, UnpackLimits};
-use rcon_types::ContainerId;
 use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     btrfs::is_btrfs,
     engine::{
-        Engine, EngineOptions, Inner, blocking,
-        container::Container,
-        create::make_dirs,
-        end::{TRASH, remove_all, trash},
-        images::sweep,
-        now_ms,
-        table::Table,
-        volumes::Volumes,
+        Engine, EngineOptions, Inner, blocking, container::Container, create::make_dirs, end::remove_all, images::sweep, now_ms,
+        table::Table, volumes::Volumes,
     },
     error::EngineError,
     host,
@@ -30,15 +23,15 @@ use crate::{
     limits::EVENTS,
     lock::DirectoryLock,
     mounts::MountPoint,
-    overlay::unmount_container,
-    paths::containers,
+    paths::{containers, trash},
     record::{ContainerRecord, ContainerState},
-    recovery::{Recovery, decide},
+    recovery::{Recovery, decide, without_stale_stop},
     restart::Occasion,
     root::{StorageDriver, try_remap},
-    shim::{ShimProgram, observe},
+    shim::{Observed, ShimProgram, is_running, observe},
     snapshots::Snapshots,
-    store::{Records, Store},
+    store::Store,
+    unrecorded::{Scan, scan},
 };
 
 impl Engine {
@@ -49,7 +42,8 @@ impl Engine {
     pub async fn open(options: EngineOptions) -> Result<Self, EngineError> {
         let (inner, records) = blocking(move || Inner::load(options)).await?;
         let inner = Arc::new(inner);
-        inner.clear_strangers(&records).await?;
+        inner.finish_recorded_removals().await?;
+        inner.protect_set_aside().await;
         for record in records {
             let name = record.name.clone();
             if let Err(error) = inner.recover(record).await {
@@ -79,15 +73,17 @@ impl Inner {
             check_remap(&options, remap)?;
         }
         let shim = ShimProgram::load(&options.shim_binary)?;
-        let (store, Records { containers: records, volumes }) = Store::open(&data_dir.join("engine.redb"))?;
-        let volumes = Volumes::open(data_dir, volumes)?;
+        let (store, records) = Store::open(&data_dir.join("engine.redb"))?;
+        let volumes = Volumes::open(data_dir, records.volumes.clone())?;
         let images = ImageStore::open(ImageStoreOptions {
             data_dir: data_dir.clone(),
             unpacker: options.unpacker.clone(),
             limits: UnpackLimits::default(),
         })?;
+        let unrecorded = scan(Scan { data_dir, run_dir: &options.run_dir, records: &records, removals: &store.removals, images: &images })?;
+        let records = records.containers;
         // What an interrupted import or removal left.
-        let in_use: Vec<_> = records.iter().flat_map(|record| record.layers.clone()).collect();
+        let in_use: Vec<_> = records.iter().flat_map(|record| &record.layers).chain(&unrecorded.layers).copied().collect();
         if let Err(error) = images.collect_garbage(&in_use) {
             tracing::warn!(error = %error.failure(), "content that no image refers to could not be removed");
         }
@@ -102,6 +98,7 @@ impl Inner {
             volumes: Arc::new(volumes),
             store: tokio::sync::RwLock::new(Some(store)),
             table: Mutex::new(Table::default()),
+            unrecorded,
             events: broadcast::channel(EVENTS).0,
             volume_events: broadcast::channel(EVENTS).0,
             stopping: CancellationToken::new(),
@@ -110,42 +107,6 @@ impl Inner {
             options,
         };
         Ok((inner, records))
-    }
-
-    /// Takes away what belongs to no container: shims, directories, and what waited for its removal.
-    async fn clear_strangers(&self, records: &[ContainerRecord]) -> Result<(), EngineError> {
-        let is_known = |id: &ContainerId| records.iter().any(|record| record.id == *id);
-        for name in names(&shims(&self.options.run_dir))? {
-            if let Ok(id) = name.parse::<ContainerId>()
-                && !is_known(&id)
-            {
-                tracing::warn!(%id, "a shim of no container is dismissed");
-                match self.dismiss(id).await {
-                    Ok(()) => self.drop_run_directory(id).await,
-                    Err(error) => tracing::error!(%id, error = %error.failure(), "a shim of no container could not be cleared away"),
-                }
-            }
-        }
-        let data_dir = self.options.data_dir.clone();
-        for name in names(&containers(&data_dir))? {
-            let is_leftover = match name.strip_prefix(TRASH) {
-                // With its record still there, the removal is finished with the container.
-                Some(id) => !id.parse().is_ok_and(|id| is_known(&id)),
-                None => !name.parse().is_ok_and(|id| is_known(&id)),
-            };
-            if is_leftover {
-                tracing::info!(name, "the files of a removed container are removed");
-                let dir = containers(&data_dir).join(&name);
-                let removed = blocking(move || {
-                    unmount_container(&dir)?;
-                    remove_all(&dir)
-                });
-                if let Err(error) = removed.await {
-                    tracing::error!(name, error = %error.failure(), "the files of a removed container could not be removed");
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Makes a container be what its record and its shim say together.
@@ -160,20 +121,30 @@ impl Inner {
         }
         let work = container.work.lock().await;
         let was_removed = trash(&self.options.data_dir, id).exists();
-        if was_removed || container.record().state == ContainerState::Removing {
+        // Without a directory, the record may be that of a container removed long ago, whose volumes were kept on purpose.
+        let has_directory = self.paths(id).dir().exists();
+        if was_removed || (container.record().state == ContainerState::Removing && !is_running(&self.run_directory(id))) {
             let doomed = trash(&self.options.data_dir, id);
             // Its directory may have been renamed already; remove() renames what is there over an empty name.
             blocking(move || remove_all(&doomed)).await?;
             self.rest(&container).await?;
-            let volumes = container.record().auto_remove;
+            let volumes = container.record().auto_remove && (was_removed || has_directory);
             return self.remove(&container, &work, volumes).await;
         }
         let observed = observe(&self.run_directory(id)).await;
+        if !has_directory && observed == Observed::Absent && container.record().goes_after_its_end() && container.record().run > 0 {
+            container.change(|record| Ok(ContainerRecord { state: ContainerState::Removing, ..record.clone() }))?;
+            return self.remove(&container, &work, false).await;
+        }
+        if has_directory {
+            self.refresh_summary(&container.record()).await;
+        }
         let decision = decide(&container.record(), &observed, now_ms());
         tracing::debug!(container = %container.name(), ?decision, "found");
         match decision {
             Recovery::Adopt { pid, started_ms } => {
                 let paused = self.is_frozen(id).await;
+                container.change(|record| Ok(without_stale_stop(record, pid, started_ms)))?;
                 let record = container.change(|record| Ok(ContainerRecord { paused, ..adopted(record, pid, started_ms) }))?;
                 self.adopt_volumes(&record).await;
                 self.wake_if_left(&container).await;
@@ -248,9 +219,4 @@ fn adopted(record: &ContainerRecord, pid: u32, started_ms: u64) -> ContainerReco
 
 fn shims(run_dir: &Path) -> PathBuf {
     run_dir.join("shim")
-}
-
-fn names(dir: &Path) -> Result<Vec<String>, EngineError> {
-    let entries = fs::read_dir(dir).map_err(EngineError::io("read", dir))?;
-    Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
 }

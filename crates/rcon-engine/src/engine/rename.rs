@@ -22,6 +22,7 @@ impl Engine {
             inner.table().release(&name, id);
             return Err(error);
         }
+        inner.refresh_summary(&next).await;
         let from = container.record().name.clone();
         container.change(|record| Ok(ContainerRecord { name, ..record.clone() }))?;
         inner.table().release(&from, id);

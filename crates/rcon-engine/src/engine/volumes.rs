@@ -133,7 +133,8 @@ impl Inner {
         let table = self.table();
         // One that is being created has no name yet that anybody could find, a backup never has.
         let name = |id: ContainerId| {
-            table.get(id).map_or_else(|| "a backup or a container that is being created".to_owned(), |container| container.name())
+            let name = table.get(id).map(|container| container.name()).or_else(|| self.unrecorded.label(id));
+            name.unwrap_or_else(|| "a backup or a container that is being created".to_owned())
         };
         containers.into_iter().map(name).collect()
     }
@@ -148,6 +149,9 @@ impl Inner {
             }
             let VolumeRecord { driver, options, .. } = volume.record.clone();
             return Err(EngineError::VolumeDiffers { name: name.to_string(), driver, options });
+        }
+        if self.is_volume_set_aside(&name) {
+            return self.register_volume(name, request).await;
         }
         let anonymous = request.name.is_none();
         let volume = self.prepare_volume(VolumeRequest { name: Some(name), ..request }, anonymous).await?;

@@ -6,6 +6,6 @@ mod program;
 mod session;
 
 pub(crate) use connection::{ShimConnection, ShimError};
-pub(crate) use observe::{Observed, observe};
+pub(crate) use observe::{Observed, is_running, observe};
 pub(crate) use program::{ShimProgram, StartFailure};
 pub(crate) use session::{Input as ShimInput, Output as ShimOutput, channels};

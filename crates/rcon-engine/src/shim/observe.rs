@@ -53,6 +53,11 @@ pub(crate) async fn observe(run: &RunDirectory) -> Observed {
     Observed::Dead { exit: exit_record(run) }
 }
 
+/// Whether a shim lives and its container has not ended. Neither talks to the shim nor harms it.
+pub(crate) fn is_running(run: &RunDirectory) -> bool {
+    is_locked(&run.pid_file()) && !run.exit_file().exists()
+}
+
 /// The exit that a shim has left.
 pub(crate) fn exit_record(run: &RunDirectory) -> Option<ExitRecord> {
     let bytes = fs::read(run.exit_file()).ok()?;

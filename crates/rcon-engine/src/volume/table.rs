@@ -40,6 +40,11 @@ impl Volume {
         self.generation.fetch_add(1, Ordering::SeqCst);
     }
 
+    /// Adds a holder to a volume that nobody can be removing.
+    pub(crate) fn add_holder(&self, container: ContainerId) {
+        self.lock().insert(container);
+    }
+
     /// The containers that have it among their mounts, running or not.
     pub(crate) fn holders(&self) -> BTreeSet<ContainerId> {
         self.lock().clone()

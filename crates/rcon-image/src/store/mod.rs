@@ -10,10 +10,11 @@ mod load;
 mod publish;
 mod remove;
 mod save;
+mod unindexed;
 
 use std::{
     cmp::Reverse,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
@@ -25,6 +26,7 @@ pub use load::Loaded;
 pub(crate) use load::{is_index, platforms};
 pub use publish::Names;
 pub use remove::{Collected, PruneFilter, Pruned, Removed, Usage};
+pub use unindexed::{UnindexedImage, unindexed_images};
 
 use crate::{
     content::{BlobWriter, ContentStore},
@@ -34,6 +36,7 @@ use crate::{
     health::health,
     image::{Defaults, Image, created_ms, defaults},
     index::{IndexEntry, IndexFile},
+    intents::DiscardIntents,
     layers::LayerStore,
     limits::UnpackLimits,
     pins::{PinTable, Pins},
@@ -64,6 +67,11 @@ pub struct ImageStore {
     images: Mutex<BTreeMap<ImageId, Arc<Image>>>,
     /// Entries of the index whose documents cannot be read; kept until somebody removes them by name.
     damaged: Mutex<Vec<IndexEntry>>,
+    /// The manifests of the index as it was last read or written.
+    indexed: Mutex<BTreeSet<Digest>>,
+    /// Images on disk that the index does not have.
+    unindexed: Mutex<Vec<UnindexedImage>>,
+    intents: DiscardIntents,
     /// Shared for the moment in which content gets its name and is pinned; taken alone by what removes content.
     sweep: RwLock<()>,
     pins: Arc<PinTable>,
@@ -85,7 +93,11 @@ impl ImageStore {
         let index = IndexFile::new(data_dir.join("images.json"));
         let mut images = BTreeMap::new();
         let mut damaged = Vec::new();
-        for entry in index.load()? {
+        let entries = index.load()?;
+        let indexed: BTreeSet<Digest> = entries.iter().map(|entry| entry.manifest).collect();
+        let intents = DiscardIntents::new(&data_dir);
+        intents.withdraw(|manifest| indexed.contains(manifest))?;
+        for entry in entries {
             let manifest = entry.manifest;
             match load_image(&content, &layers, entry.clone()) {
                 Ok(image) => {
@@ -103,6 +115,9 @@ impl ImageStore {
             index,
             images: Mutex::new(images),
             damaged: Mutex::new(damaged),
+            indexed: Mutex::new(indexed),
+            unindexed: Mutex::new(unindexed_images(&data_dir)?),
+            intents,
             sweep: RwLock::new(()),
             pins: Arc::default(),
             unpacking: Turns::default(),
@@ -189,6 +204,9 @@ impl ImageStore {
     pub(crate) fn commit(&self, pins: &Pins, blob: BlobWriter<'_>, expected: Option<Digest>) -> Result<(Digest, u64), ImageError> {
         let synced = blob.sync()?;
         let _sweep = self.sweep.read().unwrap_or_else(PoisonError::into_inner);
+        if !self.content.contains(&synced.digest()) && unindexed::parse_manifest(synced.path()).is_some() {
+            self.intents.record([&synced.digest()])?;
+        }
         let (digest, bytes) = synced.name(expected)?;
         pins.add(digest);
         Ok((digest, bytes))
@@ -216,7 +234,17 @@ impl ImageStore {
             references: image.references.clone(),
             digests: image.digests.clone(),
         });
-        self.index.save(whole.chain(self.damaged().iter().cloned()).collect())
+        let entries: Vec<IndexEntry> = whole.chain(self.damaged().iter().cloned()).collect();
+        let next: BTreeSet<Digest> = entries.iter().map(|entry| entry.manifest).collect();
+        let mut indexed = self.indexed.lock().unwrap_or_else(PoisonError::into_inner);
+        self.intents.record(indexed.difference(&next))?;
+        self.index.save(entries)?;
+        *indexed = next;
+        self.lock_unindexed().retain(|image| !indexed.contains(&image.manifest));
+        if let Err(error) = self.intents.withdraw(|manifest| indexed.contains(manifest)) {
+            tracing::warn!(%error, "an indexed image is still marked as discardable; the next start removes the mark");
+        }
+        Ok(())
     }
 }
 

@@ -119,6 +119,9 @@ impl ImageStore {
     /// When there is no such image, or the name is none.
     pub fn tag(&self, image: &str, name: &str) -> Result<Reference, ImageError> {
         let name: Reference = name.parse()?;
+        if matches!(self.resolve(image), Err(ImageError::Unknown(_))) {
+            self.reindex(image)?;
+        }
         let mut images = self.images();
         let (image, _) = super::find(&images, image)?;
         let mut next = images.clone();

@@ -76,7 +76,11 @@ impl ImageStore {
         let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
         let mut images = self.images();
         let (image, name) = match find(&images, text) {
-            Err(error) => return self.remove_damaged(&images, text).unwrap_or(Err(error)),
+            Err(error) => {
+                let unindexed = self.find_unindexed(text).filter(|_| matches!(error, ImageError::Unknown(_)));
+                let remove_unindexed = || unindexed.map(|image| self.remove_unindexed(&image, &images, usage));
+                return self.remove_damaged(&images, text).or_else(remove_unindexed).unwrap_or(Err(error));
+            }
             Ok(found) => found,
         };
         let users = (usage.users)(&image.id);
@@ -148,7 +152,8 @@ impl ImageStore {
         let images = self.images();
         let has =
             |image: &Arc<Image>| read_manifest(&self.content, &image.manifest).map_or(true, |manifest| blobs(&manifest).contains(blob));
-        if !self.pins.all().contains(blob) && !images.values().any(has) {
+        let is_set_aside = self.lock_unindexed().iter().any(|image| image.blobs.contains(blob));
+        if !is_set_aside && !self.pins.all().contains(blob) && !images.values().any(has) {
             // What is left is found by the next collection.
             let _ = self.content.remove(blob);
         }
@@ -163,7 +168,7 @@ impl ImageStore {
     }
 
     /// Removes what neither an image nor an operation under way refers to. The caller holds `sweep` alone.
-    fn collect(&self, images: &BTreeMap<ImageId, Arc<Image>>, keep: &[Digest]) -> Result<Collected, ImageError> {
+    pub(super) fn collect(&self, images: &BTreeMap<ImageId, Arc<Image>>, keep: &[Digest]) -> Result<Collected, ImageError> {
         if !self.damaged().is_empty() {
             tracing::warn!("no garbage is collected while a damaged image is there: what it refers to is not known");
             return Ok(Collected::default());
@@ -174,6 +179,10 @@ impl ImageStore {
         for image in images.values() {
             used_blobs.extend([image.id, image.manifest]);
             used_blobs.extend(blobs(&read_manifest(&self.content, &image.manifest)?));
+            used_layers.extend(&image.layers);
+        }
+        for image in self.lock_unindexed().iter() {
+            used_blobs.extend(&image.blobs);
             used_layers.extend(&image.layers);
         }
         let mut collected = Collected::default();
@@ -187,6 +196,7 @@ impl ImageStore {
             self.layers.remove(&layer)?;
             collected.layers.push(layer);
         }
+        self.intents.withdraw(|manifest| !self.content.contains(manifest))?;
         Ok(collected)
     }
 }

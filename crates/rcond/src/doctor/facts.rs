@@ -19,6 +19,7 @@ use nix::{
     sched::{CloneFlags, unshare},
     sys::{statfs, statvfs::statvfs},
 };
+use rcon_engine::{SetAside, read_set_aside};
 use rcon_netplan::{
     foreign::{Obstacle, obstacles},
     names::HOST_LINK,
@@ -59,6 +60,8 @@ pub struct Facts {
     pub neighbours: Option<u64>,
     /// Where containers and the cluster's state are kept.
     pub disk: Disk,
+    /// Containers, volumes and images that are on disk without a record.
+    pub set_aside: Vec<SetAside>,
 }
 
 /// One of the cluster's ports.
@@ -116,6 +119,7 @@ impl Facts {
             clock: clock(),
             neighbours: number("/proc/sys/net/ipv4/neigh/default/gc_thresh3"),
             disk: disk(&config.data_dir),
+            set_aside: read_set_aside(&config.run_dir),
         }
     }
 }

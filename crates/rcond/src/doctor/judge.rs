@@ -68,6 +68,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     findings.extend(ports(facts));
     findings.extend(firewall(facts));
     findings.push(disk(&facts.disk));
+    findings.extend(facts.set_aside.iter().map(|item| Finding::bad("records", Verdict::Warning, item.message(), item.remedy())));
     findings.extend(clock(facts));
     findings.extend(neighbours(facts));
     findings.extend(hostname(facts));
