@@ -56,7 +56,7 @@ pub struct Flags {
     /// Where Prometheus reads metrics, at /metrics; nowhere, if none is set
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_address: Option<SocketAddr>,
-    /// Whether packets of encrypted networks are sealed several at once, where the processor can
+    /// Whether packets of encrypted networks are sealed several at once, where the processor can; off by default
     #[arg(long, value_name = "BOOL")]
     batch_cipher: Option<bool>,
     /// How the log looks
@@ -162,7 +162,7 @@ impl Config {
             },
             publish_address: flags.publish_address.or(file.publish_address),
             metrics_address: flags.metrics_address.or(file.metrics_address),
-            batch_cipher: flags.batch_cipher.or(file.batch_cipher).unwrap_or(true),
+            batch_cipher: flags.batch_cipher.or(file.batch_cipher).unwrap_or(false),
         };
         config.check()?;
         Ok(config)
@@ -205,6 +205,18 @@ mod tests {
         let config = load("data_dir = \"/a\"\nrun_dir = \"/b\"", &["--run-dir", "/c"]).unwrap();
         assert_eq!((config.data_dir, config.run_dir), (PathBuf::from("/a"), PathBuf::from("/c")));
         assert_eq!(config.raft_timing_ms, [100, 400, 800]);
+    }
+
+    #[test]
+    fn the_batch_cipher_is_off_unless_the_file_or_a_flag_turns_it_on() {
+        for (file, flags, expected) in [
+            ("", &[][..], false),
+            ("batch_cipher = true", &[], true),
+            ("", &["--batch-cipher=true"], true),
+            ("batch_cipher = true", &["--batch-cipher=false"], false),
+        ] {
+            assert_eq!(load(file, flags).unwrap().batch_cipher, expected, "{file} {flags:?}");
+        }
     }
 
     #[test]
