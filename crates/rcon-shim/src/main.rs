@@ -11,11 +11,15 @@ mod run;
 mod seal;
 mod signals;
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{ffi::OsString, io::Write, process::ExitCode};
+
+/// The static init that `build.rs` made; empty where this program is static and so is its own init.
+const STATIC_INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/init"));
 
 const USAGE: &str = "usage: rcon-shim run --id ID --bundle DIR --run-dir DIR [--log FILE] [--runtime FILE] [--stdin] [--stdin-once]
        rcon-shim oci [--root DIR] [--log FILE] create|start|state|kill|delete|exec … ID
-       rcon-shim init -- COMMAND…";
+       rcon-shim init -- COMMAND…
+       rcon-shim export-init";
 
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
@@ -26,6 +30,10 @@ fn main() -> ExitCode {
         Some("oci") => sealed(|| oci::main(rest)),
         // As the container's init it is called with `--` and the command, see `rcon_oci::INIT_DESTINATION`.
         Some("init" | "--") => init::main(rest),
+        Some(rcon_oci::shim::EXPORT_INIT) => {
+            let mut output = std::io::stdout();
+            output.write_all(STATIC_INIT).and_then(|()| output.flush()).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+        }
         Some("--version" | "version") => {
             println!("rcon-shim {}, protocol {}", env!("CARGO_PKG_VERSION"), rcon_oci::shim::PROTOCOL_VERSION);
             ExitCode::SUCCESS

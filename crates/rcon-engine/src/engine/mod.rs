@@ -54,7 +54,7 @@ use crate::{
     record::ContainerRecord,
     request::{ListFilter, NetworkFiles},
     root::{ContainerRoot, StorageDriver},
-    shim::ShimProgram,
+    shim::{InitProgram, ShimProgram},
     snapshots::Snapshots,
     store::{Change, Store},
     unrecorded::Unrecorded,
@@ -106,6 +106,7 @@ struct Inner {
     options: EngineOptions,
     host: HostFacts,
     shim: ShimProgram,
+    init: InitProgram,
     images: Arc<ImageStore>,
     /// Read while a container of an image comes to be, written while an image goes.
     image_use: tokio::sync::RwLock<()>,

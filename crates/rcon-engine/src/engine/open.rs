@@ -28,7 +28,7 @@ use crate::{
     recovery::{Recovery, decide, without_stale_stop},
     restart::Occasion,
     root::{StorageDriver, try_remap},
-    shim::{Observed, ShimProgram, is_running, observe},
+    shim::{InitProgram, Observed, ShimProgram, is_running, observe},
     snapshots::Snapshots,
     store::Store,
     unrecorded::{Scan, scan},
@@ -92,6 +92,7 @@ impl Inner {
         let inner = Self {
             host: host::facts(),
             shim,
+            init: InitProgram::new(&options.shim_binary, data_dir),
             images: Arc::new(images),
             image_use: tokio::sync::RwLock::new(()),
             snapshots: Arc::new(snapshots),

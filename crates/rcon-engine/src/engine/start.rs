@@ -53,7 +53,7 @@ struct Preparation {
     volumes: Arc<Volumes>,
     cgroup_parent: PathBuf,
     /// The program that a container with `init` has first.
-    init: PathBuf,
+    init: Option<PathBuf>,
     joined: Joined,
     host: HostFacts,
     /// Whose numbers its users get on the host; none: their own.
@@ -109,7 +109,7 @@ impl Inner {
             files: networked.files,
             volumes: self.volumes.clone(),
             cgroup_parent: self.options.cgroup_parent.clone(),
-            init: self.options.shim_binary.clone(),
+            init: None,
             joined: Joined::default(),
             host: self.host.clone(),
             // Nobody else's root may use the host's network.
@@ -148,6 +148,9 @@ impl Inner {
         let record = preparation.record.clone();
         let (run, paths) = (preparation.run.clone(), preparation.own.paths.clone());
         preparation.joined = self.joined(&record).await.map_err(|error| failure_of(&error))?;
+        if record.init {
+            preparation.init = Some(self.init.path(&self.shim).await.map_err(|error| failure_of(&error))?);
+        }
         self.mount_volumes(&record).await.map_err(|error| failure_of(&error))?;
         blocking(move || preparation.prepare()).await.map_err(|error| failure_of(&error))?;
         let options = ShimOptions {
@@ -242,7 +245,7 @@ impl Preparation {
         let is_own = |text: &String| specification.env.iter().any(|own| own.split('=').next() == text.split('=').next());
         let told: Vec<String> = files.env.iter().filter(|text| !is_own(text)).cloned().collect();
         specification.env.splice(0..0, told);
-        specification.init = record.init.then_some(init);
+        specification.init = init;
         specification.mounts = runtime_mounts(&record.mounts, paths, &volumes, remap.as_ref())?;
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });
         confine(&mut specification, &record, &joined, &root)?;

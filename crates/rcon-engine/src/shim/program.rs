@@ -95,16 +95,18 @@ impl ShimProgram {
         }
     }
 
+    /// A command that runs the sealed copy.
+    pub(super) fn command(&self) -> Command {
+        let mut command = Command::new(format!("/proc/self/fd/{}", self.0.as_raw_fd()));
+        command.arg0("rcon-shim").env_clear().env("PATH", PATH).current_dir("/").stdin(Stdio::null());
+        command
+    }
+
     fn spawn(&self, options: &ShimOptions) -> std::io::Result<Child> {
         let run = RunDirectory::new(&options.run_dir);
         let log = OpenOptions::new().create(true).append(true).open(run.shim_log())?;
-        Command::new(format!("/proc/self/fd/{}", self.0.as_raw_fd()))
-            .arg0("rcon-shim")
+        self.command()
             .args(options.to_args())
-            .env_clear()
-            .env("PATH", PATH)
-            .current_dir("/")
-            .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log)
             // A signal to the daemon's group (Ctrl-C) is not for it.

@@ -37,3 +37,6 @@ pub const LINGER_MS: u64 = 5_000;
 /// How often the shim's copy in memory is tried to be sealed. The kernel waits 150 ms for pages that it holds itself, to move them for one, and
 /// then says `EBUSY` (`memfd_wait_for_pins` in `mm/memfd.c`).
 pub const SEAL_ATTEMPTS: usize = 20;
+
+/// The argument for which a shim prints a static init for containers; a shim that is static itself prints nothing.
+pub const EXPORT_INIT: &str = "export-init";
