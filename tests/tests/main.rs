@@ -2,6 +2,7 @@
 
 mod addresses;
 mod architecture;
+mod arguments;
 mod authority;
 mod backups;
 mod closed;

@@ -175,7 +175,16 @@ pub(crate) fn specification(
         network: Namespace::Path(namespace.to_owned()),
         cgroup_path: cgroup(record, cgroup_parent),
         labels: BTreeMap::clone(&record.labels),
-        ..ContainerSpec::new(record.id.to_string(), paths.merged(), record.args.clone())
+        ..ContainerSpec::new(record.id.to_string(), paths.merged(), without_separator(&record.args).to_vec())
+    }
+}
+
+/// Drops a `--` that stands before a program or its options, as in `run IMAGE -- ls` on an image without an entrypoint. Scripts use it as a
+/// separator, and no program has that name. After an entrypoint it is an ordinary argument.
+pub(crate) fn without_separator(words: &[String]) -> &[String] {
+    match words {
+        [first, rest @ ..] if first == "--" && !rest.is_empty() => rest,
+        _ => words,
     }
 }
 

@@ -8,7 +8,7 @@ use clap::{
     error::ErrorKind,
 };
 
-use crate::Cli;
+use crate::{Cli, passthrough};
 
 /// What was typed. Help, or what is wrong, is printed here; the code to end with is the error.
 pub fn read() -> Result<Cli, ExitCode> {
@@ -59,7 +59,9 @@ pub fn described() -> Command {
     without_empty_defaults(whole())
 }
 
-fn parse(words: Vec<OsString>) -> Result<Cli, Error> {
+/// Parses a command line, including the program's name.
+pub fn parse(mut words: Vec<OsString>) -> Result<Cli, Error> {
+    passthrough::end_flags(&Cli::command(), &mut words);
     match Cli::try_parse_from(&words) {
         Err(error) if error.kind() == ErrorKind::DisplayHelp => Err(described().try_get_matches_from(words).err().unwrap_or(error)),
         // Tried only now, so that help shows switches as they are usually written.

@@ -9,6 +9,7 @@ mod detach_keys;
 mod grammar;
 mod manual;
 mod output;
+mod passthrough;
 mod reference;
 mod report;
 mod secret;

@@ -42,7 +42,7 @@ impl Engine {
         let mut command = Command::new("ps");
         match options {
             [] => command.arg("-ef"),
-            options => command.args(options),
+            options => command.args(crate::plan::without_separator(options)),
         };
         let command = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output();
         let failed = |reason: String| EngineError::Ps { reason };

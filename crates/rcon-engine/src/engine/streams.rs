@@ -118,7 +118,7 @@ impl Inner {
             }
         };
         let process = ExecProcess {
-            args: request.command,
+            args: crate::plan::without_separator(&request.command).to_vec(),
             env,
             cwd: Some(request.workdir).filter(|dir| !dir.is_empty()),
             user,
