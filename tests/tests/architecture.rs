@@ -1,5 +1,7 @@
 //! Who may use whom: the table of the design as data, held against what Cargo says; and the shape of the files.
 
+mod agent;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -18,41 +18,50 @@ use rcon_rpc::{
         swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
     },
 };
-use rcon_types::{ContainerId, Failure, FailureKind, Mtu, Revision};
+use rcon_types::{ContainerId, Failure, FailureKind, Revision};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use crate::{
     api::{
-        ContainersService, DiskUsageService, FilesService, HostNetworksService, ImagesService, SetLogFilter, SwarmService, SystemService,
-        VolumesService,
+        ContainersService, DiskUsageService, FilesService, HostNetworksService, ImagesService, NodeVolumesService, SetLogFilter,
+        SwarmService, SystemService, VolumesService,
     },
-    attachments::Attachments,
-    blobs::{BlobsService, ClusterImages, Members},
-    caretaker::Caretaker,
-    cluster_side::ClusterSide,
-    cni::Plugs,
-    doctor::{DiagnosisParts, DiagnosisService, DoctorService},
+    cluster::{
+        cluster_side::ClusterSide,
+        members::Members,
+        membership::Membership,
+        parts::Parts,
+        recall::{self, RecallService},
+    },
     events::{EventLog, follow_containers, follow_volumes},
-    figures::{self, Figures},
     file,
-    health::Health,
-    helpers::Helper,
     host::Facts,
-    ledger::Ledger,
     limits,
-    lingering::Lingering,
-    local::LocalNetworks,
-    membership::{Membership, Parts},
-    names::NameServer,
-    networking::{Networking, NetworkingParts},
-    ports::Ports,
-    recall::{self, RecallService},
-    reconcile::{Pass, Reconciler, TunnelWish},
-    starter::Starter,
-    tunnel_watch::TunnelWatch,
-    volumes::{ClusterVolumes, NodeVolumesService},
+    network::{
+        attachments::Attachments,
+        cni::Plugs,
+        helpers::tunnel_helper,
+        lingering::Lingering,
+        local::LocalNetworks,
+        names::NameServer,
+        networking::{Networking, NetworkingParts},
+        ports::Ports,
+        reconcile::{Pass, Reconciler, TunnelWish},
+        tunnel_watch::TunnelWatch,
+    },
+    observe::{
+        doctor::{DiagnosisParts, DiagnosisService, DoctorService},
+        figures::{self, Figures},
+        health::Health,
+    },
+    operations::{caretaker::Caretaker, starter::Starter},
+    peers::{
+        blobs::{BlobsService, ClusterImages},
+        volumes::ClusterVolumes,
+    },
+    session::ledger::Ledger,
 };
 
 /// What an agent is made of.
@@ -263,39 +272,8 @@ fn until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'stat
     tokio::spawn(async move { stop.run_until_cancelled_owned(task).await.unwrap_or(()) })
 }
 
-/// Where the tunnel keeps the tables in force.
-pub(crate) fn tunnel_state(data_dir: &std::path::Path) -> PathBuf {
-    data_dir.join("tunnel/tables.json")
-}
-
-fn tunnel_helper(data_dir: &std::path::Path, run_dir: &std::path::Path, batch_cipher: bool) -> Helper {
-    let socket = run_dir.join("tunnel.sock");
-    let text = |path: PathBuf| path.display().to_string();
-    let mut arguments = vec![
-        "--socket".to_owned(),
-        text(socket.clone()),
-        "--state".to_owned(),
-        text(tunnel_state(data_dir)),
-        "--namespace".to_owned(),
-        text(run_dir.join("netns").join(rcon_netplan::names::OVERLAY_NAMESPACE)),
-    ];
-    if !batch_cipher {
-        arguments.push("--no-batch-cipher".to_owned());
-    }
-    Helper::new("tunnel", arguments, socket, run_dir)
-}
-
 /// Now and then, and first of all after a start: what belongs to no living container goes.
 async fn tidy(engine: Engine, networking: Arc<Networking>) {
     let alive = |container: &ContainerId| engine.inspect(*container).is_ok_and(|record| record.is_alive());
     tokio::join!(networking.tidy(alive, limits::TIDY), networking.tidy_plugs(limits::TIDY));
-}
-
-/// The MTU of the interface that has an address of this host.
-pub(crate) async fn underlay_mtu(net: &HostNet, address: IpAddr) -> Result<Mtu, Failure> {
-    match net.underlay(address).await.map_err(|e| e.failure())? {
-        Some(underlay) => Ok(underlay.mtu),
-        None => Err(Failure::new(FailureKind::FailedPrecondition, format!("no interface of this host has the address {address}"))
-            .hint("give the address back to the host; where it has another one now: `rconctl swarm leave --force`, and join again")),
-    }
 }

@@ -7,13 +7,15 @@ use rcon_proto::v1::{Assignments, AssignmentsDelta};
 use rcon_types::{ContainerId, EndpointId, NetworkId};
 
 use crate::{
-    attachments::{Attached, ContainerNetworks, Requested, Table},
-    cni::{self, Conflist, Wishes},
-    desired::{desired, unheld},
-    ledger::Ledger,
-    local::LocalTable,
-    name_settings::Resolvers,
-    names,
+    network::{
+        attachments::{Attached, ContainerNetworks, Requested, Table},
+        cni::{self, Conflist, Wishes},
+        desired::{desired, unheld},
+        local::LocalTable,
+        name_settings::Resolvers,
+        names,
+    },
+    session::ledger::Ledger,
 };
 
 /// Takes a full set and a change into a ledger, and plans the host's network that follows from them.

@@ -17,16 +17,18 @@ use rcon_rpc::{
 use rcon_types::{ContainerId, Failure, FailureKind};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 
-use super::{
-    confinement, life, places, ports, stats,
-    streams::{self, Parting, Process},
-    view,
-};
+use super::streams::{self, Parting, Process};
 use crate::{
-    attachments::{NetworkMode, Notes},
     events::EventLog,
-    networking::{Guest, Networking},
-    starter::{Cause, Starter},
+    network::{
+        attachments::{NetworkMode, Notes},
+        networking::{Guest, Networking},
+    },
+    operations::{
+        confinement, life, places, ports,
+        starter::{Cause, Starter},
+        stats, view,
+    },
 };
 
 /// Containers of this host.

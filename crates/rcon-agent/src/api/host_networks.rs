@@ -13,7 +13,7 @@ use rcon_rpc::{
 };
 use rcon_types::{Failure, FailureKind, NetworkId};
 
-use crate::{
+use crate::network::{
     attachments::{Notes, Reach},
     local::{BRIDGE, Driver, LocalNetwork},
     networking::Networking,

@@ -14,7 +14,7 @@ use rcon_rpc::{
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::Stream;
 
-use crate::{limits, membership::Membership};
+use crate::{cluster::membership::Membership, limits};
 
 /// Bytes of a backup in one message.
 const PIECE_BYTES: usize = 256 * 1024;

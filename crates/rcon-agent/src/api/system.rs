@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::events;
-use crate::{events::EventLog, host::Facts, ledger::Ledger, membership::Membership, reconcile::Pass};
+use crate::{cluster::membership::Membership, events::EventLog, host::Facts, network::reconcile::Pass, session::ledger::Ledger};
 
 /// Changes what the process logs, by a filter such as `rcon_agent=debug,info`; with an empty one to what it logs by default. Says why it cannot.
 pub type SetLogFilter = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;

@@ -14,7 +14,7 @@ use rcon_types::{Failure, FailureKind, VolumeName};
 use tokio::sync::mpsc;
 
 use super::files::{Archive, PIECES, carry, pieces};
-use crate::{events::EventLog, volumes::ClusterVolumes};
+use crate::{events::EventLog, peers::volumes::ClusterVolumes};
 
 /// Volumes of this host, and for its users those of its cluster.
 #[derive(Clone)]

@@ -1,0 +1,131 @@
+//! The other nodes of the cluster, as a manager last said.
+
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use rcon_identity::{Identity, PeerIdentity};
+use rcon_proto::{convert, v1};
+use rcon_rpc::{
+    Caller, caller, failure_to_status,
+    tonic::{Request, Status},
+};
+use rcon_types::{Failure, FailureKind, NodeId, NodeState};
+use tokio::{sync::Mutex, time::timeout};
+use tracing::debug;
+
+use crate::cluster::membership::Membership;
+
+/// An answer is good for so long.
+const FRESH: Duration = Duration::from_secs(10);
+/// How long a manager is waited for; without one, nobody is asked.
+const ANSWER: Duration = Duration::from_secs(2);
+
+/// A node that can be asked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    /// Which.
+    pub id: NodeId,
+    /// Its host's name.
+    pub hostname: String,
+    /// HOST:PORT of its 2377/tcp.
+    pub address: String,
+    /// Whether managers hear it.
+    pub is_ready: bool,
+    /// Where managers see it, if that is none of its own addresses: nobody can call it, but whoever its router lets in.
+    pub translated: Option<IpAddr>,
+    /// The key that its certificates are for; managers of feature level 1 do not say.
+    pub key_digest: Option<[u8; 32]>,
+}
+
+/// What a manager said, and when.
+type Answer = (Instant, Arc<Vec<Member>>);
+
+/// Everybody in the cluster.
+#[derive(Clone)]
+pub struct Members {
+    membership: Arc<Membership>,
+    known: Arc<Mutex<Option<Answer>>>,
+}
+
+impl Members {
+    /// The members of whatever cluster this host is in.
+    #[must_use]
+    pub fn new(membership: Arc<Membership>) -> Self {
+        Self { membership, known: Arc::default() }
+    }
+
+    /// This node; none while the host is in no cluster.
+    #[must_use]
+    pub fn own(&self) -> Option<Arc<Identity>> {
+        self.membership.view().map(|view| view.identity)
+    }
+
+    /// All members, this node too; nobody while the host is in no cluster or no manager answers.
+    pub async fn all(&self) -> Arc<Vec<Member>> {
+        let Some(view) = self.membership.view() else { return Arc::default() };
+        // One question for all who want to know.
+        let mut known = self.known.lock().await;
+        if let Some((_, members)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < FRESH) {
+            return members.clone();
+        }
+        let asking = view
+            .link
+            .ask("for the members", v1::ListMembersRequest {}, |mut manager, request| async move { manager.list_members(request).await });
+        let members: Vec<Member> = match timeout(ANSWER, asking).await {
+            Ok(Ok(answer)) => answer.members.into_iter().filter_map(member).collect(),
+            Ok(Err(failure)) => {
+                debug!(%failure, "no manager tells the members");
+                Vec::new()
+            }
+            Err(_) => Vec::new(),
+        };
+        let members = Arc::new(members);
+        *known = Some((Instant::now(), members.clone()));
+        members
+    }
+
+    /// The calling node, which must be a member by its certificate and by what a manager says.
+    ///
+    /// # Errors
+    /// When it is not.
+    pub async fn admit<T>(&self, request: &Request<T>) -> Result<PeerIdentity, Status> {
+        let refuse = |why: &str| failure_to_status(Failure::new(FailureKind::PermissionDenied, why));
+        let Caller::Node(peer) = caller(request)? else { return Err(refuse("only a node can ask this")) };
+        let own_cluster = self.own().map(|own| own.own().cluster_id);
+        if own_cluster != Some(peer.cluster_id) || !self.knows(&peer).await {
+            return Err(refuse("the caller is no member of this cluster"));
+        }
+        Ok(peer)
+    }
+
+    /// Whether a node is a member now. A new one is not known yet, so a no is asked for again.
+    async fn knows(&self, peer: &PeerIdentity) -> bool {
+        let is_it = |member: &Member| member.id == peer.node_id && member.key_digest.is_none_or(|key| key == peer.public_key_digest);
+        let is_there = |members: &[Member]| members.iter().any(is_it);
+        if is_there(&self.all().await) {
+            return true;
+        }
+        let mut known = self.known.lock().await;
+        // Not for each stranger's every request.
+        if known.as_ref().is_some_and(|(asked, _)| asked.elapsed() > ANSWER / 4) {
+            *known = None;
+        }
+        drop(known);
+        is_there(&self.all().await)
+    }
+}
+
+fn member(peer: v1::Peer) -> Option<Member> {
+    let id = NodeId::from_slice(&peer.node_id).ok()?;
+    Some(Member {
+        id,
+        key_digest: peer.public_key_digest[..].try_into().ok(),
+        hostname: peer.hostname,
+        address: peer.control_address,
+        is_ready: convert::node_state(peer.state) == NodeState::Ready,
+        translated: convert::ip("translated_address", &peer.translated_address).ok().flatten(),
+    })
+}

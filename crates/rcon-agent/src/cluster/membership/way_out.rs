@@ -1,0 +1,93 @@
+//! The way out of a cluster: consent, where there is somebody to give it, and a host that is outside as if it had never been in.
+
+use rcon_proto::v1;
+use rcon_rpc::{Channel, v1::node_session_client::NodeSessionClient};
+use rcon_types::{Failure, FailureKind, Role};
+use tracing::{info, warn};
+
+use super::{Membership, View};
+use crate::{cluster::settings::NodeSettings, file, limits, network::helpers::tunnel_state};
+
+impl Membership {
+    /// Leaves the cluster.
+    ///
+    /// # Errors
+    /// When the host is in none, or, without `force`, it is a manager, has containers on the cluster's networks, or no manager answers.
+    pub async fn leave(&self, force: bool) -> Result<(), Failure> {
+        let mut active = self.active.lock().await;
+        let view = self.view();
+        if view.is_none() && !(force && self.has_remains()) {
+            return Err(self.outside());
+        }
+        if let Some(view) = &view {
+            if !force {
+                self.may_leave(view)?;
+            }
+            let goodbye = self.say_goodbye(view, force).await;
+            match goodbye {
+                Err(failure) if !force => return Err(failure),
+                Err(failure) => warn!(failure = %failure.message, "leaving without the cluster's consent"),
+                Ok(()) => {}
+            }
+        }
+        if let Some(running) = active.take() {
+            running.end().await;
+        }
+        self.view.send_replace(None);
+        self.lost_place.store(None);
+        self.undo().await;
+        info!("left the cluster");
+        Ok(())
+    }
+
+    fn may_leave(&self, view: &View) -> Result<(), Failure> {
+        if view.identity.role() == Role::Manager {
+            return Err(Failure::new(FailureKind::FailedPrecondition, "this node is a manager, and the cluster may need its vote")
+                .hint("`rconctl node demote` it first, or `rconctl swarm leave --force`"));
+        }
+        let attached = self.parts.networking.attached_containers();
+        if attached.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(FailureKind::FailedPrecondition, format!("containers are on the cluster's networks: {}", attached.join(", ")))
+            .hint("stop or disconnect them, or `rconctl swarm leave --force`"))
+    }
+
+    /// Has another manager see this node out: a manager's vote first, then its place in Raft, then its name. This node's own manager is
+    /// needed for that, and gone before it could answer. The last manager has nobody to tell.
+    async fn say_goodbye(&self, view: &View, force: bool) -> Result<(), Failure> {
+        let others = view.link.candidates();
+        if others.is_empty() && view.identity.role() == Role::Manager {
+            return Ok(());
+        }
+        let ask = |channel: Channel, request| async move { NodeSessionClient::new(channel).leave(request).await };
+        view.link.ask_in_turn(others, limits::LEAVE, v1::LeaveRequest { force }, ask).await.map(drop).map_err(|failure| {
+            let hint = failure.hint.clone().unwrap_or_else(|| "`rconctl node ls` on a manager shows which of them answer".to_owned());
+            failure.during("no manager lets this node go").hint(hint)
+        })
+    }
+
+    fn has_remains(&self) -> bool {
+        !matches!(self.parts.store.load(), Ok(None)) || !matches!(NodeSettings::load(&self.parts.data_dir), Ok(None))
+    }
+
+    /// Brings the host outside again. Each part is tried even when another fails.
+    pub(super) async fn undo(&self) {
+        self.parts.networking.set_link(None, None);
+        if let Err(failure) = self.parts.side.stop(true).await {
+            warn!(%failure, "could not clean up the manager's files");
+        }
+        if let Err(error) = self.parts.store.forget() {
+            warn!(%error, "could not remove the identity");
+        }
+        for (what, outcome) in [
+            ("ledger", self.parts.ledger.clear()),
+            ("settings", NodeSettings::remove(&self.parts.data_dir)),
+            ("tunnel's tables", file::remove(&tunnel_state(&self.parts.data_dir))),
+        ] {
+            if let Err(error) = outcome {
+                warn!(%error, "could not remove the {what}");
+            }
+        }
+    }
+}

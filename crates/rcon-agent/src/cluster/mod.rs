@@ -1,0 +1,14 @@
+//! This node's membership of a cluster: joining and leaving, its role, certificate, keys and addresses, and the list of members.
+
+pub mod cluster_side;
+mod keys;
+pub mod members;
+pub mod membership;
+mod moving;
+pub mod parts;
+mod paths;
+mod presence;
+pub mod recall;
+mod role;
+pub mod settings;
+pub mod view;

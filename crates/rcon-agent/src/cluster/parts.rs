@@ -1,0 +1,28 @@
+//! The dependencies of a membership.
+
+use std::{path::PathBuf, sync::Arc};
+
+use rcon_identity::IdentityStore;
+use rcon_net::HostNet;
+use rcon_types::Revision;
+use tokio::sync::watch;
+
+use crate::{cluster::cluster_side::ClusterSide, network::networking::Networking, session::ledger::Ledger};
+
+/// What a membership is made with.
+pub struct Parts {
+    /// Where identity and settings are kept.
+    pub data_dir: PathBuf,
+    /// The node's keys and certificate.
+    pub store: Arc<IdentityStore>,
+    /// The node's assignments.
+    pub ledger: Arc<Ledger>,
+    /// The containers' networks, told of the way to the managers.
+    pub networking: Arc<Networking>,
+    /// What serves other nodes.
+    pub side: Arc<dyn ClusterSide>,
+    /// The revision that the kernel follows.
+    pub applied: watch::Receiver<Revision>,
+    /// Knows the host's interfaces.
+    pub net: HostNet,
+}

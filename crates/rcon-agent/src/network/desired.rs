@@ -1,0 +1,319 @@
+//! What this host's network should be: a pure function of its assignments, of its own networks and of the endpoints its containers hold.
+//!
+//! Nothing here trusts the other side of the wire: a part of the assignments that makes no sense is left out and reported, and the
+//! rest stands.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use ipnet::IpNet;
+use rcon_netplan::{EncryptedBackend, HostNetwork, LocalEndpoint, NodeSettings, OverlayNetwork, OverlaySubnet, RemoteEndpoint, RemoteHost};
+use rcon_proto::{
+    convert::{self, Malformed},
+    v1,
+};
+use rcon_types::{ClusterId, ContainerId, EndpointId, Mtu, NetworkId, NodeId, Vni};
+
+use crate::network::{
+    attachments::{Attached, Lease, Table},
+    local::{Driver, LocalTable},
+};
+
+/// The host's network, and what of the assignments could not be understood.
+#[derive(Debug, Default)]
+pub struct Desired {
+    /// What the kernel should be.
+    pub network: HostNetwork,
+    /// Names of networks or nodes, with what is wrong with them.
+    pub malformed: Vec<(String, Malformed)>,
+}
+
+/// Computes the host's network.
+#[must_use]
+pub fn desired(set: &v1::Assignments, attachments: &Table, locals: &LocalTable, backend: EncryptedBackend) -> Desired {
+    let mut out = of_cluster(set, attachments, backend);
+    let of = |driver| locals.iter().filter(move |(_, network)| network.driver == driver);
+    out.network.bridges = of(Driver::Bridge).map(|(id, network)| (*id, network.bridge(attachments))).collect();
+    out.network.macvlans = of(Driver::Macvlan).map(|(id, network)| (*id, network.macvlan(attachments))).collect();
+    out.network.plugged = of(Driver::Cni).map(|(id, network)| (*id, network.local(attachments))).collect();
+    let here = out.network.containers();
+    out.network.askers = attachments.iter().filter(|(container, held)| held.asks && here.contains(container)).map(|(id, _)| *id).collect();
+    default_routes(&mut out.network, attachments);
+    let publishing = attachments.iter().filter(|(_, held)| !held.ports.is_empty());
+    out.network.ports = publishing.map(|(container, held)| (*container, held.ports.clone())).collect();
+    out
+}
+
+/// The part that the cluster wants.
+fn of_cluster(set: &v1::Assignments, attachments: &Table, backend: EncryptedBackend) -> Desired {
+    let mut out = Desired::default();
+    let Some(node) = &set.node else { return out };
+    let Ok(own) = convert::id(" node", &node.id) else { return out };
+    match settings(set, node, backend) {
+        Ok(settings) => out.network.node = settings,
+        Err(error) => out.malformed.push(("this node".to_owned(), error)),
+    }
+    for peer in &set.peers {
+        match remote_host(peer) {
+            Ok((id, host)) if id != own => {
+                out.network.hosts.insert(id, host);
+            }
+            Ok(_) => {}
+            Err(error) => out.malformed.push((peer.hostname.clone(), error)),
+        }
+    }
+    let held = held(attachments);
+    for assignment in &set.networks {
+        let name = assignment.network.as_ref().and_then(|n| n.spec.as_ref()).map(|s| s.name.clone()).unwrap_or_default();
+        match network(assignment, own, &held, &out.network.hosts) {
+            Ok((id, network)) => {
+                out.network.networks.insert(id, network);
+            }
+            Err(error) => out.malformed.push((name, error)),
+        }
+    }
+    out
+}
+
+/// Who holds which endpoint on this host.
+type Held<'a> = BTreeMap<EndpointId, (ContainerId, &'a Attached)>;
+
+fn held(attachments: &Table) -> Held<'_> {
+    let each = attachments.iter().flat_map(|(container, networks)| networks.attached.iter().map(|attached| (*container, attached)));
+    each.map(|(container, attached)| (attached.endpoint_id, (container, attached))).collect()
+}
+
+fn settings(set: &v1::Assignments, node: &v1::Node, backend: EncryptedBackend) -> Result<NodeSettings, Malformed> {
+    let defaults = NodeSettings::default();
+    let description = node.description.clone().unwrap_or_default();
+    let cluster = set.cluster.clone().unwrap_or_default();
+    let port = |wire: u32, default: u16| u16::try_from(wire).ok().filter(|port| *port != 0).unwrap_or(default);
+    let pool = match &cluster.vtep_pool {
+        Some(pool) => match convert::prefix("vtep_pool", pool)? {
+            IpNet::V4(pool) => pool,
+            IpNet::V6(_) => return Err(Malformed { field: "vtep_pool", why: "it is not of IPv4".to_owned() }),
+        },
+        None => defaults.vtep_pool,
+    };
+    Ok(NodeSettings {
+        cluster: ClusterId::from_slice(&cluster.id).ok(),
+        epoch: set.epoch,
+        data_address: convert::ip("data_address", &description.data_address)?,
+        data_port: port(cluster.data_path_port, defaults.data_port),
+        encrypted_port: port(cluster.encrypted_port, defaults.encrypted_port),
+        control_port: description.control_address.parse::<SocketAddr>().ok().map(|address| address.port()),
+        managers: set.managers.iter().filter_map(|manager| manager.address.parse().ok()).collect(),
+        vtep: convert::ipv4("vtep_address", &node.vtep_address)?,
+        vtep_pool: pool,
+        backend,
+    })
+}
+
+fn remote_host(peer: &v1::Peer) -> Result<(NodeId, RemoteHost), Malformed> {
+    let key = match peer.wireguard_public_key.len() {
+        0 => None,
+        _ => Some(
+            <[u8; 32]>::try_from(&peer.wireguard_public_key[..])
+                .map_err(|_| Malformed { field: "wireguard_public_key", why: "a key has 32 bytes".to_owned() })?,
+        ),
+    };
+    let host = RemoteHost {
+        name: peer.hostname.clone(),
+        data_address: convert::ip("data_address", &peer.data_address)?,
+        vtep: convert::ipv4("vtep_address", &peer.vtep_address)?,
+        wireguard_public_key: key,
+    };
+    Ok((convert::id("node_id", &peer.node_id)?, host))
+}
+
+fn network(
+    assignment: &v1::NetworkAssignment,
+    own: NodeId,
+    held: &Held<'_>,
+    hosts: &BTreeMap<NodeId, RemoteHost>,
+) -> Result<(NetworkId, OverlayNetwork), Malformed> {
+    let missing = |field| Malformed { field, why: "it is missing".to_owned() };
+    let wire = assignment.network.as_ref().ok_or_else(|| missing("network"))?;
+    let spec = wire.spec.as_ref().ok_or_else(|| missing("spec"))?;
+    let mut network = OverlayNetwork {
+        name: spec.name.clone(),
+        vni: Vni::new(wire.vni).ok_or(Malformed { field: "vni", why: "it has more than 24 bits".to_owned() })?,
+        encrypted: spec.encrypted,
+        internal: spec.internal,
+        mtu: Mtu(assignment.mtu),
+        subnets: wire.subnets.iter().map(|subnet| overlay_subnet(subnet, spec.internal)).collect::<Result<_, _>>()?,
+        local: BTreeMap::new(),
+        remote: BTreeMap::new(),
+    };
+    for endpoint in &assignment.endpoints {
+        let id: EndpointId = convert::id("endpoint", &endpoint.id)?;
+        let node: NodeId = convert::id("node_id", &endpoint.node_id)?;
+        let addresses = [convert::ip("ipv4", &endpoint.ipv4)?, convert::ip("ipv6", &endpoint.ipv6)?].into_iter().flatten().collect();
+        let mac = convert::mac("mac", &endpoint.mac)?;
+        if node != own {
+            // A host that is not known yet comes with a later set; its frames have nowhere to go until then.
+            if hosts.contains_key(&node) {
+                network.remote.insert(id, RemoteEndpoint { node, addresses, mac });
+            }
+        } else if let Some((container, attached)) = held.get(&id) {
+            let interface = attached.interface_name();
+            network.local.insert(id, LocalEndpoint { container: *container, interface, addresses, mac, default_route: false });
+        }
+    }
+    Ok((convert::id("network", &wire.id)?, network))
+}
+
+fn overlay_subnet(wire: &v1::Subnet, internal: bool) -> Result<OverlaySubnet, Malformed> {
+    let prefix = wire.prefix.as_ref().ok_or(Malformed { field: "prefix", why: "it is missing".to_owned() })?;
+    let gateway = if internal { None } else { convert::ip("gateway", &wire.gateway)? };
+    Ok(OverlaySubnet { prefix: convert::prefix("prefix", prefix)?, gateway })
+}
+
+/// A container's default route leads into the first of its networks, in the order of joining, that has a way out.
+fn default_routes(host: &mut HostNetwork, attachments: &Table) {
+    for networks in attachments.values() {
+        if let Some(endpoint) = networks.attached.iter().find_map(|attached| way_out(host, attached)) {
+            host.endpoint_mut(endpoint).into_iter().for_each(|endpoint| endpoint.default_route = true);
+        }
+    }
+}
+
+/// The endpoint, where its network has a way out.
+fn way_out(host: &HostNetwork, attached: &Attached) -> Option<EndpointId> {
+    let overlay = host.networks.get(&attached.network_id).filter(|network| network.has_egress()).map(|network| &network.local);
+    let bridge = host.bridges.get(&attached.network_id).filter(|bridge| bridge.has_egress()).map(|bridge| &bridge.local);
+    let macvlan = host.macvlans.get(&attached.network_id).filter(|macvlan| macvlan.has_egress()).map(|macvlan| &macvlan.local);
+    let leads_out = |lease: &Lease| lease.plugged.iter().any(|plugged| plugged.gateway.is_some());
+    let plugged = host.plugged.get(&attached.network_id).filter(|_| attached.lease.as_ref().is_some_and(leads_out));
+    overlay.or(bridge).or(macvlan).or(plugged)?.contains_key(&attached.endpoint_id).then_some(attached.endpoint_id)
+}
+
+/// A lease without a container that holds it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Unheld {
+    /// The lease.
+    pub endpoint: EndpointId,
+    /// Whose it was.
+    pub container: ContainerId,
+}
+
+/// Leases of this node that no container holds.
+#[must_use]
+pub fn unheld(set: &v1::Assignments, attachments: &Table) -> Vec<Unheld> {
+    let Some(node) = &set.node else { return Vec::new() };
+    let held = held(attachments);
+    let own = set.networks.iter().flat_map(|network| &network.endpoints).filter(|endpoint| endpoint.node_id == node.id);
+    let leases = own.filter_map(|lease| {
+        Some(Unheld { endpoint: EndpointId::from_slice(&lease.id).ok()?, container: lease.container_id.parse().ok()? })
+    });
+    leases.filter(|lease| !held.contains_key(&lease.endpoint)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use rcon_proto::Bytes;
+    use rcon_types::MacAddr;
+
+    use super::*;
+    use crate::network::attachments::{ContainerNetworks, Requested};
+
+    const OWN: [u8; 16] = [1; 16];
+    const OTHER: [u8; 16] = [2; 16];
+
+    fn endpoint(id: u8, node: [u8; 16], last: u8) -> v1::Endpoint {
+        let ip = Ipv4Addr::new(10, 0, 0, last);
+        v1::Endpoint {
+            id: Bytes::copy_from_slice(&[id; 16]),
+            node_id: Bytes::copy_from_slice(&node),
+            ipv4: Bytes::copy_from_slice(&ip.octets()),
+            mac: Bytes::copy_from_slice(&MacAddr::for_ipv4(ip).0),
+            container_id: ContainerId::from_bytes([5; 32]).to_string(),
+            ..Default::default()
+        }
+    }
+
+    fn set(internal: bool) -> v1::Assignments {
+        let prefix: IpNet = "10.0.0.0/24".parse().unwrap();
+        let subnet = v1::Subnet { prefix: Some(convert::prefix_to_wire(prefix)), gateway: vec![10, 0, 0, 1].into(), ..Default::default() };
+        let spec = v1::NetworkSpec { name: "backend".into(), encrypted: true, internal, ..Default::default() };
+        let network = v1::Network { id: vec![9; 16].into(), spec: Some(spec), vni: 4096, subnets: vec![subnet], ..Default::default() };
+        v1::Assignments {
+            node: Some(v1::Node { id: OWN.to_vec().into(), vtep_address: vec![100, 96, 0, 1].into(), ..Default::default() }),
+            peers: vec![
+                v1::Peer { node_id: OWN.to_vec().into(), ..Default::default() },
+                v1::Peer {
+                    node_id: OTHER.to_vec().into(),
+                    hostname: "h2".into(),
+                    data_address: vec![192, 0, 2, 2].into(),
+                    ..Default::default()
+                },
+            ],
+            networks: vec![v1::NetworkAssignment {
+                network: Some(network),
+                endpoints: vec![endpoint(1, OWN, 2), endpoint(2, OTHER, 3), endpoint(3, [7; 16], 4)],
+                mtu: 1370,
+            }],
+            ..Default::default()
+        }
+    }
+
+    fn table() -> Table {
+        let request = Requested { network: "backend".into(), ..Requested::default() };
+        let attached = Attached {
+            network_id: NetworkId::from_bytes([9; 16]),
+            network_name: "backend".into(),
+            endpoint_id: EndpointId::from_bytes([1; 16]),
+            interface: 0,
+            request,
+            lease: None,
+        };
+        let networks = ContainerNetworks {
+            name: "web".parse().unwrap(),
+            attached: vec![attached],
+            names: Default::default(),
+            asks: true,
+            ports: Vec::new(),
+            shared: false,
+        };
+        Table::from([(ContainerId::from_bytes([5; 32]), networks)])
+    }
+
+    #[test]
+    fn endpoints_are_local_remote_or_not_known_yet() {
+        let desired = desired(&set(false), &table(), &LocalTable::new(), EncryptedBackend::Userspace);
+        assert!(desired.malformed.is_empty(), "{:?}", desired.malformed);
+        let network = &desired.network.networks[&NetworkId::from_bytes([9; 16])];
+        assert_eq!(network.local.len(), 1);
+        assert!(network.local[&EndpointId::from_bytes([1; 16])].default_route);
+        assert_eq!(network.remote.keys().copied().collect::<Vec<_>>(), [EndpointId::from_bytes([2; 16])]);
+        assert_eq!(desired.network.hosts.len(), 1);
+    }
+
+    #[test]
+    fn an_internal_network_has_no_gateway_and_gives_no_default_route() {
+        let desired = desired(&set(true), &table(), &LocalTable::new(), EncryptedBackend::Userspace);
+        let network = &desired.network.networks[&NetworkId::from_bytes([9; 16])];
+        assert!(network.subnets[0].gateway.is_none());
+        assert!(!network.local[&EndpointId::from_bytes([1; 16])].default_route);
+    }
+
+    #[test]
+    fn a_lease_without_a_container_is_unheld() {
+        assert!(unheld(&set(false), &table()).is_empty());
+        let lease = Unheld { endpoint: EndpointId::from_bytes([1; 16]), container: ContainerId::from_bytes([5; 32]) };
+        assert_eq!(unheld(&set(false), &Table::new()), [lease]);
+    }
+
+    #[test]
+    fn one_network_that_makes_no_sense_does_not_spoil_the_rest() {
+        let mut set = set(false);
+        let mut bad = set.networks[0].clone();
+        bad.network.as_mut().unwrap().vni = 1 << 24;
+        bad.network.as_mut().unwrap().id = vec![8; 16].into();
+        set.networks.push(bad);
+        let desired = desired(&set, &table(), &LocalTable::new(), EncryptedBackend::Userspace);
+        assert_eq!(desired.malformed.len(), 1);
+        assert_eq!(desired.network.networks.len(), 1);
+    }
+}

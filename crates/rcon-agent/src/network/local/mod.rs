@@ -1,0 +1,21 @@
+//! Networks that live on this host alone, in a cluster or in none: what users made, kept on disk, and who has which address of them.
+//!
+//! The table of networks is one small file that is replaced whole and synced. Who has which address is kept with the containers'
+//! endpoints ([`crate::network::attachments`]), which no reboot survives, since no running container does. An address is chosen and written down
+//! in one step, so none is ever given twice, wherever the agent is killed.
+
+#[cfg(test)]
+mod crash_tests;
+mod macvlan_options;
+mod network;
+mod options;
+mod plugin_options;
+mod registry;
+mod spec;
+
+pub use macvlan_options::MacvlanOptions;
+pub use network::{BRIDGE, Beside, Driver, LocalNetwork, LocalTable};
+pub use options::BridgeOptions;
+pub use plugin_options::PluginOptions;
+pub use registry::LocalNetworks;
+pub use spec::{Surrounding, network as from_spec};

@@ -1,0 +1,19 @@
+//! The networks of this host's containers: desired state, the reconcile loop, local networks, CNI, DNS and published ports.
+
+pub mod attachments;
+pub mod cni;
+pub mod desired;
+pub mod helpers;
+pub mod lingering;
+pub mod links;
+pub mod local;
+pub mod name_settings;
+pub mod names;
+pub mod networking;
+pub mod ports;
+pub mod reconcile;
+pub mod requests;
+pub mod tunnel_watch;
+mod turns;
+pub mod underlay;
+pub mod view;

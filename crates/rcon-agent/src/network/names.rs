@@ -1,0 +1,349 @@
+//! What the containers' name server answers: a snapshot of the names on each container's networks, written for `rcond dns`.
+//!
+//! The snapshot is a pure function of the assignments, of the host's own networks, of what the containers hold and of the host's resolvers. It is written and
+//! announced only when it changed, and the pass that asked waits until the new names are served.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use rcon_net::HostNet;
+use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsReply, DnsRequest, DnsSnapshot, SNAPSHOT_FILE, SOCKET_FILE};
+use rcon_proto::{convert, v1};
+use rcon_types::{ContainerId, Failure, FailureKind, NetworkId};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::UnixStream,
+    sync::Mutex,
+    time::timeout,
+};
+use tracing::debug;
+
+use crate::{
+    file::{self, Durability},
+    network::{
+        attachments::{Attached, ContainerNetworks, Table},
+        helpers::Helper,
+        local::LocalTable,
+        name_settings::{DNS, Link, Resolvers},
+        view::Holder,
+    },
+};
+
+/// How long the name server may take to serve a new snapshot.
+const RELOAD: Duration = Duration::from_secs(5);
+/// The longest answer it may give.
+const REPLY_BYTES: u64 = 1024 * 1024;
+
+/// The containers' name server.
+pub struct NameServer {
+    helper: Arc<Helper>,
+    snapshot: PathBuf,
+    served: Mutex<Option<DnsSnapshot>>,
+}
+
+impl NameServer {
+    /// The name server of a host; started when a container first needs it.
+    #[must_use]
+    pub fn new(data_dir: &Path, run_dir: &Path) -> Self {
+        let (snapshot, socket) = (data_dir.join(SNAPSHOT_FILE), run_dir.join(SOCKET_FILE));
+        let arguments = vec!["--snapshot".to_owned(), snapshot.display().to_string(), "--socket".to_owned(), socket.display().to_string()];
+        Self { helper: Arc::new(Helper::new("dns", arguments, socket, run_dir)), snapshot, served: Mutex::new(None) }
+    }
+
+    /// Waits until the server ends though it should run.
+    pub async fn ended(&self) {
+        if self.served.lock().await.as_ref().is_none_or(|served| served.containers.is_empty()) {
+            return std::future::pending().await;
+        }
+        self.helper.ended().await;
+    }
+
+    /// Makes the server answer what the assignments and the containers say. Quick where nothing changed.
+    ///
+    /// # Errors
+    /// When the snapshot cannot be written, or the server does not take it.
+    pub async fn publish(&self, set: &v1::Assignments, table: &Table, locals: &LocalTable, net: &HostNet) -> Result<(), Failure> {
+        let mut served = self.served.lock().await;
+        let mut snapshot = snapshot(set, table, locals, &Resolvers::of_host(), |id| net.container_namespace(id));
+        snapshot.revision = match served.as_ref() {
+            Some(known) => known.revision,
+            None => {
+                fs::read(&self.snapshot).ok().and_then(|bytes| serde_json::from_slice::<DnsSnapshot>(&bytes).ok()).map_or(0, |s| s.revision)
+            }
+        };
+        if snapshot.containers.is_empty() && served.as_ref().is_none_or(|known| known.containers.is_empty()) {
+            *served = Some(snapshot);
+            return Ok(());
+        }
+        // A server that was killed is started again; it reads the snapshot itself.
+        let alive = self.helper.answers().await;
+        if alive && served.as_ref() == Some(&snapshot) {
+            return Ok(());
+        }
+        snapshot.revision += 1;
+        let bytes = serde_json::to_vec(&snapshot).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
+        file::replace(&self.snapshot, &bytes, Durability::Cached)
+            .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not write the containers' names"))?;
+        let stream = self.helper.connect().await?;
+        let reply = timeout(RELOAD, reload(stream)).await;
+        let reply =
+            reply.map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the name server did not take the new names in time"))??;
+        if let Some(error) = reply.error {
+            return Err(Failure::new(FailureKind::Internal, error).during("the name server could not take the new names"));
+        }
+        debug!(revision = reply.revision, containers = reply.containers, "names served");
+        *served = Some(snapshot);
+        match reply.failed.into_iter().next() {
+            Some((container, why)) => {
+                Err(Failure::new(FailureKind::Internal, why).during(format!("names are not served to container {}", container.short())))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+async fn reload(stream: UnixStream) -> Result<DnsReply, Failure> {
+    let broken = |e: std::io::Error| Failure::new(FailureKind::Unavailable, e.to_string()).during("could not talk to the name server");
+    let mut stream = BufReader::new(stream);
+    let mut request = serde_json::to_vec(&DnsRequest::Reload).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
+    request.push(b'\n');
+    stream.write_all(&request).await.map_err(broken)?;
+    let mut line = String::new();
+    tokio::io::AsyncReadExt::take(&mut stream, REPLY_BYTES).read_line(&mut line).await.map_err(broken)?;
+    serde_json::from_str(&line)
+        .map_err(|e| Failure::from_error(FailureKind::Internal, &e).during("the name server's answer makes no sense"))
+}
+
+/// Who may ask for which names; without a revision.
+pub(crate) fn snapshot(
+    set: &v1::Assignments,
+    table: &Table,
+    locals: &LocalTable,
+    resolvers: &Resolvers,
+    namespace: impl Fn(ContainerId) -> PathBuf,
+) -> DnsSnapshot {
+    let mut snapshot = DnsSnapshot { upstreams: resolvers.servers.clone(), ..DnsSnapshot::default() };
+    let mut internal = BTreeSet::new();
+    // The cluster hears of the end of this host's containers later, and not at all while no manager answers.
+    let held: BTreeSet<_> =
+        table.values().flat_map(|held| &held.attached).map(|attached| convert::id_bytes(attached.endpoint_id)).collect();
+    let lives = |endpoint: &&v1::Endpoint| set.node.as_ref().is_none_or(|own| own.id != endpoint.node_id) || held.contains(&endpoint.id);
+    for assignment in &set.networks {
+        let Some(network) = &assignment.network else { continue };
+        let Ok(id) = NetworkId::from_slice(&network.id) else { continue };
+        let spec = network.spec.clone().unwrap_or_default();
+        if spec.internal {
+            internal.insert(id);
+        }
+        let hosts = assignment.endpoints.iter().filter(lives).map(host).collect();
+        snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
+    }
+    // Containers do not find each other on the default network.
+    for network in locals.values().filter(|network| !network.is_default()) {
+        if network.internal {
+            internal.insert(network.id);
+        }
+        let hosts = table
+            .iter()
+            .flat_map(|(container, held)| held.attached.iter().filter_map(|attached| local_host(*container, held, attached, network.id)));
+        snapshot.networks.insert(network.id.to_string(), DnsNetwork { name: network.name.to_string(), hosts: hosts.collect() });
+    }
+    for (container, held) in table.iter().filter(|(_, held)| held.asks) {
+        let on: Vec<NetworkId> = held.attached.iter().map(|attached| attached.network_id).collect();
+        let mut networks: Vec<String> = on.iter().map(ToString::to_string).filter(|id| snapshot.networks.contains_key(id)).collect();
+        if networks.is_empty() && !held.attached.iter().any(|attached| attached.lease.is_some()) {
+            // The cluster has not told of its network yet.
+            continue;
+        }
+        if let Some(links) = links(held, table) {
+            // Before the networks: what a container calls others counts for it first.
+            let key = format!("links of {container}");
+            networks.insert(0, key.clone());
+            snapshot.networks.insert(key, links);
+        }
+        let own =
+            (!held.names.servers.is_empty()).then(|| held.names.servers.iter().map(|address| SocketAddr::new(*address, DNS)).collect());
+        // A container that only internal networks reach must not reach the world through its resolver.
+        let upstreams = if on.iter().all(|id| internal.contains(id)) { Some(Vec::new()) } else { own };
+        let search = held.names.search_or(resolvers);
+        snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, search, upstreams });
+    }
+    let used: BTreeSet<String> = snapshot.containers.values().flat_map(|container| container.networks.iter().cloned()).collect();
+    snapshot.networks.retain(|id, _| used.contains(id));
+    snapshot
+}
+
+/// A container as the others on a network of this host find it.
+fn local_host(container: ContainerId, held: &ContainerNetworks, attached: &Attached, network: NetworkId) -> Option<DnsHost> {
+    let lease = attached.lease.as_ref().filter(|_| attached.network_id == network)?;
+    let holder = Holder { name: &held.name, hostname: &held.names.hostname, container: &container, attached };
+    Some(DnsHost { names: holder.names(), addresses: lease.addresses.clone() })
+}
+
+/// What a container calls others, and where they are on the networks of this host that both are on.
+fn links(held: &ContainerNetworks, table: &Table) -> Option<DnsNetwork> {
+    let shared = |other: &ContainerNetworks| -> Vec<IpAddr> {
+        let leases = held.attached.iter().flat_map(|attached| other.leases_on(attached.network_id));
+        leases.flat_map(|lease| lease.addresses.iter().copied()).collect()
+    };
+    let host = |link: &Link| {
+        let other = table.get(&link.container)?;
+        Some(DnsHost { names: vec![link.alias.clone(), other.name.to_string(), link.container.short()], addresses: shared(other) })
+    };
+    let hosts: Vec<DnsHost> = held.names.links.iter().filter_map(host).collect();
+    (!hosts.is_empty()).then(|| DnsNetwork { name: "links".to_owned(), hosts })
+}
+
+fn host(endpoint: &v1::Endpoint) -> DnsHost {
+    let mut names = vec![endpoint.name.clone()];
+    names.extend(endpoint.container_id.parse::<ContainerId>().map(|id| id.short()));
+    names.extend(endpoint.aliases.iter().cloned());
+    let addresses: BTreeMap<bool, IpAddr> = [&endpoint.ipv4, &endpoint.ipv6]
+        .into_iter()
+        .filter_map(|bytes| convert::ip("address", bytes).ok().flatten())
+        .map(|address| (address.is_ipv6(), address))
+        .collect();
+    DnsHost { names, addresses: addresses.into_values().collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_types::EndpointId;
+
+    use super::*;
+    use crate::network::{
+        attachments::{Lease, Requested},
+        local::{Driver, LocalNetwork},
+        name_settings::NameSettings,
+    };
+
+    fn set(internal: bool) -> v1::Assignments {
+        let network = |id: u8, name: &str| v1::NetworkAssignment {
+            network: Some(v1::Network {
+                id: vec![id; 16].into(),
+                spec: Some(v1::NetworkSpec { name: name.into(), internal, ..Default::default() }),
+                ..Default::default()
+            }),
+            endpoints: vec![v1::Endpoint {
+                name: "web".into(),
+                aliases: vec!["www".into()],
+                container_id: ContainerId::from_bytes([0xab; 32]).to_string(),
+                ipv4: vec![10, 0, 0, 2].into(),
+                ..Default::default()
+            }],
+            mtu: 1370,
+        };
+        v1::Assignments { networks: vec![network(1, "backend"), network(2, "other")], ..Default::default() }
+    }
+
+    fn attached(network: u8, lease: Option<&str>) -> Attached {
+        let lease = lease.map(|address| Lease {
+            addresses: vec![address.parse().unwrap()],
+            mac: "02:42:ac:11:00:02".parse().unwrap(),
+            plugged: Vec::new(),
+        });
+        Attached {
+            network_id: NetworkId::from_bytes([network; 16]),
+            network_name: "backend".into(),
+            endpoint_id: EndpointId::from_bytes([1; 16]),
+            interface: 0,
+            request: Requested { network: "backend".into(), aliases: vec!["db".into()], ..Requested::default() },
+            lease,
+        }
+    }
+
+    fn on(name: &str, attached: Attached) -> ContainerNetworks {
+        ContainerNetworks {
+            name: name.parse().unwrap(),
+            attached: vec![attached],
+            names: NameSettings::default(),
+            asks: true,
+            ports: Vec::new(),
+            shared: false,
+        }
+    }
+
+    fn table() -> Table {
+        Table::from([(ContainerId::from_bytes([5; 32]), on("client", attached(1, None)))])
+    }
+
+    /// With a resolver, and domains.
+    fn host_file() -> Resolvers {
+        Resolvers::parse("nameserver 192.0.2.1\nsearch lan\n", |_| None)
+    }
+
+    fn local(id: u8, name: &str) -> LocalTable {
+        let id = NetworkId::from_bytes([id; 16]);
+        let network = LocalNetwork {
+            id,
+            name: name.parse().unwrap(),
+            driver: Driver::Bridge,
+            created_ms: 0,
+            internal: false,
+            labels: Default::default(),
+            options: Default::default(),
+            pools: Vec::new(),
+            makes_parent: false,
+            plugins: None,
+        };
+        LocalTable::from([(id, network)])
+    }
+
+    #[test]
+    fn a_container_may_ask_for_the_names_of_its_own_networks_alone() {
+        let snapshot = snapshot(&set(false), &table(), &LocalTable::new(), &host_file(), |id| format!("/n/{id}").into());
+        assert_eq!(snapshot.networks.values().map(|n| n.name.as_str()).collect::<Vec<_>>(), ["backend"]);
+        let host = &snapshot.networks.values().next().unwrap().hosts[0];
+        assert_eq!(host.names, ["web", "abababababab", "www"]);
+        let container = snapshot.containers.values().next().unwrap();
+        assert_eq!(snapshot.upstreams_of(container), ["192.0.2.1:53".parse::<SocketAddr>().unwrap()]);
+        assert_eq!(container.search, ["lan"]);
+    }
+
+    #[test]
+    fn an_ended_container_of_this_host_has_no_name_though_the_cluster_has_not_heard() {
+        let mut set = v1::Assignments { node: Some(v1::Node { id: vec![7; 16].into(), ..Default::default() }), ..set(false) };
+        for (node, endpoint, names) in [(7, 1, 1), (7, 2, 0), (8, 2, 1)] {
+            let web = &mut set.networks[0].endpoints[0];
+            (web.node_id, web.id) = (vec![node; 16].into(), vec![endpoint; 16].into());
+            let snapshot = snapshot(&set, &table(), &LocalTable::new(), &host_file(), |_| PathBuf::new());
+            assert_eq!(snapshot.networks.values().next().unwrap().hosts.len(), names, "endpoint {endpoint} of node {node}");
+        }
+    }
+
+    #[test]
+    fn a_container_on_internal_networks_has_no_resolver_outside() {
+        let snapshot = snapshot(&set(true), &table(), &LocalTable::new(), &host_file(), |_| PathBuf::new());
+        assert!(snapshot.upstreams_of(snapshot.containers.values().next().unwrap()).is_empty());
+    }
+
+    #[test]
+    fn containers_find_each_other_on_networks_of_this_host_but_not_on_the_default_one() {
+        let [one, other] = [5, 6].map(|id| ContainerId::from_bytes([id; 32]));
+        let table = Table::from([(one, on("one", attached(3, Some("172.18.0.2")))), (other, on("other", attached(3, Some("172.18.0.3"))))]);
+        let served = |name| snapshot(&v1::Assignments::default(), &table, &local(3, name), &host_file(), |_| PathBuf::new());
+        let named = served("front");
+        let hosts = &named.networks.values().next().unwrap().hosts;
+        assert_eq!((hosts.len(), hosts[1].names.join(" ")), (2, format!("other {} db", other.short())));
+        assert!(served("bridge").networks.is_empty());
+    }
+
+    #[test]
+    fn a_link_is_a_name_for_one_container_alone() {
+        let [one, other] = [5, 6].map(|id| ContainerId::from_bytes([id; 32]));
+        let mut linked = on("one", attached(3, Some("172.17.0.2")));
+        linked.names.links = vec![Link { container: other, alias: "db2".into() }];
+        let silent = ContainerNetworks { asks: false, ..on("other", attached(3, Some("172.17.0.3"))) };
+        let table = Table::from([(one, linked), (other, silent)]);
+        let snapshot = snapshot(&v1::Assignments::default(), &table, &local(3, "bridge"), &host_file(), |_| PathBuf::new());
+        assert_eq!(snapshot.containers.keys().collect::<Vec<_>>(), [&one]);
+        let host = &snapshot.networks[&snapshot.containers[&one].networks[0]].hosts[0];
+        assert_eq!((host.names[0].as_str(), host.addresses[0].to_string()), ("db2", "172.17.0.3".to_owned()));
+    }
+}

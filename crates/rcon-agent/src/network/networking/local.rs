@@ -1,0 +1,281 @@
+//! The networks of this host alone: made, removed, and joined without asking anybody.
+
+use std::{
+    net::IpAddr,
+    path::PathBuf,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use ipnet::IpNet;
+use rcon_engine::{NetworkFiles, NetworkNamespace};
+use rcon_proto::{convert, v1};
+use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, NetworkId};
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::{
+    Guest, Joined, Networking, SetUp,
+    joining::{Door, Joining, random},
+};
+use crate::{
+    limits,
+    network::{
+        attachments::{Attached, Reach},
+        local::{self, BRIDGE, Beside, Driver, LocalNetwork, PluginOptions, Surrounding},
+        name_settings::{Place, Resolvers},
+        view::{self, Holder},
+    },
+};
+
+impl Networking {
+    /// Whether a network of this host alone or one of the cluster is meant. Names go before beginnings of ids.
+    ///
+    /// # Errors
+    /// When both have one of this name.
+    pub(crate) async fn reach(&self, wanted: &str) -> Result<Reach, Failure> {
+        let named = wanted != BRIDGE && self.locals.find(wanted).is_some();
+        if wanted == BRIDGE || (!named && self.locals.begun(wanted).is_none()) {
+            return Ok(if wanted == BRIDGE { Reach::Host } else { Reach::Cluster });
+        }
+        match (named, self.is_in_cluster(wanted, limits::NAME_LOOK).await) {
+            (true, true) => Err(Failure::new(
+                FailureKind::FailedPrecondition,
+                format!("there are two networks `{wanted}`: one of this host and one of the cluster"),
+            )
+            .hint("say which by its id: `rconctl network ls`")),
+            (false, true) => Ok(Reach::Cluster),
+            (_, false) => Ok(Reach::Host),
+        }
+    }
+
+    /// The network of this host that is meant, if it is one. The default one is made when it is first needed: a host without containers
+    /// on it keeps its addresses free.
+    pub(crate) async fn local(&self, wanted: &str) -> Result<Option<LocalNetwork>, Failure> {
+        if let Some(network) = self.locals.find(wanted).or_else(|| self.locals.begun(wanted)) {
+            return Ok(Some(network));
+        }
+        if wanted != BRIDGE {
+            return Ok(None);
+        }
+        match self.add_local(v1::NetworkSpec { name: BRIDGE.to_owned(), ..Default::default() }).await {
+            // Another container was quicker.
+            Err(failure) if failure.kind == FailureKind::AlreadyExists && self.locals.find(BRIDGE).is_some() => {
+                Ok(self.locals.find(BRIDGE))
+            }
+            made => made.map(Some),
+        }
+    }
+
+    async fn add_local(&self, spec: v1::NetworkSpec) -> Result<LocalNetwork, Failure> {
+        let host = self.net.surroundings().await.map_err(|error| error.failure())?;
+        let conflist = if spec.driver == Driver::Cni.as_str() { PluginOptions::parse(&spec.options)?.read()? } else { None };
+        let id = NetworkId::from_bytes(random()?);
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let created_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+        self.locals.add(|networks| {
+            let around = Surrounding {
+                routes: &host.routes,
+                beyond: &host.beyond,
+                interfaces: &host.interfaces,
+                networks,
+                conflist: conflist.as_deref(),
+            };
+            local::from_spec(spec, id, created_ms, around)
+        })
+    }
+
+    /// Makes a network; it is in the kernel when this returns.
+    ///
+    /// # Errors
+    /// When it cannot be as it is asked for, its name is taken here or in the cluster, or the kernel refuses.
+    pub async fn create_network(&self, spec: v1::NetworkSpec) -> Result<LocalNetwork, Failure> {
+        let name = spec.name.clone();
+        if name == BRIDGE || self.is_in_cluster(&name, limits::MANAGER_ATTEMPT).await {
+            return Err(Failure::new(FailureKind::AlreadyExists, format!("there is a network `{name}`")));
+        }
+        let network = self.add_local(spec).await?;
+        if self.is_made(network.id).await {
+            self.tell_of("create", &network);
+            return Ok(network);
+        }
+        let why = self.problems(network.id).into_iter().next();
+        self.locals.remove(network.id)?;
+        let why = why.unwrap_or_else(|| Failure::new(FailureKind::DeadlineExceeded, "the kernel did not have it in time"));
+        Err(why.during(format!("network `{name}` could not be set up on this host")))
+    }
+
+    /// The default network, for somebody who wants to know where it is: made if nobody has needed it so far, or the answer would not hold.
+    ///
+    /// # Errors
+    /// When there is no room for it.
+    pub async fn default_network(&self) -> Result<LocalNetwork, Failure> {
+        let known = self.locals.find(BRIDGE);
+        let missing = || Failure::new(FailureKind::Internal, "the default network is gone again");
+        let network = self.local(BRIDGE).await?.ok_or_else(missing)?;
+        if known.is_none() {
+            // What keeps it from being there is shown with it.
+            self.is_made(network.id).await;
+        }
+        Ok(network)
+    }
+
+    /// Waits until the kernel has a network, or has refused it.
+    async fn is_made(&self, network: NetworkId) -> bool {
+        let mut passes = self.passes.clone();
+        let decided = passes.wait_for(|pass| pass.networks.contains(&network) || pass.incomplete.contains(&network));
+        matches!(timeout(limits::APPLY, decided).await, Ok(Ok(pass)) if pass.networks.contains(&network))
+    }
+
+    /// What a network hides from this host and its containers: places that are reached through others.
+    pub async fn hidden_by(&self, network: &LocalNetwork) -> Vec<String> {
+        let Ok(host) = self.net.surroundings().await else { return Vec::new() };
+        let overlaps = |one: &IpNet, other: &IpNet| one.contains(other) || other.contains(one);
+        let hidden = host.beyond.iter().filter(|(place, _)| network.pools.iter().any(|pool| overlaps(&pool.prefix, place)));
+        hidden
+            .map(|(place, interface)| {
+                format!("this host routes {place} through `{interface}`: what is in the network's subnet is out of reach there")
+            })
+            .collect()
+    }
+
+    /// Whether the cluster has a network of this name; a cluster that does not answer has none.
+    async fn is_in_cluster(&self, name: &str, patience: Duration) -> bool {
+        let Some(link) = self.link.load_full() else { return false };
+        let asked = v1::FindNetworkRequest { network: name.to_owned() };
+        let answer = link.ask("for the network", asked, |mut manager, request| async move { manager.find_network(request).await });
+        let found = timeout(patience, answer).await.ok().and_then(Result::ok).and_then(|found| found.network);
+        // A manager takes beginnings of ids, too.
+        found.and_then(|network| network.spec).is_some_and(|spec| spec.name == name)
+    }
+
+    /// Removes a network that nobody is on; it is gone from the kernel when this returns.
+    ///
+    /// # Errors
+    /// When a container is on it, or it is always there.
+    pub async fn remove_network(&self, network: &LocalNetwork) -> Result<(), Failure> {
+        let name = &network.name;
+        if network.is_default() {
+            return Err(Failure::new(FailureKind::FailedPrecondition, format!("network `{name}` is always there and cannot be removed")));
+        }
+        self.attachments.still(|table| {
+            let on_it = table.values().filter(|held| held.attached.iter().any(|attached| attached.network_id == network.id));
+            let names: Vec<String> = on_it.map(|held| held.name.to_string()).collect();
+            if names.is_empty() {
+                return self.locals.remove(network.id);
+            }
+            let failure = Failure::new(FailureKind::FailedPrecondition, format!("network `{name}` has containers: {}", names.join(", ")));
+            Err(failure.hint("stop them, or take them off it with `rconctl network disconnect`"))
+        })?;
+        let mut passes = self.passes.clone();
+        // What stays is told of by the pass that fails.
+        let _ = timeout(limits::APPLY, passes.wait_for(|pass| !pass.networks.contains(&network.id))).await;
+        self.tell_of("destroy", network);
+        Ok(())
+    }
+
+    fn tell_of(&self, action: &str, network: &LocalNetwork) {
+        let attributes = [("name", network.name.as_str()), ("type", network.driver.as_str())];
+        self.events.tell("network", action, network.id.to_string(), attributes.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+
+    /// Joins a network of this host.
+    pub(super) async fn connect_here(&self, joining: Joining<'_>, network: &LocalNetwork) -> Result<Joined, Failure> {
+        let door = Door { id: network.id, name: network.name.to_string(), has_names: !network.is_default() };
+        let during = || format!("could not attach container `{}` to network `{}`", joining.guest.name, network.name);
+        let attached = self.keep(joining, door, |table| {
+            if !self.locals.current().contains_key(&network.id) {
+                return Err(Failure::new(FailureKind::NotFound, format!("network `{}` was removed", network.name)));
+            }
+            let refused = |error| Failure::from_error(FailureKind::InvalidArgument, &error).during(during());
+            let beside = Beside { networks: &self.locals.current(), settling: &self.net.settling_addresses() };
+            network.lease(joining.requested, table, beside).map(Some).map_err(refused)
+        })?;
+        self.arrive(joining, &attached).await
+    }
+
+    /// A container's place on a network, of whichever kind that is.
+    pub(super) fn endpoint(&self, holder: Holder<'_>) -> v1::EndpointView {
+        match (&holder.attached.lease, self.locals.current().get(&holder.attached.network_id)) {
+            (Some(lease), Some(network)) => view::local_endpoint(network, lease, holder),
+            _ => view::endpoint(&self.ledger.current(), holder),
+        }
+    }
+
+    /// Where a container is on the default network.
+    pub(crate) fn default_address(&self, container: ContainerId) -> Option<IpAddr> {
+        let network = self.locals.find(BRIDGE)?.id;
+        self.attachments.read(|table| table.get(&container)?.leases_on(network).next()?.addresses.first().copied())
+    }
+
+    /// Who is on a network of this host, in the words of the cluster's networks.
+    pub(crate) fn endpoints_on(&self, network: NetworkId) -> Vec<v1::Endpoint> {
+        let endpoint = |container: &ContainerId, name: &ContainerName, attached: &Attached| {
+            let lease = attached.lease.as_ref()?;
+            let of =
+                |ipv6: bool| lease.addresses.iter().find(|address| address.is_ipv6() == ipv6).map(|address| convert::ip_bytes(*address));
+            Some(v1::Endpoint {
+                id: convert::id_bytes(attached.endpoint_id),
+                network_id: convert::id_bytes(network),
+                container_id: container.to_string(),
+                name: name.to_string(),
+                aliases: attached.request.aliases.clone(),
+                ipv4: of(false).unwrap_or_default(),
+                ipv6: of(true).unwrap_or_default(),
+                mac: lease.mac.0.to_vec().into(),
+                ..Default::default()
+            })
+        };
+        self.attachments.read(|table| {
+            let each = table.iter().flat_map(|(id, held)| held.attached.iter().map(move |attached| (id, &held.name, attached)));
+            each.filter(|(_, _, attached)| attached.network_id == network)
+                .filter_map(|(id, name, attached)| endpoint(id, name, attached))
+                .collect()
+        })
+    }
+
+    /// `/etc/hosts` and `/etc/resolv.conf` of a container as its networks are now.
+    pub async fn files(&self, guest: Guest<'_>) -> NetworkFiles {
+        let endpoints = self.endpoints(guest.id);
+        let addresses: Vec<IpAddr> = endpoints.iter().flat_map(view::addresses).collect();
+        let asks = self.attachments.get(&guest.id).is_some_and(|held| held.asks);
+        let place = Place { hostname: guest.hostname, addresses: &addresses, asks, host: self.host_address(guest).await };
+        guest.names.files(place, &Resolvers::of_host())
+    }
+
+    /// What `host-gateway` means, where somebody asked for it: the host's address on the default network, as in Docker.
+    async fn host_address(&self, guest: Guest<'_>) -> Option<IpAddr> {
+        if guest.names.extra_hosts.iter().all(|(_, address)| address.is_some()) {
+            return None;
+        }
+        self.local(BRIDGE).await.ok()??.pools.first().map(|pool| pool.gateway)
+    }
+
+    /// What a container needs that runs in the host's own network.
+    pub async fn in_host(&self, guest: Guest<'_>) -> SetUp {
+        let mut files = self.files(guest).await;
+        files.of_host = true;
+        if guest.names.servers.is_empty() {
+            files.nameservers.clear();
+        }
+        // The host's own names for itself are in its file.
+        SetUp {
+            namespace: NetworkNamespace { path: PathBuf::from(format!("/proc/{}/ns/net", std::process::id())) },
+            files,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// What a container needs that runs in the network of another: `owner`, which has it.
+    pub async fn beside(&self, owner: Guest<'_>) -> SetUp {
+        // Its end does not end the namespace any more.
+        let shared = self.attachments.change(owner.id, |entry| entry.as_mut().into_iter().for_each(|networks| networks.shared = true));
+        if let Err(error) = shared {
+            warn!(container = %owner.name, %error, "could not write down that another container has its network, too");
+        }
+        SetUp {
+            namespace: NetworkNamespace { path: self.net.container_namespace(owner.id) },
+            files: self.files(owner).await,
+            warnings: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The ports of this host that lead to its containers: chosen when a container starts, held against everybody else, written down, and given
+//! back with its run.
+//!
+//! Where they lead is the reconcile loop's business, which finds them in the table of attachments. They are held by `rcond relay`, which
+//! outlives the agent; it is told all of them each time, so that either may be started anew.
+
+mod choose;
+mod holder;
+
+use std::{collections::BTreeSet, io, net::IpAddr, path::Path, sync::Arc, time::Duration};
+
+use choose::{Host, Unavailable, choose};
+use rcon_netplan::{
+    PublishedPort,
+    relay::{HeldPort, Refused, RelayReply, RelayRequest, SOCKET_FILE},
+};
+use rcon_types::{Failure, FailureKind, PortRange, Protocol, Publication};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::UnixStream,
+    sync::Mutex,
+    time::timeout,
+};
+
+use crate::network::{
+    attachments::{Attachments, Table},
+    helpers::Helper,
+};
+
+/// How long the relay may take to answer.
+const ANSWER: Duration = Duration::from_secs(5);
+/// The longest answer it may give.
+const ANSWER_BYTES: u64 = 64 << 20;
+/// How often the relay may turn out to have ended just when it was asked.
+const ATTEMPTS: usize = 3;
+/// How often a port that was free a moment ago may turn out to be somebody's.
+const CHOICES: usize = 64;
+/// Where the kernel takes ports that nobody chose.
+const FREE_PORTS: &str = "/proc/sys/net/ipv4/ip_local_port_range";
+
+/// The process that has a port of this host at any of its addresses, in words; `None` where none is seen to have it.
+#[must_use]
+pub fn holder_of_port(protocol: Protocol, port: u16) -> Option<String> {
+    holder::find(&HeldPort { protocol, address: None, port, door: None })
+}
+
+/// The host's published ports.
+pub struct Ports {
+    relay: Helper,
+    attachments: Arc<Attachments>,
+    address: Option<IpAddr>,
+    /// Whoever adds ports to the table, or tells the relay, has this lock.
+    held: Mutex<Held>,
+}
+
+/// What the relay holds; `None` while that is not known.
+type Held = Option<BTreeSet<HeldPort>>;
+
+impl Ports {
+    /// The ports of a host; `address` is where a port is published for which no address is asked. Nothing is started yet.
+    #[must_use]
+    pub fn new(run_dir: &Path, attachments: Arc<Attachments>, address: Option<IpAddr>) -> Self {
+        let socket = run_dir.join(SOCKET_FILE);
+        let arguments = vec!["--socket".to_owned(), socket.display().to_string()];
+        Self { relay: Helper::new("relay", arguments, socket, run_dir), attachments, address, held: Mutex::new(None) }
+    }
+
+    /// Chooses a container's ports, holds them, and has them written down in its entry of the table: they are its own until that is gone.
+    /// `binding` is where its network has those published for which no address is asked.
+    ///
+    /// # Errors
+    /// When one cannot be had; whose it is, is in the error.
+    pub async fn publish(
+        &self,
+        wishes: &[Publication],
+        binding: Option<IpAddr>,
+        write_down: impl FnOnce(Vec<PublishedPort>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if wishes.is_empty() {
+            return Ok(());
+        }
+        let mut held = self.held.lock().await;
+        let table = self.attachments.table();
+        // As with Docker: IPv4's word for everywhere is no word against IPv6.
+        let binding = binding.filter(|address| self.address.is_some() || !address.is_unspecified());
+        let outcome = match self.choose(&mut held, wishes, binding.or(self.address), &table).await {
+            Ok(chosen) => write_down(chosen),
+            Err(failure) => Err(failure),
+        };
+        if outcome.is_err() {
+            // What was held for it is given back. Where that fails, the next pass does it.
+            let _ = self.tell(&mut held, held_by(&table)).await;
+        }
+        outcome
+    }
+
+    /// Chooses until everything that was chosen could be held, too.
+    async fn choose(
+        &self,
+        held: &mut Held,
+        wishes: &[Publication],
+        address: Option<IpAddr>,
+        table: &Table,
+    ) -> Result<Vec<PublishedPort>, Failure> {
+        let free = free_ports();
+        let host = Host { address, free, begin: free.first() + random() % (free.last() - free.first()).max(1) };
+        let mut busy: Vec<Refused> = Vec::new();
+        for _ in 0..CHOICES {
+            let chosen = choose(&host, wishes, table, &busy).map_err(|unavailable| explain(&unavailable, table, &busy))?;
+            let mut wanted = held_by(table);
+            wanted.extend(chosen.iter().map(HeldPort::from));
+            let refused = self.tell(held, wanted).await?;
+            // Another container's port may be refused as well, long after it was given: that is the next pass's business.
+            let ours: Vec<Refused> = refused.into_iter().filter(|refused| is_among(&refused.port, &chosen)).collect();
+            if let Some(refused) = ours.iter().find(|refused| !refused.busy) {
+                return Err(impossible(refused));
+            }
+            if ours.is_empty() {
+                return Ok(chosen);
+            }
+            busy.extend(ours);
+        }
+        Err(Failure::new(FailureKind::ResourceExhausted, "no free port of this host was found"))
+    }
+
+    /// Has the relay hold what the table says, and no more. Quick where nothing changed.
+    ///
+    /// # Errors
+    /// When it cannot be told, or does not get a port back that it lost.
+    pub async fn hold(&self) -> Result<(), Failure> {
+        let mut held = self.held.lock().await;
+        let wanted = held_by(&self.attachments.table());
+        let known = held.as_ref() == Some(&wanted);
+        if wanted.is_empty() && (known || !self.relay.answers().await) {
+            *held = Some(wanted);
+            return Ok(());
+        }
+        if known && self.relay.answers().await {
+            return Ok(());
+        }
+        match self.tell(&mut held, wanted).await?.first() {
+            Some(refused) => Err(lost(refused)),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until the relay ends though it should run.
+    pub async fn ended(&self) {
+        if self.held.lock().await.as_ref().is_none_or(BTreeSet::is_empty) {
+            return std::future::pending().await;
+        }
+        self.relay.ended().await;
+    }
+
+    /// Tells the relay what to hold; returns what it could not get.
+    async fn tell(&self, held: &mut Held, mut wanted: BTreeSet<HeldPort>) -> Result<Vec<Refused>, Failure> {
+        *held = None;
+        let mut last = None;
+        for _ in 0..ATTEMPTS {
+            let stream = self.relay.connect().await?;
+            match timeout(ANSWER, ask(stream, &RelayRequest::Hold(wanted.clone()))).await.map_err(io::Error::from).flatten() {
+                Ok(RelayReply { refused }) => {
+                    wanted.retain(|port| refused.iter().all(|refused| refused.port != *port));
+                    *held = Some(wanted);
+                    return Ok(refused);
+                }
+                Err(error) => last = Some(error),
+            }
+        }
+        let why = last.map_or_else(String::new, |error| error.to_string());
+        Err(Failure::new(FailureKind::Unavailable, why).during("could not tell the relay which ports to hold"))
+    }
+}
+
+async fn ask(stream: UnixStream, request: &RelayRequest) -> io::Result<RelayReply> {
+    let mut stream = BufReader::new(stream);
+    let mut text = serde_json::to_vec(request)?;
+    text.push(b'\n');
+    stream.write_all(&text).await?;
+    let mut line = Vec::new();
+    stream.take(ANSWER_BYTES).read_until(b'\n', &mut line).await?;
+    // Nothing at all: it was about to end.
+    Ok(serde_json::from_slice(&line)?)
+}
+
+/// What is to be held for the containers in `table`.
+fn held_by(table: &Table) -> BTreeSet<HeldPort> {
+    table.values().flat_map(|networks| &networks.ports).map(HeldPort::from).collect()
+}
+
+fn is_among(held: &HeldPort, ports: &[PublishedPort]) -> bool {
+    ports.iter().any(|port| HeldPort::from(port) == *held)
+}
+
+/// Whose the port is that somebody wants.
+fn explain(unavailable: &Unavailable, table: &Table, busy: &[Refused]) -> Failure {
+    let Unavailable { wish, by } = unavailable;
+    let protocol = wish.container.protocol;
+    let asked = match (wish.host, wish.address) {
+        (Some(range), Some(address)) if address.is_ipv6() => format!("port [{address}]:{range}/{protocol}"),
+        (Some(range), Some(address)) => format!("port {address}:{range}/{protocol}"),
+        (Some(range), None) => format!("port {range}/{protocol}"),
+        (None, _) => format!("every port for {protocol}"),
+    };
+    let by = match by.and_then(|container| table.get(&container)) {
+        Some(networks) => format!("is published by container `{}`", networks.name),
+        None => {
+            let refused = busy.iter().find(|refused| wish.host.is_some_and(|range| range.ports().contains(&refused.port.port)));
+            match refused.map(|refused| holder::find(&refused.port)) {
+                Some(Some(process)) => format!("is in use by {process}"),
+                Some(None) => "is in use by another process".to_owned(),
+                None => "is asked for twice, or in use".to_owned(),
+            }
+        }
+    };
+    Failure::new(FailureKind::FailedPrecondition, format!("{asked} {by}"))
+        .hint(format!("publish another port of the host, or any that is free: `-p {}`", wish.container))
+}
+
+/// A port that nobody can have, such as one of an address that the host does not have.
+fn impossible(refused: &Refused) -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, refused.why.clone())
+        .during(format!("could not publish {}", words(&refused.port)))
+        .hint("`ip address` shows the host's addresses; without one the port is published at all of them")
+}
+
+/// A port that the relay had, and somebody else took while it did not run.
+fn lost(refused: &Refused) -> Failure {
+    let by = holder::find(&refused.port).map_or_else(|| refused.why.clone(), |process| format!("{process} has it"));
+    Failure::new(FailureKind::FailedPrecondition, by).during(format!("{} is published, but not reserved any more", words(&refused.port)))
+}
+
+fn words(port: &HeldPort) -> String {
+    let HeldPort { protocol, address, port, .. } = port;
+    match address {
+        Some(address) => format!("port {}/{protocol}", std::net::SocketAddr::new(*address, *port)),
+        None => format!("port {port}/{protocol}"),
+    }
+}
+
+/// The ports that the kernel gives to whoever has no preference.
+fn free_ports() -> PortRange {
+    let text = std::fs::read_to_string(FREE_PORTS).unwrap_or_default();
+    let mut numbers = text.split_whitespace().filter_map(|number| number.parse().ok());
+    let range = numbers.next().zip(numbers.next()).and_then(|(first, last)| PortRange::new(first, last));
+    // The kernel's default, for where it does not say (`net/ipv4/af_inet.c`).
+    range.or_else(|| PortRange::new(32768, 60999)).unwrap_or_else(|| unreachable!("it is a range"))
+}
+
+fn random() -> u16 {
+    let mut bytes = [0; 2];
+    // Any number will do.
+    let _ = getrandom::fill(&mut bytes);
+    u16::from_ne_bytes(bytes)
+}

@@ -1,0 +1,375 @@
+//! One loop makes this host's network what the assignments and the containers ask for: snapshot, plan, execute, report, wait.
+//!
+//! It wakes when the ledger, the host's own networks or a container's change, when somebody asks, and now and then by itself. What does not work is
+//! in the [`Pass`] it publishes; it is tried again with a growing pause.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use rcon_net::{Capabilities, HostNet, Problem, Report, TunnelTables, tunnel_client, tunnel_tables};
+use rcon_netplan::{EncryptedBackend, HostNetwork};
+use rcon_proto::v1::Assignments;
+use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Revision};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use crate::{
+    limits,
+    network::{
+        attachments::{Attachments, Table, arrivals::is_half_known},
+        desired::{Desired, desired},
+        helpers::Helper,
+        lingering::Lingering,
+        local::{LocalNetworks, LocalTable},
+        names::NameServer,
+        ports::Ports,
+    },
+    session::ledger::Ledger,
+};
+
+/// What the latest pass came to.
+#[derive(Debug, Clone, Default)]
+pub struct Pass {
+    /// The assignments that the kernel follows.
+    pub revision: Revision,
+    /// Local endpoints that are in the kernel.
+    pub endpoints: Arc<BTreeSet<EndpointId>>,
+    /// Networks that are in the kernel.
+    pub networks: Arc<BTreeSet<NetworkId>>,
+    /// Networks of which the kernel refused something.
+    pub incomplete: Arc<BTreeSet<NetworkId>>,
+    /// What does not work, for networks or the whole host.
+    pub problems: Arc<Vec<Problem>>,
+    /// Whether the kernel has all that the cluster wants.
+    pub applied: bool,
+    /// Whether this host takes encrypted packets, so that a peer may begin a handshake.
+    pub tunnel_listens: bool,
+    /// By which names containers find each other on networks of this host alone.
+    /// Nothing until this process has told the name server.
+    pub names: Option<Arc<BTreeMap<ContainerId, ContainerName>>>,
+}
+
+/// A way to say that the tunnel will be needed in a moment.
+#[derive(Debug, Default)]
+pub struct TunnelWish {
+    asked: AtomicBool,
+    wake: Notify,
+}
+
+impl TunnelWish {
+    /// Asks for a pass that has the tunnel listen.
+    pub fn ask(&self) {
+        self.asked.store(true, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+
+    /// Asks for a pass, and wishes nothing of it: something that it reads has changed.
+    pub fn look_again(&self) {
+        self.wake.notify_one();
+    }
+
+    fn take(&self) -> bool {
+        self.asked.swap(false, Ordering::Relaxed)
+    }
+}
+
+impl Pass {
+    /// The problems of one network, those of the host included.
+    pub fn problems_of(&self, network: NetworkId) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(move |problem| problem.network.is_none_or(|id| id == network))
+    }
+}
+
+/// What a pass follows.
+struct Watches {
+    sets: watch::Receiver<Arc<Assignments>>,
+    locals: watch::Receiver<Arc<LocalTable>>,
+    tables: watch::Receiver<Table>,
+    reports: watch::Receiver<Report>,
+}
+
+/// Waits until the hands have noticed damage: what they could not mend by themselves, and what they have mended since `mended` steps, of which
+/// the tunnel must know.
+async fn damaged(reports: &mut watch::Receiver<Report>, mended: usize) {
+    let has_mended = |reports: &watch::Receiver<Report>| reports.borrow().mended != mended;
+    if has_mended(reports) {
+        return;
+    }
+    while reports.changed().await.is_ok() {
+        if !reports.borrow_and_update().applied || has_mended(reports) {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
+/// What a pass reads and acts on.
+pub struct Reconciler {
+    /// The hands.
+    pub net: HostNet,
+    /// What they can do here.
+    pub capabilities: Capabilities,
+    /// What the cluster wants.
+    pub ledger: Arc<Ledger>,
+    /// The networks of this host alone.
+    pub locals: Arc<LocalNetworks>,
+    /// What the containers hold.
+    pub attachments: Arc<Attachments>,
+    /// The encrypted datapath, started when first needed.
+    pub tunnel: Arc<Helper>,
+    /// The node's X25519 key.
+    pub private_key_file: PathBuf,
+    /// The containers' name server.
+    pub names: Arc<NameServer>,
+    /// The host's published ports.
+    pub ports: Arc<Ports>,
+    /// Where passes are published.
+    pub passes: watch::Sender<Pass>,
+    /// Where the applied revision is published, for the session's beats.
+    pub applied: watch::Sender<Revision>,
+    /// Asked for by a container that is about to join an encrypted network.
+    pub tunnel_wish: Arc<TunnelWish>,
+    /// When the tunnel was last needed.
+    pub tunnel_needed: Option<Instant>,
+    /// Networks that were left a moment ago.
+    pub lingering: Lingering,
+    /// What the hands had mended by themselves when they were last told something.
+    pub mended: usize,
+}
+
+impl Reconciler {
+    /// Runs until `stop`.
+    pub async fn run(mut self, stop: CancellationToken) {
+        let mut watches =
+            Watches { sets: self.ledger.watch(), locals: self.locals.watch(), tables: self.attachments.watch(), reports: self.net.watch() };
+        let mut pause = limits::PASS_RETRY.0;
+        loop {
+            self.let_arrive(&mut watches).await;
+            let set = watches.sets.borrow_and_update().clone();
+            let table = watches.tables.borrow_and_update().clone();
+            // After the containers': whoever is on a network of this host finds it here.
+            let locals = watches.locals.borrow_and_update().clone();
+            let (whole, next) = self.pass(&set, &table, &locals).await;
+            // The pass's own report is no news: taken for such, it would wake the loop for ever.
+            watches.reports.mark_unchanged();
+            let wait = if whole {
+                pause = limits::PASS_RETRY.0;
+                next.unwrap_or(limits::RESYNC)
+            } else {
+                pause = (pause * 2).min(limits::PASS_RETRY.1);
+                pause
+            };
+            if !self.woken(&mut watches, wait, &stop).await {
+                return;
+            }
+        }
+    }
+
+    /// Waits a moment for the other half of what is known to one side alone: one pass then does for both.
+    async fn let_arrive(&self, watches: &mut Watches) {
+        let mut expected = self.attachments.arrivals.watch();
+        let all_here = async {
+            while is_half_known(&expected.borrow_and_update(), &watches.sets.borrow(), &watches.tables.borrow()) {
+                // An error says that the agent ends, which `woken` notices.
+                let _ = tokio::select! {
+                    changed = watches.sets.changed() => changed,
+                    changed = watches.tables.changed() => changed,
+                    changed = expected.changed() => changed,
+                };
+            }
+        };
+        // Late or lost: everything else goes on.
+        let _ = timeout(limits::ARRIVAL, all_here).await;
+    }
+
+    /// Waits for the next reason to look; `false` at the end.
+    async fn woken(&self, watches: &mut Watches, wait: Duration, stop: &CancellationToken) -> bool {
+        let Watches { sets, locals, tables, reports } = watches;
+        tokio::select! {
+            () = stop.cancelled() => false,
+            changed = sets.changed() => changed.is_ok(),
+            changed = tables.changed() => changed.is_ok(),
+            changed = locals.changed() => changed.is_ok(),
+            () = self.tunnel_wish.wake.notified() => true,
+            () = damaged(reports, self.mended) => true,
+            () = self.helper_ended() => true,
+            () = sleep(wait) => true,
+        }
+    }
+
+    /// Waits until a helper process ends that should run: killed, or crashed. Not right after a pass, which may have tried to start it in vain.
+    async fn helper_ended(&self) {
+        sleep(limits::HELPER_LOOK).await;
+        let tunnels = self.capabilities.backend == EncryptedBackend::Userspace && self.passes.borrow().tunnel_listens;
+        tokio::select! {
+            () = self.tunnel.ended(), if tunnels => {}
+            () = self.names.ended() => {}
+            () = self.ports.ended() => {}
+        }
+    }
+
+    /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
+    async fn pass(&mut self, set: &Assignments, table: &Table, locals: &LocalTable) -> (bool, Option<Duration>) {
+        let Desired { network: mut wanted, malformed } = desired(set, table, locals, self.capabilities.backend);
+        if set.node.is_none() {
+            // In no cluster any more.
+            self.lingering = Lingering::default();
+        }
+        let next = self.lingering.add_to(&mut wanted, Instant::now());
+        let mut problems: Vec<Problem> = malformed
+            .into_iter()
+            .map(|(name, error)| Problem {
+                network: None,
+                failure: Failure::from_error(FailureKind::Internal, &error).during(format!("assignment of `{name}`")),
+            })
+            .collect();
+        let revision = Revision(set.revision);
+        if wanted.has_encrypted() || self.tunnel_wish.take() {
+            self.tunnel_needed = Some(Instant::now());
+        }
+        // It listens for a while without encrypted networks: containers often come back, and a peer that begins a handshake before this host is
+        // ready must not be told by ICMP that nobody is there.
+        wanted.listens = self.tunnel_needed.is_some_and(|at| at.elapsed() < limits::TUNNEL_IDLE);
+        let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
+        self.obstacles(&wanted, &mut problems);
+
+        let mut whole = true;
+        let mut kernel = true;
+        let mut incomplete: BTreeSet<NetworkId> = wanted.ids().collect();
+        let (mut unruly, mut tunnel_listens) = (BTreeSet::new(), false);
+        match self.net.apply(wanted.clone()).await {
+            Ok(report) => {
+                whole &= report.applied;
+                self.mended = report.mended;
+                (incomplete, unruly, tunnel_listens) = (report.incomplete, report.endpoints, report.listens);
+                problems.extend(report.problems);
+            }
+            Err(error) => {
+                (whole, kernel) = (false, false);
+                problems.push(Problem { network: None, failure: error.failure() });
+            }
+        }
+        let tunnelled = wanted.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| *id);
+        let waiting: BTreeSet<NetworkId> = incomplete.iter().copied().chain(tunnelled).collect();
+        let is_userspace = wanted.node.backend == EncryptedBackend::Userspace;
+        let early = is_userspace.then(|| self.in_kernel(&wanted, &waiting, &unruly));
+        // Neither waits for the other: a container that is reached by its address needs no name.
+        let serve = async {
+            let published = self.names.publish(set, table, locals, &self.net).await;
+            let held = self.ports.hold().await;
+            early.into_iter().for_each(|there| self.publish_early(there));
+            (published, held)
+        };
+        let tell = async { if is_userspace { Some(self.tell_tunnel(tables).await) } else { None } };
+        let ((published, held), told) = tokio::join!(serve, tell);
+        let names = match published {
+            Ok(()) => Some(Arc::new(table.iter().map(|(id, held)| (*id, held.name.clone())).collect())),
+            Err(_) => self.passes.borrow().names.clone(),
+        };
+        for failure in [published, held].into_iter().filter_map(Result::err) {
+            whole = false;
+            problems.push(Problem { network: None, failure });
+        }
+        match told {
+            None => {}
+            Some(Ok(listens)) => tunnel_listens = listens,
+            Some(Err(failure)) => {
+                (whole, kernel, incomplete) = (false, false, waiting);
+                let mut sufferers: Vec<Option<NetworkId>> =
+                    wanted.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| Some(*id)).collect();
+                if sufferers.is_empty() {
+                    sufferers.push(None);
+                }
+                problems.extend(sufferers.into_iter().map(|network| Problem { network, failure: failure.clone() }));
+            }
+        }
+        let applied = kernel && !wanted.networks.keys().any(|id| incomplete.contains(id));
+        let (endpoints, networks) = self.in_kernel(&wanted, &incomplete, &unruly);
+        let (incomplete, problems) = (Arc::new(incomplete), Arc::new(problems));
+        self.publish(Pass { revision, endpoints, networks, incomplete, problems, applied, tunnel_listens, names });
+        (whole, next)
+    }
+
+    /// What is there now: all of the networks that are whole, and of the others what was there before. One that is broken is nobody
+    /// else's trouble, nor is a container that is in its own way.
+    fn in_kernel(
+        &self,
+        wanted: &HostNetwork,
+        incomplete: &BTreeSet<NetworkId>,
+        unruly: &BTreeSet<EndpointId>,
+    ) -> (Arc<BTreeSet<EndpointId>>, Arc<BTreeSet<NetworkId>>) {
+        let before = self.passes.borrow();
+        let endpoints = wanted
+            .endpoints()
+            .filter(|(network, id, _)| before.endpoints.contains(id) || !(incomplete.contains(network) || unruly.contains(id)));
+        let networks = wanted.ids().filter(|id| !incomplete.contains(id) || before.networks.contains(id));
+        (Arc::new(endpoints.map(|(_, id, _)| id).collect()), Arc::new(networks.collect()))
+    }
+
+    /// Networks whose kind this kernel cannot carry.
+    fn obstacles(&self, wanted: &HostNetwork, problems: &mut Vec<Problem>) {
+        for (id, network) in &wanted.networks {
+            for missing in self.capabilities.obstacles(network.encrypted) {
+                problems.push(Problem { network: Some(*id), failure: missing.failure.clone() });
+            }
+        }
+    }
+
+    /// Brings the tunnel up to its tables, and has containers told of the addresses that are reached through it; whether it listens now.
+    async fn tell_tunnel(&self, tables: Option<TunnelTables>) -> Result<bool, Failure> {
+        let Some(tables) = tables else {
+            self.stop_tunnel().await?;
+            return Ok(false);
+        };
+        let mut stream = self.tunnel.connect().await?;
+        tunnel_client::set_tables(&mut stream, tables).await.map_err(|e| e.failure())?;
+        // A thread that is gone was told of by the pass.
+        let _ = self.net.announce_encrypted().await;
+        Ok(true)
+    }
+
+    /// Ends a tunnel that nobody needs, and waits until its port is free again.
+    async fn stop_tunnel(&self) -> Result<(), Failure> {
+        let Ok(mut stream) = tokio::net::UnixStream::connect(self.tunnel.socket()).await else { return Ok(()) };
+        tunnel_client::stop(&mut stream).await.map_err(|e| e.failure())?;
+        let gone = async {
+            while self.tunnel.answers().await {
+                sleep(limits::RECONNECT.0).await;
+            }
+        };
+        timeout(limits::MANAGER_ATTEMPT, gone).await.map_err(|_| Failure::new(FailureKind::Internal, "the tunnel did not end when told to"))
+    }
+
+    /// Says what is there already, so that nobody waits for a tunnel that he does not need. The rest of the latest pass still holds.
+    fn publish_early(&self, (endpoints, networks): (Arc<BTreeSet<EndpointId>>, Arc<BTreeSet<NetworkId>>)) {
+        self.passes.send_if_modified(|pass| {
+            let is_news = (&pass.endpoints, &pass.networks) != (&endpoints, &networks);
+            (pass.endpoints, pass.networks) = (endpoints, networks);
+            is_news
+        });
+    }
+
+    fn publish(&self, pass: Pass) {
+        let known = self.passes.borrow().problems.clone();
+        for problem in pass.problems.iter().filter(|problem| !known.contains(problem)) {
+            warn!(network = ?problem.network, failure = %problem.failure, "this host's network is not as it should be");
+        }
+        debug!(revision = %pass.revision, applied = pass.applied, problems = pass.problems.len(), "network pass");
+        let (applied, revision) = (pass.applied, pass.revision);
+        self.passes.send_replace(pass);
+        if applied {
+            self.applied.send_if_modified(|known| std::mem::replace(known, revision) != revision);
+        }
+    }
+}

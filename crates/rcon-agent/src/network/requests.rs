@@ -1,0 +1,139 @@
+//! What users ask of a container's networks, checked as far as that needs nobody else.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{convert, v1};
+use rcon_types::{ContainerId, ContainerName, Failure, FailureKind};
+
+use crate::{
+    limits,
+    network::{
+        attachments::{NetworkMode, Requested},
+        local::BRIDGE,
+    },
+};
+
+/// The network that is none.
+const NONE: &str = "none";
+/// The host's own.
+const HOST: &str = "host";
+/// Docker's other word for the network of containers that name none.
+const DEFAULT: &str = "default";
+
+fn invalid(message: String) -> Failure {
+    Failure::new(FailureKind::InvalidArgument, message)
+}
+
+/// Understands the networks of a new container: those it is to be on, or whose namespace it shares. `resolve` finds other containers.
+/// Refuses what cannot be: `none` and the like beside others, a network twice, malformed addresses and aliases.
+///
+/// # Errors
+/// With what is wrong.
+pub fn parse(
+    wire: Vec<v1::NetworkAttachment>,
+    resolve: impl FnOnce(&str) -> Result<ContainerId, Failure>,
+) -> Result<(NetworkMode, Vec<Requested>), Failure> {
+    if wire.len() > limits::NETWORKS_A_CONTAINER {
+        return Err(invalid(format!("a container joins at most {} networks, not {}", limits::NETWORKS_A_CONTAINER, wire.len())));
+    }
+    if let Some(alone) = wire.iter().find(|attachment| stands_alone(&attachment.network)) {
+        let name = &alone.network;
+        if wire.len() > 1 {
+            return Err(invalid(format!("`{name}` cannot be combined with other networks")));
+        }
+        if !(alone.ipv4.is_empty() && alone.ipv6.is_empty() && alone.mac.is_empty() && alone.aliases.is_empty()) {
+            return Err(invalid(format!("with network `{name}` a container has no address or alias of its own to choose")));
+        }
+        let mode = match name.strip_prefix("container:") {
+            Some(other) => NetworkMode::Container(resolve(other)?),
+            None if name == HOST => NetworkMode::Host,
+            None => NetworkMode::Own,
+        };
+        return Ok((mode, Vec::new()));
+    }
+    let mut names = BTreeSet::new();
+    let networks = wire.into_iter().map(|attachment| {
+        let requested = one(attachment)?;
+        if !names.insert(requested.network.clone()) {
+            return Err(invalid(format!("network `{}` is named twice", requested.network)));
+        }
+        Ok(requested)
+    });
+    Ok((NetworkMode::Own, networks.collect::<Result<_, _>>()?))
+}
+
+/// Whether a network of this name excludes all others.
+fn stands_alone(name: &str) -> bool {
+    matches!(name, NONE | HOST) || name.starts_with("container:")
+}
+
+fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
+    if wire.aliases.len() > limits::ALIASES_A_NETWORK {
+        return Err(invalid(format!("a container has at most {} aliases on a network", limits::ALIASES_A_NETWORK)));
+    }
+    for alias in &wire.aliases {
+        alias.parse::<ContainerName>().map_err(|error| invalid(format!("alias: {error}")))?;
+    }
+    let network = if wire.network == DEFAULT { BRIDGE.to_owned() } else { wire.network };
+    if network == BRIDGE && !wire.aliases.is_empty() {
+        return Err(invalid("containers do not find each other by name on the network `bridge`: an alias has no use there".to_owned())
+            .hint("make a network of your own with `rconctl network create`"));
+    }
+    let malformed = |error: convert::Malformed| Failure::from_error(FailureKind::InvalidArgument, &error);
+    let mac = if wire.mac.is_empty() { None } else { Some(convert::mac("mac", &wire.mac).map_err(malformed)?) };
+    if let Some(mac) = mac.filter(|mac| mac.is_multicast()) {
+        return Err(invalid(format!("{mac} is an address of many, not of one")));
+    }
+    Ok(Requested {
+        network,
+        aliases: wire.aliases,
+        ipv4: convert::ipv4("ip", &wire.ipv4).map_err(malformed)?,
+        ipv6: convert::ipv6("ip6", &wire.ipv6).map_err(malformed)?,
+        mac,
+        reach: None,
+    })
+}
+
+/// The refusal of a network that was not made for standalone containers.
+#[must_use]
+pub fn not_attachable(network: &str) -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, format!("network `{network}` was not created with --attachable"))
+        .hint("only services may use it; create it again with --attachable")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(names: &[&str]) -> Vec<v1::NetworkAttachment> {
+        names.iter().map(|name| v1::NetworkAttachment { network: (*name).to_owned(), ..Default::default() }).collect()
+    }
+
+    fn parse(wire: Vec<v1::NetworkAttachment>) -> Result<(NetworkMode, Vec<Requested>), Failure> {
+        super::parse(wire, |_| Ok(ContainerId::from_bytes([7; 32])))
+    }
+
+    #[test]
+    fn none_the_host_and_another_container_stand_alone() {
+        assert_eq!(parse(named(&["none"])).unwrap(), (NetworkMode::Own, Vec::new()));
+        assert_eq!(parse(named(&["host"])).unwrap().0, NetworkMode::Host);
+        assert_eq!(parse(named(&["container:web"])).unwrap().0, NetworkMode::Container(ContainerId::from_bytes([7; 32])));
+        for alone in ["none", "host", "container:web"] {
+            assert!(parse(named(&[alone, "backend"])).is_err());
+            let aliased = v1::NetworkAttachment { network: alone.into(), aliases: vec!["db".into()], ..Default::default() };
+            assert!(parse(vec![aliased]).is_err());
+        }
+        assert_eq!(parse(named(&["backend", "front"])).unwrap().1.len(), 2);
+        assert_eq!(parse(named(&["default"])).unwrap().1[0].network, "bridge");
+    }
+
+    #[test]
+    fn what_cannot_be_is_refused_before_anything_is_made() {
+        let bad = |attachment: v1::NetworkAttachment| parse(vec![attachment]).is_err();
+        assert!(parse(named(&["backend", "backend"])).is_err());
+        assert!(bad(v1::NetworkAttachment { network: "backend".into(), aliases: vec!["a b".into()], ..Default::default() }));
+        assert!(bad(v1::NetworkAttachment { network: "backend".into(), ipv4: vec![1, 2].into(), ..Default::default() }));
+        assert!(bad(v1::NetworkAttachment { network: "backend".into(), mac: vec![1, 0, 0, 0, 0, 1].into(), ..Default::default() }));
+        assert!(bad(v1::NetworkAttachment { network: "bridge".into(), aliases: vec!["db".into()], ..Default::default() }));
+    }
+}

@@ -1,0 +1,225 @@
+//! Who of a network's hosts has an encrypted session with this one: asked of whoever encrypts, for warnings, `network inspect`, the doctor
+//! and the figures.
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rcon_net::{HostNet, TunnelStatus, tunnel_client};
+use rcon_netplan::EncryptedBackend;
+use rcon_proto::v1::{self, Assignments};
+use rcon_types::{NetworkId, NodeId};
+use tokio::{
+    net::UnixStream,
+    time::{Instant, sleep},
+};
+
+use crate::network::helpers::Helper;
+
+/// The first pause between two questions to the tunnel while somebody waits for handshakes, and the longest: most take some milliseconds.
+const ASK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+/// The life of a session without a new handshake (WireGuard's `REJECT_AFTER_TIME`).
+const SESSION_MS: u64 = 180_000;
+
+/// A view of the encrypted datapath.
+#[derive(Clone)]
+pub struct TunnelWatch {
+    helper: Arc<Helper>,
+    net: HostNet,
+    backend: EncryptedBackend,
+}
+
+/// Another host as the datapath sees it.
+#[derive(Debug, Clone)]
+pub struct Peer {
+    /// Which.
+    pub node: NodeId,
+    /// Whether there is a session now.
+    pub connected: bool,
+    /// When hands were shaken last, in milliseconds since 1970; 0: never.
+    pub last_handshake_ms: u64,
+    /// Where it is.
+    pub endpoint: Option<SocketAddr>,
+    /// The largest packet of a container that the path carries, where our own datapath found that to be less than the networks' MTU.
+    pub path_mtu: Option<u32>,
+    /// Bytes that came from it.
+    pub rx_bytes: u64,
+    /// Bytes sent to it.
+    pub tx_bytes: u64,
+    /// Packets that came from it, and that were sent to it; the kernel does not tell.
+    pub packets: Option<(u64, u64)>,
+    /// What was dropped of its packets, by reason; the kernel does not tell.
+    pub drops: BTreeMap<String, u64>,
+}
+
+/// Hosts without a session, by name.
+#[derive(Debug, Default)]
+pub struct Missing {
+    /// That should have one.
+    pub mute: Vec<String>,
+    /// That the cluster counts as down.
+    pub down: Vec<String>,
+}
+
+impl TunnelWatch {
+    /// A view of the tunnel that a helper runs, or of the kernel's.
+    #[must_use]
+    pub fn new(helper: Arc<Helper>, net: HostNet, backend: EncryptedBackend) -> Self {
+        Self { helper, net, backend }
+    }
+
+    /// Who encrypts, for people.
+    #[must_use]
+    pub fn backend(&self) -> &'static str {
+        match self.backend {
+            EncryptedBackend::Kernel => "wireguard-kernel",
+            EncryptedBackend::Userspace => "wireguard-userspace",
+        }
+    }
+
+    /// Whether who encrypts finds out by itself what the path to each host carries.
+    #[must_use]
+    pub fn finds_narrow_paths(&self) -> bool {
+        matches!(self.backend, EncryptedBackend::Userspace)
+    }
+
+    /// What the tunnel says; nothing where none runs.
+    pub async fn status(&self) -> Option<TunnelStatus> {
+        let mut stream = UnixStream::connect(self.helper.socket()).await.ok()?;
+        tunnel_client::status(&mut stream).await.ok()
+    }
+
+    /// What the tunnel dropped that belongs to no other host, by reason.
+    pub async fn strays(&self) -> BTreeMap<String, u64> {
+        if self.backend == EncryptedBackend::Kernel {
+            return self.net.wireguard_errors().await.map(|count| ("kernel".to_owned(), count)).into_iter().collect();
+        }
+        let drops = self.status().await.map(|status| status.drops).unwrap_or_default();
+        drops.into_iter().map(|(reason, count)| (reason.name(), count)).collect()
+    }
+
+    /// Whether nothing encrypts with another key than this one. The kernel is told here.
+    pub async fn uses(&self, public: [u8; 32]) -> bool {
+        match self.backend {
+            EncryptedBackend::Kernel => self.net.resync().await.is_ok(),
+            EncryptedBackend::Userspace => match self.status().await {
+                Some(status) => status.public_key.is_none_or(|key| key.0 == public),
+                None => true,
+            },
+        }
+    }
+
+    /// All other hosts that the datapath knows.
+    pub async fn all(&self, set: &Assignments) -> Vec<Peer> {
+        match self.backend {
+            EncryptedBackend::Userspace => self.status().await.map(from_tunnel).unwrap_or_default(),
+            EncryptedBackend::Kernel => {
+                let now = now_ms();
+                let known = self.net.wireguard_peers().await.unwrap_or_default();
+                let named = known.into_iter().filter_map(|peer| {
+                    let described = set.peers.iter().find(|described| described.wireguard_public_key[..] == peer.public_key[..])?;
+                    Some(Peer {
+                        node: NodeId::from_slice(&described.node_id).ok()?,
+                        connected: now.saturating_sub(peer.last_handshake_unix_ms) < SESSION_MS,
+                        last_handshake_ms: peer.last_handshake_unix_ms,
+                        endpoint: peer.endpoint,
+                        path_mtu: None,
+                        rx_bytes: peer.rx_bytes,
+                        tx_bytes: peer.tx_bytes,
+                        packets: None,
+                        drops: BTreeMap::new(),
+                    })
+                });
+                named.collect()
+            }
+        }
+    }
+
+    /// The names of hosts on an encrypted network that have no session with this one after waiting for them. Those that are down are not
+    /// waited for.
+    pub async fn without_handshake(&self, set: &Assignments, network: NetworkId, patience: Duration) -> Missing {
+        let mut wanted = hosts(set, network);
+        let mut missing = Missing::default();
+        let is_down =
+            |node: &NodeId| set.peers.iter().any(|peer| peer.node_id[..] == node.to_bytes()[..] && peer.state() == v1::NodeState::Down);
+        wanted.retain(|node, name| {
+            let down = is_down(node);
+            missing.down.extend(down.then(|| name.clone()));
+            !down
+        });
+        if wanted.is_empty() {
+            return missing;
+        }
+        let deadline = Instant::now() + patience;
+        let mut pause = ASK.0;
+        loop {
+            let connected: Vec<NodeId> = self.all(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
+            let mute: Vec<String> = wanted.iter().filter(|(node, _)| !connected.contains(node)).map(|(_, name)| name.clone()).collect();
+            if mute.is_empty() || Instant::now() >= deadline {
+                return Missing { mute, ..missing };
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(ASK.1);
+        }
+    }
+
+    /// The tunnel's peers on a network, for people.
+    pub async fn peers(&self, set: &Assignments, network: NetworkId) -> Vec<v1::TunnelPeer> {
+        let wanted = hosts(set, network);
+        let shown = self.all(set).await.into_iter().filter_map(|peer| {
+            let hostname = wanted.get(&peer.node)?.clone();
+            Some(v1::TunnelPeer {
+                node_id: peer.node.to_bytes().to_vec().into(),
+                hostname,
+                last_handshake_ms: peer.last_handshake_ms,
+                rx_bytes: peer.rx_bytes,
+                tx_bytes: peer.tx_bytes,
+                endpoint: peer.endpoint.map(|endpoint| endpoint.to_string()).unwrap_or_default(),
+                dropped: peer.drops.values().sum(),
+                path_mtu: peer.path_mtu.unwrap_or_default(),
+            })
+        });
+        shown.collect()
+    }
+}
+
+fn from_tunnel(status: TunnelStatus) -> Vec<Peer> {
+    let peers = status.peers.into_iter().map(|peer| Peer {
+        node: peer.node,
+        connected: peer.connected,
+        last_handshake_ms: peer.last_handshake_unix_ms,
+        endpoint: peer.endpoint,
+        path_mtu: peer.path_mtu,
+        rx_bytes: peer.rx_bytes,
+        tx_bytes: peer.tx_bytes,
+        packets: Some((peer.rx_packets, peer.tx_packets)),
+        drops: peer.drops.iter().map(|(reason, count)| (reason.name(), *count)).collect(),
+    });
+    peers.collect()
+}
+
+/// Now, in milliseconds since 1970.
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// The other hosts of an encrypted network, by name; none for a plain one.
+fn hosts(set: &Assignments, network: NetworkId) -> BTreeMap<NodeId, String> {
+    let id = network.to_bytes();
+    let assignment = set.networks.iter().find(|a| a.network.as_ref().is_some_and(|n| n.id[..] == id[..]));
+    let Some(assignment) = assignment else { return BTreeMap::new() };
+    if !assignment.network.as_ref().and_then(|n| n.spec.as_ref()).is_some_and(|spec| spec.encrypted) {
+        return BTreeMap::new();
+    }
+    let own = set.node.as_ref().map(|node| node.id.clone()).unwrap_or_default();
+    let others = assignment.endpoints.iter().map(|endpoint| &endpoint.node_id).filter(|node| **node != own);
+    others
+        .filter_map(|node| {
+            let peer = set.peers.iter().find(|peer| peer.node_id == *node)?;
+            Some((NodeId::from_slice(node).ok()?, peer.hostname.clone()))
+        })
+        .collect()
+}

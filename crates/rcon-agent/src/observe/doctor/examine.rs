@@ -1,0 +1,278 @@
+//! The service `Doctor`: finds who is meant, has their nodes tell and probe, and hands it all to the judge.
+
+use std::{net::IpAddr, path::PathBuf};
+
+use futures::{FutureExt, StreamExt, future::join, stream};
+use rcon_proto::{
+    convert,
+    v1::{self, NodeFacts, check::Outcome},
+};
+use rcon_rpc::{
+    failure_to_status, status_to_failure,
+    tonic::{self, Request, Response, Status},
+    v1::doctor_server::Doctor,
+};
+use rcon_types::{Failure, FailureKind};
+
+use super::{
+    colleagues::{Client, Colleagues, Found},
+    judge::{Case, Common, Side, Way, judge},
+    party::{self, Pair, Party, Seat},
+    service::since,
+    way::{End, probe},
+};
+use crate::{cluster::members::Members, network::view::addresses, observe::figures::Figures};
+
+/// Ways that are examined at the same time: they must not be in each other's.
+const AT_ONCE: usize = 4;
+
+/// The doctor.
+pub struct DoctorService {
+    colleagues: Colleagues,
+    figures: Figures,
+}
+
+impl DoctorService {
+    /// A doctor who asks these members, and this host over its own socket.
+    #[must_use]
+    pub fn new(members: Members, socket: PathBuf, figures: Figures) -> Self {
+        Self { colleagues: Colleagues { members, socket }, figures }
+    }
+
+    async fn examined(&self, asked: v1::ExamineRequest) -> Result<Vec<v1::ExaminedPair>, Failure> {
+        let (from, to) = (asked.from, asked.to);
+        let names: Vec<String> = [&from, &to].into_iter().filter(|name| !name.is_empty()).cloned().collect();
+        let found = self.colleagues.find(names).await;
+        if to.is_empty() {
+            let pairs = party::whole_network(&from, &found.answers)?.into_iter();
+            let examined: Vec<_> = pairs.map(|pair| examine(&found, pair, false).boxed()).collect();
+            return Ok(stream::iter(examined).buffered(AT_ONCE).collect().await);
+        }
+        let a = party::party(&from, &found.answers)?;
+        if let Some((address, port)) = party::outside(&to) {
+            return Ok(vec![way_out(&found, &a, &to, (address, port)).await?]);
+        }
+        let b = match party::party(&to, &found.answers) {
+            Err(failure) if failure.kind == FailureKind::NotFound && to.contains('.') => {
+                let address = resolved(&found, &a, &to).await?;
+                return Ok(vec![way_out(&found, &a, &to, (address, None)).await?]);
+            }
+            b => b?,
+        };
+        let mut examined = Vec::new();
+        for pair in party::pairs(&a, &b) {
+            // A name leads to the first network.
+            let by_name = !b.is_node && examined.is_empty();
+            examined.push(examine(&found, pair, by_name).await);
+        }
+        Ok(if examined.is_empty() { vec![strangers(&found, &a, &b)] } else { examined })
+    }
+}
+
+/// What one asks of a node, and what comes back; a silent node has its reason.
+async fn look(found: &Found, seat: Seat<'_>, asked: v1::LookRequest) -> Result<NodeFacts, String> {
+    let mut client = found.nodes[seat.node].clone()?;
+    client.look(asked).await.map(Response::into_inner).map_err(|status| status_to_failure(status).message)
+}
+
+/// The way between two containers.
+async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPair {
+    let ends = [pair.from, pair.to];
+    let places = ends.map(|(_, place)| place.endpoint.clone().unwrap_or_default());
+    let other_name = if by_name && !places[1].names.is_empty() { ends[1].0.container.name.clone() } else { String::new() };
+    let asked = [0, 1].map(|at| {
+        let other = 1 - at;
+        v1::LookRequest {
+            container_id: ends[at].0.container.id.clone(),
+            network_id: places[at].network_id.clone(),
+            other_node_id: found.answers[ends[other].0.node].node_id.clone(),
+            other_addresses: addresses(&places[other]).map(convert::ip_bytes).collect(),
+            other_name: if at == 0 { other_name.clone() } else { String::new() },
+        }
+    });
+    let both = || join(look(found, ends[0].0, asked[0].clone()), look(found, ends[1].0, asked[1].clone()));
+    let before = both().await;
+    let mtu = pair.from.1.mtu;
+    let ((mut there, mut back), mut whole_families) = (unprobed("they have no addresses of one family"), 0);
+    let families = meetings(&places);
+    for at in &families {
+        let end = |which: usize| -> Result<End, String> {
+            let client: Client = found.nodes[ends[which].0.node].clone()?;
+            let container_id = ends[which].0.container.id.clone();
+            Ok(End { client, container_id, network_id: places[which].network_id.to_vec(), address: at[which] })
+        };
+        (there, back) = match (end(0), end(1)) {
+            (Ok(a), Ok(b)) => join(probe(&a, &b, mtu), probe(&b, &a, mtu)).await,
+            (Err(why), _) | (_, Err(why)) => unprobed(&format!("one of the nodes does not answer: {why}")),
+        };
+        if !there.is_whole(mtu) || !back.is_whole(mtu) {
+            break;
+        }
+        whole_families += 1;
+    }
+    let after = both().await;
+    let side = |at: usize, before: Result<NodeFacts, String>, after: Result<NodeFacts, String>| {
+        let node = found.answers[ends[at].0.node].hostname.clone();
+        let mut dropped = Default::default();
+        let facts = before.and_then(|mut facts| {
+            let later = after?;
+            dropped = since(&facts.drops, &later.drops);
+            facts.tunnel = later.tunnel;
+            Ok(facts)
+        });
+        Side { node, container: ends[at].0.container.name.clone(), facts, dropped }
+    };
+    let network = Common { name: places[0].network.clone(), encrypted: pair.from.1.encrypted, silent: pair.from.1.silent, mtu };
+    judge(&Case {
+        network,
+        from: side(0, before.0, after.0),
+        to: side(1, before.1, after.1),
+        name: (!other_name.is_empty()).then_some(other_name),
+        addresses: addresses(&places[1]).collect(),
+        there,
+        back,
+        is_ipv6_alone: (whole_families, families.len()) == (1, 2),
+    })
+}
+
+fn unprobed(why: &str) -> (Way, Way) {
+    let way = Way { error: why.to_owned(), ..Way::default() };
+    (way.clone(), way)
+}
+
+/// Addresses of both in each family, IPv4 first.
+fn meetings(places: &[v1::EndpointView; 2]) -> Vec<[IpAddr; 2]> {
+    let of = |at: usize, v4: bool| addresses(&places[at]).find(|address| address.is_ipv4() == v4);
+    [true, false].into_iter().filter_map(|v4| Some([of(0, v4)?, of(1, v4)?])).collect()
+}
+
+/// Who is on no network with the other.
+fn strangers(found: &Found, a: &Party<'_>, b: &Party<'_>) -> v1::ExaminedPair {
+    let mut pair = v1::ExaminedPair { from: a.name.to_owned(), to: b.name.to_owned(), ..Default::default() };
+    let networks = |party: &Party<'_>| {
+        let places = party.seats.iter().flat_map(|seat| &seat.container.places);
+        let mut names: Vec<String> = places.filter_map(|place| Some(place.endpoint.as_ref()?.network.clone())).collect();
+        names.sort();
+        names.dedup();
+        if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+    };
+    let detail = format!("networks of `{}`: {}; of `{}`: {}", a.name, networks(a), b.name, networks(b));
+    let silent = |party: &Party<'_>| {
+        let node = found.answers.iter().position(|answer| party.is_node && answer.hostname == party.name)?;
+        Some((party.name.to_owned(), found.nodes[node].as_ref().err()?.clone()))
+    };
+    if let Some((node, why)) = silent(a).or_else(|| silent(b)) {
+        pair.checks.push(v1::Check { what: "state".into(), outcome: Outcome::Bad.into(), detail: why.clone() });
+        pair.code = "node-silent".into();
+        pair.verdict = format!("node {node} does not answer: {why}");
+        pair.hint = format!("see `rconctl node ls`, and whether rcond runs on {node} and its port 2377/tcp can be reached");
+    } else if a.is_node && b.is_node {
+        pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Skipped.into(), detail });
+        pair.code = "ok".into();
+        pair.verdict = format!("nodes {} and {} answer, and no network joins containers of both", a.name, b.name);
+    } else {
+        pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Bad.into(), detail });
+        pair.code = "no-common-network".into();
+        pair.verdict = format!("`{}` and `{}` do not reach each other: no network joins them", a.name, b.name);
+        pair.hint = "bring one of them to a network of the other: `rconctl network connect NETWORK CONTAINER`".into();
+    }
+    pair
+}
+
+/// The container that calls somebody outside, and how its node is asked.
+fn caller<'a>(found: &Found, party: &Party<'a>) -> Result<(Seat<'a>, Client), Failure> {
+    let seat = party.seats.iter().find(|seat| !seat.container.places.is_empty());
+    let seat = seat.ok_or_else(|| Failure::new(FailureKind::FailedPrecondition, format!("`{}` is on no network", party.name)))?;
+    let client = found.nodes[seat.node].clone();
+    let client = client.map_err(|why| {
+        Failure::new(FailureKind::Unavailable, why).during(format!("node {} does not answer", found.answers[seat.node].hostname))
+    })?;
+    Ok((*seat, client))
+}
+
+async fn resolved(found: &Found, party: &Party<'_>, name: &str) -> Result<IpAddr, Failure> {
+    let (seat, _) = caller(found, party)?;
+    let facts = look(found, seat, look_out(seat, name)).await.map_err(|why| Failure::new(FailureKind::Unavailable, why))?;
+    let first = facts.resolved.iter().find_map(|bytes| convert::ip("address", bytes).ok().flatten());
+    first.ok_or_else(|| {
+        let why = if facts.resolve_error.is_empty() { "there is no such name".to_owned() } else { facts.resolve_error };
+        let failure = Failure::new(FailureKind::NotFound, why).during(format!("`{}` cannot look up `{name}`", seat.container.name));
+        failure.hint("see `/etc/resolv.conf` of its host, or give the container resolvers of its own with `--dns`")
+    })
+}
+
+fn look_out(seat: Seat<'_>, name: &str) -> v1::LookRequest {
+    let place = seat.container.places.first().and_then(|place| place.endpoint.clone()).unwrap_or_default();
+    v1::LookRequest {
+        container_id: seat.container.id.clone(),
+        network_id: place.network_id,
+        other_name: name.to_owned(),
+        ..Default::default()
+    }
+}
+
+/// The way of a container to somebody outside.
+async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Option<u16>)) -> Result<v1::ExaminedPair, Failure> {
+    let (seat, mut client) = caller(found, party)?;
+    let asked =
+        v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(to.0), port: to.1.map_or(0, u32::from) };
+    let facts = look(found, seat, look_out(seat, "")).await;
+    let reached = client.reach(asked).await.map_err(status_to_failure)?.into_inner();
+    let (who, node) = (&seat.container.name, &found.answers[seat.node].hostname);
+    let mut pair = v1::ExaminedPair { from: format!("{who} on {node}"), to: name.to_owned(), ..Default::default() };
+    let open = |place: &v1::Place| place.endpoint.as_ref().is_some_and(|end| !end.ipv4_gateway.is_empty() || !end.ipv6_gateway.is_empty());
+    let mut check = |what: &str, well: bool, detail: String| {
+        let outcome = if well { Outcome::Ok } else { Outcome::Bad };
+        pair.checks.push(v1::Check { what: what.into(), outcome: outcome.into(), detail });
+        well
+    };
+    let has_gateway = seat.container.places.iter().any(open);
+    check(
+        "route",
+        has_gateway,
+        if has_gateway { "one of its networks has a way out".into() } else { "none of its networks has a way out".into() },
+    );
+    let facts = facts.unwrap_or_default();
+    let difference = facts.differences.first();
+    check(
+        "kernel",
+        difference.is_none(),
+        difference.map_or_else(|| format!("node {node} is as it should be"), |text| format!("missing: {text}")),
+    );
+    let trouble = facts.troubles.first();
+    if let Some(trouble) = trouble {
+        check("trouble", false, trouble.text.clone());
+    }
+    let answered = check(
+        "probe",
+        reached.error.is_empty(),
+        match reached.error.as_str() {
+            "" => format!("{name} answers within {} ms", reached.round_trip_us.div_ceil(1000)),
+            error => error.to_owned(),
+        },
+    );
+    (pair.code, pair.verdict, pair.hint) = if answered {
+        ("ok".into(), format!("`{who}` reaches {name}"), String::new())
+    } else if !has_gateway {
+        let hint = "its networks are internal, or have no gateway: `rconctl network connect` it to one that has".to_owned();
+        ("no-way-out".into(), format!("`{who}` does not reach {name}: no network of it has a way out"), hint)
+    } else if let Some(trouble) = trouble {
+        ("trouble".into(), format!("`{who}` does not reach {name}: node {node} says: {}", trouble.text), trouble.hint.clone())
+    } else {
+        let hint = format!("see whether node {node} itself reaches {name}; a ping may be ignored there: ask with a port, ADDRESS:PORT");
+        ("unreachable".into(), format!("`{who}` does not reach {name}: {}", reached.error), hint)
+    };
+    Ok(pair)
+}
+
+#[tonic::async_trait]
+impl Doctor for DoctorService {
+    async fn examine(&self, request: Request<v1::ExamineRequest>) -> Result<Response<v1::Examination>, Status> {
+        let pairs = self.examined(request.into_inner()).await.map_err(failure_to_status)?;
+        Ok(Response::new(v1::Examination { pairs }))
+    }
+
+    async fn traffic(&self, _: Request<v1::TrafficRequest>) -> Result<Response<v1::HostTraffic>, Status> {
+        self.figures.traffic().await.map(Response::new).map_err(failure_to_status)
+    }
+}

@@ -1,0 +1,402 @@
+//! The service `Diagnosis`: what this node tells the doctor, whoever runs him. Nothing secret is among it.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use rcon_engine::{Engine, ListFilter};
+use rcon_net::{HostNet, NameAnswer, PROBE_SECRET, ProbeSocket, Problem, TunnelDrop};
+use rcon_netplan::{Action, Scope};
+use rcon_proto::{convert, v1};
+use rcon_rpc::{
+    Caller, caller, failure_to_status,
+    tonic::{self, Request, Response, Status},
+    v1::diagnosis_server::Diagnosis,
+};
+use rcon_types::{ContainerId, Failure, FailureKind, NetworkId, NodeId};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::timeout,
+};
+use tokio_stream::{Stream, wrappers::ReceiverStream};
+
+use super::{
+    party::{is_called, is_on},
+    visible::Asker,
+};
+use crate::{
+    cluster::{members::Members, membership::Membership},
+    network::{local::Driver, networking::Networking, tunnel_watch::now_ms, view::addresses},
+};
+
+/// Names that are looked for at once.
+const NAMES: usize = 4;
+/// Containers that are told of.
+const CONTAINERS: usize = 256;
+/// Ears that are open at a time.
+const EARS: usize = 32;
+/// An ear that nobody closes hears no longer than this.
+const HEARING: Duration = Duration::from_secs(20);
+/// Packets in one request, and the size of the largest.
+const PACKETS: usize = 64;
+const LARGEST: u32 = 65_000;
+/// Differences of the kernel that are told.
+const DIFFERENCES: usize = 16;
+
+/// What the service reads.
+pub struct DiagnosisParts {
+    /// This host's containers.
+    pub engine: Engine,
+    /// Their networks.
+    pub networking: Arc<Networking>,
+    /// The hands.
+    pub net: HostNet,
+    /// This host's place in a cluster.
+    pub membership: Arc<Membership>,
+    /// Who may ask.
+    pub members: Members,
+    /// This host's name.
+    pub hostname: String,
+}
+
+/// What this node tells of its networks. It answers once the agent has given it the parts.
+#[derive(Clone)]
+pub struct DiagnosisService {
+    parts: Arc<OnceLock<DiagnosisParts>>,
+    ears: Arc<Semaphore>,
+}
+
+impl Default for DiagnosisService {
+    fn default() -> Self {
+        Self { parts: Arc::default(), ears: Arc::new(Semaphore::new(EARS)) }
+    }
+}
+
+/// A container on one of its networks, whom the caller may know of.
+struct Subject {
+    container: ContainerId,
+    network: NetworkId,
+    endpoint: v1::EndpointView,
+}
+
+fn refused(kind: FailureKind, why: impl Into<String>) -> Status {
+    failure_to_status(Failure::new(kind, why))
+}
+
+impl DiagnosisService {
+    /// Gives it something to tell.
+    pub fn fill(&self, parts: DiagnosisParts) {
+        // There is one agent a process.
+        let _ = self.parts.set(parts);
+    }
+
+    async fn admit<T>(&self, request: &Request<T>) -> Result<(&DiagnosisParts, Asker), Status> {
+        let parts = self.parts.get().ok_or_else(|| refused(FailureKind::Unavailable, "this node is starting"))?;
+        let asker = match caller(request)? {
+            Caller::Local => Asker::Administrator,
+            Caller::Node(peer) => {
+                let set = parts.networking.ledger.current();
+                let own_cluster = parts.members.own().map(|own| own.own().cluster_id);
+                // Whom the cluster has told this node of is admitted also while no manager answers: that may be what is wrong.
+                if own_cluster != Some(peer.cluster_id) || !is_known(&set, peer.node_id) {
+                    parts.members.admit(request).await?;
+                }
+                Asker::of(&peer, &set)
+            }
+        };
+        Ok((parts, asker))
+    }
+}
+
+impl DiagnosisParts {
+    fn sees(&self, asker: Asker, network: &[u8]) -> bool {
+        asker.sees(network, &self.networking.ledger.current())
+    }
+
+    fn subject(&self, asker: Asker, container: &str, network: &[u8]) -> Result<Subject, Status> {
+        let missing = || refused(FailureKind::NotFound, "this node has no such container on that network");
+        let id: ContainerId = container.parse().map_err(|_| missing())?;
+        let endpoint = self.networking.endpoints(id).into_iter().find(|endpoint| endpoint.network_id[..] == *network);
+        let endpoint = endpoint.filter(|_| self.sees(asker, network)).ok_or_else(missing)?;
+        Ok(Subject { container: id, network: NetworkId::from_slice(network).map_err(|_| missing())?, endpoint })
+    }
+
+    /// A place with what its network is like.
+    fn place(&self, endpoint: v1::EndpointView) -> v1::Place {
+        let mut place = v1::Place::default();
+        let id = NetworkId::from_slice(&endpoint.network_id).ok();
+        if let Some(network) = id.and_then(|id| self.networking.locals.current().get(&id).cloned()) {
+            place.driver = network.driver.as_str().to_owned();
+            if network.driver == Driver::Bridge {
+                let bridge = network.bridge(&Default::default());
+                (place.mtu, place.silent) = (bridge.mtu.0, !bridge.talking);
+            }
+        } else if let Some(assignment) = assignment(&self.networking.ledger.current(), &endpoint.network_id) {
+            let spec = assignment.network.as_ref().and_then(|network| network.spec.clone()).unwrap_or_default();
+            (place.driver, place.encrypted, place.mtu) = (spec.driver, spec.encrypted, assignment.mtu);
+        }
+        place.endpoint = Some(endpoint);
+        place
+    }
+
+    /// The containers of these names, of this node or of these networks.
+    fn find(&self, asker: Asker, names: &[String]) -> Vec<v1::FoundContainer> {
+        let is_here = names.contains(&self.hostname);
+        let found = self.engine.list(ListFilter::All).into_iter().filter_map(|record| {
+            let places = self.networking.endpoints(record.id).into_iter().filter(|endpoint| self.sees(asker, &endpoint.network_id));
+            let places: Vec<v1::Place> = places.map(|endpoint| self.place(endpoint)).collect();
+            let running = record.is_alive();
+            let container =
+                v1::FoundContainer { id: record.id.to_string(), name: record.name.to_string(), running, places, ..Default::default() };
+            let is_meant = |name: &String| is_called(&container, name) || container.places.iter().any(|place| is_on(place, name));
+            let known = asker == Asker::Administrator || !container.places.is_empty();
+            (known && (is_here || names.iter().any(is_meant))).then_some(container)
+        });
+        found.take(CONTAINERS).collect()
+    }
+
+    /// Containers of these names on other nodes, as far as this one was told.
+    fn elsewhere(&self, asker: Asker, names: &[String]) -> Vec<v1::FoundContainer> {
+        let set = self.networking.ledger.current();
+        let own = set.node.as_ref().map(|node| node.id.clone()).unwrap_or_default();
+        let networks = set.networks.iter().filter(|assignment| self.sees(asker, network_id(assignment)));
+        let endpoints = networks.flat_map(|assignment| assignment.endpoints.iter().map(move |endpoint| (assignment, endpoint)));
+        let others = endpoints.filter(|(_, endpoint)| endpoint.node_id != own).map(|(assignment, endpoint)| {
+            let network = assignment.network.clone().unwrap_or_default();
+            let view = v1::EndpointView {
+                network: network.spec.map(|spec| spec.name).unwrap_or_default(),
+                network_id: network.id,
+                ipv4: endpoint.ipv4.clone(),
+                ipv6: endpoint.ipv6.clone(),
+                names: vec![endpoint.name.clone()],
+                ..Default::default()
+            };
+            v1::FoundContainer {
+                id: endpoint.container_id.clone(),
+                name: endpoint.name.clone(),
+                running: true,
+                places: vec![self.place(view)],
+                node_id: endpoint.node_id.clone(),
+            }
+        });
+        let is_host = |container: &v1::FoundContainer| {
+            set.peers.iter().any(|peer| peer.node_id == container.node_id && names.contains(&peer.hostname))
+        };
+        others.filter(|found| is_host(found) || names.iter().any(|name| is_called(found, name))).take(CONTAINERS).collect()
+    }
+
+    /// What is wrong with a network now: the kernel is looked at and mended once more, for what it said last may be half a minute old.
+    async fn troubles(&self, network: NetworkId) -> Vec<v1::Trouble> {
+        let before = self.net.watch().borrow().problems.clone();
+        let others = self.networking.passes.borrow().problems.clone();
+        let fresh = self.net.resync().await.map(|report| report.problems).unwrap_or_default();
+        let all = others.iter().filter(|problem| !before.contains(problem)).chain(&fresh);
+        let all = all.filter(|problem| problem.network.is_none_or(|id| id == network));
+        let told = all.map(|Problem { failure, .. }| v1::Trouble {
+            text: failure.to_string().lines().next().unwrap_or_default().to_owned(),
+            hint: failure.hint.clone().unwrap_or_else(|| "see the log of rcond there".to_owned()),
+        });
+        told.collect()
+    }
+
+    /// What the kernel lacks that matters to this network.
+    async fn differences(&self, network: NetworkId, encrypted: bool) -> Vec<String> {
+        let steps = self.net.differences().await.unwrap_or_default();
+        let matters = |scope: Scope| match scope {
+            Scope::Host => true,
+            Scope::Encrypted => encrypted,
+            Scope::Network(id) | Scope::Endpoint(id, _) => id == network,
+            Scope::Container(_) => false,
+        };
+        // The redirection of the name server is looked at by asking it.
+        let steps = steps.iter().filter(|step| matters(step.scope) && step.action != Action::RedirectDns);
+        steps.map(ToString::to_string).take(DIFFERENCES).collect()
+    }
+
+    /// The datapath's view of the other node; what it dropped is added to the drops.
+    async fn tunnel(&self, other: &[u8], drops: &mut BTreeMap<String, u64>) -> Option<v1::TunnelFacts> {
+        let other = NodeId::from_slice(other).ok()?;
+        let set = self.networking.ledger.current();
+        let tunnel = &self.networking.tunnel;
+        let peer = tunnel.all(&set).await.into_iter().find(|peer| peer.node == other);
+        // Whoever sends too much at once is told, and so are people, by the check of the MTU.
+        let dropped = peer.iter().flat_map(|peer| &peer.drops).filter(|(why, _)| **why != TunnelDrop::TooBig.name());
+        drops.extend(dropped.map(|(why, count)| (format!("the tunnel, {}", why.replace('_', " ")), *count)));
+        let shaken = peer.as_ref().map(|peer| peer.last_handshake_ms).filter(|at| *at > 0);
+        Some(v1::TunnelFacts {
+            backend: tunnel.backend().to_owned(),
+            knows_peer: peer.is_some(),
+            handshake_age_ms: shaken.map(|at| now_ms().saturating_sub(at)),
+            endpoint: peer.and_then(|peer| peer.endpoint).map(|endpoint| endpoint.to_string()).unwrap_or_default(),
+            port: set.cluster.as_ref().map_or(0, |cluster| cluster.encrypted_port),
+        })
+    }
+
+    async fn look(&self, subject: &Subject, asked: &v1::LookRequest) -> v1::NodeFacts {
+        let set = self.networking.ledger.current();
+        let pass = self.networking.passes.borrow().clone();
+        let assignment = assignment(&set, &asked.network_id);
+        let encrypted = assignment.and_then(|a| a.network.as_ref()?.spec.as_ref()).is_some_and(|spec| spec.encrypted);
+        let knows = |endpoint: &v1::Endpoint| asked.other_addresses.iter().any(|a| *a == endpoint.ipv4 || *a == endpoint.ipv6);
+        let mut facts = v1::NodeFacts {
+            in_cluster: assignment.is_some(),
+            connected: self.membership.view().is_some_and(|view| view.link.current().is_some()),
+            revision: set.revision,
+            applied_revision: pass.revision.0,
+            knows_other: asked.other_addresses.is_empty() || assignment.is_none_or(|a| a.endpoints.iter().any(knows)),
+            differences: self.differences(subject.network, encrypted).await,
+            drops: self.net.dropped(subject.container).await,
+            data_path_port: set.cluster.as_ref().map_or(0, |cluster| cluster.data_path_port),
+            ..Default::default()
+        };
+        facts.troubles = self.troubles(subject.network).await;
+        if encrypted {
+            facts.tunnel = self.tunnel(&asked.other_node_id, &mut facts.drops).await;
+        }
+        if !asked.other_name.is_empty() {
+            match self.net.look_up(subject.container, asked.other_name.clone()).await {
+                Ok(NameAnswer::Addresses(found)) => facts.resolved = found.into_iter().map(convert::ip_bytes).collect(),
+                Ok(NameAnswer::NoSuchName) => {}
+                Ok(NameAnswer::Failed(code)) => facts.resolve_error = format!("the name server answers with error {code}"),
+                Err(error) => facts.resolve_error = error.failure().causes.pop().unwrap_or_else(|| error.to_string()),
+            }
+        }
+        facts
+    }
+
+    async fn socket(&self, subject: &Subject, address: &[u8], secret: &[u8]) -> Result<ProbeSocket, Status> {
+        let malformed = |what: &str| refused(FailureKind::InvalidArgument, format!("malformed {what}"));
+        let address = ip(address).ok_or_else(|| malformed("address"))?;
+        if !addresses(&subject.endpoint).any(|own| own == address) {
+            return Err(refused(FailureKind::NotFound, "the container does not have this address"));
+        }
+        let secret: [u8; PROBE_SECRET] = secret.try_into().map_err(|_| malformed("secret"))?;
+        self.net.probe_socket(subject.container, address, secret).await.map_err(|error| failure_to_status(error.failure()))
+    }
+}
+
+fn is_known(set: &v1::Assignments, node: NodeId) -> bool {
+    let id = node.to_bytes();
+    set.managers.iter().any(|manager| manager.node_id[..] == id[..]) || set.peers.iter().any(|peer| peer.node_id[..] == id[..])
+}
+
+fn network_id(assignment: &v1::NetworkAssignment) -> &[u8] {
+    assignment.network.as_ref().map_or(&[], |network| &network.id)
+}
+
+fn assignment<'a>(set: &'a v1::Assignments, network: &[u8]) -> Option<&'a v1::NetworkAssignment> {
+    set.networks.iter().find(|assignment| network_id(assignment) == network)
+}
+
+fn ip(bytes: &[u8]) -> Option<IpAddr> {
+    convert::ip("address", bytes).ok().flatten()
+}
+
+/// Whether an address is on a container's own network: probes go nowhere else.
+fn is_neighbour(endpoint: &v1::EndpointView, address: IpAddr) -> bool {
+    let of = |bytes: &[u8], length: u32| {
+        let prefix = ipnet::IpNet::new(ip(bytes)?, u8::try_from(length).ok()?).ok()?;
+        Some(prefix.contains(&address))
+    };
+    of(&endpoint.ipv4, endpoint.ipv4_length) == Some(true) || of(&endpoint.ipv6, endpoint.ipv6_length) == Some(true)
+}
+
+/// Tells what the socket hears until nobody listens any more.
+async fn tell(socket: ProbeSocket, heard: mpsc::Sender<Result<v1::Heard, Status>>) {
+    let port = u32::from(socket.address.port());
+    let mut next = v1::heard::Heard::Port(port);
+    while heard.send(Ok(v1::Heard { heard: Some(next) })).await.is_ok() {
+        next = tokio::select! {
+            heard = socket.hear() => match heard {
+                Ok(rcon_net::Heard::Whole(size)) => v1::heard::Heard::Whole(size),
+                Ok(rcon_net::Heard::Damaged(size)) => v1::heard::Heard::Damaged(size),
+                Err(_) => return,
+            },
+            () = heard.closed() => return,
+        };
+    }
+}
+
+#[tonic::async_trait]
+impl Diagnosis for DiagnosisService {
+    async fn find(&self, request: Request<v1::FindRequest>) -> Result<Response<v1::FindResponse>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        let mut names = request.into_inner().names;
+        names.truncate(NAMES);
+        Ok(Response::new(v1::FindResponse {
+            node_id: parts.membership.view().map(|view| convert::id_bytes(view.identity.own().node_id)).unwrap_or_default(),
+            hostname: parts.hostname.clone(),
+            containers: parts.find(asker, &names),
+            elsewhere: parts.elsewhere(asker, &names),
+        }))
+    }
+
+    async fn look(&self, request: Request<v1::LookRequest>) -> Result<Response<v1::NodeFacts>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        let asked = request.into_inner();
+        let subject = parts.subject(asker, &asked.container_id, &asked.network_id)?;
+        Ok(Response::new(parts.look(&subject, &asked).await))
+    }
+
+    type HearStream = Pin<Box<dyn Stream<Item = Result<v1::Heard, Status>> + Send>>;
+
+    async fn hear(&self, request: Request<v1::HearRequest>) -> Result<Response<Self::HearStream>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        let asked = request.into_inner();
+        let subject = parts.subject(asker, &asked.container_id, &asked.network_id)?;
+        let busy = |_| refused(FailureKind::ResourceExhausted, "too many doctors listen here already");
+        let ear = self.ears.clone().try_acquire_owned().map_err(busy)?;
+        let socket = parts.socket(&subject, &asked.address, &asked.secret).await?;
+        let (sender, heard) = mpsc::channel(PACKETS);
+        tokio::spawn(async move {
+            let _ear = ear;
+            let _ = timeout(HEARING, tell(socket, sender)).await;
+        });
+        Ok(Response::new(Box::pin(ReceiverStream::new(heard))))
+    }
+
+    async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        let asked = request.into_inner();
+        let subject = parts.subject(asker, &asked.container_id, &asked.network_id)?;
+        let to = ip(&asked.to).zip(u16::try_from(asked.port).ok()).filter(|(to, _)| is_neighbour(&subject.endpoint, *to));
+        let Some(to) = to.map(SocketAddr::from).filter(|_| asked.sizes.len() <= PACKETS) else {
+            return Err(refused(FailureKind::InvalidArgument, "probes go to neighbours, and not many at a time"));
+        };
+        let socket = parts.socket(&subject, &asked.from, &asked.secret).await?;
+        for size in asked.sizes.into_iter().filter(|size| *size <= LARGEST) {
+            if let Err(error) = socket.send(to, size).await {
+                return Ok(Response::new(v1::SendResponse { error: error.to_string() }));
+            }
+        }
+        Ok(Response::new(v1::SendResponse::default()))
+    }
+
+    async fn reach(&self, request: Request<v1::ReachRequest>) -> Result<Response<v1::ReachResponse>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        if asker != Asker::Administrator {
+            return Err(refused(FailureKind::PermissionDenied, "only managers may have this node's containers call somebody outside"));
+        }
+        let asked = request.into_inner();
+        let container = asked.container_id.parse::<ContainerId>().ok();
+        let port = u16::try_from(asked.port).ok();
+        let (Some(container), Some(address), Some(port)) = (container, ip(&asked.address), port) else {
+            return Err(refused(FailureKind::InvalidArgument, "malformed container, address or port"));
+        };
+        let reached = parts.net.reach(container, address, (port != 0).then_some(port)).await;
+        Ok(Response::new(match reached {
+            Ok(time) => v1::ReachResponse { round_trip_us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX), ..Default::default() },
+            Err(error) => v1::ReachResponse { error: error.failure().causes.pop().unwrap_or_else(|| error.to_string()), round_trip_us: 0 },
+        }))
+    }
+}
+
+/// The packets that each rule has dropped since it was looked at first.
+pub fn since(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
+    let grown = after.iter().map(|(rule, packets)| (rule.clone(), packets.saturating_sub(before.get(rule).copied().unwrap_or_default())));
+    grown.filter(|(_, packets)| *packets > 0).collect()
+}

@@ -1,0 +1,5 @@
+//! Diagnostics of this host: the network doctor, metrics and the health endpoint.
+
+pub mod doctor;
+pub mod figures;
+pub mod health;

@@ -1,0 +1,11 @@
+//! Images between the nodes of a cluster: whoever lacks a blob asks the others before a registry, and a registry sends it once for all.
+//!
+//! [`ClusterImages`] asks, [`BlobsService`] answers on 2377/tcp. Which nodes there are is a manager's answer, kept for a moment ([`crate::cluster::members`]).
+//! For each digest one node is in charge, the same by everybody's reckoning ([`claims`]): it says who brings the blob, and the others wait.
+
+mod claims;
+mod cluster_images;
+mod service;
+
+pub use cluster_images::ClusterImages;
+pub use service::BlobsService;

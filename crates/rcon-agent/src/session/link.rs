@@ -1,0 +1,283 @@
+//! The way from this node to a manager: which ones there are, which one is spoken to, and questions that are asked again elsewhere.
+//!
+//! A manager in the same process is spoken to first, over the same stubs and with the same identity as any other.
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwapOption;
+use rcon_identity::Identity;
+use rcon_rpc::{
+    Address, Channel, status_to_failure,
+    tonic::{Request, Response, Status},
+    v1::node_session_client::NodeSessionClient,
+};
+use rcon_types::{Failure, FailureKind, NodeId};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info};
+
+use crate::{limits, session::ledger::Ledger};
+
+/// A manager that this node may speak to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Candidate {
+    /// Who must answer there; unknown only right after joining.
+    pub node: Option<NodeId>,
+    /// HOST:PORT.
+    pub address: String,
+}
+
+/// The manager in this process, if there is one.
+pub trait LocalManager: Send + Sync + 'static {
+    /// A channel to it, with this node's identity.
+    fn channel(&self) -> Option<Channel>;
+}
+
+/// The way to the managers. Shared by the session and by whoever asks a question.
+pub struct ManagerLink {
+    identity: Arc<Identity>,
+    ledger: Arc<Ledger>,
+    local: Arc<dyn LocalManager>,
+    /// Addresses known from joining, for the time before the first set.
+    seeds: Vec<String>,
+    /// Where the session runs: the best guess for the next question.
+    current: ArcSwapOption<(Candidate, Channel)>,
+    /// Where a manager has said that it is, and the revision that the ledger had then: any later one knows better.
+    moved: ArcSwapOption<(Candidate, u64)>,
+}
+
+impl ManagerLink {
+    /// A link for a member of a cluster.
+    #[must_use]
+    pub fn new(identity: Arc<Identity>, ledger: Arc<Ledger>, local: Arc<dyn LocalManager>, seeds: Vec<String>) -> Self {
+        Self { identity, ledger, local, seeds, current: ArcSwapOption::empty(), moved: ArcSwapOption::empty() }
+    }
+
+    /// Managers by the ledger, or those named at joining; never this node itself.
+    #[must_use]
+    pub fn candidates(&self) -> Vec<Candidate> {
+        let set = self.ledger.current();
+        let own = self.identity.own().node_id;
+        let mut known: Vec<Candidate> = set
+            .managers
+            .iter()
+            .filter_map(|manager| {
+                Some(Candidate { node: Some(NodeId::from_slice(&manager.node_id).ok()?), address: manager.address.clone() })
+            })
+            .filter(|candidate| candidate.node != Some(own))
+            .collect();
+        if known.is_empty() && self.local.channel().is_none() {
+            known = self.seeds.iter().map(|address| Candidate { node: None, address: address.clone() }).collect();
+        }
+        known.extend(self.moved.load().iter().filter(|moved| moved.1 == set.revision).map(|moved| moved.0.clone()));
+        known
+    }
+
+    /// A manager says that it is at this address, which is tried beside the known ones. A node that has a session is told by that.
+    pub fn recalled(&self, manager: NodeId, address: &Address) {
+        let candidate = Candidate { node: Some(manager), address: address.to_string() };
+        if self.current().is_none() && !self.candidates().contains(&candidate) {
+            info!(%manager, %address, "a manager has called from a new address");
+            self.moved.store(Some(Arc::new((candidate, self.ledger.current().revision))));
+        }
+    }
+
+    /// A channel to the manager in this process, or to a remote one; it connects when it is first used.
+    ///
+    /// # Errors
+    /// When the address makes no sense, or the manager of this process does not run.
+    pub fn open(&self, candidate: &Candidate) -> Result<Channel, Failure> {
+        if candidate.node == Some(self.identity.own().node_id) {
+            return self.local.channel().ok_or_else(|| Failure::new(FailureKind::Unavailable, "the manager of this node does not run"));
+        }
+        let address =
+            candidate.address.parse().map_err(|e: rcon_rpc::address::ParseAddressError| Failure::from_error(FailureKind::Internal, &e))?;
+        rcon_rpc::connect(&address, &self.identity, candidate.node).map_err(Failure::from)
+    }
+
+    /// The managers in the order in which to try them: this node's own, then the others from `start` on.
+    #[must_use]
+    pub fn in_order(&self, start: usize) -> Vec<Candidate> {
+        let mut others = self.candidates();
+        if !others.is_empty() {
+            let shift = start % others.len();
+            others.rotate_left(shift);
+        }
+        self.own().into_iter().chain(others).collect()
+    }
+
+    /// The manager in this process.
+    #[must_use]
+    pub fn own(&self) -> Option<Candidate> {
+        self.local.channel().map(|_| Candidate { node: Some(self.identity.own().node_id), address: "this node".to_owned() })
+    }
+
+    /// The next of the other managers, from `turn` on, whose host answers; `turn` is moved behind it. All are called at once, so that those
+    /// that are gone cost no time.
+    pub async fn next_to_answer(&self, turn: &mut usize, head_start: Duration) -> Option<Candidate> {
+        let addressed = |candidate: Candidate| Some((candidate.address.parse::<Address>().ok()?, candidate));
+        let mut others: Vec<_> = self.candidates().into_iter().filter_map(addressed).collect();
+        let shift = turn.checked_rem(others.len())?;
+        others.rotate_left(shift);
+        let addresses: Vec<Address> = others.iter().map(|(address, _)| address.clone()).collect();
+        let first = if others.len() == 1 { 0 } else { rcon_rpc::first_to_answer(addresses, head_start).await? };
+        *turn = shift + first + 1;
+        Some(others.swap_remove(first).1)
+    }
+
+    /// Where this node begins in the order of the managers: each manager serves its share of the nodes.
+    #[must_use]
+    pub fn first_turn(&self) -> usize {
+        // Ids are random.
+        usize::from(self.identity.own().node_id.to_bytes()[0])
+    }
+
+    /// Says where the session runs now, or that it runs nowhere.
+    pub fn set_current(&self, current: Option<(Candidate, Channel)>) {
+        self.current.store(current.map(Arc::new));
+    }
+
+    /// Where the session runs.
+    #[must_use]
+    pub fn current(&self) -> Option<Candidate> {
+        self.current.load().as_ref().map(|current| current.0.clone())
+    }
+
+    /// Asks the managers a question that may be asked twice, one after the other, until one answers or the time is over.
+    ///
+    /// # Errors
+    /// The answer where it is a refusal; otherwise the last reason why nobody answered.
+    pub async fn ask<M, T, F>(
+        &self,
+        what: &str,
+        message: M,
+        question: impl Fn(NodeSessionClient<Channel>, Request<M>) -> F,
+    ) -> Result<T, Failure>
+    where
+        M: Clone,
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let deadline = Instant::now() + limits::MANAGER_CALL;
+        let mut last = no_manager();
+        let mut pause = limits::RECONNECT.0;
+        for round in 0.. {
+            for channel in self.channels(round) {
+                let left = deadline.saturating_duration_since(Instant::now());
+                if left.is_zero() {
+                    break;
+                }
+                let mut request = Request::new(message.clone());
+                let attempt = limits::MANAGER_ATTEMPT.min(left);
+                request.set_timeout(attempt);
+                last = match timeout(attempt, question(NodeSessionClient::new(channel), request)).await {
+                    Ok(Ok(answer)) => return Ok(answer.into_inner()),
+                    Ok(Err(status)) => status_to_failure(status),
+                    Err(_) => Failure::new(FailureKind::DeadlineExceeded, "the manager did not answer in time"),
+                };
+                if is_answer(&last) {
+                    return Err(last);
+                }
+                debug!(question = what, failure = %last.message, "asking another manager");
+            }
+            if Instant::now() + pause >= deadline {
+                break;
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(limits::RECONNECT.1);
+        }
+        let hint = "see `rconctl node ls` on a manager; a cluster without a majority of its managers takes no change";
+        let hint = last.hint.clone().unwrap_or_else(|| hint.to_owned());
+        Err(last.during(format!("no manager answered when asked {what}")).hint(hint))
+    }
+
+    /// Asks these managers one after the other, each once and for at most `patience`, until one answers; a refusal is an answer.
+    ///
+    /// # Errors
+    /// The refusal, or the last reason why nobody answered.
+    pub async fn ask_in_turn<M, T, F>(
+        &self,
+        managers: Vec<Candidate>,
+        patience: Duration,
+        message: M,
+        question: impl Fn(Channel, Request<M>) -> F,
+    ) -> Result<T, Failure>
+    where
+        M: Clone,
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let (message, question) = (&message, &question);
+        let ask = |candidate: Candidate| async move {
+            let mut request = Request::new(message.clone());
+            request.set_timeout(patience);
+            question(self.open(&candidate)?, request).await.map(Response::into_inner).map_err(status_to_failure)
+        };
+        first_answer(managers, ask).await
+    }
+
+    fn channels(&self, round: usize) -> Vec<Channel> {
+        let mut channels: Vec<Channel> = Vec::new();
+        if round == 0 {
+            channels.extend(self.local.channel());
+            channels.extend(self.current.load().as_ref().map(|current| current.1.clone()));
+            if !channels.is_empty() {
+                return channels;
+            }
+        }
+        for candidate in self.in_order(round) {
+            match self.open(&candidate) {
+                Ok(channel) => channels.push(channel),
+                Err(failure) => debug!(manager = candidate.address, failure = %failure.message, "manager cannot be addressed"),
+            }
+        }
+        channels
+    }
+}
+
+/// Asks one manager after the other until one answers; a refusal is an answer.
+///
+/// # Errors
+/// The refusal, or the last reason why nobody answered.
+pub async fn first_answer<A, T, F>(managers: impl IntoIterator<Item = A>, ask: impl Fn(A) -> F) -> Result<T, Failure>
+where
+    F: Future<Output = Result<T, Failure>>,
+{
+    let mut last = no_manager();
+    for manager in managers {
+        match ask(manager).await {
+            Err(failure) if !is_answer(&failure) => last = failure,
+            answer => return answer,
+        }
+    }
+    Err(last)
+}
+
+fn no_manager() -> Failure {
+    Failure::new(FailureKind::Unavailable, "this node knows no manager")
+}
+
+/// Whether somebody has decided so: any other manager would, too.
+const fn is_answer(failure: &Failure) -> bool {
+    !matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn managers_are_asked_until_one_answers_and_a_refusal_is_an_answer() {
+        let asked = RefCell::new(Vec::new());
+        let ask = |manager: (u8, Result<(), FailureKind>)| {
+            asked.borrow_mut().push(manager.0);
+            async move { manager.1.map_err(|kind| Failure::new(kind, format!("{}", manager.0))) }
+        };
+        let (silent, slow) = ((1, Err(FailureKind::Unavailable)), (2, Err(FailureKind::DeadlineExceeded)));
+        first_answer([silent, slow, (3, Ok(())), (4, Ok(()))], ask).await.unwrap();
+        assert_eq!(asked.take(), [1, 2, 3]);
+        let refused = first_answer([silent, (2, Err(FailureKind::PermissionDenied)), (3, Ok(()))], ask).await.unwrap_err();
+        assert_eq!((refused.message.as_str(), asked.take()), ("2", vec![1, 2]));
+        assert_eq!(first_answer([silent, slow], ask).await.unwrap_err().message, "2");
+        assert_eq!(first_answer([], ask).await.unwrap_err().kind, FailureKind::Unavailable);
+    }
+}

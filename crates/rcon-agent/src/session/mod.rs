@@ -1,0 +1,212 @@
+//! The node's session with a manager: beats and reports up, assignments down, and another manager when this one goes.
+//!
+//! In: what the node applied and what it says of itself. Out: the ledger. A session that breaks is never the end of anything:
+//! containers and networks go on from the ledger.
+
+pub mod address;
+pub mod ledger;
+pub mod link;
+
+use std::{sync::Arc, time::Duration};
+
+use rcon_proto::{
+    Bytes,
+    pieces::Assembly,
+    v1::{self, session_down::Down, session_up::Up},
+};
+use rcon_rpc::{Channel, status_to_failure, tonic::Streaming, v1::node_session_client::NodeSessionClient};
+use rcon_types::{Failure, FailureKind, Revision};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use crate::{
+    limits,
+    session::{
+        ledger::{Ledger, LedgerError},
+        link::{Candidate, ManagerLink},
+    },
+};
+
+/// What the session reads and writes.
+pub struct Session {
+    /// The way to the managers.
+    pub link: Arc<ManagerLink>,
+    /// Where assignments go.
+    pub ledger: Arc<Ledger>,
+    /// The revision that this host's kernel follows.
+    pub applied: watch::Receiver<Revision>,
+    /// What this host says of itself.
+    pub description: watch::Receiver<v1::NodeDescription>,
+    /// Told when the cluster says that this node is not its member.
+    pub removed: watch::Sender<bool>,
+    /// Where the manager sees this node, if no interface of this host has that address.
+    pub translated: Bytes,
+}
+
+/// Why a session ended.
+enum End {
+    /// The manager went, or was never there.
+    Lost(Failure),
+    /// The ledger does not fit; the next session asks for a full set.
+    Unfit(LedgerError),
+}
+
+/// What the end of a session means for the next.
+struct Next {
+    pause: Duration,
+    head_start: Duration,
+    /// Whether it asks for a full set.
+    full: bool,
+}
+
+impl Session {
+    /// Keeps a session with some manager until `stop`.
+    pub async fn run(mut self, stop: CancellationToken) {
+        let mut turn = self.link.first_turn();
+        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false };
+        let keep = async {
+            loop {
+                if let Some(own) = self.link.own() {
+                    self.attend(&own, &mut next).await;
+                }
+                match self.link.next_to_answer(&mut turn, next.head_start).await {
+                    Some(other) => {
+                        next.head_start = (next.head_start * 2).min(limits::HEAD_START.1);
+                        self.attend(&other, &mut next).await;
+                    }
+                    None => next.head_start = limits::HEAD_START.0,
+                }
+                sleep(next.pause).await;
+                next.pause = (next.pause * 2).min(limits::SESSION_PAUSE);
+            }
+        };
+        stop.run_until_cancelled(keep).await;
+    }
+
+    /// Has a session with this manager for as long as it lasts.
+    async fn attend(&mut self, candidate: &Candidate, next: &mut Next) {
+        let ended = self.with(candidate, next).await;
+        let was_open = self.link.current().is_some();
+        self.link.set_current(None);
+        next.full = matches!(ended, End::Unfit(_));
+        match ended {
+            End::Unfit(error) => warn!(manager = candidate.address, %error, "asking for a full set"),
+            End::Lost(failure) if was_open => {
+                info!(manager = candidate.address, failure = %failure.message, "session ended; looking for a manager");
+                next.pause = limits::RECONNECT.0;
+            }
+            End::Lost(failure) => debug!(manager = candidate.address, failure = %failure.message, "no session with this manager"),
+        }
+    }
+
+    async fn with(&mut self, candidate: &Candidate, next: &mut Next) -> End {
+        let opened = timeout(limits::SESSION_OPEN, self.open(candidate, next.full)).await;
+        let (channel, up, down) = match opened {
+            Ok(Ok(opened)) => opened,
+            Ok(Err(failure)) => return End::Lost(failure),
+            Err(_) => return End::Lost(Failure::new(FailureKind::DeadlineExceeded, "the manager did not open a session in time")),
+        };
+        self.link.set_current(Some((candidate.clone(), channel)));
+        self.converse(candidate, up, down, next).await
+    }
+
+    async fn open(
+        &self,
+        candidate: &Candidate,
+        full: bool,
+    ) -> Result<(Channel, mpsc::Sender<v1::SessionUp>, Streaming<v1::SessionDown>), Failure> {
+        let channel = self.link.open(candidate)?;
+        let (up, receiver) = mpsc::channel(limits::SESSION_QUEUE);
+        let set = self.ledger.current();
+        let hello = v1::Hello {
+            epoch: set.epoch,
+            last_revision: if full { 0 } else { set.revision },
+            description: Some(self.description.borrow().clone()),
+        };
+        up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
+            .map_err(|_| Failure::new(FailureKind::Internal, "the session's queue is full before its start"))?;
+        let answer = NodeSessionClient::new(channel.clone()).session(ReceiverStream::new(receiver)).await;
+        let down = answer.map_err(status_to_failure)?.into_inner();
+        Ok((channel, up, down))
+    }
+
+    async fn converse(
+        &mut self,
+        candidate: &Candidate,
+        up: mpsc::Sender<v1::SessionUp>,
+        mut down: Streaming<v1::SessionDown>,
+        next: &mut Next,
+    ) -> End {
+        let mut beats = interval(limits::BEAT);
+        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut greeted, mut heard) = (false, Instant::now());
+        self.translated = Bytes::new();
+        let mut assembly = Assembly::new(limits::SET_BYTES);
+        let lost = |text: &str| End::Lost(Failure::new(FailureKind::Unavailable, text));
+        loop {
+            let message = tokio::select! {
+                received = timeout_at(heard + limits::MANAGER_SILENCE, down.message()) => match received {
+                    Err(_) => return lost("the manager has fallen silent"),
+                    Ok(Err(status)) => return End::Lost(status_to_failure(status)),
+                    Ok(Ok(None)) => return lost("the manager closed the session"),
+                    Ok(Ok(Some(message))) => message,
+                },
+                _ = beats.tick() => {
+                    if up.try_send(self.beat()).is_err() { return lost("the manager takes no beats") }
+                    continue;
+                }
+                Ok(()) = self.applied.changed() => {
+                    // Said at once, so that others can wait for it; a full queue is no matter, the next beat says it too.
+                    let _ = up.try_send(self.beat());
+                    continue;
+                }
+                Ok(()) = self.description.changed() => {
+                    let description = self.description.borrow_and_update().clone();
+                    if up.try_send(v1::SessionUp { up: Some(Up::Description(description)) }).is_err() { return lost("the manager takes no reports") }
+                    continue;
+                }
+            };
+            heard = Instant::now();
+            let message = match assembly.take(message) {
+                Ok(Some(whole)) => whole,
+                Ok(None) => continue,
+                Err(error) => return lost(&error.to_string()),
+            };
+            let taken = match message.down {
+                Some(Down::Full(set)) => self.ledger.take_full(set),
+                Some(Down::Delta(delta)) => self.ledger.take_delta(delta),
+                Some(Down::Alive(alive)) => {
+                    let translated = address::translated(alive.seen_at);
+                    if std::mem::replace(&mut self.translated, translated.clone()) != translated {
+                        // At once, as what this node may join depends on it; a full queue is no matter.
+                        let _ = up.try_send(self.beat());
+                    }
+                    Ok(())
+                }
+                Some(Down::Piece(_)) | None => Ok(()),
+                Some(Down::Removed(removed)) => {
+                    self.removed.send_if_modified(|known| !std::mem::replace(known, true));
+                    return lost(&format!("the cluster has removed this node: {}", removed.message));
+                }
+            };
+            if let Err(error) = taken {
+                return End::Unfit(error);
+            }
+            if !greeted {
+                (greeted, next.head_start) = (true, limits::HEAD_START.0);
+                self.removed.send_if_modified(|removed| std::mem::replace(removed, false));
+                info!(manager = candidate.address, revision = self.ledger.current().revision, "session open");
+            }
+        }
+    }
+
+    fn beat(&mut self) -> v1::SessionUp {
+        let applied_revision = self.applied.borrow_and_update().0;
+        v1::SessionUp { up: Some(Up::Beat(v1::Beat { applied_revision, seen_at: self.translated.clone() })) }
+    }
+}
