@@ -90,6 +90,14 @@ impl Cluster {
         format!("/proc/{init}/root/run/rcond/netns/{id}").into()
     }
 
+    /// Runs `calls` with a gRPC channel to the local socket of a host.
+    pub fn with_channel<T>(&self, host: &str, calls: impl AsyncFnOnce(rcon_rpc::Channel) -> T) -> T {
+        let init = self.lab.status().unwrap().hosts.into_iter().find(|known| known.name == host).unwrap().pid.unwrap();
+        let socket = std::path::PathBuf::from(format!("/proc/{init}/root/run/rcond/rcond.sock"));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async { calls(rcon_rpc::connect_unix(&socket)).await })
+    }
+
     /// The public keys that a host takes encrypted packets of, as `wg` lists them, whoever encrypts there.
     pub fn wireguard_peers(&self, host: &str) -> anyhow::Result<Vec<String>> {
         let listed = self.lab.run(host, &["nsenter", "--net=/run/rcond/netns/rcon-overlay", "wg", "show", "rcw0", "peers"])?.success()?;

@@ -12,12 +12,13 @@ use serde_json::Value;
 const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-types", &[]),
     ("rcon-proto", &["rcon-types"]),
+    ("rcon-compat", &["rcon-types", "rcon-proto"]),
     ("rcon-rpc", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-state", &["rcon-types", "rcon-proto"]),
     ("rcon-planner", &["rcon-types", "rcon-state"]),
     ("rcon-identity", &["rcon-types"]),
     ("rcon-raft", &["rcon-types", "rcon-state", "rcon-proto", "rcon-rpc", "rcon-identity"]),
-    ("rcon-manager", &["rcon-types", "rcon-state", "rcon-planner", "rcon-raft", "rcon-identity", "rcon-proto", "rcon-rpc"]),
+    ("rcon-manager", &["rcon-types", "rcon-state", "rcon-planner", "rcon-raft", "rcon-identity", "rcon-proto", "rcon-compat", "rcon-rpc"]),
     ("rcon-image", &["rcon-types"]),
     ("rcon-oci", &["rcon-types"]),
     ("rcon-shim", &["rcon-types", "rcon-oci"]),
@@ -30,10 +31,13 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-packet", &["rcon-types"]),
     ("rcon-tunnel", &["rcon-types", "rcon-packet", "rcon-aead"]),
     ("rcon-aead", &[]),
-    ("rcon-agent", &["rcon-types", "rcon-proto", "rcon-rpc", "rcon-identity", "rcon-engine", "rcon-image", "rcon-net", "rcon-netplan"]),
+    (
+        "rcon-agent",
+        &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rpc", "rcon-identity", "rcon-engine", "rcon-image", "rcon-net", "rcon-netplan"],
+    ),
     ("rcon-docker", &["rcon-types", "rcon-proto", "rcon-rpc", "rcon-engine", "rcon-agent"]),
     ("rcond", &["*"]),
-    ("rconctl", &["rcon-types", "rcon-proto", "rcon-rpc", "rcon-identity"]),
+    ("rconctl", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rpc", "rcon-identity"]),
     ("rcon-lab", &["rcon-types", "rcon-rpc"]),
     ("xtask", &["rcon-lab"]),
     ("rcon-tests", &["*"]),
@@ -68,7 +72,8 @@ const ALONE: &[(&[&str], &[&str])] = &[
 ];
 
 /// Crates below which no tokio is, however deep: what must be right is pure.
-const PURE: &[&str] = &["rcon-types", "rcon-proto", "rcon-state", "rcon-planner", "rcon-oci", "rcon-netplan", "rcon-packet", "rcon-aead"];
+const PURE: &[&str] =
+    &["rcon-types", "rcon-proto", "rcon-compat", "rcon-state", "rcon-planner", "rcon-oci", "rcon-netplan", "rcon-packet", "rcon-aead"];
 
 /// Lines a file may have at most; 250 are usual and 500 a reason to ask.
 const MOST_LINES: usize = 1000;

@@ -16,6 +16,7 @@ mod doctor;
 mod features;
 mod files;
 mod fitness;
+mod forwarding;
 mod garbage;
 mod history;
 mod host_networks;

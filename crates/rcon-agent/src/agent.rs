@@ -12,11 +12,7 @@ use rcon_image::Transfers;
 use rcon_net::{Capabilities, HostNet};
 use rcon_rpc::{
     Routes,
-    v1::{
-        containers_server::ContainersServer, diagnosis_server::DiagnosisServer, disk_usage_server::DiskUsageServer,
-        doctor_server::DoctorServer, files_server::FilesServer, host_networks_server::HostNetworksServer, images_server::ImagesServer,
-        swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
-    },
+    v1::{diagnosis_server::DiagnosisServer, doctor_server::DoctorServer},
 };
 use rcon_types::{ContainerId, Failure, FailureKind, Revision};
 use tokio::{sync::watch, task::JoinHandle};
@@ -24,17 +20,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use crate::{
-    api::{
-        ContainersService, DiskUsageService, FilesService, HostNetworksService, ImagesService, NodeVolumesService, SetLogFilter,
-        SwarmService, SystemService, VolumesService,
-    },
-    cluster::{
-        cluster_side::ClusterSide,
-        members::Members,
-        membership::Membership,
-        parts::Parts,
-        recall::{self, RecallService},
-    },
+    api::{self, NodeContainersService, NodeVolumesService},
+    cluster::{cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService},
     events::{EventLog, follow_containers, follow_volumes},
     file,
     host::Facts,
@@ -56,9 +43,13 @@ use crate::{
         figures::{self, Figures},
         health::Health,
     },
-    operations::{caretaker::Caretaker, starter::Starter},
+    operations::{
+        Containers, HostNetworks, Images, Networks, Operations, SetLogFilter, System, Volumes, caretaker::Caretaker, starter::Starter,
+    },
     peers::{
         blobs::{BlobsService, ClusterImages},
+        client::Peers,
+        recall,
         volumes::ClusterVolumes,
     },
     session::ledger::Ledger,
@@ -90,6 +81,8 @@ pub struct AgentOptions {
     pub diagnosis: DiagnosisService,
     /// What managers may do with this one's volumes.
     pub volumes: NodeVolumesService,
+    /// What managers may do with this one's containers.
+    pub containers: NodeContainersService,
     /// Where managers say that they have moved.
     pub recall: RecallService,
     /// Where ports are published for which no address is asked; none: at all addresses.
@@ -105,6 +98,7 @@ pub struct AgentOptions {
 /// A running agent.
 pub struct Agent {
     membership: Arc<Membership>,
+    operations: Operations,
     routes: Routes,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
@@ -116,130 +110,40 @@ impl Agent {
     /// # Errors
     /// When its files cannot be read, or it cannot serve where it must.
     pub async fn start(options: AgentOptions) -> Result<Self, Failure> {
-        let AgentOptions { data_dir, run_dir, engine, net, capabilities, side, store, cgroup_version, transfers, .. } = options;
-        let (blobs, diagnosis, node_volumes, publish_address) =
-            (options.blobs, options.diagnosis, options.volumes, options.publish_address);
-        let internal =
-            |what: &str, error: &dyn std::fmt::Display| Failure::new(FailureKind::Internal, error.to_string()).during(what.to_owned());
         let facts = Facts::read().map_err(|e| internal("could not ask the kernel for the host's name", &e))?;
-        file::make_directory(&data_dir.join("agent")).map_err(|e| internal("could not make the agent's directory", &e))?;
-        let ledger = Ledger::open(data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
-        let ledger = Arc::new(ledger);
-        let attachments =
-            Attachments::open(run_dir.join("endpoints")).map_err(|e| internal("could not read the containers' endpoints", &e))?;
-        let attachments = Arc::new(attachments);
-        let locals = LocalNetworks::open(data_dir.join("agent/networks.json"));
-        let locals = Arc::new(locals.map_err(|e| internal("could not read this host's networks", &e))?);
-        let plugs = Plugs::open(data_dir.join("agent/cni")).map_err(|e| internal("could not read what CNI plugins have made", &e))?;
-        let tunnel = Arc::new(tunnel_helper(&data_dir, &run_dir, options.batch_cipher));
-        let names = Arc::new(NameServer::new(&data_dir, &run_dir));
-        let ports = Arc::new(Ports::new(&run_dir, attachments.clone(), publish_address));
-        let (passes, applied) = (watch::Sender::new(Pass::default()), watch::Sender::new(Revision(0)));
-        let tunnel_wish = Arc::<TunnelWish>::default();
-        let tunnel_watch = TunnelWatch::new(tunnel.clone(), net.clone(), capabilities.backend);
-        let events = Arc::<EventLog>::default();
-        let networking = Arc::new(Networking::new(NetworkingParts {
-            net: net.clone(),
-            ledger: ledger.clone(),
-            locals: locals.clone(),
-            attachments: attachments.clone(),
-            plugs: Arc::new(plugs),
-            passes: passes.subscribe(),
-            tunnel: tunnel_watch,
-            tunnel_wish: tunnel_wish.clone(),
-            events: events.clone(),
-            ports: ports.clone(),
-        }));
+        file::make_directory(&options.data_dir.join("agent")).map_err(|e| internal("could not make the agent's directory", &e))?;
+        let ledger = Ledger::open(options.data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
+        let (ledger, events) = (Arc::new(ledger), Arc::<EventLog>::default());
+        let (networking, reconciler) = open_network(&options, &ledger, &events)?;
         let membership = Membership::new(Parts {
-            data_dir: data_dir.clone(),
-            store,
+            data_dir: options.data_dir.clone(),
+            store: options.store.clone(),
             ledger: ledger.clone(),
             networking: networking.clone(),
-            side,
-            applied: applied.subscribe(),
-            net: net.clone(),
+            side: options.side.clone(),
+            applied: reconciler.applied.subscribe(),
+            net: options.net.clone(),
         });
+        let peers = Peers::new(Members::new(membership.clone()));
+        let starter = Starter::new(options.engine.clone(), networking.clone());
+        let wiring = Wiring { options, facts, ledger, events, networking, membership, peers, starter };
 
         let stop = CancellationToken::new();
-        let backend = capabilities.backend;
-        let reconciler = Reconciler {
-            net: net.clone(),
-            capabilities,
-            ledger: ledger.clone(),
-            locals,
-            attachments,
-            tunnel,
-            private_key_file: data_dir.join("identity/wireguard.key"),
-            names,
-            ports,
-            passes: passes.clone(),
-            applied,
-            tunnel_wish,
-            tunnel_needed: None,
-            lingering: Lingering::default(),
-            mended: 0,
-        };
-        let starter = Starter::new(engine.clone(), networking.clone());
-        let figures_net = net.clone();
-        let mut tasks = vec![
-            tokio::spawn(ledger.clone().persist()),
-            tokio::spawn(reconciler.run(stop.clone())),
-            until(&stop, follow_containers(engine.clone(), events.clone())),
-            until(&stop, follow_volumes(engine.clone(), events.clone())),
-            until(&stop, tidy(engine.clone(), networking.clone())),
-        ];
-        let members = Members::new(membership.clone());
-        options.recall.fill(membership.clone());
-        // With a list of its own: asking all the time, it would leave everybody else an old one.
-        tasks.push(until(&stop, recall::call_missing(Members::new(membership.clone()), ledger.clone())));
-        blobs.admit_members(members.clone());
-        diagnosis.fill(DiagnosisParts {
-            engine: engine.clone(),
-            networking: networking.clone(),
-            net,
-            membership: membership.clone(),
-            members: members.clone(),
-            hostname: facts.hostname.clone(),
-        });
-        let volumes = VolumesService::new(engine.clone(), events.clone(), ClusterVolumes::new(members.clone()), facts.hostname.clone());
-        node_volumes.fill(volumes.clone(), members.clone(), ledger.clone());
-        let figures = Figures { net: figures_net, networking: networking.clone(), engine: engine.clone() };
-        if let Some(address) = options.metrics_address {
-            match figures::listen(address).await {
-                Ok(listener) => {
-                    let health = Health { membership: membership.clone(), passes: passes.subscribe() };
-                    tasks.push(until(&stop, figures::serve(listener, figures.clone(), health)));
-                }
-                // No reason to leave the containers alone.
-                Err(failure) => error!(%failure, "there are no metrics, and nobody is told of this host's health"),
-            }
-        }
-        let doctor = DoctorService::new(members.clone(), run_dir.join("rcond.sock"), figures);
-        transfers.ask_peers(Arc::new(ClusterImages::new(members, blobs, transfers.duties().clone())));
-        membership.resume().await;
+        let mut tasks = wiring.spawn_loops(reconciler, &stop);
+        let operations = wiring.operations();
+        wiring.serve_peers(&operations);
+        tasks.extend(wiring.serve_metrics(&stop).await);
+        wiring.membership.resume().await;
         // Not earlier: what it starts may be on networks of the cluster.
-        tasks.push(until(&stop, Caretaker::new(engine.clone(), starter.clone()).run()));
-        let routes = Routes::new(SystemServer::new(SystemService {
-            facts,
-            data_dir,
-            engine: engine.clone(),
-            membership: membership.clone(),
-            ledger,
-            passes: passes.subscribe(),
-            cgroup_version,
-            events: events.clone(),
-            set_log_filter: options.set_log_filter,
-        }))
-        .add_service(DoctorServer::new(doctor))
-        .add_service(DiagnosisServer::new(diagnosis))
-        .add_service(SwarmServer::new(SwarmService::new(membership.clone())))
-        .add_service(ImagesServer::new(ImagesService::new(engine.clone(), transfers, events.clone())))
-        .add_service(VolumesServer::new(volumes))
-        .add_service(FilesServer::new(FilesService::new(engine.clone())))
-        .add_service(DiskUsageServer::new(DiskUsageService::new(engine.clone())))
-        .add_service(ContainersServer::new(ContainersService::new(engine.clone(), networking.clone(), starter, events)))
-        .add_service(HostNetworksServer::new(HostNetworksService::new(engine, networking, backend)));
-        Ok(Self { membership, routes, stop, tasks })
+        tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
+        let routes = wiring.local_routes(&operations);
+        Ok(Self { membership: wiring.membership, operations, routes, stop, tasks })
+    }
+
+    /// The operations of this host, for front ends beside gRPC.
+    #[must_use]
+    pub fn operations(&self) -> Operations {
+        self.operations.clone()
     }
 
     /// What the agent serves on the local socket.
@@ -265,6 +169,145 @@ impl Agent {
             let _ = task.await;
         }
     }
+}
+
+/// The parts that the layers are made from.
+struct Wiring {
+    options: AgentOptions,
+    facts: Facts,
+    ledger: Arc<Ledger>,
+    events: Arc<EventLog>,
+    networking: Arc<Networking>,
+    membership: Arc<Membership>,
+    peers: Peers,
+    starter: Starter,
+}
+
+impl Wiring {
+    fn spawn_loops(&self, reconciler: Reconciler, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
+        let engine = &self.options.engine;
+        // With a list of its own: asking all the time, it would leave everybody else an old one.
+        let recall = recall::call_missing(self.peers.clone(), Members::new(self.membership.clone()), self.ledger.clone());
+        vec![
+            tokio::spawn(self.ledger.clone().persist()),
+            tokio::spawn(reconciler.run(stop.clone())),
+            until(stop, follow_containers(engine.clone(), self.events.clone())),
+            until(stop, follow_volumes(engine.clone(), self.events.clone())),
+            until(stop, tidy(engine.clone(), self.networking.clone())),
+            until(stop, recall),
+            until(stop, self.peers.clone().close_idle()),
+        ]
+    }
+
+    fn operations(&self) -> Operations {
+        let Self { options, events, networking, .. } = self;
+        let engine = &options.engine;
+        let host_networks = HostNetworks::new(engine.clone(), networking.clone(), options.capabilities.backend);
+        Operations {
+            containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone()),
+            images: Images::new(engine.clone(), options.transfers.clone(), events.clone()),
+            volumes: Volumes::new(engine.clone(), events.clone(), ClusterVolumes::new(self.peers.clone()), self.facts.hostname.clone()),
+            networks: Networks::new(host_networks, Control::new(self.membership.clone(), options.side.clone())),
+            system: System {
+                facts: self.facts.clone(),
+                data_dir: options.data_dir.clone(),
+                engine: engine.clone(),
+                membership: self.membership.clone(),
+                ledger: self.ledger.clone(),
+                passes: networking.passes.clone(),
+                cgroup_version: options.cgroup_version.clone(),
+                events: events.clone(),
+                set_log_filter: options.set_log_filter.clone(),
+            },
+        }
+    }
+
+    /// Activates the services on the control port, and lets pulls use the other nodes.
+    fn serve_peers(&self, operations: &Operations) {
+        let (options, members) = (&self.options, self.peers.members());
+        options.recall.fill(self.membership.clone());
+        options.blobs.admit_members(members.clone());
+        options.diagnosis.fill(DiagnosisParts {
+            engine: options.engine.clone(),
+            networking: self.networking.clone(),
+            net: options.net.clone(),
+            membership: self.membership.clone(),
+            members: members.clone(),
+            hostname: self.facts.hostname.clone(),
+        });
+        options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
+        options.containers.fill(operations.containers.clone(), members.clone(), self.ledger.clone());
+        let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());
+        options.transfers.ask_peers(Arc::new(images));
+    }
+
+    async fn serve_metrics(&self, stop: &CancellationToken) -> Option<JoinHandle<()>> {
+        let listener = figures::listen(self.options.metrics_address?).await;
+        // No reason to leave the containers alone.
+        let listener =
+            listener.inspect_err(|failure| error!(%failure, "there are no metrics, and nobody is told of this host's health")).ok()?;
+        let health = Health { membership: self.membership.clone(), passes: self.networking.passes.clone() };
+        Some(until(stop, figures::serve(listener, self.figures(), health)))
+    }
+
+    fn local_routes(&self, operations: &Operations) -> Routes {
+        let doctor = DoctorService::new(self.peers.clone(), self.options.run_dir.join("rcond.sock"), self.figures());
+        api::local_routes(operations, self.membership.clone(), self.peers.clone())
+            .add_service(DoctorServer::new(doctor))
+            .add_service(DiagnosisServer::new(self.options.diagnosis.clone()))
+    }
+
+    fn figures(&self) -> Figures {
+        Figures { net: self.options.net.clone(), networking: self.networking.clone(), engine: self.options.engine.clone() }
+    }
+}
+
+/// Reads the network state of this host, and makes the two sides that work on it: requests, and the reconcile loop.
+fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<EventLog>) -> Result<(Arc<Networking>, Reconciler), Failure> {
+    let AgentOptions { data_dir, run_dir, net, capabilities, .. } = options;
+    let attachments = Attachments::open(run_dir.join("endpoints")).map_err(|e| internal("could not read the containers' endpoints", &e))?;
+    let attachments = Arc::new(attachments);
+    let locals = LocalNetworks::open(data_dir.join("agent/networks.json"));
+    let locals = Arc::new(locals.map_err(|e| internal("could not read this host's networks", &e))?);
+    let plugs = Plugs::open(data_dir.join("agent/cni")).map_err(|e| internal("could not read what CNI plugins have made", &e))?;
+    let tunnel = Arc::new(tunnel_helper(data_dir, run_dir, options.batch_cipher));
+    let ports = Arc::new(Ports::new(run_dir, attachments.clone(), options.publish_address));
+    let passes = watch::Sender::new(Pass::default());
+    let tunnel_wish = Arc::<TunnelWish>::default();
+    let networking = Networking::new(NetworkingParts {
+        net: net.clone(),
+        ledger: ledger.clone(),
+        locals: locals.clone(),
+        attachments: attachments.clone(),
+        plugs: Arc::new(plugs),
+        passes: passes.subscribe(),
+        tunnel: TunnelWatch::new(tunnel.clone(), net.clone(), capabilities.backend),
+        tunnel_wish: tunnel_wish.clone(),
+        events: events.clone(),
+        ports: ports.clone(),
+    });
+    let reconciler = Reconciler {
+        net: net.clone(),
+        capabilities: capabilities.clone(),
+        ledger: ledger.clone(),
+        locals,
+        attachments,
+        tunnel,
+        private_key_file: data_dir.join("identity/wireguard.key"),
+        names: Arc::new(NameServer::new(data_dir, run_dir)),
+        ports,
+        passes,
+        applied: watch::Sender::new(Revision(0)),
+        tunnel_wish,
+        tunnel_needed: None,
+        lingering: Lingering::default(),
+        mended: 0,
+    };
+    Ok((Arc::new(networking), reconciler))
+}
+
+fn internal(what: &str, error: &dyn std::fmt::Display) -> Failure {
+    Failure::new(FailureKind::Internal, error.to_string()).during(what.to_owned())
 }
 
 fn until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {

@@ -15,12 +15,12 @@ pub mod host;
 pub mod limits;
 mod network;
 mod observe;
-mod operations;
+pub mod operations;
 mod peers;
 pub mod session;
 
 pub use agent::{Agent, AgentOptions};
-pub use api::{NodeVolumesService, SetLogFilter};
+pub use api::{NodeContainersService, NodeVolumesService};
 pub use cluster::{
     cluster_side::{self, ClusterSide, Entry, Founded},
     recall::RecallService,
@@ -28,6 +28,7 @@ pub use cluster::{
 };
 pub use network::{lingering, ports::holder_of_port};
 pub use observe::doctor::DiagnosisService;
+pub use operations::{Operations, SetLogFilter};
 pub use peers::blobs::BlobsService;
 pub use session::{
     address, ledger,

@@ -4,6 +4,7 @@
 //! an address or a prefix, so that later code never checks again. No gRPC here: the stubs are in `rcon-rpc`.
 
 pub mod assignments;
+pub mod batches;
 pub mod convert;
 pub mod levels;
 pub mod limits;

@@ -31,6 +31,7 @@ pub fn of(path: &str) -> Option<Duration> {
         "Raft/Append" | "Raft/Vote" | "Raft/TransferLeader" | "Raft/ReadIndex" => Some(RAFT),
         "Raft/Snapshot" | "Images/Import" | "Images/Load" => Some(BULK),
         "Files/Write" | "Files/Diff" | "Files/Commit" | "DiskUsage/Measure" => Some(BULK),
+        "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
         "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
         // Whoever asks may wait until the node has the blob itself.
@@ -48,9 +49,11 @@ pub fn of(path: &str) -> Option<Duration> {
         // Registries may be far away; an answer's first byte comes before the first of the image.
         "Images/LogIn" => Some(MEMBERSHIP),
         // They wait for whoever brings content, and remove much at once.
-        "Images/Remove" | "Images/Prune" => Some(CONTAINER),
+        "Images/Remove" | "Images/Prune" | "Images/StreamPrune" => Some(CONTAINER),
         // Many ways, each with its probes.
         "Doctor/Examine" => Some(CONTAINER),
+        // Longer than the calls to the manager that these make, whose errors say more.
+        path if path.starts_with("Networks/") => Some(CONTAINER),
         path if path.starts_with("Containers/") || path.starts_with("Volumes/") || path.starts_with("Files/") => Some(CONTAINER),
         _ => Some(USUAL),
     }

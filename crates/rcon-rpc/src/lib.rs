@@ -7,6 +7,7 @@
 //! Only this crate depends on tonic; others use it as `rcon_rpc::tonic`.
 
 pub mod address;
+pub mod batches;
 pub mod caller;
 pub mod channel;
 pub mod deadline;

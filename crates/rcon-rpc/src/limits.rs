@@ -5,6 +5,10 @@ use std::time::Duration;
 /// The largest message either side takes, in bytes: tonic's own default, four times the largest transaction. Whoever sends
 /// more (snapshots, images) cuts it into chunks.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
+/// The largest list that a client puts together from batches, in bytes.
+pub const MAX_LIST_BYTES: usize = 1 << 30;
+/// How long a client waits for the next batch. The server has the whole list before it sends the first.
+pub const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long it may take to reach a peer: name, TCP and TLS together.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long nothing may come back before another connection is begun beside the first; until [`CONNECT_TIMEOUT`] that makes eight at most.

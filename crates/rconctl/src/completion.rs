@@ -13,8 +13,8 @@ use clap_complete::{
 use rcon_proto::v1;
 
 use crate::{
-    connect::{Agent, answer},
-    grammar,
+    connect::Agent,
+    grammar, listing,
     output::print,
     report::{Outcome, Report, invalid, local},
     verb::kind::Kind,
@@ -100,24 +100,24 @@ async fn in_time(names: impl Future<Output = Result<Vec<String>, Report>>) -> Ve
 async fn names_of(kind: Kind, agent: &Agent) -> Result<Vec<String>, Report> {
     Ok(match kind {
         Kind::Container => {
-            let listed = answer(agent.containers().list(v1::ListContainersRequest { all: true })).await?;
-            listed.containers.into_iter().map(|container| container.name).collect()
+            let listed = listing::containers(agent, v1::StreamContainersRequest { all: true, ..Default::default() }).await?;
+            listed.into_iter().map(|container| container.name).collect()
         }
         Kind::Image => {
-            let listed = answer(agent.images().list(v1::ListImagesRequest {})).await?;
-            listed.images.into_iter().flat_map(|image| image.references).collect()
+            let listed = listing::images(agent, Vec::new()).await?;
+            listed.into_iter().flat_map(|image| image.references).collect()
         }
         Kind::Volume => {
-            let listed = answer(agent.volumes().list(v1::ListVolumesRequest::default())).await?;
+            let listed = listing::volumes(agent, v1::ListVolumesRequest::default()).await?;
             listed.volumes.into_iter().map(|volume| volume.name).collect()
         }
         Kind::Network => {
-            let listed = answer(agent.host_networks().list(v1::ListHostNetworksRequest {})).await?;
-            listed.networks.into_iter().map(|network| network.name).collect()
+            let listed = listing::networks(agent, Vec::new()).await?;
+            listed.into_iter().map(|network| network.name).collect()
         }
         Kind::Node => {
-            let listed = answer(agent.control().list_nodes(v1::ListNodesRequest { stale: true })).await?;
-            listed.nodes.into_iter().filter_map(|view| Some(view.node?.description?.hostname)).collect()
+            let listed = listing::nodes(agent, v1::StreamNodesRequest { stale: true, filters: Vec::new() }).await?;
+            listed.into_iter().filter_map(|view| Some(view.node?.description?.hostname)).collect()
         }
     })
 }

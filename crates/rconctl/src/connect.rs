@@ -9,7 +9,7 @@ use rcon_rpc::{
     v1::{
         containers_client::ContainersClient, control_client::ControlClient, disk_usage_client::DiskUsageClient,
         doctor_client::DoctorClient, files_client::FilesClient, host_networks_client::HostNetworksClient, images_client::ImagesClient,
-        swarm_client::SwarmClient, system_client::SystemClient, volumes_client::VolumesClient,
+        networks_client::NetworksClient, swarm_client::SwarmClient, system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
 
@@ -63,6 +63,10 @@ impl Agent {
     /// Who says what is wrong with networks.
     pub fn doctor(&self) -> DoctorClient<Channel> {
         DoctorClient::new(self.channel.clone())
+    }
+    /// Networks of the host and of the cluster together.
+    pub fn networks(&self) -> NetworksClient<Channel> {
+        NetworksClient::new(self.channel.clone())
     }
     /// Networks of the host.
     pub fn host_networks(&self) -> HostNetworksClient<Channel> {

@@ -1,13 +1,16 @@
 //! `rconctl`: what people type. One file a verb in [`verb`]; everything it knows it asks of the agent behind the local socket.
 
 mod archive;
+mod clock;
 mod completion;
 mod confirm;
 mod connect;
 mod credentials;
 mod detach_keys;
 mod grammar;
+mod listing;
 mod manual;
+mod older_daemon;
 mod output;
 mod passthrough;
 mod reference;
@@ -15,10 +18,8 @@ mod report;
 mod secret;
 mod signals;
 mod stdio;
-mod template;
 mod terminal;
 mod verb;
-mod when;
 
 use std::process::ExitCode;
 

@@ -3,12 +3,10 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use rcon_compat::template::Template;
 use serde_json::Value;
 
-use crate::{
-    report::{Outcome, Report, local},
-    template::Template,
-};
+use crate::report::{Outcome, Report, local};
 
 /// The flags every listing verb has.
 #[derive(Debug, Args, Clone, Default)]

@@ -6,7 +6,7 @@ use rcon_agent::LocalManager as _;
 use rcon_proto::v1;
 use rcon_rpc::{
     Channel, failure_to_status, status_to_failure,
-    tonic::{self, Request, Response, Status},
+    tonic::{self, Request, Response, Status, Streaming},
     v1::{control_client::ControlClient, control_server::Control},
 };
 use rcon_types::Failure;
@@ -63,6 +63,10 @@ impl Control for LocalControl {
     async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Result<Response<v1::ListNodesResponse>, Status> {
         self.client()?.list_nodes(request.into_inner()).await.map_err(told)
     }
+    type StreamNodesStream = Streaming<v1::ListNodesResponse>;
+    async fn stream_nodes(&self, request: Request<v1::StreamNodesRequest>) -> Result<Response<Self::StreamNodesStream>, Status> {
+        self.client()?.stream_nodes(request.into_inner()).await.map_err(told)
+    }
     async fn inspect_node(&self, request: Request<v1::NodeReference>) -> Result<Response<v1::NodeView>, Status> {
         self.client()?.inspect_node(request.into_inner()).await.map_err(told)
     }
@@ -83,6 +87,14 @@ impl Control for LocalControl {
     }
     async fn inspect_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::NetworkView>, Status> {
         self.client()?.inspect_network(request.into_inner()).await.map_err(told)
+    }
+    type StreamNetworksStream = Streaming<v1::ListNetworksResponse>;
+    async fn stream_networks(&self, request: Request<v1::ListNetworksRequest>) -> Result<Response<Self::StreamNetworksStream>, Status> {
+        self.client()?.stream_networks(request.into_inner()).await.map_err(told)
+    }
+    type StreamNetworkStream = Streaming<v1::NetworkView>;
+    async fn stream_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<Self::StreamNetworkStream>, Status> {
+        self.client()?.stream_network(request.into_inner()).await.map_err(told)
     }
     async fn remove_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
         self.client()?.remove_network(request.into_inner()).await.map_err(told)

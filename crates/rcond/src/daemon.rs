@@ -3,7 +3,9 @@
 use std::{fs, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
-use rcon_agent::{Agent, AgentOptions, BlobsService, DiagnosisService, NodeVolumesService, RecallService, SetLogFilter};
+use rcon_agent::{
+    Agent, AgentOptions, BlobsService, DiagnosisService, NodeContainersService, NodeVolumesService, RecallService, SetLogFilter,
+};
 use rcon_engine::{Engine, EngineOptions, Remap, StorageDriver};
 use rcon_identity::IdentityStore;
 use rcon_image::{Transfers, Unpacker};
@@ -57,8 +59,15 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let blobs = BlobsService::new(transfers.clone());
     let diagnosis = DiagnosisService::default();
     let volumes = NodeVolumesService::default();
+    let containers = NodeContainersService::default();
     let recall = RecallService::default();
-    let for_members = ForMembers { blobs: blobs.clone(), diagnosis: diagnosis.clone(), volumes: volumes.clone(), recall: recall.clone() };
+    let for_members = ForMembers {
+        blobs: blobs.clone(),
+        diagnosis: diagnosis.clone(),
+        volumes: volumes.clone(),
+        containers: containers.clone(),
+        recall: recall.clone(),
+    };
     let node = Arc::new(Node::new(config.clone(), store.clone(), for_members));
     let agent = Agent::start(AgentOptions {
         data_dir: config.data_dir.clone(),
@@ -73,6 +82,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         blobs,
         diagnosis,
         volumes,
+        containers,
         recall,
         publish_address: config.publish_address,
         set_log_filter,

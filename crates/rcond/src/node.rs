@@ -7,7 +7,8 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use rcon_agent::{
-    BlobsService, ClusterSide, DiagnosisService, Entry, Founded, LocalManager, NodeSettings, NodeVolumesService, RecallService,
+    BlobsService, ClusterSide, DiagnosisService, Entry, Founded, LocalManager, NodeContainersService, NodeSettings, NodeVolumesService,
+    RecallService,
 };
 use rcon_identity::{Identity, IdentityStore, Lock, Membership, RequestedKey, UnlockKey};
 use rcon_manager::{Founding, Manager, ManagerGate, initial_transaction};
@@ -36,6 +37,8 @@ pub struct ForMembers {
     pub diagnosis: DiagnosisService,
     /// Its volumes, for managers alone.
     pub volumes: NodeVolumesService,
+    /// Its containers, for managers alone.
+    pub containers: NodeContainersService,
     /// Where managers say that they have moved.
     pub recall: RecallService,
 }
@@ -78,9 +81,9 @@ struct Gates {
 
 impl Gates {
     fn routes(&self, for_members: &ForMembers) -> Routes {
-        let ForMembers { blobs, diagnosis, volumes, recall } = for_members.clone();
+        let ForMembers { blobs, diagnosis, volumes, containers, recall } = for_members.clone();
         let routes = self.manager.routes(&self.raft).add_service(BlobsServer::new(blobs)).add_service(DiagnosisServer::new(diagnosis));
-        routes.add_service(NodeVolumesServer::new(volumes)).add_service(RecallServer::new(recall))
+        routes.add_service(NodeVolumesServer::new(volumes)).add_service(containers).add_service(RecallServer::new(recall))
     }
 }
 

@@ -1,24 +1,42 @@
-//! The local API: what `rconctl` asks over the unix socket. Each service is thin: it parses, calls the agent's parts and prints views.
+//! The gRPC services. Each is a thin adapter: it unwraps the request, calls [`Operations`], and turns a failure into a status.
 
 mod containers;
-mod events;
 mod files;
-mod host_networks;
+mod forwarding;
 mod images;
+mod networks;
 mod node_volumes;
-mod streams;
 mod swarm;
 mod system;
-mod transfers;
-mod usage;
 mod volumes;
+mod wire;
 
-pub use containers::ContainersService;
-pub use files::FilesService;
-pub use host_networks::HostNetworksService;
-pub use images::ImagesService;
+use std::sync::Arc;
+
+use rcon_rpc::{
+    Routes,
+    v1::{
+        containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
+        host_networks_server::HostNetworksServer, images_server::ImagesServer, networks_server::NetworksServer, swarm_server::SwarmServer,
+        system_server::SystemServer, volumes_server::VolumesServer,
+    },
+};
+
+pub use forwarding::NodeContainersService;
 pub use node_volumes::NodeVolumesService;
-pub use swarm::SwarmService;
-pub use system::{SetLogFilter, SystemService};
-pub use usage::DiskUsageService;
-pub use volumes::VolumesService;
+
+use crate::{cluster::membership::Membership, operations::Operations, peers::client::Peers};
+
+/// The services of the local socket.
+pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
+    let Operations { containers, images, volumes, networks, system } = operations.clone();
+    Routes::new(SystemServer::new(system::SystemService(system.clone())))
+        .add_service(DiskUsageServer::new(system::SystemService(system)))
+        .add_service(SwarmServer::new(swarm::SwarmService::new(membership)))
+        .add_service(ImagesServer::new(images::ImagesService(images)))
+        .add_service(VolumesServer::new(volumes::VolumesService(volumes)))
+        .add_service(FilesServer::new(files::FilesService(containers.clone())))
+        .add_service(forwarding::Forwarding::new(ContainersServer::new(containers::ContainersService(containers)), peers))
+        .add_service(HostNetworksServer::new(networks::NetworksService(networks.clone())))
+        .add_service(NetworksServer::new(networks::NetworksService(networks)))
+}

@@ -8,10 +8,10 @@ use rcon_rpc::{
     tonic::{self, Request, Response, Status, Streaming},
     v1::{node_volumes_server::NodeVolumes, volumes_server::Volumes},
 };
-use rcon_types::{Failure, FailureKind, Role};
+use rcon_types::{Failure, FailureKind};
 
 use super::volumes::VolumesService;
-use crate::{cluster::members::Members, session::ledger::Ledger};
+use crate::{cluster::members::Members, operations, peers::volumes::PRIVILEGE, session::ledger::Ledger};
 
 /// This node's volumes for managers. It answers once the agent has given it the parts.
 #[derive(Clone, Default)]
@@ -25,20 +25,16 @@ struct Parts {
 
 impl NodeVolumesService {
     /// Gives it something to tell.
-    pub fn fill(&self, volumes: VolumesService, members: Members, ledger: Arc<Ledger>) {
+    pub fn fill(&self, volumes: operations::Volumes, members: Members, ledger: Arc<Ledger>) {
         // There is one agent a process.
-        let _ = self.0.set(Parts { volumes, members, ledger });
+        let _ = self.0.set(Parts { volumes: VolumesService(volumes), members, ledger });
     }
 
     /// The volumes, for a caller who is a manager by its certificate and by what the cluster says.
     async fn admit<T>(&self, request: &Request<T>) -> Result<&VolumesService, Status> {
         let refused = |kind, why: &str| failure_to_status(Failure::new(kind, why));
         let parts = self.0.get().ok_or_else(|| refused(FailureKind::Unavailable, "this node is starting"))?;
-        let peer = parts.members.admit(request).await?;
-        let managers = &parts.ledger.current().managers;
-        if peer.role != Role::Manager || !managers.iter().any(|manager| manager.node_id[..] == peer.node_id.to_bytes()[..]) {
-            return Err(refused(FailureKind::PermissionDenied, "only managers see and move the volumes of other nodes"));
-        }
+        parts.members.admit_manager(request, &parts.ledger, PRIVILEGE).await?;
         Ok(&parts.volumes)
     }
 }
@@ -49,6 +45,13 @@ impl NodeVolumes for NodeVolumesService {
         let volumes = self.admit(&request).await?;
         let filters = request.into_inner().filters;
         volumes.list(Request::new(v1::ListVolumesRequest { filters, cluster: false })).await
+    }
+
+    type StreamListStream = <VolumesService as Volumes>::StreamListStream;
+
+    async fn stream_list(&self, request: Request<v1::ListVolumesRequest>) -> Result<Response<Self::StreamListStream>, Status> {
+        let volumes = self.admit(&request).await?;
+        volumes.stream_list(Request::new(v1::ListVolumesRequest { cluster: false, ..request.into_inner() })).await
     }
 
     type ExportStream = <VolumesService as Volumes>::ExportStream;

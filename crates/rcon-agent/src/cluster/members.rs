@@ -9,14 +9,16 @@ use std::{
 use rcon_identity::{Identity, PeerIdentity};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{
-    Caller, caller, failure_to_status,
-    tonic::{Request, Status},
+    Caller,
+    batches::collect_or,
+    caller, failure_to_status,
+    tonic::{Request, Response, Status},
 };
-use rcon_types::{Failure, FailureKind, NodeId, NodeState};
+use rcon_types::{Failure, FailureKind, NodeId, NodeState, Role};
 use tokio::{sync::Mutex, time::timeout};
 use tracing::debug;
 
-use crate::cluster::membership::Membership;
+use crate::{cluster::membership::Membership, session::ledger::Ledger};
 
 /// An answer is good for so long.
 const FRESH: Duration = Duration::from_secs(10);
@@ -71,9 +73,10 @@ impl Members {
         if let Some((_, members)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < FRESH) {
             return members.clone();
         }
-        let asking = view
-            .link
-            .ask("for the members", v1::ListMembersRequest {}, |mut manager, request| async move { manager.list_members(request).await });
+        let asking = view.link.ask("for the members", v1::ListMembersRequest {}, |mut manager, request| async move {
+            let mut older = manager.clone();
+            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest {})).await.map(Response::new)
+        });
         let members: Vec<Member> = match timeout(ANSWER, asking).await {
             Ok(Ok(answer)) => answer.members.into_iter().filter_map(member).collect(),
             Ok(Err(failure)) => {
@@ -87,6 +90,20 @@ impl Members {
         members
     }
 
+    /// Every member; only where this host is a manager, as the others would not answer. `privilege` says what for, in the error.
+    pub async fn for_manager(&self, privilege: &str) -> Result<(Arc<Identity>, Vec<Member>), Failure> {
+        let refused = |why: &str, hint: &str| Failure::new(FailureKind::FailedPrecondition, why).hint(hint);
+        let own = self.own().ok_or_else(|| refused("this host is in no cluster", "`rconctl swarm init` begins one"))?;
+        if own.own().role != Role::Manager {
+            return Err(refused(&managers_only(privilege), "ask on a manager: `rconctl info` names them"));
+        }
+        let all = self.all().await;
+        if all.is_empty() {
+            return Err(Failure::new(FailureKind::Unavailable, "no manager tells the members of the cluster now"));
+        }
+        Ok((own, all.to_vec()))
+    }
+
     /// The calling node, which must be a member by its certificate and by what a manager says.
     ///
     /// # Errors
@@ -97,6 +114,19 @@ impl Members {
         let own_cluster = self.own().map(|own| own.own().cluster_id);
         if own_cluster != Some(peer.cluster_id) || !self.knows(&peer).await {
             return Err(refuse("the caller is no member of this cluster"));
+        }
+        Ok(peer)
+    }
+
+    /// The calling node, which must be a manager by its certificate and by this node's assignments. `privilege` says what for, in the error.
+    ///
+    /// # Errors
+    /// When it is not.
+    pub async fn admit_manager<T>(&self, request: &Request<T>, ledger: &Ledger, privilege: &str) -> Result<PeerIdentity, Status> {
+        let peer = self.admit(request).await?;
+        let managers = &ledger.current().managers;
+        if peer.role != Role::Manager || !managers.iter().any(|manager| manager.node_id[..] == peer.node_id.to_bytes()[..]) {
+            return Err(failure_to_status(Failure::new(FailureKind::PermissionDenied, managers_only(privilege))));
         }
         Ok(peer)
     }
@@ -116,6 +146,22 @@ impl Members {
         drop(known);
         is_there(&self.all().await)
     }
+}
+
+/// A node by its host name, its id or the start of that.
+pub fn find<'members>(members: &'members [Member], name: &str) -> Result<&'members Member, Failure> {
+    let by_name: Vec<_> = members.iter().filter(|member| member.hostname == name).collect();
+    let by_id = || members.iter().filter(|member| !name.is_empty() && member.id.to_string().starts_with(name)).collect();
+    let found: Vec<&Member> = if by_name.is_empty() { by_id() } else { by_name };
+    match found[..] {
+        [one] => Ok(one),
+        [] => Err(Failure::new(FailureKind::NotFound, format!("there is no node `{name}`")).hint("`rconctl node ls` lists them")),
+        _ => Err(Failure::new(FailureKind::InvalidArgument, format!("`{name}` means several nodes")).hint("name it by its id")),
+    }
+}
+
+fn managers_only(privilege: &str) -> String {
+    format!("only managers {privilege} of other nodes")
 }
 
 fn member(peer: v1::Peer) -> Option<Member> {

@@ -1,6 +1,7 @@
 //! This node's membership of a cluster: joining and leaving, its role, certificate, keys and addresses, and the list of members.
 
 pub mod cluster_side;
+pub mod control;
 mod keys;
 pub mod members;
 pub mod membership;

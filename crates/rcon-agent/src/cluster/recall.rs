@@ -5,29 +5,15 @@
 
 use std::sync::{Arc, OnceLock};
 
-use futures::{StreamExt, stream};
-use rcon_identity::Identity;
 use rcon_proto::v1;
 use rcon_rpc::{
-    Address, Caller, caller, failure_to_status, status_to_failure,
+    Address, Caller, caller, failure_to_status,
     tonic::{self, Request, Response, Status},
-    v1::{recall_client::RecallClient, recall_server::Recall},
+    v1::recall_server::Recall,
 };
 use rcon_types::{Failure, FailureKind, Role};
-use tokio::time::sleep;
-use tracing::debug;
 
-use crate::{
-    cluster::{
-        members::{Member, Members},
-        membership::Membership,
-    },
-    limits,
-    session::ledger::Ledger,
-};
-
-/// Nodes that are called at the same time.
-const AT_ONCE: usize = 32;
+use crate::cluster::membership::Membership;
 
 /// The service `Recall`. It answers once the agent has given it the membership.
 #[derive(Clone, Default)]
@@ -60,29 +46,6 @@ impl Recall for RecallService {
         view.link.recalled(manager, &address(&request.get_ref().address).map_err(failure_to_status)?);
         Ok(Response::new(v1::RecallResponse {}))
     }
-}
-
-/// Calls whoever is missing while this host is a manager, for ever.
-pub async fn call_missing(members: Members, ledger: Arc<Ledger>) {
-    loop {
-        sleep(limits::RECALL).await;
-        let (Some(own), set) = (members.own(), ledger.current()) else { continue };
-        let Some(here) = set.managers.iter().find(|manager| manager.node_id[..] == own.node_id().to_bytes()[..]) else { continue };
-        let missing: Vec<Member> =
-            members.all().await.iter().filter(|member| !member.is_ready && member.id != own.node_id()).cloned().collect();
-        let own = &own;
-        let tell = |member: Member| async move {
-            if let Err(failure) = call(own, &member, &here.address).await {
-                debug!(node = member.hostname, failure = failure.message, "could not call a node that is missing");
-            }
-        };
-        stream::iter(missing).for_each_concurrent(AT_ONCE, tell).await;
-    }
-}
-
-async fn call(own: &Arc<Identity>, member: &Member, here: &str) -> Result<(), Failure> {
-    let channel = rcon_rpc::connect(&address(&member.address)?, own, Some(member.id))?;
-    RecallClient::new(channel).recall(v1::RecallRequest { address: here.to_owned() }).await.map(drop).map_err(status_to_failure)
 }
 
 fn address(text: &str) -> Result<Address, Failure> {

@@ -1,10 +1,53 @@
-//! Operations on containers.
+//! Everything that users can do with this host's containers, images, volumes and networks.
+//!
+//! In: protobuf messages. Out: protobuf messages, streams of them, and [`Failure`]s. Every front end goes through [`Operations`], so
+//! validation, locking and events are the same for all of them. Nothing here knows the transport.
 
-pub mod caretaker;
-pub mod confinement;
-pub mod life;
-pub mod places;
-pub mod ports;
-pub mod starter;
-pub mod stats;
-pub mod view;
+mod archive;
+pub(crate) mod caretaker;
+mod confinement;
+mod containers;
+mod events;
+mod host_networks;
+mod images;
+mod life;
+mod networks;
+mod places;
+mod ports;
+pub(crate) mod starter;
+mod stats;
+mod streams;
+mod system;
+mod transfers;
+mod usage;
+mod view;
+mod volumes;
+
+use futures::stream::BoxStream;
+use rcon_types::Failure;
+
+pub use archive::Upload;
+pub use containers::Containers;
+pub use host_networks::HostNetworks;
+pub use images::Images;
+pub use networks::Networks;
+pub use system::{SetLogFilter, System};
+pub use volumes::Volumes;
+
+/// A stream of messages in either direction. A failure is its last item.
+pub type Messages<T> = BoxStream<'static, Result<T, Failure>>;
+
+/// The operations of one host. Clones share everything.
+#[derive(Clone)]
+pub struct Operations {
+    /// Containers, their processes, streams and files.
+    pub containers: Containers,
+    /// Images, and transfers to and from registries.
+    pub images: Images,
+    /// Volumes of this host and, on a manager, of the other nodes.
+    pub volumes: Volumes,
+    /// Networks of this host and of the cluster.
+    pub networks: Networks,
+    /// Information on the host, its disk usage and its events.
+    pub system: System,
+}

@@ -1,4 +1,7 @@
 //! Calls to the other nodes of the cluster.
 
 pub mod blobs;
+mod cache;
+pub mod client;
+pub mod recall;
 pub mod volumes;

@@ -1,53 +1,42 @@
 //! Asking the nodes for their volumes, and moving one.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use futures::future::join_all;
-use rcon_identity::Identity;
 use rcon_proto::v1::{self, import_volume_request::Part};
 use rcon_rpc::{
-    Channel, status_to_failure,
-    tonic::{Request, Streaming},
+    Channel,
+    batches::collect_or,
+    status_to_failure,
+    tonic::{Request, Status, Streaming},
     v1::node_volumes_client::NodeVolumesClient,
 };
-use rcon_types::{Failure, FailureKind, Role};
-use tokio::{sync::mpsc, time::timeout};
+use rcon_types::{Failure, FailureKind};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::cluster::members::{Member, Members};
+use super::client::Peers;
+use crate::cluster::members::{Member, find};
 
 /// How long a node may take to list its volumes.
 const ANSWER: Duration = Duration::from_secs(5);
 /// Pieces of an archive on their way from one node to the other.
 const PIECES: usize = 4;
+/// What only managers may do, for error messages.
+pub const PRIVILEGE: &str = "see and move the volumes";
 /// The only driver whose files are where the volume is.
 const LOCAL: &str = "local";
 
 /// The volumes of all nodes.
 #[derive(Clone)]
 pub struct ClusterVolumes {
-    members: Members,
+    peers: Peers,
 }
 
 impl ClusterVolumes {
     /// Those of whatever cluster this host is in.
     #[must_use]
-    pub fn new(members: Members) -> Self {
-        Self { members }
-    }
-
-    /// Every member; only where this host is a manager, as the others would not answer.
-    async fn nodes(&self) -> Result<(Arc<Identity>, Vec<Member>), Failure> {
-        let refused = |why: &str, hint: &str| Failure::new(FailureKind::FailedPrecondition, why).hint(hint);
-        let own = self.members.own().ok_or_else(|| refused("this host is in no cluster", "`rconctl swarm init` begins one"))?;
-        if own.own().role != Role::Manager {
-            return Err(refused("only managers see and move the volumes of other nodes", "ask on a manager: `rconctl info` names them"));
-        }
-        let all = self.members.all().await;
-        if all.is_empty() {
-            return Err(Failure::new(FailureKind::Unavailable, "no manager tells the members of the cluster now"));
-        }
-        Ok((own, all.to_vec()))
+    pub fn new(peers: Peers) -> Self {
+        Self { peers }
     }
 
     /// The volumes of all nodes that pass the filters, and who did not answer.
@@ -55,11 +44,9 @@ impl ClusterVolumes {
     /// # Errors
     /// When this host is no manager, or a filter is none.
     pub async fn list(&self, filters: &[String]) -> Result<v1::ListVolumesResponse, Failure> {
-        let (own, members) = self.nodes().await?;
-        let own = &own;
-        let asked = members.iter().map(|member| async move { (member, volumes_of(own, member, filters).await) });
+        let (_, members) = self.peers.members().for_manager(PRIVILEGE).await?;
         let mut all = v1::ListVolumesResponse::default();
-        for (member, answer) in join_all(asked).await {
+        for (member, answer) in self.volumes_on(members, filters).await {
             match answer {
                 Ok(found) => all.volumes.extend(found),
                 Err(failure) if failure.kind == FailureKind::InvalidArgument => return Err(failure),
@@ -75,16 +62,17 @@ impl ClusterVolumes {
     /// # Errors
     /// When it is not where it should be, is in use or gets used meanwhile, or cannot be written there: it stays where it was then.
     pub async fn relocate(&self, asked: &v1::MoveVolumeRequest) -> Result<v1::VolumeView, Failure> {
-        let (own, members) = self.nodes().await?;
+        let (_, members) = self.peers.members().for_manager(PRIVILEGE).await?;
         let to = find(&members, &asked.to)?;
         let candidates = if asked.from.is_empty() { members.clone() } else { vec![find(&members, &asked.from)?.clone()] };
-        let (from, volume) = self.holder(&own, &candidates, &asked.volume).await?;
+        let (from, volume) = self.holder(candidates, &asked.volume).await?;
         check(&volume, to)?;
         // An import fills an empty volume that is there, and that may be one in memory.
-        if volumes_of(&own, to, &[]).await?.iter().any(|there| there.name == volume.name) {
+        if self.peers.call(to, ANSWER, |channel| volumes_of(channel, &[])).await?.iter().any(|there| there.name == volume.name) {
             return Err(name_taken(&volume, to));
         }
-        let (mut source, mut target) = (client(&own, &from)?, client(&own, to)?);
+        let (mut source, mut target) =
+            (NodeVolumesClient::new(self.peers.connect(&from)?), NodeVolumesClient::new(self.peers.connect(to)?));
         let export = v1::ExportVolumeRequest { volume: volume.name.clone(), compression: v1::Compression::Zstd.into(), pause: false };
         let archive = source.export(export).await.map_err(status_to_failure)?.into_inner();
         let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), ..Default::default() };
@@ -108,13 +96,22 @@ impl ClusterVolumes {
         Err(failure.during(during).hint("remove neither until `rconctl volume ls --cluster` shows both"))
     }
 
+    /// The volumes of each member, with its name in them, sorted by host name.
+    async fn volumes_on(&self, members: Vec<Member>, filters: &[String]) -> Vec<(Member, Result<Vec<v1::VolumeView>, Failure>)> {
+        let mut answers = self.peers.call_all(members, ANSWER, |channel| volumes_of(channel, filters)).await;
+        answers.sort_by(|(one, _), (other, _)| one.hostname.cmp(&other.hostname));
+        for (member, answer) in &mut answers {
+            answer.iter_mut().flatten().for_each(|volume| volume.node.clone_from(&member.hostname));
+        }
+        answers
+    }
+
     /// The one node that has a volume of this name.
-    async fn holder(&self, own: &Arc<Identity>, candidates: &[Member], name: &str) -> Result<(Member, v1::VolumeView), Failure> {
+    async fn holder(&self, candidates: Vec<Member>, name: &str) -> Result<(Member, v1::VolumeView), Failure> {
         let filters = &[format!("name={name}")];
-        let asked = candidates.iter().map(|member| async move { (member.clone(), volumes_of(own, member, filters).await) });
         let mut holders = Vec::new();
         let mut silent = Vec::new();
-        for (member, answer) in join_all(asked).await {
+        for (member, answer) in self.volumes_on(candidates, filters).await {
             match answer {
                 Ok(found) => holders.extend(found.into_iter().find(|volume| volume.name == name).map(|volume| (member, volume))),
                 Err(_) => silent.push(member.hostname),
@@ -161,31 +158,10 @@ fn check(volume: &v1::VolumeView, to: &Member) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A node by its host name, its id or the start of that.
-fn find<'members>(members: &'members [Member], name: &str) -> Result<&'members Member, Failure> {
-    let by_name: Vec<_> = members.iter().filter(|member| member.hostname == name).collect();
-    let by_id = || members.iter().filter(|member| !name.is_empty() && member.id.to_string().starts_with(name)).collect();
-    let found: Vec<&Member> = if by_name.is_empty() { by_id() } else { by_name };
-    match found[..] {
-        [one] => Ok(one),
-        [] => Err(Failure::new(FailureKind::NotFound, format!("there is no node `{name}`")).hint("`rconctl node ls` lists them")),
-        _ => Err(Failure::new(FailureKind::InvalidArgument, format!("`{name}` means several nodes")).hint("name it by its id")),
-    }
-}
-
-fn client(own: &Arc<Identity>, member: &Member) -> Result<NodeVolumesClient<Channel>, Failure> {
-    let unknown = |why: String| Failure::new(FailureKind::Unavailable, why).during(format!("could not reach node `{}`", member.hostname));
-    let address = member.address.parse().map_err(|_| unknown(format!("`{}` is no address", member.address)))?;
-    rcon_rpc::connect(&address, own, Some(member.id)).map(NodeVolumesClient::new).map_err(|error| unknown(error.to_string()))
-}
-
-async fn volumes_of(own: &Arc<Identity>, member: &Member, filters: &[String]) -> Result<Vec<v1::VolumeView>, Failure> {
-    let mut client = client(own, member)?;
+async fn volumes_of(channel: Channel, filters: &[String]) -> Result<Vec<v1::VolumeView>, Status> {
     let asked = v1::ListVolumesRequest { filters: filters.to_vec(), cluster: false };
-    let answer = timeout(ANSWER, client.list(asked)).await;
-    let silent = |_| Failure::new(FailureKind::DeadlineExceeded, format!("no answer for {} s", ANSWER.as_secs()));
-    let listed = answer.map_err(silent)?.map_err(status_to_failure)?.into_inner();
-    Ok(listed.volumes.into_iter().map(|volume| v1::VolumeView { node: member.hostname.clone(), ..volume }).collect())
+    let (mut streamed, mut unary) = (NodeVolumesClient::new(channel.clone()), NodeVolumesClient::new(channel));
+    Ok(collect_or(streamed.stream_list(asked.clone()), unary.list(asked)).await?.volumes)
 }
 
 /// Hands an archive on. Without its last message, which only comes after a whole one, nothing is kept on the other side.

@@ -85,6 +85,8 @@ pub const ROTATE_AUTHORITY: Rule = rule("Control", "RotateAuthority", ADMINISTRA
 pub const GET_AUTHORITY: Rule = rule("Control", "GetAuthority", ADMINISTRATORS);
 /// Lists the members.
 pub const LIST_NODES: Rule = rule("Control", "ListNodes", ADMINISTRATORS);
+/// Lists the members that match filters, in batches.
+pub const STREAM_NODES: Rule = rule("Control", "StreamNodes", ADMINISTRATORS);
 /// Shows one member.
 pub const INSPECT_NODE: Rule = rule("Control", "InspectNode", ADMINISTRATORS);
 /// Changes role, availability, labels and address of a member.
@@ -99,6 +101,10 @@ pub const CREATE_NETWORK: Rule = rule("Control", "CreateNetwork", ADMINISTRATORS
 pub const LIST_NETWORKS: Rule = rule("Control", "ListNetworks", ADMINISTRATORS);
 /// Shows one of them with its endpoints.
 pub const INSPECT_NETWORK: Rule = rule("Control", "InspectNetwork", ADMINISTRATORS);
+/// Lists the cluster-wide networks in batches.
+pub const STREAM_NETWORKS: Rule = rule("Control", "StreamNetworks", ADMINISTRATORS);
+/// Shows one of them with its endpoints, in batches.
+pub const STREAM_NETWORK: Rule = rule("Control", "StreamNetwork", ADMINISTRATORS);
 /// Removes one that nobody uses.
 pub const REMOVE_NETWORK: Rule = rule("Control", "RemoveNetwork", ADMINISTRATORS);
 /// A node's beats and assignments.
@@ -113,6 +119,8 @@ pub const LEAVE: Rule = rule("NodeSession", "Leave", MEMBERS);
 pub const FIND_NETWORK: Rule = rule("NodeSession", "FindNetwork", MEMBERS);
 /// Names the members to a member.
 pub const LIST_MEMBERS: Rule = rule("NodeSession", "ListMembers", MEMBERS);
+/// The same in batches.
+pub const STREAM_MEMBERS: Rule = rule("NodeSession", "StreamMembers", MEMBERS);
 /// What a manager hears, to the leader.
 pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 /// What all managers hear, from the leader.
@@ -134,6 +142,7 @@ pub const TABLE: &[Rule] = &[
     ROTATE_AUTHORITY,
     GET_AUTHORITY,
     LIST_NODES,
+    STREAM_NODES,
     INSPECT_NODE,
     UPDATE_NODE,
     REMOVE_NODE,
@@ -141,6 +150,8 @@ pub const TABLE: &[Rule] = &[
     CREATE_NETWORK,
     LIST_NETWORKS,
     INSPECT_NETWORK,
+    STREAM_NETWORKS,
+    STREAM_NETWORK,
     REMOVE_NETWORK,
     SESSION,
     ATTACH,
@@ -148,6 +159,7 @@ pub const TABLE: &[Rule] = &[
     LEAVE,
     FIND_NETWORK,
     LIST_MEMBERS,
+    STREAM_MEMBERS,
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
     JOIN,

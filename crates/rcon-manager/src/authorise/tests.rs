@@ -22,13 +22,16 @@ const EXPECTED: &str = "
     Control.RotateAuthority         x x - - - - - - - -
     Control.GetAuthority            x x - - - - - - - -
     Control.ListNodes               x x - - - - - - - -
+    Control.StreamNodes             x x - - - - - - - -
     Control.InspectNode             x x - - - - - - - -
     Control.UpdateNode              x x - - - - - - - -
     Control.RemoveNode              x x - - - - - - - -
     Control.TransferLeader          x x - - - - - - - -
     Control.CreateNetwork           x x - - - - - - - -
     Control.ListNetworks            x x - - - - - - - -
+    Control.StreamNetworks          x x - - - - - - - -
     Control.InspectNetwork          x x - - - - - - - -
+    Control.StreamNetwork           x x - - - - - - - -
     Control.RemoveNetwork           x x - - - - - - - -
     NodeSession.Session             - x x x - - - - - -
     NodeSession.Attach              - x x x - - - - - -
@@ -36,6 +39,7 @@ const EXPECTED: &str = "
     NodeSession.Leave               - x x x - - - - - -
     NodeSession.FindNetwork         - x x x - - - - - -
     NodeSession.ListMembers         - x x x - - - - - -
+    NodeSession.StreamMembers       - x x x - - - - - -
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
     CertificateAuthority.Join       - - - - x x - - x x

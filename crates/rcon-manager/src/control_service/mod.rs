@@ -11,8 +11,11 @@ mod nodes;
 pub mod roles;
 mod settings;
 
+use rcon_compat::node::Filter;
 use rcon_proto::v1;
 use rcon_rpc::{
+    batches::{self, Batches},
+    failure_to_status,
     tonic::{Request, Response, Status},
     v1::control_server::Control,
 };
@@ -80,6 +83,15 @@ impl Control for ControlService {
         reply(nodes::list(&at.shared, request.into_inner().stale).await)
     }
 
+    type StreamNodesStream = Batches<v1::ListNodesResponse>;
+
+    async fn stream_nodes(&self, request: Request<v1::StreamNodesRequest>) -> Result<Response<Self::StreamNodesStream>, Status> {
+        let at = self.gate.admit(&table::STREAM_NODES, &request).await?;
+        let request = request.into_inner();
+        let filter = Filter::parse(&request.filters).map_err(failure_to_status)?;
+        batches::respond(nodes::list(&at.shared, request.stale).await.map(|list| filter.apply(list)))
+    }
+
     async fn inspect_node(&self, request: Request<v1::NodeReference>) -> Result<Response<v1::NodeView>, Status> {
         let at = self.gate.admit(&table::INSPECT_NODE, &request).await?;
         reply(nodes::inspect(&at.shared, &request.into_inner().node).await)
@@ -113,6 +125,20 @@ impl Control for ControlService {
     async fn inspect_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::NetworkView>, Status> {
         let at = self.gate.admit(&table::INSPECT_NETWORK, &request).await?;
         reply(networks::inspect(&at.shared, &request.into_inner().network).await)
+    }
+
+    type StreamNetworksStream = Batches<v1::ListNetworksResponse>;
+
+    async fn stream_networks(&self, request: Request<v1::ListNetworksRequest>) -> Result<Response<Self::StreamNetworksStream>, Status> {
+        let at = self.gate.admit(&table::STREAM_NETWORKS, &request).await?;
+        batches::respond(networks::list(&at.shared).await)
+    }
+
+    type StreamNetworkStream = Batches<v1::NetworkView>;
+
+    async fn stream_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<Self::StreamNetworkStream>, Status> {
+        let at = self.gate.admit(&table::STREAM_NETWORK, &request).await?;
+        batches::respond(networks::inspect(&at.shared, &request.into_inner().network).await)
     }
 
     async fn remove_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::RemoveNetworkResponse>, Status> {

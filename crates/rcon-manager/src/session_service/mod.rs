@@ -8,6 +8,7 @@ use std::pin::Pin;
 
 use rcon_proto::{convert, v1};
 use rcon_rpc::{
+    batches::{self, Batches},
     remote_address,
     tonic::{Request, Response, Status},
     v1::node_session_server::NodeSession,
@@ -22,7 +23,7 @@ use crate::{
     control_service::leave,
     limits::SESSION_QUEUE,
     reports::heard_everywhere,
-    shared::{ManagerGate, refused, reply},
+    shared::{ManagerGate, Shared, refused, reply},
 };
 
 /// The service behind a gate.
@@ -88,14 +89,25 @@ impl NodeSession for SessionService {
 
     async fn list_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<v1::ListMembersResponse>, Status> {
         let at = self.gate.admit(&table::LIST_MEMBERS, &request).await?;
-        let mut members = assignments::members(&at.shared.replica.state());
-        let heard = heard_everywhere(&at.shared).await;
-        for member in &mut members {
-            let translated = NodeId::from_slice(&member.node_id).ok().and_then(|id| heard.get(&id)?.translated);
-            member.translated_address = translated.map(convert::ip_bytes).unwrap_or_default();
-        }
-        Ok(Response::new(v1::ListMembersResponse { members }))
+        Ok(Response::new(members(&at.shared).await))
     }
+
+    type StreamMembersStream = Batches<v1::ListMembersResponse>;
+
+    async fn stream_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<Self::StreamMembersStream>, Status> {
+        let at = self.gate.admit(&table::STREAM_MEMBERS, &request).await?;
+        batches::respond(Ok(members(&at.shared).await))
+    }
+}
+
+async fn members(shared: &Shared) -> v1::ListMembersResponse {
+    let mut members = assignments::members(&shared.replica.state());
+    let heard = heard_everywhere(shared).await;
+    for member in &mut members {
+        let translated = NodeId::from_slice(&member.node_id).ok().and_then(|id| heard.get(&id)?.translated);
+        member.translated_address = translated.map(convert::ip_bytes).unwrap_or_default();
+    }
+    v1::ListMembersResponse { members }
 }
 
 const _: () = assert!(SESSION_QUEUE >= 2, "a removed node is sent two messages at once");

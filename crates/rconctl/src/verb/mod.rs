@@ -5,7 +5,6 @@ pub mod doctor;
 pub mod each;
 pub mod image;
 pub mod kind;
-pub mod labels;
 pub mod login;
 pub mod network;
 pub mod node;

@@ -2,12 +2,11 @@
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
-use futures::future::join_all;
 use rcon_proto::v1::{FindRequest, FindResponse, FoundContainer};
-use rcon_rpc::{Channel, status_to_failure, v1::diagnosis_client::DiagnosisClient};
+use rcon_rpc::{Channel, tonic::Status, v1::diagnosis_client::DiagnosisClient};
 use tokio::time::timeout;
 
-use crate::cluster::members::{Member, Members};
+use crate::{cluster::members::Member, peers::client::Peers};
 
 /// How long a node may take to say who goes by a name there.
 const FIND: Duration = Duration::from_secs(3);
@@ -18,7 +17,7 @@ pub type Client = DiagnosisClient<Channel>;
 /// Everybody who can be asked.
 pub struct Colleagues {
     /// The other nodes.
-    pub members: Members,
+    pub peers: Peers,
     /// The socket of this host.
     pub socket: PathBuf,
 }
@@ -34,36 +33,26 @@ pub struct Found {
 impl Colleagues {
     /// Has every node look for these names. What a silent one has is told by the others.
     pub async fn find(&self, names: Vec<String>) -> Found {
-        let own = self.members.own();
-        let here = Some((None, Ok(DiagnosisClient::new(rcon_rpc::connect_unix(&self.socket)))));
-        let all = if own.is_some() { self.members.all().await } else { Default::default() };
-        let own_id = own.as_ref().map(|own| own.node_id());
+        let members = self.peers.members();
+        let (own_id, all) = (members.own().map(|own| own.node_id()), members.all().await);
         let translated = all.iter().find(|member| Some(member.id) == own_id).and_then(|member| member.translated);
+        // Also who is counted as down: perhaps only the managers do not hear it.
         let others: Vec<Member> = all.iter().filter(|member| Some(member.id) != own_id).cloned().collect();
-        let others = others.into_iter().filter_map(|member: Member| {
-            let address = member.address.parse().ok()?;
-            // Also who is counted as down: perhaps only the managers do not hear it.
-            let client = rcon_rpc::connect(&address, own.as_ref()?, Some(member.id)).map(DiagnosisClient::new).map_err(|e| e.to_string());
-            Some((Some(member), client))
-        });
-        let asked = here.into_iter().chain(others).map(|(member, client)| {
-            let names = names.clone();
-            async move {
-                let answer = match client {
-                    Ok(client) => find_on(client, names).await,
-                    Err(why) => Err(why),
-                };
-                (member, answer)
-            }
-        });
+        let find = |channel: Channel| find_on(DiagnosisClient::new(channel), names.clone());
+        let (here, mut elsewhere) =
+            tokio::join!(timeout(FIND, find(rcon_rpc::connect_unix(&self.socket))), self.peers.call_all(others, FIND, find));
+        elsewhere.sort_by_key(|(member, _)| member.id);
         let mut found = Found { answers: Vec::new(), nodes: Vec::new() };
-        for (member, answer) in join_all(asked).await {
+        if let Ok(Ok((answer, client))) = here {
+            found.answers.push(answer);
+            found.nodes.push(Ok(client));
+        }
+        for (member, answer) in elsewhere {
             let (answer, node) = match answer {
                 Ok((answer, client)) => (answer, Ok(client)),
-                Err(why) => {
-                    let Some(member) = member else { continue };
+                Err(failure) => {
                     let node_id = rcon_proto::convert::id_bytes(member.id);
-                    let why = silence(why, translated, member.translated);
+                    let why = silence(failure.message, translated, member.translated);
                     (FindResponse { node_id, hostname: member.hostname, ..Default::default() }, Err(why))
                 }
             };
@@ -100,10 +89,7 @@ fn silence(why: String, own: Option<IpAddr>, other: Option<IpAddr>) -> String {
     }
 }
 
-async fn find_on(mut client: Client, names: Vec<String>) -> Result<(FindResponse, Client), String> {
-    match timeout(FIND, client.find(FindRequest { names })).await {
-        Ok(Ok(answer)) => Ok((answer.into_inner(), client)),
-        Ok(Err(status)) => Err(status_to_failure(status).message),
-        Err(_) => Err(format!("nothing was heard of it for {} s", FIND.as_secs())),
-    }
+async fn find_on(mut client: Client, names: Vec<String>) -> Result<(FindResponse, Client), Status> {
+    let answer = client.find(FindRequest { names }).await?;
+    Ok((answer.into_inner(), client))
 }

@@ -21,7 +21,7 @@ use super::{
     service::since,
     way::{End, probe},
 };
-use crate::{cluster::members::Members, network::view::addresses, observe::figures::Figures};
+use crate::{network::view::addresses, observe::figures::Figures, peers::client::Peers};
 
 /// Ways that are examined at the same time: they must not be in each other's.
 const AT_ONCE: usize = 4;
@@ -35,8 +35,8 @@ pub struct DoctorService {
 impl DoctorService {
     /// A doctor who asks these members, and this host over its own socket.
     #[must_use]
-    pub fn new(members: Members, socket: PathBuf, figures: Figures) -> Self {
-        Self { colleagues: Colleagues { members, socket }, figures }
+    pub fn new(peers: Peers, socket: PathBuf, figures: Figures) -> Self {
+        Self { colleagues: Colleagues { peers, socket }, figures }
     }
 
     async fn examined(&self, asked: v1::ExamineRequest) -> Result<Vec<v1::ExaminedPair>, Failure> {

@@ -3,11 +3,7 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
-use crate::{
-    connect::{Agent, answer},
-    output::line,
-    report::Outcome,
-};
+use crate::{connect::Agent, listing, output::line, report::Outcome};
 
 /// Example: rconctl diff web
 #[derive(Debug, ClapArgs)]
@@ -18,7 +14,7 @@ pub struct Args {
 
 /// Runs the verb: A is added, C changed, D deleted.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let changes = answer(agent.files().diff(v1::DiffRequest { container: args.container })).await?.changes;
+    let changes = listing::diff(agent, v1::DiffRequest { container: args.container }).await?.changes;
     for change in changes {
         let letter = match change.kind() {
             v1::FileChangeKind::Added => 'A',

@@ -1,12 +1,13 @@
 //! `rconctl inspect` and `rconctl container inspect`
 
 use clap::Args as ClapArgs;
+use rcon_compat::container;
 use rcon_proto::v1;
 use serde_json::Value;
 
-use super::view;
 use crate::{
     connect::{Agent, answer},
+    listing,
     output::{InspectFormat, inspect_each},
     report::{Outcome, Report},
     verb::kind::Kind,
@@ -46,7 +47,7 @@ pub async fn any(args: Args, agent: &Agent) -> Outcome {
 /// With Docker's fields for what a container has written itself, and for that and its image together. Other things have no such fields.
 async fn with_size(is_wanted: bool, mut object: Value, agent: &Agent) -> Result<Value, Report> {
     if is_wanted {
-        let measured = answer(agent.disk_usage().measure(v1::MeasureRequest { without_volumes: true })).await?;
+        let measured = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: true }).await?;
         if let Some(own) = measured.containers.iter().find(|one| object["Id"] == one.id.as_str()) {
             let image = measured.images.iter().find(|one| object["Image"] == one.id.as_str()).map_or(0, |one| one.size_bytes);
             object["SizeRw"] = own.size_bytes.into();
@@ -58,5 +59,5 @@ async fn with_size(is_wanted: bool, mut object: Value, agent: &Agent) -> Result<
 
 /// All of a container.
 pub async fn object(container: String, agent: &Agent) -> Result<Value, Report> {
-    Ok(view::object(&answer(agent.containers().inspect(v1::ContainerReference { container })).await?))
+    Ok(container::object(&answer(agent.containers().inspect(v1::ContainerReference { container })).await?))
 }

@@ -1,8 +1,7 @@
-//! The flags that say how a container is looked after, and how that is shown.
+//! The flags that say how a container is looked after.
 
 use clap::Args;
 use rcon_proto::v1::{self, restart_policy::Kind};
-use serde_json::{Value, json};
 
 use super::{health_flags::HealthFlags, log_flags::LogFlags};
 use crate::report::{Report, invalid};
@@ -53,20 +52,11 @@ pub fn restart_policy(text: &str) -> Result<v1::RestartPolicy, Report> {
     Ok(v1::RestartPolicy { kind: kind.into(), most })
 }
 
-/// A policy as `inspect` has it.
-pub fn restart_policy_object(policy: Option<v1::RestartPolicy>) -> Value {
-    let policy = policy.unwrap_or_default();
-    let name = match policy.kind() {
-        Kind::No => "no",
-        Kind::OnFailure => "on-failure",
-        Kind::Always => "always",
-        Kind::UnlessStopped => "unless-stopped",
-    };
-    json!({"Name": name, "MaximumRetryCount": policy.most})
-}
-
 #[cfg(test)]
 mod tests {
+    use rcon_compat::container::host_config::restart_policy_object;
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -1,9 +1,8 @@
-//! `--log-driver` and `--log-opt`, and how they are shown.
+//! `--log-driver` and `--log-opt`.
 
 use clap::Args;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
-use serde_json::{Value, json};
 
 use crate::report::{Report, invalid};
 
@@ -72,29 +71,11 @@ fn size(key: &str, value: &str) -> Result<u64, Report> {
     Ok(size.0)
 }
 
-/// The settings as `inspect` has them.
-pub fn object(settings: &v1::LogSettings) -> Value {
-    let mut config = match settings.driver.as_str() {
-        "json-file" => json!({"max-size": settings.max_bytes().to_string(), "max-file": settings.max_files.to_string()}),
-        _ => json!({}),
-    };
-    if !settings.tag.is_empty() {
-        config["tag"] = settings.tag.clone().into();
-    }
-    if settings.buffer_bytes > 0 {
-        config["mode"] = "non-blocking".into();
-        config["max-buffer-size"] = settings.buffer_bytes.to_string().into();
-    }
-    for (key, words) in [("labels", &settings.labels), ("env", &settings.env)] {
-        if !words.is_empty() {
-            config[key] = words.join(",").into();
-        }
-    }
-    json!({"Type": settings.driver, "Config": if settings.driver == "none" { json!({}) } else { config }})
-}
-
 #[cfg(test)]
 mod tests {
+    use rcon_compat::container::host_config::log_config as object;
+    use serde_json::json;
+
     use super::*;
 
     fn settings(options: &[&str]) -> Result<v1::LogSettings, Report> {

@@ -6,10 +6,10 @@ use rcon_rpc::tonic::Request;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
+    clock,
     connect::{Agent, answer},
     report::{Outcome, invalid},
     stdio::{Output, Target},
-    when,
 };
 
 /// Example: rconctl logs -f --tail 10 web
@@ -45,7 +45,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         number if number.parse::<i64>().is_ok_and(|number| number < 0) => None,
         number => Some(number.parse().map_err(|_| invalid(format!("--tail: `{number}` is neither a number nor all")))?),
     };
-    let time = |flag, text: Option<String>| text.map_or(Ok(0), |text| when::parse(flag, &text));
+    let time = |flag, text: Option<String>| text.map_or(Ok(0), |text| clock::parse(flag, &text));
     let asked = v1::LogsRequest {
         container: args.container,
         follow: args.follow,

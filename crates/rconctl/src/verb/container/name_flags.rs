@@ -4,9 +4,6 @@ use std::net::IpAddr;
 
 use clap::Args;
 use rcon_proto::{convert, v1};
-use serde_json::{Value, json};
-
-use crate::reference::ip_text;
 
 /// What a container finds beside what its networks say.
 #[derive(Debug, Args)]
@@ -39,13 +36,4 @@ impl NameFlags {
             links: self.link,
         }
     }
-}
-
-/// As `inspect` has them.
-pub fn add_to(host_config: &mut Value, names: &v1::NameSettings) {
-    host_config["Dns"] = names.servers.iter().map(|server| ip_text(server)).collect();
-    host_config["DnsSearch"] = json!(names.search);
-    host_config["DnsOptions"] = json!(names.options);
-    host_config["ExtraHosts"] = json!(names.extra_hosts);
-    host_config["Links"] = json!(names.links);
 }

@@ -1,10 +1,10 @@
 //! `rconctl port`
 
 use clap::Args as ClapArgs;
+use rcon_compat::container::ports;
 use rcon_proto::v1;
 use rcon_types::{ContainerPort, Failure, FailureKind, PortError};
 
-use super::ports;
 use crate::{
     connect::{Agent, answer},
     output::print,

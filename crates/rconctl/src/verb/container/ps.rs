@@ -1,12 +1,16 @@
 //! `rconctl ps`
 
+use std::collections::HashMap;
+
 use clap::Args as ClapArgs;
+use rcon_compat::container;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 
-use super::{filter::Filter, view};
 use crate::{
-    connect::{Agent, answer},
+    clock,
+    connect::Agent,
+    listing,
     output::{Column, ListFormat, list},
     report::Outcome,
 };
@@ -22,7 +26,7 @@ pub struct Args {
     filter: Vec<String>,
     /// Only so many of the last created, running or not
     #[arg(short = 'n', long, value_name = "NUMBER")]
-    last: Option<usize>,
+    last: Option<u64>,
     /// Only the last created, running or not
     #[arg(short, long, conflicts_with = "last")]
     latest: bool,
@@ -35,21 +39,18 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let filter = Filter::parse(&args.filter)?;
-    let last = args.last.or(args.latest.then_some(1));
-    let listed = answer(agent.containers().list(v1::ListContainersRequest { all: true })).await?;
-    let mut containers = filter.apply(listed.containers)?;
-    if !args.all && last.is_none() && !filter.wants_ended() {
-        containers.retain(view::is_up);
-    }
-    containers.truncate(last.unwrap_or(usize::MAX));
-    let mut rows: Vec<_> = containers.iter().map(|container| view::row(container, args.format.no_trunc)).collect();
+    let limit = args.last.or(args.latest.then_some(1));
+    let request = v1::StreamContainersRequest { all: args.all, filters: clock::with_absolute_times(&args.filter)?, limit };
+    let containers = listing::containers(agent, request).await?;
+    let now_ms = clock::now_ms();
+    let mut rows: Vec<_> = containers.iter().map(|one| container::row(one, args.format.no_trunc, now_ms)).collect();
     // Measured only where it is shown: that reads all of their files' sizes.
     let shows_size = args.size || args.format.format.as_ref().is_some_and(|format| format.contains(".Size"));
     if shows_size {
-        let measured = answer(agent.disk_usage().measure(v1::MeasureRequest { without_volumes: true })).await?;
+        let measured = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: true }).await?;
+        let sizes: HashMap<&String, u64> = measured.containers.iter().map(|one| (&one.id, one.size_bytes)).collect();
         for (row, container) in rows.iter_mut().zip(&containers) {
-            let size = measured.containers.iter().find(|one| one.id == container.id).map_or(0, |one| one.size_bytes);
+            let size = sizes.get(&container.id).copied().unwrap_or(0);
             let image = measured.images.iter().find(|one| one.id == container.image_id).map_or(0, |one| one.size_bytes);
             row["Size"] = format!("{} (virtual {})", ByteSize(size).decimal(), ByteSize(size + image).decimal()).into();
         }

@@ -3,7 +3,6 @@
 use clap::Args;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
-use serde_json::{Value, json};
 
 /// Limits of a container's cgroup.
 #[derive(Debug, Clone, Default, Args)]
@@ -88,28 +87,6 @@ fn size_or_all(text: &str) -> Result<i64, String> {
     i64::try_from(size.0).map_err(|_| "it is too large".to_owned())
 }
 
-/// Adds limits to what `inspect` shows as `HostConfig`, with Docker's names and zeros.
-pub fn add_to(config: &mut Value, limits: &v1::ResourceLimits) {
-    let twice = limits.memory_bytes.map(|memory| if memory < 0 { -1 } else { memory.saturating_mul(2) });
-    let parts = [
-        ("Memory", json!(limits.memory_bytes.unwrap_or(0).max(0))),
-        ("MemorySwap", json!(limits.memory_swap_bytes.or(twice).unwrap_or(0))),
-        ("MemoryReservation", json!(limits.memory_reservation_bytes.unwrap_or(0))),
-        ("OomKillDisable", json!(limits.oom_kill_disable)),
-        ("PidsLimit", json!(limits.pids)),
-        ("NanoCpus", json!(limits.nano_cpus.unwrap_or(0))),
-        ("CpuShares", json!(limits.cpu_shares.unwrap_or(0))),
-        ("CpuPeriod", json!(limits.cpu_period_us.unwrap_or(0))),
-        ("CpuQuota", json!(limits.cpu_quota_us.unwrap_or(0))),
-        ("CpusetCpus", json!(limits.cpuset_cpus.clone().unwrap_or_default())),
-        ("CpusetMems", json!(limits.cpuset_mems.clone().unwrap_or_default())),
-        ("BlkioWeight", json!(limits.blkio_weight.unwrap_or(0))),
-    ];
-    for (name, value) in parts {
-        config[name] = value;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -128,13 +105,5 @@ mod tests {
     fn sizes_may_be_without_limit() {
         assert_eq!((size_or_all("64m"), size_or_all("-1")), (Ok(64 << 20), Ok(-1)));
         assert!(size_or_all("-2").is_err() && size_or_all("much").is_err());
-    }
-
-    #[test]
-    fn what_is_shown_has_dockers_names_and_zeros() {
-        let mut config = json!({});
-        add_to(&mut config, &v1::ResourceLimits { memory_bytes: Some(1 << 26), nano_cpus: Some(5), ..Default::default() });
-        assert_eq!((&config["Memory"], &config["MemorySwap"], &config["NanoCpus"]), (&json!(1 << 26), &json!(1 << 27), &json!(5)));
-        assert_eq!((&config["PidsLimit"], &config["CpuShares"]), (&Value::Null, &json!(0)));
     }
 }

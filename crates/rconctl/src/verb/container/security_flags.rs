@@ -5,10 +5,9 @@ use std::fs;
 use clap::Args;
 use rcon_proto::v1;
 use rcon_types::{ByteSize, Failure, FailureKind};
-use serde_json::{Value, json};
 
 use crate::{
-    reference::{map_json, parse_pairs},
+    reference::parse_pairs,
     report::{Report, invalid, local},
 };
 
@@ -161,51 +160,10 @@ fn device(text: &str) -> Result<v1::DeviceMapping, Report> {
     Ok(v1::DeviceMapping { host: host.to_owned(), inside: inside.to_owned(), access: access.to_owned() })
 }
 
-/// Adds rights to what `inspect` shows as `HostConfig`, with Docker's names.
-pub fn add_to(config: &mut Value, security: &v1::Security) {
-    let list = |items: &[String]| if items.is_empty() { Value::Null } else { json!(items) };
-    let ulimits = security.ulimits.iter().map(|limit| json!({"Name": limit.name, "Soft": limit.soft, "Hard": limit.hard}));
-    let devices = security
-        .devices
-        .iter()
-        .map(|device| json!({"PathOnHost": device.host, "PathInContainer": device.inside, "CgroupPermissions": device.access}));
-    let parts = [
-        ("Privileged", json!(security.privileged)),
-        ("CapAdd", list(&security.cap_add)),
-        ("CapDrop", list(&security.cap_drop)),
-        ("SecurityOpt", list(&security_options(security))),
-        ("ReadonlyRootfs", json!(security.read_only)),
-        ("GroupAdd", list(&security.group_add)),
-        ("PidMode", json!(security.pid)),
-        ("IpcMode", json!(security.ipc)),
-        ("UTSMode", json!(security.uts)),
-        ("UsernsMode", json!(security.userns)),
-        ("CgroupParent", json!(security.cgroup_parent)),
-        ("OomScoreAdj", json!(security.oom_score_adj.unwrap_or(0))),
-        ("Ulimits", ulimits.collect()),
-        ("ShmSize", json!(security.shm_size_bytes.unwrap_or(0))),
-        ("Sysctls", map_json(&security.sysctls)),
-        ("Devices", devices.collect()),
-        ("DeviceCgroupRules", list(&security.device_cgroup_rules)),
-    ];
-    for (name, value) in parts {
-        config[name] = value;
-    }
-}
-
-fn security_options(security: &v1::Security) -> Vec<String> {
-    let named = |key: &str, value: &str| Some(format!("{key}={value}")).filter(|_| !value.is_empty());
-    let flags = [
-        security.no_new_privileges.then(|| "no-new-privileges".to_owned()),
-        named("seccomp", &security.seccomp),
-        named("apparmor", &security.apparmor),
-        security.system_paths_unconfined.then(|| "systempaths=unconfined".to_owned()),
-    ];
-    flags.into_iter().flatten().collect()
-}
-
 #[cfg(test)]
 mod tests {
+    use rcon_compat::container::host_config::security_options;
+
     use super::*;
 
     #[test]

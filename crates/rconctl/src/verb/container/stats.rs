@@ -3,14 +3,15 @@
 use std::{collections::HashMap, io::IsTerminal, time::Duration};
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::shorten;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
+    listing,
     output::{Column, ListFormat, over_the_last, print, rows_text},
-    reference::shorten,
     report::{Outcome, Report},
 };
 
@@ -44,12 +45,12 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let format = ListFormat { format: args.format, quiet: false, no_trunc: args.no_trunc };
     let is_table = format.format.as_deref().is_none_or(|format| format == "table");
     let redraw = !args.no_stream && is_table && std::io::stdout().is_terminal();
-    let mut before = answer(agent.containers().stats(asked.clone())).await?.containers;
+    let mut before = listing::stats(agent, asked.clone()).await?.containers;
     // A name that was there may go meanwhile.
     asked.skip_missing = true;
     loop {
         tokio::time::sleep(if args.no_stream { SHORT_INTERVAL } else { INTERVAL }).await;
-        let now = answer(agent.containers().stats(asked.clone())).await?.containers;
+        let now = listing::stats(agent, asked.clone()).await?.containers;
         let text = table(&format, &before, &now)?;
         let printed = print(&if redraw { over_the_last(&text) } else { text })?;
         if args.no_stream || (now.is_empty() && !asked.containers.is_empty()) {

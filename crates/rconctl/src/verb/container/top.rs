@@ -3,11 +3,7 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
-use crate::{
-    connect::{Agent, answer},
-    output,
-    report::Outcome,
-};
+use crate::{connect::Agent, listing, output, report::Outcome};
 
 /// Example: rconctl top web -o pid,comm
 #[derive(Debug, ClapArgs)]
@@ -22,7 +18,7 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let asked = v1::ProcessesRequest { container: args.container, options: args.options };
-    let found = answer(agent.containers().processes(asked)).await?;
+    let found = listing::processes(agent, asked).await?;
     let rows: Vec<Vec<String>> = found.processes.into_iter().map(|process| process.cells).collect();
     output::plain_table(found.titles, rows)
 }

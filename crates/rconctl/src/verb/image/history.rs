@@ -1,14 +1,15 @@
 //! `rconctl image history`
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::{shorten, time_text};
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use crate::{
+    clock::age_text,
     connect::{Agent, answer},
     output::{Column, ListFormat, list},
-    reference::{age_text, shorten, time_text},
     report::Outcome,
 };
 

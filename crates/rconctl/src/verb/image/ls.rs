@@ -1,15 +1,14 @@
 //! `rconctl image ls`
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
-use rcon_types::ByteSize;
-use serde_json::{Value, json};
+use rcon_compat::image::{self, Shown};
+use serde_json::Value;
 
-use super::filter::Shown;
 use crate::{
-    connect::{Agent, answer},
+    clock,
+    connect::Agent,
+    listing,
     output::{Column, ListFormat, list},
-    reference::{age_text, shorten, time_text},
     report::Outcome,
 };
 
@@ -33,17 +32,12 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let shown = Shown::parse(args.name.as_deref(), &args.filter)?;
-    let answer = answer(agent.images().list(v1::ListImagesRequest {})).await?;
-    let mut rows: Vec<Value> = Vec::new();
-    for image in &shown.apply(answer.images)? {
-        let named = image.references.iter().filter(|reference| shown.reference(reference));
-        rows.extend(named.filter_map(|reference| Some(row(image, reference.rsplit_once(':')?, &args))));
-        if image.references.is_empty() {
-            let repository = image.digests.first().and_then(|digest| digest.split_once('@')).map_or("<none>", |(repository, _)| repository);
-            rows.push(row(image, (repository, "<none>"), &args));
-        }
-    }
+    let mut filters = clock::with_absolute_times(&args.filter)?;
+    filters.extend(args.name.map(|name| format!("reference={name}")));
+    let now_ms = clock::now_ms();
+    let shown = Shown::parse(&filters, now_ms)?;
+    let images = listing::images(agent, filters).await?;
+    let mut rows: Vec<Value> = images.iter().flat_map(|one| image::rows(one, &shown, args.format.no_trunc, now_ms)).collect();
     if args.format.quiet {
         // An image with several names has one id.
         rows.dedup_by(|a, b| a["ID"] == b["ID"]);
@@ -59,18 +53,4 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         columns.insert(2, Column("DIGEST", "Digest"));
     }
     list(&args.format, &columns, &rows)
-}
-
-fn row(image: &v1::ImageView, (repository, tag): (&str, &str), args: &Args) -> Value {
-    let digest = image.digests.iter().filter_map(|digest| digest.split_once('@')).find(|(known, _)| *known == repository);
-    json!({
-        "ID": shorten(image.id.clone(), args.format.no_trunc),
-        "Repository": repository,
-        "Tag": tag,
-        "Digest": digest.map_or("<none>", |(_, digest)| digest),
-        "CreatedAt": time_text(image.created_ms),
-        "CreatedSince": age_text(image.created_ms),
-        "Size": ByteSize(image.size_bytes).decimal(),
-        "Bytes": image.size_bytes,
-    })
 }

@@ -1,13 +1,12 @@
 //! `rconctl image` and its short forms: images of this host.
 
-mod filter;
 mod history;
 mod import;
 pub mod inspect;
 mod load;
 mod ls;
 mod progress;
-pub mod prune;
+mod prune;
 mod pull;
 mod push;
 mod rm;

@@ -1,17 +1,10 @@
 //! `rconctl image prune`
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
+use rcon_compat::prune;
 use rcon_types::ByteSize;
 
-use super::filter;
-use crate::{
-    confirm::confirm,
-    connect::{Agent, answer},
-    output::line,
-    report::{Outcome, Report, invalid},
-    when,
-};
+use crate::{clock, confirm::confirm, connect::Agent, listing, output::line, report::Outcome};
 
 /// Example: rconctl image prune --all --filter until=24h
 #[derive(Debug, ClapArgs)]
@@ -29,12 +22,12 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let asked = request(args.all, &args.filter)?;
+    let asked = prune::images(args.all, &clock::with_absolute_times(&args.filter)?, clock::now_ms())?;
     let which = if args.all { "without at least one container" } else { "without a name" };
     if !args.force && !confirm(&format!("This will remove all images {which}."))? {
         return Ok(std::process::ExitCode::SUCCESS);
     }
-    let pruned = answer(agent.images().prune(asked)).await?;
+    let pruned = listing::prune_images(agent, asked).await?;
     for reference in pruned.untagged {
         line(format_args!("untagged: {reference}"))?;
     }
@@ -42,18 +35,4 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         line(format_args!("deleted: {id}"))?;
     }
     line(format_args!("Total reclaimed space: {}", ByteSize(pruned.reclaimed_bytes).decimal()))
-}
-
-/// What these flags ask for.
-pub fn request(all: bool, filters: &[String]) -> Result<v1::PruneImagesRequest, Report> {
-    let mut asked = v1::PruneImagesRequest { all, ..Default::default() };
-    for text in filters {
-        match filter::split(text)? {
-            ("until", value) => asked.until_ms = when::parse("--filter until", value)?,
-            ("label", value) => asked.labels.push(value.to_owned()),
-            ("label!", value) => asked.unwanted_labels.push(value.to_owned()),
-            (key, _) => return Err(invalid(format!("--filter: `{key}` is not known; there are until, label and label!"))),
-        }
-    }
-    Ok(asked)
 }

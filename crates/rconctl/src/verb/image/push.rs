@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use super::progress::{To, follow};
 use crate::{
     connect::{Agent, answer},
-    credentials,
+    credentials, listing,
     output::line,
     report::{Outcome, Report, invalid},
 };
@@ -43,7 +43,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn tags(agent: &Agent, name: &str) -> Result<Vec<String>, Report> {
-    let images = answer(agent.images().list(v1::ListImagesRequest {})).await?.images;
+    let images = listing::images(agent, Vec::new()).await?;
     let all = images.into_iter().flat_map(|image| image.references);
     let names: Vec<_> = all.filter(|reference| reference.rsplit_once(':').is_some_and(|(repository, _)| repository == name)).collect();
     if names.is_empty() {

@@ -3,21 +3,17 @@
 use std::collections::BTreeMap;
 
 use clap::{Args as ClapArgs, ValueEnum};
+use rcon_compat::{network, text::id_text};
 use rcon_proto::{convert, v1};
 use rcon_types::id::NetworkKind;
 
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
+    older_daemon,
     output::{line, warnings},
-    reference::{id_text, parse_ip, parse_pairs, parse_prefix},
+    reference::{parse_ip, parse_pairs, parse_prefix},
     report::{Outcome, Report, invalid},
 };
-
-/// The driver option that asks for encryption, as in Docker.
-const ENCRYPTED: &str = "encrypted";
-
-/// The driver of networks that span hosts.
-const OVERLAY: &str = "overlay";
 
 /// Examples: rconctl network create front; rconctl network create --driver overlay --opt encrypted --attachable backend
 #[derive(Debug, ClapArgs)]
@@ -70,43 +66,11 @@ enum Scope {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let is_overlay = args.driver == OVERLAY;
+    let is_overlay = network::spans_hosts(&args.driver);
     if args.scope.is_some_and(|scope| is_overlay != (scope == Scope::Swarm)) {
         return Err(invalid(format!("a network of driver `{}` has the other scope", args.driver)));
     }
     let subnets = subnets(&args)?;
-    if !is_overlay {
-        return create_here(args, subnets, agent).await;
-    }
-    // The managers know nothing of this host's own networks.
-    let here = answer(agent.host_networks().list(v1::ListHostNetworksRequest {})).await?.networks;
-    if here.iter().any(|network| network.scope == "local" && network.name == args.name) {
-        return Err(invalid(format!("this host has a network `{}` of its own: its containers would find that one", args.name)));
-    }
-    let mut options: BTreeMap<String, String> = parse_pairs(&args.opt);
-    let encrypted = match options.remove(ENCRYPTED).as_deref() {
-        None | Some("false") => false,
-        Some("" | "true") => true,
-        Some(other) => return Err(invalid(format!("option `encrypted` is true or false, not `{other}`"))),
-    };
-    let spec = v1::NetworkSpec {
-        name: args.name,
-        driver: args.driver,
-        labels: parse_pairs(&args.label),
-        options,
-        attachable: args.attachable,
-        encrypted,
-        internal: args.internal,
-        ipv6: args.ipv6,
-        subnets,
-        mtu: 0,
-    };
-    let created = answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec) })).await?;
-    warnings(&created.warnings);
-    line(created.network.map(|network| id_text::<NetworkKind>(&network.id)).unwrap_or_default())
-}
-
-async fn create_here(args: Args, subnets: Vec<v1::Subnet>, agent: &Agent) -> Outcome {
     let spec = v1::NetworkSpec {
         name: args.name,
         driver: args.driver,
@@ -118,7 +82,8 @@ async fn create_here(args: Args, subnets: Vec<v1::Subnet>, agent: &Agent) -> Out
         subnets,
         ..Default::default()
     };
-    let created = answer(agent.host_networks().create(v1::CreateHostNetworkRequest { spec: Some(spec) })).await?;
+    let created = agent.networks().create(v1::CreateNetworkRequest { spec: Some(spec.clone()) }).await.map(|reply| reply.into_inner());
+    let created = older_daemon::or(created, older_daemon::create_network(agent, spec)).await?;
     warnings(&created.warnings);
     line(created.network.map(|network| id_text::<NetworkKind>(&network.id)).unwrap_or_default())
 }

@@ -4,13 +4,11 @@ mod connect;
 mod create;
 mod disconnect;
 mod doctor;
-mod filter;
 pub mod inspect;
 mod ls;
-pub mod prune;
+mod prune;
 mod rm;
 mod top;
-mod view;
 
 use clap::Subcommand;
 

@@ -1,14 +1,14 @@
 //! `rconctl network prune`
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
+use rcon_compat::prune;
 
 use crate::{
+    clock,
     confirm::confirm,
     connect::{Agent, answer},
     output::line,
-    report::{Outcome, Report, invalid},
-    when,
+    report::Outcome,
 };
 
 /// Example: rconctl network prune --force
@@ -22,23 +22,9 @@ pub struct Args {
     filter: Vec<String>,
 }
 
-/// What is pruned by these filters.
-pub fn request(filters: &[String]) -> Result<v1::PruneHostNetworksRequest, Report> {
-    let mut asked = v1::PruneHostNetworksRequest::default();
-    for filter in filters {
-        match filter.split_once('=') {
-            Some(("label", label)) => asked.labels.push(label.to_owned()),
-            Some(("label!", label)) => asked.unwanted_labels.push(label.to_owned()),
-            Some(("until", time)) => asked.until_ms = when::parse("--filter until", time)?,
-            _ => return Err(invalid(format!("--filter: `{filter}` is not known; there are label=, label!= and until="))),
-        }
-    }
-    Ok(asked)
-}
-
 /// Runs the verb. Networks of the cluster stay: containers of other hosts may want them.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let asked = request(&args.filter)?;
+    let asked = prune::networks(&clock::with_absolute_times(&args.filter)?, clock::now_ms())?;
     if !args.force && !confirm("This will remove all networks of this host not used by at least one container.")? {
         return Ok(std::process::ExitCode::SUCCESS);
     }

@@ -2,10 +2,10 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
-use rcon_types::FailureKind;
 
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
+    older_daemon,
     report::{Outcome, Report},
     verb::each::{each_said, unless_missing},
 };
@@ -30,15 +30,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     .await
 }
 
-/// This host's, or else the cluster's where this host is in one.
 async fn remove(agent: &Agent, network: &str) -> Result<(), Report> {
-    let missing = match answer(agent.host_networks().remove(v1::RemoveHostNetworkRequest { network: network.to_owned() })).await {
-        Err(report) if report.kind() == FailureKind::NotFound => report,
-        other => return other.map(drop),
-    };
-    let info = answer(agent.system().info(v1::InfoRequest {})).await?;
-    if info.cluster_id.is_empty() {
-        return Err(missing);
-    }
-    answer(agent.control().remove_network(v1::NetworkReference { network: network.to_owned() })).await.map(drop)
+    let request = v1::NetworkReference { network: network.to_owned() };
+    let removed = agent.networks().remove(request).await.map(drop);
+    older_daemon::or(removed, older_daemon::remove_network(agent, network)).await
 }

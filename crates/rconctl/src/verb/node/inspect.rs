@@ -6,7 +6,6 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 use serde_json::Value;
 
-use super::view;
 use crate::{
     connect::{Agent, answer},
     output::{InspectFormat, inspect_each, line},
@@ -31,7 +30,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.pretty {
         for (position, node) in args.nodes.into_iter().enumerate() {
             let seen = answer(agent.control().inspect_node(v1::NodeReference { node })).await?;
-            line(format_args!("{}{}", if position == 0 { "" } else { "\n" }, view::pretty(&seen)))?;
+            line(format_args!("{}{}", if position == 0 { "" } else { "\n" }, rcon_compat::node::pretty(&seen)))?;
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -40,5 +39,5 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 
 /// All of a node.
 pub async fn object(node: String, agent: &Agent) -> Result<Value, Report> {
-    Ok(view::object(&answer(agent.control().inspect_node(v1::NodeReference { node })).await?))
+    Ok(rcon_compat::node::object(&answer(agent.control().inspect_node(v1::NodeReference { node })).await?))
 }

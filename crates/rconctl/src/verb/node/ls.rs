@@ -3,9 +3,9 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
-use super::{filter::Filter, view};
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
+    listing,
     output::{Column, ListFormat, list},
     report::Outcome,
 };
@@ -25,10 +25,8 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let filter = Filter::parse(&args.filter)?;
-    let answer = answer(agent.control().list_nodes(v1::ListNodesRequest { stale: args.stale })).await?;
-    let wanted = answer.nodes.iter().filter(|view| view.node.as_ref().is_none_or(|node| filter.fits(node)));
-    let rows: Vec<_> = wanted.map(|node| view::row(node, args.format.no_trunc || args.format.quiet)).collect();
+    let nodes = listing::nodes(agent, v1::StreamNodesRequest { stale: args.stale, filters: args.filter }).await?;
+    let rows: Vec<_> = nodes.iter().map(|node| rcon_compat::node::row(node, args.format.no_trunc || args.format.quiet)).collect();
     list(
         &args.format,
         &[

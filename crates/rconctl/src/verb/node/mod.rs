@@ -1,6 +1,5 @@
 //! `rconctl node`: the hosts of the cluster.
 
-mod filter;
 pub mod inspect;
 mod ls;
 mod ps;
@@ -8,7 +7,6 @@ mod rm;
 mod role;
 mod transfer_leader;
 mod update;
-mod view;
 
 use clap::Subcommand;
 

@@ -1,13 +1,14 @@
 //! `rconctl node ps`
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::{ip_text, shorten};
 use rcon_proto::v1;
 use serde_json::{Value, json};
 
 use crate::{
     connect::{Agent, answer},
+    listing,
     output::{Column, ListFormat, list},
-    reference::{ip_text, shorten},
     report::Outcome,
 };
 
@@ -31,10 +32,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         wanted.extend(answer(control.inspect_node(v1::NodeReference { node })).await?.node);
     }
     let mut rows: Vec<Value> = Vec::new();
-    for network in answer(control.list_networks(v1::ListNetworksRequest {})).await?.networks {
+    for network in listing::cluster_networks(agent).await? {
         let name = network.spec.map(|spec| spec.name).unwrap_or_default();
         // One that was removed meanwhile has nobody on it.
-        let Ok(view) = answer(control.inspect_network(v1::NetworkReference { network: name.clone() })).await else { continue };
+        let Ok(view) = listing::cluster_network(agent, name.clone()).await else { continue };
         for endpoint in view.endpoints {
             let Some(node) = wanted.iter().find(|node| node.id == endpoint.node_id) else { continue };
             let address = if endpoint.ipv4.is_empty() { &endpoint.ipv6 } else { &endpoint.ipv4 };

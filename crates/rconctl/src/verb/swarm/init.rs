@@ -1,6 +1,7 @@
 //! `rconctl swarm init`
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::id_text;
 use rcon_proto::v1;
 use rcon_types::{Availability, id::NodeKind};
 
@@ -8,7 +9,7 @@ use super::{certificate_life, recover, unlock_key::explained};
 use crate::{
     connect::{Agent, answer},
     output::line,
-    reference::{id_text, parse_prefix},
+    reference::parse_prefix,
     report::Outcome,
 };
 

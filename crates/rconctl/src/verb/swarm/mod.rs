@@ -14,8 +14,9 @@ mod unlock_key;
 mod update;
 
 use clap::Subcommand;
+use rcon_compat::when;
 
-use crate::{connect::Agent, report::Outcome, when};
+use crate::{connect::Agent, report::Outcome};
 
 /// The verbs of `rconctl swarm`.
 #[derive(Debug, Subcommand)]

@@ -1,6 +1,7 @@
 //! `rconctl swarm restore`
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::id_text;
 use rcon_identity::lock;
 use rcon_proto::v1::{self, swarm_restore_request::Part};
 use rcon_rpc::tonic::Request;
@@ -12,7 +13,6 @@ use crate::{
     archive::read,
     connect::{Agent, answer},
     output::line,
-    reference::id_text,
     report::{Outcome, Report, invalid},
     secret,
 };

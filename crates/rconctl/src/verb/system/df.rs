@@ -1,14 +1,16 @@
 //! `rconctl system df`
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::shorten;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use crate::{
-    connect::{Agent, answer},
+    clock::age_text,
+    connect::Agent,
+    listing,
     output::{Column, ListFormat, line, list},
-    reference::{age_text, shorten},
     report::Outcome,
 };
 
@@ -25,7 +27,7 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let usage = answer(agent.disk_usage().measure(v1::MeasureRequest { without_volumes: false })).await?;
+    let usage = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: false }).await?;
     if args.verbose {
         return details(&usage);
     }

@@ -3,19 +3,18 @@
 use std::process::ExitCode;
 
 use clap::Args as ClapArgs;
+use rcon_compat::prune;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 
 use crate::{
+    clock,
     confirm::confirm,
     connect::{Agent, answer},
+    listing,
     output::line,
     report::{Outcome, Report, invalid},
-    verb::{
-        container::{filter::Filter, prune::remove_ended},
-        image::prune,
-        network,
-    },
+    verb::container::prune::remove_ended,
 };
 
 /// Example: rconctl system prune --volumes --filter label!=keep
@@ -51,16 +50,16 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if !args.force && !confirm(&format!("This removes:\n  - {}", what.join("\n  - ")))? {
         return Ok(ExitCode::FAILURE);
     }
-    let networks = network::prune::request(&args.filter)?;
-    let (asked, containers) = (prune::request(args.all, &args.filter)?, Filter::parse(&args.filter)?);
-    let (mut reclaimed, code) = remove_ended(&containers, agent).await?;
+    let (filters, now_ms) = (clock::with_absolute_times(&args.filter)?, clock::now_ms());
+    let (networks, asked) = (prune::networks(&filters, now_ms)?, prune::images(args.all, &filters, now_ms)?);
+    let (mut reclaimed, code) = remove_ended(filters, agent).await?;
     if args.volumes {
-        let pruned = answer(agent.volumes().prune(v1::PruneVolumesRequest { all: false, filters: args.filter.clone() })).await?;
+        let pruned = listing::prune_volumes(agent, v1::PruneVolumesRequest { all: false, filters: args.filter.clone() }).await?;
         tell("Volumes", &pruned.removed)?;
         reclaimed += pruned.reclaimed_bytes;
     }
     tell("Networks", &answer(agent.host_networks().prune(networks)).await?.removed)?;
-    let pruned = answer(agent.images().prune(asked)).await?;
+    let pruned = listing::prune_images(agent, asked).await?;
     let untagged = pruned.untagged.iter().map(|reference| format!("untagged: {reference}"));
     tell("Images", &untagged.chain(pruned.deleted.iter().map(|id| format!("deleted: {id}"))).collect::<Vec<_>>())?;
     reclaimed += pruned.reclaimed_bytes;

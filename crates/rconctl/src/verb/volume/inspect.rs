@@ -4,7 +4,6 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 use serde_json::Value;
 
-use super::view;
 use crate::{
     connect::{Agent, answer},
     output::{InspectFormat, inspect_each},
@@ -28,5 +27,5 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 
 /// All of a volume.
 pub async fn object(volume: String, agent: &Agent) -> Result<Value, Report> {
-    Ok(view::object(&answer(agent.volumes().inspect(v1::VolumeReference { volume })).await?))
+    Ok(rcon_compat::volume::object(&answer(agent.volumes().inspect(v1::VolumeReference { volume })).await?))
 }

@@ -3,9 +3,9 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
-use super::view;
 use crate::{
-    connect::{Agent, answer},
+    connect::Agent,
+    listing,
     output::{Column, ListFormat, list, warnings},
     report::Outcome,
 };
@@ -25,9 +25,9 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let listed = answer(agent.volumes().list(v1::ListVolumesRequest { filters: args.filter, cluster: args.cluster })).await?;
+    let listed = listing::volumes(agent, v1::ListVolumesRequest { filters: args.filter, cluster: args.cluster }).await?;
     warnings(&listed.warnings);
-    let rows: Vec<_> = listed.volumes.iter().map(view::row).collect();
+    let rows: Vec<_> = listed.volumes.iter().map(rcon_compat::volume::row).collect();
     let mut columns = vec![Column("DRIVER", "Driver"), Column("VOLUME NAME", "Name")];
     if args.cluster {
         columns.push(Column("NODE", "Node"));

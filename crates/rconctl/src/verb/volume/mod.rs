@@ -9,7 +9,6 @@ mod ls;
 mod prune;
 mod relocate;
 mod rm;
-mod view;
 
 use clap::Subcommand;
 

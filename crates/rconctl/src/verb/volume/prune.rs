@@ -4,12 +4,7 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 
-use crate::{
-    confirm::confirm,
-    connect::{Agent, answer},
-    output::line,
-    report::Outcome,
-};
+use crate::{confirm::confirm, connect::Agent, listing, output::line, report::Outcome};
 
 /// Example: rconctl volume prune --force --filter label!=keep
 #[derive(Debug, ClapArgs)]
@@ -31,7 +26,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if !args.force && !confirm(&format!("This will remove {which} not used by at least one container."))? {
         return Ok(std::process::ExitCode::SUCCESS);
     }
-    let pruned = answer(agent.volumes().prune(v1::PruneVolumesRequest { all: args.all, filters: args.filter })).await?;
+    let pruned = listing::prune_volumes(agent, v1::PruneVolumesRequest { all: args.all, filters: args.filter }).await?;
     if !pruned.removed.is_empty() {
         line("Deleted Volumes:")?;
         for volume in &pruned.removed {

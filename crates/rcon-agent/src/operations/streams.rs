@@ -1,13 +1,14 @@
-//! The streams of `attach` and `exec`: gRPC on one side, the engine's bounded queues on the other.
+//! The streams of `attach` and `exec`: the client's messages on one side, the engine's bounded queues on the other.
 
 use std::time::Duration;
 
 use rcon_engine::{Engine, InputFrame, IoSession, OutputFrame, WindowSize};
 use rcon_proto::v1::{self, stream_down::Down, stream_up::Up};
-use rcon_rpc::tonic::{Status, Streaming};
 use rcon_types::{ContainerId, Failure, FailureKind};
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+
+use super::Messages;
 
 /// Pieces of output that may wait for a slow client before the process waits too.
 const PIECES: usize = 16;
@@ -15,10 +16,7 @@ const PIECES: usize = 16;
 /// How long a process' shim may take to hear that its client is gone.
 const HANG_UP: Duration = Duration::from_secs(5);
 
-/// What the client receives.
-pub type Output = ReceiverStream<Result<v1::StreamDown, Status>>;
-
-fn down(down: Down) -> Result<v1::StreamDown, Status> {
+fn down(down: Down) -> Result<v1::StreamDown, Failure> {
     Ok(v1::StreamDown { down: Some(down) })
 }
 
@@ -40,7 +38,12 @@ pub enum Process {
 }
 
 /// Joins a client and a process until the process ends or the client goes; then `told` hears of it.
-pub fn join(session: IoSession, process: Process, client: Streaming<v1::StreamUp>, told: impl FnOnce(Parting) + Send + 'static) -> Output {
+pub fn join(
+    session: IoSession,
+    process: Process,
+    client: Messages<v1::StreamUp>,
+    told: impl FnOnce(Parting) + Send + 'static,
+) -> Messages<v1::StreamDown> {
     let (sender, receiver) = mpsc::channel(PIECES);
     let IoSession { input, mut output } = session;
     let upward = tokio::spawn(feed(client, process, input.clone()));
@@ -68,13 +71,13 @@ pub fn join(session: IoSession, process: Process, client: Streaming<v1::StreamUp
             .await;
         }
     });
-    ReceiverStream::new(receiver)
+    Box::pin(ReceiverStream::new(receiver))
 }
 
 /// Copies what the client sends to the process. A client that ends its half has closed standard input; one that breaks off has not.
-async fn feed(mut client: Streaming<v1::StreamUp>, process: Process, input: mpsc::Sender<InputFrame>) {
+async fn feed(mut client: Messages<v1::StreamUp>, process: Process, input: mpsc::Sender<InputFrame>) {
     loop {
-        let message = match client.message().await {
+        let message = match client.try_next().await {
             Ok(Some(message)) => message,
             Ok(None) => break,
             Err(_) => return,
@@ -106,8 +109,8 @@ async fn feed(mut client: Streaming<v1::StreamUp>, process: Process, input: mpsc
 /// Copies what the process writes to the client. What is to be said last; nothing where the client is gone.
 async fn drain(
     output: &mut mpsc::Receiver<OutputFrame>,
-    client: &mpsc::Sender<Result<v1::StreamDown, Status>>,
-) -> Option<Result<Down, Status>> {
+    client: &mpsc::Sender<Result<v1::StreamDown, Failure>>,
+) -> Option<Result<Down, Failure>> {
     client.send(down(Down::Ready(true))).await.ok()?;
     while let Some(frame) = output.recv().await {
         let message = match frame {
@@ -119,7 +122,7 @@ async fn drain(
         client.send(down(message)).await.ok()?;
     }
     let lost = Failure::new(FailureKind::Internal, "the container's shim ended without an exit code");
-    Some(Err(rcon_rpc::failure_to_status(lost)))
+    Some(Err(lost))
 }
 
 /// The size of a terminal, kept within what terminals have.

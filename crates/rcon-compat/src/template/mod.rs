@@ -13,9 +13,10 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
+use rcon_types::Failure;
 use serde_json::Value;
 
-use crate::report::{Report, invalid};
+use crate::invalid;
 use parse::Node;
 
 /// A template that was understood.
@@ -28,7 +29,7 @@ impl Template {
     ///
     /// # Errors
     /// An action that is not closed, or that the language does not have.
-    pub fn parse(text: &str) -> Result<Self, Report> {
+    pub fn parse(text: &str) -> Result<Self, Failure> {
         let text = text.replace("\\t", "\t").replace("\\n", "\n");
         let nodes = lex::pieces(&text).and_then(parse::nodes);
         Ok(Self { nodes: nodes.map_err(|why| invalid(format!("the template `{text}` is not understood: {why}")))? })
@@ -38,7 +39,7 @@ impl Template {
     ///
     /// # Errors
     /// A field that the value has not, or a function whose arguments make no sense.
-    pub fn render(&self, value: &Value) -> Result<String, Report> {
+    pub fn render(&self, value: &Value) -> Result<String, Failure> {
         evaluate::render(&self.nodes, value).map_err(|problem| invalid(problem.to_string()))
     }
 }

@@ -4,8 +4,8 @@ use rcon_proto::v1;
 use serde_json::{Value, json};
 
 use crate::{
-    reference::{map_json, time_text},
-    verb::labels::labels_text,
+    labels::labels_text,
+    text::{map_json, time_text},
 };
 
 /// The row of a volume in `volume ls`.

@@ -5,12 +5,12 @@ use rcon_types::id::{EndpointKind, NetworkKind};
 use serde_json::{Value, json};
 
 use super::{
-    health_flags::{self, health_text},
-    life, log_flags, name_flags, ports, resource_flags, security_flags,
+    health::{self, health_text},
+    host_config, ports,
 };
 use crate::{
-    reference::{age_text, id_text, ip_text, mac_text, map_json, shorten, time_text},
-    verb::labels::labels_text,
+    labels::labels_text,
+    text::{age_text, id_text, ip_text, mac_text, map_json, shorten, time_text},
 };
 
 /// The word for a state, as Docker has it.
@@ -33,8 +33,8 @@ pub fn is_up(container: &v1::ContainerView) -> bool {
 }
 
 /// Docker's words.
-fn status_text(container: &v1::ContainerView) -> String {
-    let up = || format!("Up {}", age_text(container.started_ms).trim_end_matches(" ago"));
+fn status_text(container: &v1::ContainerView, now_ms: u64) -> String {
+    let up = || format!("Up {}", age_text(container.started_ms, now_ms).trim_end_matches(" ago"));
     match container.state() {
         v1::ContainerState::Running => match health_text(container) {
             "none" => up(),
@@ -42,8 +42,8 @@ fn status_text(container: &v1::ContainerView) -> String {
             health => format!("{} ({health})", up()),
         },
         v1::ContainerState::Paused => format!("{} (Paused)", up()),
-        v1::ContainerState::Restarting => format!("Restarting ({}) {}", container.exit_code, age_text(container.finished_ms)),
-        v1::ContainerState::Exited => format!("Exited ({}) {}", container.exit_code, age_text(container.finished_ms)),
+        v1::ContainerState::Restarting => format!("Restarting ({}) {}", container.exit_code, age_text(container.finished_ms, now_ms)),
+        v1::ContainerState::Exited => format!("Exited ({}) {}", container.exit_code, age_text(container.finished_ms, now_ms)),
         v1::ContainerState::Created => "Created".to_owned(),
         v1::ContainerState::Removing => "Removal In Progress".to_owned(),
         v1::ContainerState::Dead => "Dead".to_owned(),
@@ -52,7 +52,7 @@ fn status_text(container: &v1::ContainerView) -> String {
 }
 
 /// The row of a container in `ps`, with Docker's field names.
-pub fn row(container: &v1::ContainerView, no_trunc: bool) -> Value {
+pub fn row(container: &v1::ContainerView, no_trunc: bool, now_ms: u64) -> Value {
     let command = container.command.join(" ");
     let command = if no_trunc || command.chars().count() <= 30 { command } else { command.chars().take(29).chain(['…']).collect() };
     json!({
@@ -60,9 +60,9 @@ pub fn row(container: &v1::ContainerView, no_trunc: bool) -> Value {
         "Image": container.image,
         "Command": format!("\"{command}\""),
         "CreatedAt": time_text(container.created_ms),
-        "RunningFor": age_text(container.created_ms),
+        "RunningFor": age_text(container.created_ms, now_ms),
         "State": state_text(container.state),
-        "Status": status_text(container),
+        "Status": status_text(container, now_ms),
         "Ports": if is_up(container) { ports::text(&ports::reached(container)) } else { String::new() },
         "Networks": networks(container).keys().cloned().collect::<Vec<_>>().join(","),
         "Names": container.name,
@@ -80,20 +80,20 @@ pub fn object(container: &v1::ContainerView) -> Value {
     let (life, files) = (container.life.clone().unwrap_or_default(), container.files.clone().unwrap_or_default());
     let mut host_config = json!({
         "AutoRemove": container.auto_remove,
-        "RestartPolicy": life::restart_policy_object(life.restart),
-        "LogConfig": log_flags::object(&life.log.clone().unwrap_or_default()),
+        "RestartPolicy": host_config::restart_policy_object(life.restart),
+        "LogConfig": host_config::log_config(&life.log.clone().unwrap_or_default()),
         "Init": life.init,
         "PortBindings": ports::bindings(container),
         "PublishAllPorts": container.publish_all,
         "NetworkMode": container.network_mode,
         "Binds": container.mounts.iter().filter_map(bind_text).collect::<Vec<_>>(),
     });
-    name_flags::add_to(&mut host_config, &container.names.clone().unwrap_or_default());
+    host_config::add_names(&mut host_config, &container.names.clone().unwrap_or_default());
     if let Some(bytes) = container.storage_bytes {
         host_config["StorageOpt"] = json!({"size": bytes.to_string()});
     }
-    resource_flags::add_to(&mut host_config, &container.resources.clone().unwrap_or_default());
-    security_flags::add_to(&mut host_config, &container.security.clone().unwrap_or_default());
+    host_config::add_resources(&mut host_config, &container.resources.clone().unwrap_or_default());
+    host_config::add_security(&mut host_config, &container.security.clone().unwrap_or_default());
     let mut object = json!({
         "Id": container.id,
         // As Docker has it: scripts cut the first character off.
@@ -147,8 +147,8 @@ pub fn object(container: &v1::ContainerView) -> Value {
         "NetworkSettings": network_settings(container),
     });
     if let (Some(check), Some(health)) = (&life.health_check, &life.health) {
-        object["Config"]["Healthcheck"] = health_flags::check_object(check);
-        object["State"]["Health"] = health_flags::object(health);
+        object["Config"]["Healthcheck"] = health::check_object(check);
+        object["State"]["Health"] = health::object(health);
     }
     object
 }
@@ -281,6 +281,6 @@ mod tests {
         ] {
             assert_eq!(Template::parse(template).unwrap().render(&object).unwrap(), expected, "{template}");
         }
-        assert_eq!(row(&running, false)["Networks"], "back,bridge");
+        assert_eq!(row(&running, false, 0)["Networks"], "back,bridge");
     }
 }

@@ -7,9 +7,31 @@ use rcon_types::id::{EndpointKind, NetworkKind, NodeKind};
 use serde_json::{Value, json};
 
 use crate::{
-    reference::{id_text, ip_text, mac_text, map_json, prefix_text, shorten, time_text},
-    verb::labels::labels_text,
+    labels::labels_text,
+    text::{id_text, ip_text, mac_text, map_json, prefix_text, shorten, time_text},
 };
+
+/// The inspect document: what the cluster knows of a network, and under `Host` what this host has of it.
+pub fn object(details: &v1::NetworkDetails) -> Value {
+    let host = details.host.as_ref();
+    if let Some(cluster) = &details.cluster {
+        let mut object = cluster_object(cluster);
+        object["Host"] = host.map_or(Value::Null, host_object);
+        return object;
+    }
+    if let Some(local) = host.filter(|host| host.description.is_some()) {
+        return local_object(local);
+    }
+    let named = host.and_then(|host| host.network.clone()).unwrap_or_default();
+    json!({
+        "Name": named.name,
+        "Id": named.id,
+        "Driver": named.driver,
+        "Scope": named.scope,
+        "Encrypted": named.encrypted,
+        "Host": host.map(host_object),
+    })
+}
 
 /// A network of the cluster, in the words of a host's.
 pub fn of_cluster(network: v1::Network) -> v1::HostNetwork {
@@ -44,7 +66,7 @@ pub fn row(network: &v1::HostNetwork, no_trunc: bool) -> Value {
 }
 
 /// What the cluster knows of a network, with Docker's field names.
-pub fn cluster_object(view: &v1::NetworkView) -> Value {
+fn cluster_object(view: &v1::NetworkView) -> Value {
     let network = view.network.clone().unwrap_or_default();
     let spec = network.spec.unwrap_or_default();
     let hostnames: BTreeMap<&[u8], String> =
@@ -83,7 +105,7 @@ pub fn cluster_object(view: &v1::NetworkView) -> Value {
 }
 
 /// A network that lives on this host alone, with Docker's field names.
-pub fn local_object(view: &v1::HostNetworkView) -> Value {
+fn local_object(view: &v1::HostNetworkView) -> Value {
     let network = view.description.clone().unwrap_or_default();
     let spec = network.spec.unwrap_or_default();
     let subnet = |subnet: &v1::Subnet| {
@@ -148,7 +170,7 @@ fn containers(
 }
 
 /// What this host's kernel has of a network.
-pub fn host_object(view: &v1::HostNetworkView) -> Value {
+fn host_object(view: &v1::HostNetworkView) -> Value {
     let peers: Vec<Value> = view
         .tunnel_peers
         .iter()

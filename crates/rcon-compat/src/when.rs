@@ -1,18 +1,16 @@
 //! Times as people write them: `10m` ago, a date, RFC 3339, seconds since 1970; and how long ago something was, as Docker says it.
 
+use rcon_types::Failure;
 use time::{Date, OffsetDateTime, PrimitiveDateTime, UtcOffset, format_description::well_known::Rfc3339, macros::format_description};
 
-use crate::report::{Report, invalid};
+use crate::invalid;
 
-/// Milliseconds since 1970, now.
-pub fn now_ms() -> u64 {
-    u64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
-}
-
-/// The time that a flag names, in ms since 1970; without a zone it is in the user's, as in Docker (`TZ`, else `/etc/localtime`).
-pub fn parse(flag: &str, text: &str) -> Result<u64, Report> {
-    let zone = |time| UtcOffset::local_offset_at(time).unwrap_or(UtcOffset::UTC);
-    parse_at(text, now_ms(), zone).ok_or_else(|| {
+/// The time that `flag` names, in ms since 1970. `zone` gives the offset of local time, for a text without one.
+///
+/// # Errors
+/// When the text is in none of the accepted forms.
+pub fn parse(flag: &str, text: &str, now_ms: u64, zone: impl Fn(OffsetDateTime) -> UtcOffset) -> Result<u64, Failure> {
+    parse_at(text, now_ms, zone).ok_or_else(|| {
         invalid(format!(
             "{flag}: `{text}` is no time such as 10m, 1h30m, 2026-01-31, 2026-01-31T15:04:05Z or 1767225600 (seconds since 1970)"
         ))

@@ -4,7 +4,7 @@ use rcon_proto::{convert, v1};
 use rcon_types::id::NodeKind;
 use serde_json::{Value, json};
 
-use crate::reference::{id_text, ip_text, map_json, shorten, time_text};
+use crate::text::{id_text, ip_text, map_json, shorten, time_text};
 
 fn rank_text(rank: i32) -> &'static str {
     match v1::ManagerRank::try_from(rank) {

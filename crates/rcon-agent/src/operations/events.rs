@@ -1,23 +1,22 @@
 //! The events of this host as a stream.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
+use rcon_compat::event::Filter;
 use rcon_proto::v1;
-use rcon_rpc::{failure_to_status, tonic::Status};
 use rcon_types::{Failure, FailureKind};
 use tokio::{sync::mpsc, time::sleep};
-use tokio_stream::{Stream, wrappers::ReceiverStream};
+use tokio_stream::wrappers::ReceiverStream;
 
+use super::Messages;
 use crate::events::{EventLog, Found};
 
 /// Events that may wait for a slow client; the rest waits in the log.
 const WAITING: usize = 16;
 
-/// What the client receives.
-pub type Events = Pin<Box<dyn Stream<Item = Result<v1::HostEvent, Status>> + Send>>;
-
 /// Begins to send what was asked for; ends at the time that was named, if one was.
-pub fn stream(log: Arc<EventLog>, asked: v1::EventsRequest, now_ms: u64) -> Events {
+pub fn stream(log: Arc<EventLog>, asked: v1::EventsRequest, now_ms: u64) -> Result<Messages<v1::HostEvent>, Failure> {
+    let filter = Filter::parse(&asked.filters)?;
     let (sender, receiver) = mpsc::channel(WAITING);
     let mut reader = log.read(asked.since_ms);
     let until_ms = asked.until_ms.unwrap_or(u64::MAX);
@@ -33,11 +32,12 @@ pub fn stream(log: Arc<EventLog>, asked: v1::EventsRequest, now_ms: u64) -> Even
             };
             let message = match found {
                 Found::Event(event) if event.time_ns / 1_000_000 > until_ms => return,
+                Found::Event(event) if !filter.fits(&event) => continue,
                 Found::Event(event) => Ok(event),
                 Found::Missed(missed) => {
                     let failure =
                         Failure::new(FailureKind::ResourceExhausted, format!("{missed} events were forgotten before they could be sent"));
-                    Err(failure_to_status(failure.hint("ask again with --since; the reader of the events is too slow")))
+                    Err(failure.hint("ask again with --since; the reader of the events is too slow"))
                 }
             };
             let is_last = message.is_err();
@@ -46,5 +46,5 @@ pub fn stream(log: Arc<EventLog>, asked: v1::EventsRequest, now_ms: u64) -> Even
             }
         }
     });
-    Box::pin(ReceiverStream::new(receiver))
+    Ok(Box::pin(ReceiverStream::new(receiver)))
 }

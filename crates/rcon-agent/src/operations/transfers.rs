@@ -1,22 +1,18 @@
 //! Pulls and pushes as a client sees them: news while they run, then their outcome.
 
-use std::pin::Pin;
-
 use rcon_image::{Credentials, ImageError, PartStep, Progress, Update};
 use rcon_proto::v1::{self, transfer_update};
-use rcon_rpc::{failure_to_status, tonic::Status};
 use tokio::sync::mpsc;
-use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tokio_util::task::AbortOnDropHandle;
+
+use super::Messages;
 
 /// News that may wait for a slow client; what waits longest are counts of bytes, which are dropped.
 const UPDATES: usize = 64;
 
-/// What the client receives.
-pub type Updates = Pin<Box<dyn Stream<Item = Result<v1::TransferUpdate, Status>> + Send>>;
-
 /// Runs a transfer for as long as the client listens. What an abandoned one has brought stays for the next.
-pub fn run<F>(transfer: impl FnOnce(Progress) -> F) -> Updates
+pub fn run<F>(transfer: impl FnOnce(Progress) -> F) -> Messages<v1::TransferUpdate>
 where
     F: Future<Output = Result<v1::TransferDone, ImageError>> + Send + 'static,
 {
@@ -33,7 +29,7 @@ where
         };
         // The news end with the transfer, which has the other end of them.
         let (outcome, ()) = tokio::join!(transfer, telling);
-        let last = outcome.map(|done| message(transfer_update::Update::Done(done))).map_err(|e| failure_to_status(e.failure()));
+        let last = outcome.map(|done| message(transfer_update::Update::Done(done))).map_err(|e| e.failure());
         let _ = sender.send(last).await;
     }));
     Box::pin(ReceiverStream::new(updates).map(move |update| {

@@ -1,61 +1,33 @@
 //! `--filter` of the verbs for images.
 
 use rcon_proto::v1;
+use rcon_types::Failure;
 
-use crate::{
-    report::{Report, invalid},
-    verb::labels::has_label,
-    when,
-};
-
-/// KEY=VALUE of a filter.
-pub fn split(filter: &str) -> Result<(&str, &str), Report> {
-    filter.split_once('=').ok_or_else(|| invalid(format!("--filter: `{filter}` is not KEY=VALUE")))
-}
+use crate::{filters::Filters, invalid};
 
 /// Which rows `image ls` shows.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Shown {
-    /// REPOSITORY[:TAG], with `*` for any part.
-    patterns: Vec<String>,
+    filters: Filters,
     dangling: Option<bool>,
-    labels: Vec<String>,
-    unwanted_labels: Vec<String>,
     until_ms: Option<u64>,
-    /// Images that it must be older or younger than, as they were named.
-    before: Vec<String>,
-    since: Vec<String>,
 }
 
 impl Shown {
-    /// What the filters and a name on the command line ask for.
-    pub fn parse(name: Option<&str>, filters: &[String]) -> Result<Self, Report> {
-        let mut shown = Self { patterns: name.map(str::to_owned).into_iter().collect(), ..Self::default() };
-        for filter in filters {
-            match split(filter)? {
-                ("dangling", value) => {
-                    shown.dangling =
-                        Some(value.parse().map_err(|_| invalid(format!("--filter dangling: `{value}` is neither true nor false")))?);
-                }
-                ("reference", value) => shown.patterns.push(value.to_owned()),
-                ("label", value) => shown.labels.push(value.to_owned()),
-                ("label!", value) => shown.unwanted_labels.push(value.to_owned()),
-                ("before", value) => shown.before.push(value.to_owned()),
-                ("since", value) => shown.since.push(value.to_owned()),
-                ("until", value) => shown.until_ms = Some(when::parse("--filter until", value)?),
-                (key, _) => {
-                    return Err(invalid(format!(
-                        "--filter: `{key}` is not known; there are before, dangling, label, reference, since and until"
-                    )));
-                }
-            }
-        }
-        Ok(shown)
+    /// From `KEY=VALUE` texts. A `reference` is REPOSITORY[:TAG], with `*` for any part.
+    ///
+    /// # Errors
+    /// When a key is unknown, or a value is malformed.
+    pub fn parse(texts: &[String], now_ms: u64) -> Result<Self, Failure> {
+        let filters = Filters::parse(texts, &["before", "dangling", "label", "label!", "reference", "since", "until"])?;
+        filters.require("dangling", &["true", "false"])?;
+        let dangling = filters.values("dangling").last().map(|value| value == "true");
+        Ok(Self { dangling, until_ms: filters.until_ms(now_ms)?.pop(), filters })
     }
 
     /// Those of `all` that are shown, in their order.
-    pub fn apply(&self, all: Vec<v1::ImageView>) -> Result<Vec<v1::ImageView>, Report> {
-        let made = |name: &String| {
+    pub fn apply(&self, all: Vec<v1::ImageView>) -> Result<Vec<v1::ImageView>, Failure> {
+        let made = |name: &str| {
             let is_it = |image: &&v1::ImageView| {
                 let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
                 let asked = name.strip_prefix("sha256:").unwrap_or(name);
@@ -64,8 +36,8 @@ impl Shown {
             };
             all.iter().find(is_it).map(|image| image.created_ms).ok_or_else(|| invalid(format!("--filter: there is no image `{name}`")))
         };
-        let before = self.before.iter().map(made).collect::<Result<Vec<_>, _>>()?;
-        let since = self.since.iter().map(made).collect::<Result<Vec<_>, _>>()?;
+        let before = self.filters.values("before").map(made).collect::<Result<Vec<_>, _>>()?;
+        let since = self.filters.values("since").map(made).collect::<Result<Vec<_>, _>>()?;
         let is_between =
             |image: &v1::ImageView| before.iter().all(|time| image.created_ms < *time) && since.iter().all(|time| image.created_ms > *time);
         Ok(all.into_iter().filter(|image| self.image(image) && is_between(image)).collect())
@@ -75,31 +47,33 @@ impl Shown {
     pub fn image(&self, image: &v1::ImageView) -> bool {
         self.dangling.is_none_or(|dangling| image.references.is_empty() == dangling)
             && self.until_ms.is_none_or(|until| image.created_ms < until)
-            && self.labels.iter().all(|label| has_label(&image.labels, label))
-            && !self.unwanted_labels.iter().any(|label| has_label(&image.labels, label))
-            && (self.patterns.is_empty() || image.references.iter().any(|reference| self.reference(reference)))
+            && self.filters.match_labels(&image.labels)
+            && (!self.filters.has("reference") || image.references.iter().any(|reference| self.reference(reference)))
     }
 
     /// Whether one of its names is.
     pub fn reference(&self, reference: &str) -> bool {
-        let fits = |pattern: &String| {
+        let fits = |pattern: &str| {
             let name = reference.rsplit_once(':').map_or(reference, |(repository, _)| repository);
             let path_start = pattern.rfind('/').map_or(0, |slash| slash + 1);
             like(pattern, if pattern[path_start..].contains(':') { reference } else { name })
         };
-        self.patterns.is_empty() || self.patterns.iter().any(fits)
+        self.filters.any("reference", fits)
     }
 }
 
 /// Whether a text is like a pattern, in which `*` stands for anything but a slash.
 fn like(pattern: &str, text: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == text,
-        Some((start, rest)) => text.strip_prefix(start).is_some_and(|tail| {
-            let reach = tail.find('/').unwrap_or(tail.len());
-            (0..=reach).filter(|at| tail.is_char_boundary(*at)).any(|at| like(rest, &tail[at..]))
-        }),
-    }
+    pattern.split('/').count() == text.split('/').count()
+        && pattern.split('/').zip(text.split('/')).all(|(pattern, text)| glob(pattern, text))
+}
+
+/// Matches without backtracking: the earliest place of each literal part leaves the most text for the rest.
+fn glob(pattern: &str, text: &str) -> bool {
+    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
+    between.and_then(|between| middle.split('*').try_fold(between, |text, part| Some(text.split_once(part)?.1))).is_some()
 }
 
 #[cfg(test)]
@@ -114,8 +88,9 @@ mod tests {
             ..Default::default()
         };
         let shown = |name: Option<&str>, filters: &[&str]| {
-            let filters: Vec<_> = filters.iter().map(|&filter| filter.to_owned()).collect();
-            Shown::parse(name, &filters).unwrap()
+            let filters: Vec<_> =
+                filters.iter().map(|&filter| filter.to_owned()).chain(name.map(|name| format!("reference={name}"))).collect();
+            Shown::parse(&filters, 0).unwrap()
         };
         assert!(shown(Some("web"), &[]).image(&image) && !shown(Some("web"), &[]).reference("team/web:1"));
         assert!(shown(None, &["reference=*/web:*"]).image(&image) && !shown(None, &["reference=w*:3"]).image(&image));
@@ -129,6 +104,21 @@ mod tests {
         assert_eq!(count(&["since=abcd", "before=db"]).unwrap(), 1);
         assert_eq!(count(&["since=db"]).unwrap(), 0);
         assert!(count(&["since=nobody"]).is_err());
-        assert!(Shown::parse(None, &["colour=red".to_owned()]).is_err());
+        assert!(Shown::parse(&["colour=red".to_owned()], 0).is_err());
+    }
+
+    #[test]
+    fn a_star_matches_within_one_path_component_and_never_backtracks() {
+        for (pattern, text, expected) in [
+            ("*", "", true),
+            ("a*a", "a", false),
+            ("a*b*c", "abbcc", true),
+            ("a**c", "ac", true),
+            ("*", "a/b", false),
+            ("*b*/c", "ab/c", true),
+        ] {
+            assert_eq!(like(pattern, text), expected, "{pattern} {text}");
+        }
+        assert!(!like(&format!("{}b*", "*a".repeat(100)), &"a".repeat(255)));
     }
 }

@@ -1,0 +1,57 @@
+//! The control API of the manager in this process, for the agent's own use.
+
+use std::sync::Arc;
+
+use rcon_proto::v1;
+use rcon_rpc::{Channel, batches::collect, status_to_failure, v1::control_client::ControlClient};
+use rcon_types::{Failure, Role};
+
+use crate::{cluster::membership::Membership, session::link::LocalManager};
+
+/// A client of this node's manager. On any other node its calls fail, and say where to go.
+#[derive(Clone)]
+pub struct Control {
+    membership: Arc<Membership>,
+    manager: Arc<dyn LocalManager>,
+}
+
+impl Control {
+    /// A client that follows this node through promotions and demotions.
+    pub fn new(membership: Arc<Membership>, manager: Arc<dyn LocalManager>) -> Self {
+        Self { membership, manager }
+    }
+
+    /// Whether this host belongs to a cluster, even while it is locked.
+    pub fn is_member(&self) -> bool {
+        self.membership.view().is_some() || self.membership.is_locked()
+    }
+
+    /// Whether this node's certificate is that of a manager.
+    pub fn is_manager(&self) -> bool {
+        self.membership.view().is_some_and(|view| view.identity.own().role == Role::Manager)
+    }
+
+    /// All networks of the cluster.
+    pub async fn networks(&self) -> Result<Vec<v1::Network>, Failure> {
+        Ok(collect(self.client()?.stream_networks(v1::ListNetworksRequest {})).await.map_err(status_to_failure)?.networks)
+    }
+
+    /// One network with its endpoints.
+    pub async fn network(&self, reference: &str) -> Result<v1::NetworkView, Failure> {
+        collect(self.client()?.stream_network(v1::NetworkReference { network: reference.to_owned() })).await.map_err(status_to_failure)
+    }
+
+    /// Creates a network of the cluster.
+    pub async fn create_network(&self, spec: v1::NetworkSpec) -> Result<v1::CreateNetworkResponse, Failure> {
+        Ok(self.client()?.create_network(v1::CreateNetworkRequest { spec: Some(spec) }).await.map_err(status_to_failure)?.into_inner())
+    }
+
+    /// Removes a network of the cluster.
+    pub async fn remove_network(&self, reference: &str) -> Result<(), Failure> {
+        self.client()?.remove_network(v1::NetworkReference { network: reference.to_owned() }).await.map(drop).map_err(status_to_failure)
+    }
+
+    fn client(&self) -> Result<ControlClient<Channel>, Failure> {
+        self.manager.channel().map(ControlClient::new).ok_or_else(|| self.membership.no_manager_here())
+    }
+}

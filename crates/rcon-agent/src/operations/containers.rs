@@ -1,0 +1,151 @@
+//! The life cycle of containers: the engine for processes, the agent's networking for endpoints.
+
+mod connect;
+mod files;
+mod io;
+mod list;
+
+use std::sync::Arc;
+
+use rcon_engine::{CreateRequest, Engine, StopRequest};
+use rcon_proto::{mounts, v1};
+use rcon_types::{ContainerId, Failure, FailureKind};
+
+use super::{
+    confinement, life, places, ports,
+    starter::{Cause, Starter},
+};
+use crate::{
+    events::EventLog,
+    network::{attachments::NetworkMode, networking::Networking},
+};
+
+/// Containers of this host. A container is named by its name, its id, or an unambiguous start of its id.
+#[derive(Clone)]
+pub struct Containers {
+    engine: Engine,
+    networking: Arc<Networking>,
+    starter: Starter,
+    events: Arc<EventLog>,
+}
+
+impl Containers {
+    pub(crate) fn new(engine: Engine, networking: Arc<Networking>, starter: Starter, events: Arc<EventLog>) -> Self {
+        Self { engine, networking, starter, events }
+    }
+
+    /// The id of the container that a name or the start of an id refers to.
+    pub fn resolve(&self, container: &str) -> Result<ContainerId, Failure> {
+        Ok(self.engine.resolve(container)?)
+    }
+
+    /// Creates a container from an image that this host has.
+    pub async fn create(&self, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
+        let mut notes = places::notes(&self.engine, asked.networks, asked.names)?;
+        self.networking.check(&mut notes.networks).await?;
+        let security = confinement::security(asked.security, &self.engine)?;
+        (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
+        notes.names.hostname.clone_from(&asked.hostname);
+        notes.publish_all = asked.publish_all;
+        places::refuse_ports(&notes)?;
+        places::refuse_settings(&notes, &security.sysctls)?;
+        let mounts = asked.mounts.into_iter().map(mounts::from_wire).collect::<Result<_, _>>();
+        let mounts = mounts.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
+        let created = self
+            .engine
+            .create(CreateRequest {
+                name: asked.name,
+                image: asked.image,
+                platform: super::images::platform(&asked.platform)?,
+                command: asked.command,
+                entrypoint: asked.entrypoint,
+                env: asked.env,
+                hostname: places::hostname(&self.engine, &notes, asked.hostname)?,
+                domainname: asked.domainname,
+                user: asked.user,
+                workdir: asked.workdir,
+                labels: asked.labels,
+                tty: asked.tty,
+                open_stdin: asked.open_stdin,
+                stdin_once: asked.stdin_once,
+                auto_remove: asked.auto_remove,
+                stop_signal: asked.stop_signal,
+                stop_timeout_s: asked.stop_timeout_s,
+                init: asked.init,
+                health: life::health_request(asked.health),
+                log: life::log_settings(asked.log)?,
+                restart: life::restart_policy(asked.restart),
+                mounts,
+                volumes_from: asked.volumes_from,
+                resources: confinement::resources(asked.resources)?,
+                security,
+                host_network: notes.mode == NetworkMode::Host,
+                size_bytes: asked.storage_bytes,
+                notes: notes.to_text(),
+            })
+            .await?;
+        Ok(v1::CreateContainerResponse { id: created.id.to_string(), name: created.name.to_string(), warnings: created.warnings })
+    }
+
+    /// Connects a container to its networks and starts it. One that is running already is left alone.
+    pub async fn start(&self, container: &str) -> Result<v1::StartContainerResponse, Failure> {
+        Ok(v1::StartContainerResponse { warnings: self.starter.start(self.resolve(container)?, Cause::User).await? })
+    }
+
+    /// Sends the stop signal, and SIGKILL after the timeout.
+    pub async fn stop(&self, asked: v1::StopContainerRequest) -> Result<(), Failure> {
+        self.starter.stop(self.resolve(&asked.container)?, StopRequest { timeout_s: asked.timeout_s, signal: asked.signal }).await
+    }
+
+    /// Stops a container if it is running, and starts it.
+    pub async fn restart(&self, asked: v1::StopContainerRequest) -> Result<v1::StartContainerResponse, Failure> {
+        let id = self.resolve(&asked.container)?;
+        let warnings = self.starter.restart(id, StopRequest { timeout_s: asked.timeout_s, signal: asked.signal }).await?;
+        self.events.tell_of(&self.engine.inspect(id)?, "restart", None);
+        Ok(v1::StartContainerResponse { warnings })
+    }
+
+    /// Freezes all processes of a container.
+    pub async fn pause(&self, container: &str) -> Result<(), Failure> {
+        Ok(self.engine.pause(self.resolve(container)?).await?)
+    }
+
+    /// Resumes a paused container.
+    pub async fn unpause(&self, container: &str) -> Result<(), Failure> {
+        Ok(self.engine.unpause(self.resolve(container)?).await?)
+    }
+
+    /// Renames a container, in the DNS of its networks too.
+    pub async fn rename(&self, asked: v1::RenameContainerRequest) -> Result<v1::RenameContainerResponse, Failure> {
+        Ok(v1::RenameContainerResponse { warnings: self.starter.rename(self.resolve(&asked.container)?, &asked.name).await? })
+    }
+
+    /// Changes resource limits and the restart policy.
+    pub async fn update(&self, asked: v1::UpdateContainerRequest) -> Result<v1::UpdateContainerResponse, Failure> {
+        let id = self.resolve(&asked.container)?;
+        let changes = confinement::resources(asked.resources)?;
+        let restart = asked.restart.map(|policy| life::restart_policy(Some(policy)));
+        Ok(v1::UpdateContainerResponse { warnings: self.engine.update(id, changes, restart).await? })
+    }
+
+    /// Sends a signal to the container's main process.
+    pub async fn kill(&self, asked: v1::KillContainerRequest) -> Result<(), Failure> {
+        Ok(self.engine.kill(self.resolve(&asked.container)?, &asked.signal).await?)
+    }
+
+    /// Removes a container and releases its addresses.
+    pub async fn remove(&self, asked: v1::RemoveContainerRequest) -> Result<(), Failure> {
+        let id = self.resolve(&asked.container)?;
+        self.engine.remove(id, asked.force, asked.volumes).await?;
+        self.starter.clear(id).await;
+        Ok(())
+    }
+
+    /// Returns once the container has exited and its addresses and ports are free.
+    pub async fn wait(&self, container: &str) -> Result<v1::WaitContainerResponse, Failure> {
+        // One that has removed itself a moment ago is known to the engine no more, and may still have its networks.
+        let id = self.resolve(container).or_else(|unknown| container.parse().map_err(|_| unknown))?;
+        let exit = self.starter.wait(id).await?;
+        Ok(v1::WaitContainerResponse { exit_code: exit.code, error: exit.error })
+    }
+}

@@ -1,0 +1,59 @@
+//! Connecting an existing container to a network, and disconnecting it.
+
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+
+use super::Containers;
+use crate::{
+    network::{attachments::Notes, networking::Guest},
+    operations::places,
+};
+
+impl Containers {
+    /// Connects a container to a network: at once if it is running, and at every later start.
+    pub async fn connect(&self, asked: v1::NetworkConnectRequest) -> Result<v1::NetworkConnectResponse, Failure> {
+        let id = self.engine.resolve(&asked.container)?;
+        let mut wanted = places::one(asked.attachment)?;
+        // The end of its run waits until it has joined, and takes that down, too.
+        let _turn = self.networking.turns.take(id).await;
+        let record = self.engine.inspect(id)?;
+        let mut notes = Notes::parse(&record.notes);
+        places::refuse_shared(&record, &notes)?;
+        let mut answer = v1::NetworkConnectResponse::default();
+        if record.is_alive() {
+            let guest = Guest { id, name: &record.name, hostname: &record.hostname, names: &notes.names };
+            wanted.reach = Some(self.networking.reach(&wanted.network).await?);
+            let joined = self.networking.connect(guest, &wanted).await?;
+            (answer.endpoint, answer.warnings) = (Some(joined.endpoint), joined.warnings);
+            self.engine.set_network_files(id, self.networking.files(guest).await).await?;
+        } else {
+            self.networking.check(std::slice::from_mut(&mut wanted)).await?;
+        }
+        notes.networks.retain(|network| network.network != wanted.network);
+        notes.networks.push(wanted);
+        self.engine.set_notes(id, notes.to_text()).await?;
+        Ok(answer)
+    }
+
+    /// Disconnects a container from a network, for later starts too.
+    pub async fn disconnect(&self, asked: v1::NetworkDisconnectRequest) -> Result<(), Failure> {
+        let id = self.engine.resolve(&asked.container)?;
+        // A start or an end that is under way has its say about all of the container's networks first.
+        let _turn = self.networking.turns.take(id).await;
+        let record = self.engine.inspect(id)?;
+        let left = self.networking.disconnect(record.id, &asked.network).await?;
+        let mut notes = Notes::parse(&record.notes);
+        let before = notes.networks.len();
+        notes.networks.retain(|network| network.network != asked.network && Some(&network.network) != left.as_ref());
+        if left.is_none() && notes.networks.len() == before {
+            let message = format!("container `{}` is not on network `{}`", record.name, asked.network);
+            return Err(Failure::new(FailureKind::NotFound, message).hint("`rconctl inspect` shows its networks"));
+        }
+        self.engine.set_notes(id, notes.to_text()).await?;
+        if left.is_some() {
+            let guest = Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &notes.names };
+            self.engine.set_network_files(record.id, self.networking.files(guest).await).await?;
+        }
+        Ok(())
+    }
+}

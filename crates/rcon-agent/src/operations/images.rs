@@ -1,0 +1,229 @@
+//! Images of this host, and transfers to and from registries.
+
+use std::sync::Arc;
+
+use rcon_compat::image::Shown;
+use rcon_engine::Engine;
+use rcon_image::{Image, ImageName, ImportRequest, Platform, PruneFilter, PullRequest, Reference, Removed, Transfers};
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+
+use super::{
+    Messages,
+    archive::{self, Upload},
+    transfers,
+};
+use crate::{events::EventLog, network::tunnel_watch::now_ms};
+
+/// Images of this host.
+#[derive(Clone)]
+pub struct Images {
+    engine: Engine,
+    transfers: Transfers,
+    events: Arc<EventLog>,
+}
+
+impl Images {
+    pub(crate) fn new(engine: Engine, transfers: Transfers, events: Arc<EventLog>) -> Self {
+        Self { engine, transfers, events }
+    }
+
+    /// Creates an image from the archive of a root file system.
+    pub async fn import(&self, head: v1::ImportHead, upload: Upload) -> Result<v1::ImportResponse, Failure> {
+        let asked = ImportRequest {
+            reference: Some(head.reference).filter(|reference| !reference.is_empty()),
+            changes: head.changes,
+            message: head.message,
+        };
+        let imported = archive::with_reader(upload, |reader| self.engine.import_image(asked, reader)).await?;
+        let name = imported.reference.as_ref().map_or_else(|| imported.id.to_string(), ToString::to_string);
+        self.events.tell_of_image("import", imported.id.to_string(), name);
+        Ok(v1::ImportResponse { id: imported.id.to_string(), reference: imported.reference.map(|r| r.to_string()).unwrap_or_default() })
+    }
+
+    /// Loads the images of a Docker or OCI archive.
+    pub async fn load(&self, head: v1::LoadHead, upload: Upload) -> Result<v1::LoadResponse, Failure> {
+        let platform = platform(&head.platform)?.unwrap_or_else(Platform::host);
+        let loaded = archive::with_reader(upload, |reader| self.engine.load_images(platform, reader)).await?;
+        for image in &loaded {
+            let name = image.references.first().map_or_else(|| image.id.to_string(), ToString::to_string);
+            self.events.tell_of_image("load", image.id.to_string(), name);
+        }
+        let images = loaded.into_iter().map(|image| v1::LoadedImage {
+            id: image.id.to_string(),
+            references: image.references.iter().map(ToString::to_string).collect(),
+        });
+        Ok(v1::LoadResponse { images: images.collect() })
+    }
+
+    /// Images as an archive that [`Images::load`] reads.
+    pub fn save(&self, names: Vec<String>) -> Messages<v1::ArchivePiece> {
+        for name in &names {
+            self.events.tell_of_image("save", name.clone(), name);
+        }
+        Box::pin(ReceiverStream::new(self.engine.save_images(names)).map(|piece| Ok(v1::ArchivePiece { data: piece? })))
+    }
+
+    /// Pulls an image from another node or a registry. Dropping the stream cancels the pull.
+    pub fn pull(&self, asked: v1::PullImageRequest) -> Result<Messages<v1::TransferUpdate>, Failure> {
+        let name: ImageName = asked.image.parse().map_err(bad_name)?;
+        let request = PullRequest {
+            platform: platform(&asked.platform)?.unwrap_or_else(Platform::host),
+            credentials: transfers::credentials(asked.credentials),
+            name,
+            cluster_first: asked.cluster_first,
+        };
+        let (puller, events) = (self.transfers.clone(), self.events.clone());
+        Ok(transfers::run(move |progress| async move {
+            let pulled = puller.pull(&request, &progress).await?;
+            events.tell_of_image("pull", request.name.to_string(), &request.name);
+            Ok(v1::TransferDone {
+                id: pulled.image.id.to_string(),
+                digest: pulled.digest.to_string(),
+                reference: request.name.canonical(),
+                is_new: pulled.is_new,
+                manifest_bytes: 0,
+            })
+        }))
+    }
+
+    /// Pushes an image to its registry. Dropping the stream cancels the push.
+    pub fn push(&self, asked: v1::PushImageRequest) -> Result<Messages<v1::TransferUpdate>, Failure> {
+        let name: Reference = asked.image.parse().map_err(bad_name)?;
+        let credentials = transfers::credentials(asked.credentials);
+        let (pusher, events) = (self.transfers.clone(), self.events.clone());
+        Ok(transfers::run(move |progress| async move {
+            let pushed = pusher.push(&name, credentials.as_ref(), &progress).await?;
+            events.tell_of_image("push", name.to_string(), &name);
+            Ok(v1::TransferDone {
+                digest: pushed.digest.to_string(),
+                reference: name.canonical(),
+                manifest_bytes: pushed.bytes,
+                ..Default::default()
+            })
+        }))
+    }
+
+    /// Checks credentials with a registry.
+    pub async fn log_in(&self, asked: v1::LogInRequest) -> Result<v1::LogInResponse, Failure> {
+        let credentials = transfers::credentials(asked.credentials)
+            .ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "a login needs a user name and a password"))?;
+        let identity = self.transfers.log_in(&asked.host, &credentials).await.map_err(|e| e.failure())?;
+        Ok(v1::LogInResponse { identity_token: identity.unwrap_or_default() })
+    }
+
+    /// The images that match the filters of `image ls`.
+    pub async fn list(&self, filters: &[String]) -> Result<v1::ListImagesResponse, Failure> {
+        let shown = Shown::parse(filters, now_ms())?;
+        let images = self.ask(|images| Ok(images.list())).await?;
+        Ok(v1::ListImagesResponse { images: shown.apply(images.iter().map(|image| view(image)).collect())? })
+    }
+
+    /// The configuration, layers and history of an image.
+    pub async fn inspect(&self, asked: v1::ImageReference) -> Result<v1::ImageDetail, Failure> {
+        let platform = platform(&asked.platform)?;
+        let details = self.ask(move |images| images.describe(&asked.image, platform.as_ref())).await?;
+        let history = details.history.into_iter().map(|step| v1::ImageStep {
+            created_ms: step.created_ms,
+            created_by: step.created_by,
+            comment: step.comment,
+            size_bytes: step.size_bytes,
+        });
+        Ok(v1::ImageDetail {
+            image: Some(view(&details.image)),
+            configuration: details.configuration.into(),
+            layers: details.diff_ids.iter().map(ToString::to_string).collect(),
+            history: history.collect(),
+            manifest: details.image.manifest.to_string(),
+        })
+    }
+
+    /// Gives an image another name.
+    pub async fn tag(&self, asked: v1::TagRequest) -> Result<(), Failure> {
+        let name = asked.reference.clone();
+        let image = self
+            .ask(move |images| {
+                images.tag(&asked.image, &asked.reference)?;
+                images.resolve(&asked.reference)
+            })
+            .await?;
+        self.events.tell_of_image("tag", image.id.to_string(), name);
+        Ok(())
+    }
+
+    /// Removes a name, and the image with its last name.
+    pub async fn remove(&self, asked: v1::RemoveImageRequest) -> Result<v1::RemoveImageResponse, Failure> {
+        let removed = self.engine.remove_image(&asked.image, asked.force).await?;
+        self.tell_of_removed(&removed);
+        let (untagged, deleted) = gone(&removed);
+        Ok(v1::RemoveImageResponse { untagged, deleted })
+    }
+
+    /// Removes unused images.
+    pub async fn prune(&self, asked: v1::PruneImagesRequest) -> Result<v1::PruneImagesResponse, Failure> {
+        let label = |text: String| match text.split_once('=') {
+            Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
+            None => (text, None),
+        };
+        let filter = PruneFilter {
+            all: asked.all,
+            until_ms: Some(asked.until_ms).filter(|ms| *ms > 0),
+            labels: asked.labels.into_iter().map(label).collect(),
+            unwanted_labels: asked.unwanted_labels.into_iter().map(label).collect(),
+        };
+        let pruned = self.engine.prune_images(filter).await?;
+        self.tell_of_removed(&pruned.removed);
+        self.events.tell("image", "prune", String::new(), [("reclaimed".to_owned(), pruned.reclaimed_bytes.to_string())]);
+        let (untagged, deleted) = gone(&pruned.removed);
+        Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed_bytes: pruned.reclaimed_bytes })
+    }
+
+    fn tell_of_removed(&self, removed: &Removed) {
+        for name in &removed.untagged {
+            self.events.tell_of_image("untag", name.to_string(), name);
+        }
+        for id in &removed.images {
+            self.events.tell_of_image("delete", id.to_string(), id);
+        }
+    }
+
+    /// Runs what blocks on the store where it may.
+    async fn ask<T: Send + 'static>(
+        &self,
+        question: impl FnOnce(&rcon_image::ImageStore) -> Result<T, rcon_image::ImageError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let images = self.engine.images();
+        let answer = tokio::task::spawn_blocking(move || question(&images)).await;
+        answer.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?.map_err(|error| error.failure())
+    }
+}
+
+fn bad_name(error: rcon_image::ReferenceError) -> Failure {
+    rcon_image::ImageError::from(error).failure()
+}
+
+/// The platform that a text names; none where it is empty.
+pub(super) fn platform(text: &str) -> Result<Option<Platform>, Failure> {
+    let parsed = Some(text).filter(|text| !text.is_empty()).map(str::parse::<Platform>).transpose();
+    parsed.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))
+}
+
+fn view(image: &Image) -> v1::ImageView {
+    v1::ImageView {
+        id: image.id.to_string(),
+        references: image.references.iter().map(ToString::to_string).collect(),
+        size_bytes: image.size_bytes,
+        created_ms: image.created_ms,
+        digests: image.digests.iter().map(ToString::to_string).collect(),
+        labels: image.defaults.labels.clone(),
+        os: image.platform.os().to_owned(),
+        architecture: image.platform.architecture().to_owned(),
+        variant: image.platform.variant().to_owned(),
+    }
+}
+
+/// Names and ids of what is gone.
+fn gone(removed: &Removed) -> (Vec<String>, Vec<String>) {
+    (removed.untagged.iter().map(ToString::to_string).collect(), removed.deleted.iter().map(ToString::to_string).collect())
+}

@@ -1,0 +1,64 @@
+//! Networks as users see them: those of this host and those of the cluster in one namespace.
+
+use rcon_compat::network::{self, Filter};
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+
+use super::host_networks::HostNetworks;
+use crate::cluster::control::Control;
+
+/// Sends each operation to this host or to the cluster, as the rules in [`rcon_compat::network`] say.
+#[derive(Clone)]
+pub struct Networks {
+    /// The networks of this host alone.
+    pub host: HostNetworks,
+    cluster: Control,
+}
+
+impl Networks {
+    pub(crate) fn new(host: HostNetworks, cluster: Control) -> Self {
+        Self { host, cluster }
+    }
+
+    /// The networks that match the filters of `network ls`, sorted by name. A worker lists only the overlays that it takes part in.
+    pub async fn list(&self, filters: &[String]) -> Result<v1::ListHostNetworksResponse, Failure> {
+        let filter = Filter::parse(filters)?;
+        let mut cluster = Vec::new();
+        if self.cluster.is_manager() {
+            cluster.extend(self.cluster.networks().await?.into_iter().map(network::of_cluster));
+        }
+        if filter.asks_for_use() {
+            for row in &mut cluster {
+                // It may have been removed since it was listed.
+                row.in_use = self.cluster.network(&row.id).await.is_ok_and(|view| !view.endpoints.is_empty());
+            }
+        }
+        Ok(v1::ListHostNetworksResponse { networks: network::merge(cluster, self.host.list(), &filter) })
+    }
+
+    /// What this host and, on a manager, the cluster know of a network.
+    pub async fn inspect(&self, reference: &str) -> Result<v1::NetworkDetails, Failure> {
+        let host = self.host.inspect(reference).await;
+        let cluster = if self.cluster.is_manager() { Some(self.cluster.network(reference).await) } else { None };
+        network::details(host, cluster)
+    }
+
+    /// Creates a network in the scope of its driver.
+    pub async fn create(&self, spec: v1::NetworkSpec) -> Result<v1::CreateNetworkResponse, Failure> {
+        if network::spans_hosts(&spec.driver) {
+            return self.cluster.create_network(network::cluster_spec(spec, &self.host.list())?).await;
+        }
+        let created = self.host.create(spec).await?;
+        Ok(v1::CreateNetworkResponse { network: created.network, warnings: created.warnings })
+    }
+
+    /// Removes this host's network of that name, or else the cluster's.
+    pub async fn remove(&self, reference: &str) -> Result<(), Failure> {
+        match self.host.remove(reference).await {
+            Err(failure) if failure.kind == FailureKind::NotFound && self.cluster.is_member() => {
+                self.cluster.remove_network(reference).await
+            }
+            removed => removed,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The host as a whole: what `rconctl info` shows, disk usage, events and the log filter.
+
+use std::{path::PathBuf, sync::Arc};
+
+use rcon_engine::{ContainerRecord, Engine, ListFilter};
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+use tokio::sync::watch;
+use tracing::info;
+
+use super::{Messages, events, usage};
+use crate::{
+    cluster::membership::Membership,
+    events::EventLog,
+    host::Facts,
+    network::{reconcile::Pass, tunnel_watch::now_ms},
+    session::ledger::Ledger,
+};
+
+/// Changes what the process logs, by a filter such as `rcon_agent=debug,info`; with an empty one to what it logs by default. Says why it cannot.
+pub type SetLogFilter = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
+
+/// The agent as people see it.
+#[derive(Clone)]
+pub struct System {
+    /// What the host says of itself.
+    pub(crate) facts: Facts,
+    /// Where everything is kept.
+    pub(crate) data_dir: PathBuf,
+    /// Its containers and images.
+    pub(crate) engine: Engine,
+    /// Its place in a cluster.
+    pub(crate) membership: Arc<Membership>,
+    /// What the cluster wants of it.
+    pub(crate) ledger: Arc<Ledger>,
+    /// What its kernel follows.
+    pub(crate) passes: watch::Receiver<Pass>,
+    /// `1`, `2` or `hybrid`.
+    pub(crate) cgroup_version: String,
+    /// What has happened here.
+    pub(crate) events: Arc<EventLog>,
+    /// Changes what is logged.
+    pub(crate) set_log_filter: SetLogFilter,
+}
+
+impl System {
+    /// The host, its containers and its place in the cluster.
+    pub async fn info(&self) -> Result<v1::InfoResponse, Failure> {
+        let containers = self.engine.list(ListFilter::All);
+        let count = |is_meant: fn(&ContainerRecord) -> bool| {
+            u32::try_from(containers.iter().filter(|record| is_meant(record)).count()).unwrap_or(u32::MAX)
+        };
+        let images = self.engine.images();
+        let images = tokio::task::spawn_blocking(move || images.list().len()).await;
+        let images = images.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
+        let pass = self.passes.borrow().clone();
+        let mut info = v1::InfoResponse {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            hostname: self.facts.hostname.clone(),
+            data_dir: self.data_dir.display().to_string(),
+            pid: std::process::id(),
+            containers_running: count(|record| record.is_alive() && !record.paused),
+            containers_paused: count(|record| record.is_alive() && record.paused),
+            containers: count(|_| true),
+            images: u32::try_from(images).unwrap_or(u32::MAX),
+            storage_driver: self.engine.storage_driver().to_string(),
+            cgroup_version: self.cgroup_version.clone(),
+            kernel: self.facts.kernel.clone(),
+            operating_system: self.facts.operating_system.clone(),
+            architecture: self.facts.architecture.clone(),
+            processors: self.facts.processors,
+            memory_bytes: self.facts.memory_bytes,
+            revision: self.ledger.current().revision,
+            applied_revision: pass.revision.0,
+            warnings: pass.problems.iter().map(|problem| problem.failure.to_string().replace('\n', ";")).collect(),
+            ..Default::default()
+        };
+        info.warnings.extend(self.membership.troubles().iter().map(|failure| failure.to_string().replace('\n', ";")));
+        info.locked = self.membership.is_locked();
+        if let Some(kept) = self.membership.kept_identity().filter(|_| info.locked) {
+            info.cluster_id = kept.cluster_id.to_bytes().to_vec().into();
+            info.node_id = kept.node_id.to_bytes().to_vec().into();
+        }
+        if let Some(view) = self.membership.view() {
+            let own = view.identity.own();
+            info.cluster_id = own.cluster_id.to_bytes().to_vec().into();
+            info.node_id = own.node_id.to_bytes().to_vec().into();
+            info.role = v1::Role::from(own.role).into();
+            info.control_address = view.settings.borrow().advertised.to_string();
+            let here = view.link.own().map(|_| info.control_address.clone());
+            info.manager_addresses =
+                here.into_iter().chain(view.link.candidates().into_iter().map(|candidate| candidate.address)).collect();
+            info.connected = view.link.current().is_some();
+            if *view.removed.borrow() {
+                info.warnings
+                    .push("the cluster says that this node is not its member: `rconctl swarm leave --force`, then join again".to_owned());
+            }
+        }
+        Ok(info)
+    }
+
+    /// Changes what the daemon logs until it restarts.
+    pub fn set_log_filter(&self, filter: &str) -> Result<(), Failure> {
+        (self.set_log_filter)(filter).map_err(|why| {
+            let failure = Failure::new(FailureKind::InvalidArgument, why).during(format!("`{filter}` is no filter of a log"));
+            failure.hint("error, warn, info, debug or trace, and the same for a part: rcon_agent=debug,info")
+        })?;
+        info!(filter, "another filter of the log holds");
+        Ok(())
+    }
+
+    /// The events that match the filters, as they happen.
+    pub fn events(&self, asked: v1::EventsRequest) -> Result<Messages<v1::HostEvent>, Failure> {
+        events::stream(self.events.clone(), asked, now_ms())
+    }
+
+    /// The disk space that images, containers and volumes take.
+    pub async fn disk_usage(&self, asked: v1::MeasureRequest) -> Result<v1::MeasureResponse, Failure> {
+        usage::measure(&self.engine, !asked.without_volumes).await
+    }
+}

@@ -1,0 +1,123 @@
+//! Volumes of this host and, on a manager, of the other nodes.
+
+use std::sync::Arc;
+
+use rcon_engine::{Engine, EngineError, VolumeInfo, VolumeRequest};
+use rcon_image::Packing;
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind, VolumeName};
+
+use super::{
+    Messages,
+    archive::{self, Upload, pieces},
+};
+use crate::{events::EventLog, peers::volumes::ClusterVolumes};
+
+/// Volumes of this host, and for its users those of its cluster.
+#[derive(Clone)]
+pub struct Volumes {
+    engine: Engine,
+    events: Arc<EventLog>,
+    cluster: ClusterVolumes,
+    hostname: String,
+}
+
+impl Volumes {
+    pub(crate) fn new(engine: Engine, events: Arc<EventLog>, cluster: ClusterVolumes, hostname: String) -> Self {
+        Self { engine, events, cluster, hostname }
+    }
+
+    /// Creates a volume. One that exists with the same driver and options is not an error.
+    pub async fn create(&self, asked: v1::CreateVolumeRequest) -> Result<v1::VolumeView, Failure> {
+        Ok(view(self.engine.create_volume(parse(asked)?).await?))
+    }
+
+    /// The volumes that match the filters, of this host or of all nodes.
+    pub async fn list(&self, asked: v1::ListVolumesRequest) -> Result<v1::ListVolumesResponse, Failure> {
+        if asked.cluster {
+            return self.cluster.list(&asked.filters).await;
+        }
+        let volumes = self.engine.volumes(&asked.filters)?;
+        let volumes = volumes.into_iter().map(|volume| v1::VolumeView { node: self.hostname.clone(), ..view(volume) }).collect();
+        Ok(v1::ListVolumesResponse { volumes, warnings: Vec::new() })
+    }
+
+    /// The settings and users of one volume.
+    pub fn inspect(&self, volume: &str) -> Result<v1::VolumeView, Failure> {
+        Ok(view(self.engine.volume(volume)?))
+    }
+
+    /// Removes a volume that no container uses, with its files.
+    pub async fn remove(&self, asked: v1::RemoveVolumeRequest) -> Result<(), Failure> {
+        match self.engine.remove_volume(&asked.volume, asked.force, asked.generation).await {
+            Err(EngineError::UnknownVolume(_)) if asked.force => {}
+            other => other?,
+        }
+        Ok(())
+    }
+
+    /// Removes unused volumes.
+    pub async fn prune(&self, asked: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Failure> {
+        let pruned = self.engine.prune_volumes(asked.all, &asked.filters).await?;
+        self.events.tell("volume", "prune", String::new(), [("reclaimed".to_owned(), pruned.reclaimed_bytes.to_string())]);
+        let removed = pruned.removed.iter().map(ToString::to_string).collect();
+        Ok(v1::PruneVolumesResponse { removed, reclaimed_bytes: pruned.reclaimed_bytes })
+    }
+
+    /// A volume's files as an archive.
+    pub fn export(&self, asked: &v1::ExportVolumeRequest) -> Result<Messages<v1::TarPiece>, Failure> {
+        let packing = match asked.compression() {
+            v1::Compression::Unspecified => Packing::Plain,
+            v1::Compression::Gzip => Packing::Gzip,
+            v1::Compression::Zstd => Packing::Zstd,
+        };
+        Ok(pieces(self.engine.export_volume(&asked.volume, packing, asked.pause)?))
+    }
+
+    /// Creates a volume from an archive. Nothing is kept of an incomplete upload.
+    pub async fn import(&self, head: v1::CreateVolumeRequest, upload: Upload) -> Result<v1::VolumeView, Failure> {
+        let asked = parse(head)?;
+        archive::with_queue(upload, |queue| self.engine.import_volume(asked, queue)).await.map(view)
+    }
+
+    /// Copies a volume on this host.
+    pub async fn copy(&self, asked: v1::CopyVolumeRequest) -> Result<v1::VolumeView, Failure> {
+        let v1::CopyVolumeRequest { source, target, pause } = asked;
+        let target = parse(target.unwrap_or_default())?;
+        Ok(view(self.engine.clone_volume(&source, target, pause).await?))
+    }
+
+    /// Moves a volume to another node. Only a manager can.
+    pub async fn relocate(&self, asked: &v1::MoveVolumeRequest) -> Result<v1::VolumeView, Failure> {
+        self.cluster.relocate(asked).await
+    }
+}
+
+/// A name that may be missing.
+fn optional_name(text: &str) -> Result<Option<VolumeName>, Failure> {
+    let parsed = Some(text).filter(|text| !text.is_empty()).map(str::parse).transpose();
+    parsed.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))
+}
+
+fn parse(request: v1::CreateVolumeRequest) -> Result<VolumeRequest, Failure> {
+    let v1::CreateVolumeRequest { name, driver, options, labels } = request;
+    Ok(VolumeRequest { name: optional_name(&name)?, driver, options, labels })
+}
+
+/// A volume as the API shows it.
+pub(super) fn view(volume: VolumeInfo) -> v1::VolumeView {
+    let VolumeInfo { record, mountpoint, users, generation } = volume;
+    v1::VolumeView {
+        name: record.name.to_string(),
+        driver: record.driver,
+        mountpoint: mountpoint.display().to_string(),
+        created_ms: record.created_ms,
+        labels: record.labels,
+        options: record.options,
+        anonymous: record.anonymous,
+        users,
+        status: Default::default(),
+        node: String::new(),
+        generation,
+    }
+}

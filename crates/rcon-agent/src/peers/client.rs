@@ -1,0 +1,130 @@
+//! [`Peers`]: authenticated channels to the other nodes, and calls to many of them with bounded concurrency.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, stream};
+use rcon_identity::Identity;
+use rcon_rpc::{Address, Channel, status_to_failure, tonic::Status};
+use rcon_types::{Failure, FailureKind, NodeId};
+use tokio::time::{sleep, timeout};
+
+use super::cache::Cache;
+use crate::{
+    cluster::members::{Member, Members},
+    limits,
+};
+
+/// The way to the other nodes of whatever cluster this host is in. Clones share their connections.
+#[derive(Clone)]
+pub struct Peers {
+    members: Members,
+    connections: Arc<Mutex<Cache<NodeId, Connection>>>,
+}
+
+/// A channel, and what it was made for: it is stale once the node has moved, or this host has joined anew.
+struct Connection {
+    address: String,
+    identity: Arc<Identity>,
+    channel: Channel,
+}
+
+impl Peers {
+    /// Peers without connections. Run [`Peers::close_idle`] beside them.
+    pub fn new(members: Members) -> Self {
+        Self { members, connections: Arc::new(Mutex::new(Cache::new(limits::PEER_CONNECTIONS))) }
+    }
+
+    /// The list of nodes.
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// A new connection that only this member's certificate can answer. Use it for a stream that may stall for long: on a shared
+    /// connection that would use up the flow-control window of the other calls.
+    pub fn connect(&self, member: &Member) -> Result<Channel, Failure> {
+        self.dial(member).map(|connection| connection.channel)
+    }
+
+    /// The shared channel to a member.
+    pub fn channel(&self, member: &Member) -> Result<Channel, Failure> {
+        if let Some(channel) = self.cached(member) {
+            return Ok(channel);
+        }
+        let connection = self.dial(member)?;
+        let channel = connection.channel.clone();
+        self.connections().insert(member.id, connection, Instant::now());
+        Ok(channel)
+    }
+
+    /// Calls one member within `deadline`. The call must be safe to repeat: if a cached connection turns out to be dead, it is made
+    /// once more on a new one.
+    pub async fn call<T, F>(&self, member: &Member, deadline: Duration, request: impl Fn(Channel) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let attempts = async {
+            if let Some(channel) = self.cached(member) {
+                match request(channel).await.map_err(status_to_failure) {
+                    Err(failure) if failure.kind == FailureKind::Unavailable => self.connections().remove(member.id),
+                    result => return result,
+                }
+            }
+            request(self.channel(member)?).await.map_err(status_to_failure)
+        };
+        let silent = |_| Err(Failure::new(FailureKind::DeadlineExceeded, format!("no answer for {} s", deadline.as_secs())));
+        let result = timeout(deadline, attempts).await.unwrap_or_else(silent);
+        if result.as_ref().is_err_and(|failure| matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded)) {
+            self.connections().remove(member.id);
+        }
+        result
+    }
+
+    /// [`Peers::call`] for each member, [`limits::PEER_FAN_OUT`] at a time. The results are in the order of their arrival.
+    pub async fn call_all<T, F>(
+        &self,
+        members: Vec<Member>,
+        deadline: Duration,
+        request: impl Fn(Channel) -> F,
+    ) -> Vec<(Member, Result<T, Failure>)>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let request = &request;
+        let call = |member: Member| async move {
+            let result = self.call(&member, deadline, request).await;
+            (member, result)
+        };
+        stream::iter(members).map(call).buffer_unordered(limits::PEER_FAN_OUT).collect().await
+    }
+
+    /// Closes connections that nobody has used for [`limits::PEER_IDLE`], for ever. Each open one costs keepalive pings.
+    pub async fn close_idle(self) {
+        loop {
+            sleep(limits::PEER_IDLE).await;
+            self.connections().expire(limits::PEER_IDLE, Instant::now());
+        }
+    }
+
+    fn cached(&self, member: &Member) -> Option<Channel> {
+        let own = self.members.own()?;
+        let mut connections = self.connections();
+        let connection = connections.get(member.id, Instant::now())?;
+        (connection.address == member.address && Arc::ptr_eq(&connection.identity, &own)).then(|| connection.channel.clone())
+    }
+
+    fn dial(&self, member: &Member) -> Result<Connection, Failure> {
+        let failed =
+            |why: String| Failure::new(FailureKind::Unavailable, why).during(format!("could not reach node `{}`", member.hostname));
+        let identity = self.members.own().ok_or_else(|| failed("this host is in no cluster".to_owned()))?;
+        let address: Address = member.address.parse().map_err(|_| failed(format!("`{}` is no address", member.address)))?;
+        let channel = rcon_rpc::connect(&address, &identity, Some(member.id)).map_err(|error| failed(error.to_string()))?;
+        Ok(Connection { address: member.address.clone(), identity, channel })
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Cache<NodeId, Connection>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

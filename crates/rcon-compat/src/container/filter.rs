@@ -1,0 +1,206 @@
+//! `--filter` of `ps` and `prune`: which containers are meant.
+
+use rcon_proto::v1;
+use rcon_types::{ContainerPort, Failure, id::NetworkKind};
+
+use super::{
+    health::health_text,
+    view::{is_up, state_text},
+};
+use crate::{filters::Filters, invalid, text::id_text};
+
+/// What a container must be like. Values of one key are alternatives, but for labels; keys must all fit.
+#[derive(Debug)]
+pub struct Filter {
+    filters: Filters,
+    until_ms: Option<u64>,
+}
+
+const KEYS: &[&str] = &[
+    "ancestor", "before", "exited", "expose", "health", "id", "label", "label!", "name", "network", "publish", "since", "status", "until",
+    "volume",
+];
+
+impl Filter {
+    /// From `KEY=VALUE` texts.
+    ///
+    /// # Errors
+    /// When a key is unknown, or a time or an exit code is malformed.
+    pub fn parse(texts: &[String], now_ms: u64) -> Result<Self, Failure> {
+        let filters = Filters::parse(texts, KEYS)?;
+        if let Some(value) = filters.values("exited").find(|value| value.parse::<i32>().is_err()) {
+            return Err(invalid(format!("--filter: exited: `{value}` is no exit code")));
+        }
+        Ok(Self { until_ms: filters.until_ms(now_ms)?.into_iter().max(), filters })
+    }
+
+    /// Those of `all` that fit, in their order.
+    ///
+    /// # Errors
+    /// When `before` or `since` names a container that is not in `all`.
+    pub fn apply(&self, mut all: Vec<v1::ContainerView>) -> Result<Vec<v1::ContainerView>, Failure> {
+        let created = |key: &str| -> Result<Vec<u64>, Failure> {
+            let created_of = |name: &str| {
+                let found = all.iter().find(|other| other.name == name || (!name.is_empty() && other.id.starts_with(name)));
+                found.map(|other| other.created_ms).ok_or_else(|| invalid(format!("--filter: {key}: there is no container `{name}`")))
+            };
+            self.filters.values(key).map(created_of).collect()
+        };
+        let (before, since) = (created("before")?.into_iter().max(), created("since")?.into_iter().min());
+        all.retain(|container| {
+            [before, self.until_ms].into_iter().flatten().all(|time| container.created_ms < time)
+                && since.is_none_or(|time| container.created_ms > time)
+                && self.fits(container)
+        });
+        Ok(all)
+    }
+
+    fn fits(&self, container: &v1::ContainerView) -> bool {
+        let (filters, state) = (&self.filters, state_text(container.state));
+        let published = || {
+            let asked = container.publications.iter().map(|publication| &publication.container_port);
+            asked.chain(container.published_ports.iter().map(|published| &published.container_port))
+        };
+        filters.match_labels(&container.labels)
+            && filters.any("ancestor", |value| has_image(container, value))
+            && filters.any("exited", |value| state == "exited" && value.parse() == Ok(container.exit_code))
+            && filters.any("expose", |value| container.exposed_ports.iter().any(|port| is_port(port, value)))
+            && filters.any("health", |value| health_text(container) == value)
+            && filters.any("id", |value| container.id.starts_with(value))
+            && filters.any("name", |value| fits_name(&container.name, value))
+            && filters.any("network", |value| is_on(container, value))
+            && filters.any("publish", |value| published().any(|port| is_port(port, value)))
+            && filters.any("status", |value| state == value)
+            && filters.any("volume", |value| {
+                container.mounts.iter().any(|mount| mount.name == value || mount.destination == value || mount.source == value)
+            })
+    }
+}
+
+/// Which containers `ps` shows: its filters together with `--all` and `--last`.
+#[derive(Debug)]
+pub struct Selection {
+    filter: Filter,
+    shows_stopped: bool,
+    limit: usize,
+}
+
+impl Selection {
+    /// The selection that a request asks for.
+    ///
+    /// # Errors
+    /// When a filter is invalid.
+    pub fn parse(request: &v1::StreamContainersRequest, now_ms: u64) -> Result<Self, Failure> {
+        let filter = Filter::parse(&request.filters, now_ms)?;
+        let shows_stopped = request.all || request.limit.is_some() || filter.filters.has("status") || filter.filters.has("exited");
+        let limit = request.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+        Ok(Self { filter, shows_stopped, limit })
+    }
+
+    /// Whether [`Selection::apply`] must be given the stopped containers too.
+    #[must_use]
+    pub fn needs_stopped(&self) -> bool {
+        self.shows_stopped || self.filter.filters.has("before") || self.filter.filters.has("since")
+    }
+
+    /// The selected containers of `all`, which is sorted newest first.
+    ///
+    /// # Errors
+    /// As [`Filter::apply`].
+    pub fn apply(&self, all: Vec<v1::ContainerView>) -> Result<Vec<v1::ContainerView>, Failure> {
+        Ok(self.filter.apply(all)?.into_iter().filter(|container| self.shows_stopped || is_up(container)).take(self.limit).collect())
+    }
+}
+
+fn has_image(container: &v1::ContainerView, value: &str) -> bool {
+    let id = container.image_id.strip_prefix("sha256:").unwrap_or(&container.image_id);
+    let asked = value.strip_prefix("sha256:").unwrap_or(value);
+    container.image == value || container.image == format!("{value}:latest") || (asked.len() >= 4 && id.starts_with(asked))
+}
+
+fn is_on(container: &v1::ContainerView, value: &str) -> bool {
+    let has_id = |id: &[u8]| !value.is_empty() && id_text::<NetworkKind>(id).starts_with(value);
+    container.endpoints.iter().any(|endpoint| endpoint.network == value || has_id(&endpoint.network_id))
+        // What it joins when it runs.
+        || container.networks.iter().any(|requested| requested.network == value)
+}
+
+/// Whether a port `PORT/PROTOCOL` is the one, or of the range, that is named as for `--expose`.
+fn is_port(port: &str, wanted: &str) -> bool {
+    let port = port.parse::<ContainerPort>();
+    port.is_ok_and(|port| ContainerPort::from_expose_flag(wanted).is_ok_and(|wanted| wanted.into_iter().any(|one| one == port)))
+}
+
+/// A part of the name; `^` and `$` hold it to the beginning and the end.
+fn fits_name(name: &str, pattern: &str) -> bool {
+    let pattern = pattern.strip_prefix('/').unwrap_or(pattern);
+    match (pattern.strip_prefix('^'), pattern.strip_suffix('$')) {
+        (Some(_), Some(_)) => name == pattern.trim_start_matches('^').trim_start_matches('/').trim_end_matches('$'),
+        (Some(beginning), None) => name.starts_with(beginning.trim_start_matches('/')),
+        (None, Some(end)) => name.ends_with(end),
+        (None, None) => name.contains(pattern),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn container(name: &str, created_ms: u64, state: v1::ContainerState, labels: &[(&str, &str)]) -> v1::ContainerView {
+        v1::ContainerView {
+            id: format!("{created_ms:064x}"),
+            name: name.into(),
+            image: "busybox:latest".into(),
+            created_ms,
+            state: state.into(),
+            exit_code: 3,
+            labels: labels.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+            ..Default::default()
+        }
+    }
+
+    fn names(filters: &[&str]) -> Result<String, Failure> {
+        use v1::ContainerState::{Created, Exited, Running};
+        let all = vec![
+            container("web", 3, Running, &[("tier", "front"), ("kept", "")]),
+            container("web2", 2, Exited, &[("tier", "front")]),
+            v1::ContainerView {
+                mounts: vec![v1::MountView { name: "data".into(), destination: "/data".into(), ..Default::default() }],
+                networks: vec![v1::NetworkAttachment { network: "back".into(), ..Default::default() }],
+                publications: vec![v1::PortPublication { container_port: "80/tcp".into(), ..Default::default() }],
+                ..container("db", 1, Created, &[("tier", "back")])
+            },
+        ];
+        let texts: Vec<String> = filters.iter().map(|&text| text.to_owned()).collect();
+        let found = Filter::parse(&texts, 0)?.apply(all)?;
+        Ok(found.iter().map(|container| container.name.as_str()).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn filters_choose_as_in_docker() {
+        for (filters, expected) in [
+            (&[][..], "web web2 db"),
+            (&["name=web"], "web web2"),
+            (&["name=^web$"], "web"),
+            (&["name=2$", "name=db"], "web2 db"),
+            (&["label=tier=front", "label=kept"], "web"),
+            (&["label=tier"], "web web2 db"),
+            (&["label!=tier=front"], "db"),
+            (&["label!=kept", "label=tier=front"], "web2"),
+            (&["volume=data", "network=back"], "db"),
+            (&["volume=/data"], "db"),
+            (&["publish=80"], "db"),
+            (&["publish=81-90"], ""),
+            (&["status=exited", "status=created"], "web2 db"),
+            (&["exited=3"], "web2"),
+            (&["exited=0"], ""),
+            (&["ancestor=busybox", "since=db"], "web web2"),
+            (&["before=web"], "web2 db"),
+        ] {
+            assert_eq!(names(filters).unwrap(), expected, "{filters:?}");
+        }
+        for bad in ["colour=red", "name", "exited=x", "before=nobody"] {
+            assert!(names(&[bad]).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Containers: the inspect document, the row of `ps`, and its filters.
+
+mod filter;
+mod health;
+pub mod host_config;
+pub mod ports;
+mod view;
+
+pub use filter::{Filter, Selection};
+pub use view::{is_up, object, row};

@@ -1,0 +1,7 @@
+//! Images: the inspect document, the rows of `image ls`, and its filters.
+
+mod filter;
+mod view;
+
+pub use filter::Shown;
+pub use view::{object, rows};

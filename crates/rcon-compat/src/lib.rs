@@ -1,0 +1,24 @@
+//! Docker's conventions as pure functions: inspect documents, table rows, filters, prune rules and Go templates.
+//!
+//! In: messages of `rcon-proto`, and the current time where it matters. Out: JSON with Docker's field names, selections, and
+//! [`Failure`]s. `rconctl` and the daemon share this code, so they cannot disagree.
+
+pub mod container;
+pub mod event;
+pub mod filters;
+pub mod image;
+pub mod info;
+pub mod labels;
+pub mod network;
+pub mod node;
+pub mod prune;
+pub mod template;
+pub mod text;
+pub mod volume;
+pub mod when;
+
+use rcon_types::{Failure, FailureKind};
+
+fn invalid(message: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::InvalidArgument, message)
+}
