@@ -126,9 +126,7 @@ impl HostNet {
     /// # Errors
     /// When the file cannot be removed.
     pub async fn delete_container_namespace(&self, container: ContainerId, shared: bool) -> Result<(), NetError> {
-        self.ask(|reply| worker::Command::Forget { container, shared, reply }).await?;
-        let path = self.container_namespace(container);
-        blocking(move || crate::namespace::remove(&path)).await
+        self.ask(|reply| worker::Command::Forget { container, shared, reply }).await
     }
 
     /// Addresses of containers that are gone, whose connections are still being forgotten: better given to nobody.

@@ -153,12 +153,14 @@ impl Network {
     }
 
     /// The container's namespace is about to go, or, where other containers have it too, to be theirs alone.
-    pub(crate) fn end(&mut self, container: ContainerId, shared: bool) {
+    pub(crate) fn end(&mut self, container: ContainerId, shared: bool) -> Result<(), NetError> {
         if let Err(error) = self.empty(container, shared) {
             tracing::warn!(container = %container.short(), %error, "could not take its interfaces from a container that has ended");
         }
         self.forget(container);
         self.ended.insert(container);
+        // Before the next pass, which would otherwise reopen the namespace and create its interfaces again.
+        namespace::remove(&self.directory.join(container.to_string()))
     }
 
     /// Notes whose addresses are free now, and takes interfaces away that would keep the next run from having theirs: those on a wire go with

@@ -220,8 +220,7 @@ impl Worker {
                 let _ = reply.send(desired.map_or(Ok(BTreeMap::new()), |desired| self.network.traffic(desired)));
             }
             Command::Forget { container, shared, reply } => {
-                self.network.end(container, shared);
-                let _ = reply.send(Ok(()));
+                let _ = reply.send(self.network.end(container, shared));
             }
             Command::Underlay { address, reply } => {
                 let _ = reply.send(underlay(&mut self.network.hands.host.route, address));
