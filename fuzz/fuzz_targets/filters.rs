@@ -1,0 +1,22 @@
+//! Filters and times as clients send them to the daemon, applied to objects with arbitrary names.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use rcon_compat::{container, event, image, network, node, prune};
+use rcon_proto::v1;
+
+fuzz_target!(|input: (&str, &str, u64)| {
+    let (lines, name, now_ms) = input;
+    let filters: Vec<String> = lines.lines().map(str::to_owned).collect();
+    let one = v1::ContainerView { name: name.into(), image: name.into(), exposed_ports: vec!["80/tcp".into()], ..Default::default() };
+    let _ = container::Filter::parse(&filters, now_ms).and_then(|filter| filter.apply(vec![one]));
+    let one = v1::ImageView { references: vec![name.into()], ..Default::default() };
+    let _ = image::Shown::parse(&filters, now_ms).and_then(|filter| filter.apply(vec![one]));
+    let _ = network::Filter::parse(&filters).map(|filter| filter.fits(&v1::HostNetwork { name: name.into(), ..Default::default() }));
+    let _ = event::Filter::parse(&filters).map(|filter| filter.fits(&v1::HostEvent { action: name.into(), ..Default::default() }));
+    let _ = node::Filter::parse(&filters);
+    if let Ok(request) = prune::networks(&filters, now_ms) {
+        // 0 would select everything.
+        assert_eq!(request.until_ms != 0, filters.iter().any(|filter| filter.starts_with("until=")));
+    }
+});
