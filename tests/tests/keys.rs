@@ -183,6 +183,7 @@ fn the_batch_cipher_is_switched_off_in_a_tunnel_that_runs() {
         return;
     }
     let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&config, "batch_cipher = true\n").unwrap();
     let daemon = Daemon::Rcond { arguments: vec!["--config".into(), config.path().display().to_string()] };
     let cluster = cluster_of(vec![HostOptions::default(), HostOptions { daemon, ..HostOptions::default() }]);
     std::fs::write(&config, "batch_cipher = false\n").unwrap();

@@ -15,8 +15,8 @@ use super::{Effort, Row};
 const HOSTS: [&str; 2] = ["h1", "h2"];
 /// Those of Docker's swarm, which wants the same ports as we do.
 const DOCKER_HOSTS: [&str; 2] = ["h4", "h5"];
-/// Those of the peer `ring`: ourselves without the batch cipher, which must earn its place.
-const RING_HOSTS: [&str; 2] = ["h6", "h7"];
+/// Those of the peer `batch`: rcon with the batch cipher, which is off by default.
+const BATCH_HOSTS: [&str; 2] = ["h6", "h7"];
 /// Ours, among the paths.
 const OURS: &str = "ours";
 /// What makes a veth behave like a network card.
@@ -30,14 +30,14 @@ const SECONDS: usize = 2;
 
 /// All overlays between two hosts of one fabric.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
-    let site = Site::managers_and(3, &[Another::Bare, Another::Bare, Another::WorkerWithRing, Another::WorkerWithRing])?;
+    let site = Site::managers_and(3, &[Another::Bare, Another::Bare, Another::WorkerWithBatchCipher, Another::WorkerWithBatchCipher])?;
     let ours = [Engine::ours(&site, HOSTS[0])?, Engine::ours(&site, HOSTS[1])?];
     let version = site.lab.run("h1", &["iperf3", "--version"])?.success()?;
     eprintln!("load: {}; iperf3 --client ADDRESS --time {TCP_SECONDS} --json", version.lines().next().unwrap_or_default());
     let tcp = |streams| move |site: &Site, path: &Path| path.tcp(site, effort.of(TCP_SECONDS, 1), streams);
     let udp = |bytes| move |site: &Site, path: &Path| path.udp(site, effort.of(SECONDS, 1), bytes);
     let plain = plain(&site, &ours, effort, tcp(1))?;
-    let mut encrypted = vec![Some(encrypted(&site, OURS, &ours)?), opened("ring", with_ring(&site))];
+    let mut encrypted = vec![Some(encrypted(&site, OURS, &ours)?), opened("batch", with_batch_cipher(&site))];
     encrypted.extend(over(&site, "vxlan-wireguard-go", None, WIREGUARD_GO));
     encrypted.extend(over(&site, "vxlan-boringtun", Some("boringtun"), BORINGTUN));
     encrypted.extend(over(&site, "vxlan-gotatun", Some("gotatun"), GOTATUN));
@@ -66,7 +66,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
         rows.extend(lanes.row(Figure::RoundTrip50, &format!("{id}.p50"), "ms", &format!("encrypted, ping with {when}, p50")));
         rows.extend(lanes.row(Figure::RoundTrip99, &format!("{id}.p99"), "ms", &format!("encrypted, ping with {when}, p99")));
     }
-    for host in HOSTS.into_iter().chain(RING_HOSTS) {
+    for host in HOSTS.into_iter().chain(BATCH_HOSTS) {
         site.lab.run(host, &LIKE_A_NIC)?.success().context("could not make the hosts' interfaces like a network card")?;
     }
     rows.extend(streams("overlay.enc.nic", "underlay like a network card"));
@@ -121,11 +121,11 @@ fn encrypted(site: &Site, name: &'static str, engines: &[Engine; 2]) -> anyhow::
     between(site, name, engines, name, Some("rcond tunnel"))
 }
 
-fn with_ring(site: &Site) -> anyhow::Result<Path> {
+fn with_batch_cipher(site: &Site) -> anyhow::Result<Path> {
     if !std::fs::read_to_string("/proc/cpuinfo")?.contains("avx512ifma") {
-        eprintln!("peer ring: this processor has no AVX-512 IFMA, so ours is the same: what differs is this machine's noise");
+        eprintln!("peer batch: this processor has no AVX-512 IFMA, so ours is the same: what differs is this machine's noise");
     }
-    encrypted(site, "ring", &[Engine::ours(site, RING_HOSTS[0])?, Engine::ours(site, RING_HOSTS[1])?])
+    encrypted(site, "batch", &[Engine::ours(site, BATCH_HOSTS[0])?, Engine::ours(site, BATCH_HOSTS[1])?])
 }
 
 /// From a container of one engine to one of the other.

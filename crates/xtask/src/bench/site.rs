@@ -33,8 +33,8 @@ pub struct Site {
 pub enum Another {
     /// A worker of their cluster.
     Worker,
-    /// A worker that seals packets with ring alone.
-    WorkerWithRing,
+    /// A worker that has the batch cipher turned on.
+    WorkerWithBatchCipher,
     /// A host on which nothing runs.
     Bare,
 }
@@ -43,7 +43,7 @@ impl Another {
     fn options(self) -> HostOptions {
         let daemon = match self {
             Self::Worker => Daemon::Rcond { arguments: Vec::new() },
-            Self::WorkerWithRing => Daemon::Rcond { arguments: vec!["--batch-cipher=false".to_owned()] },
+            Self::WorkerWithBatchCipher => Daemon::Rcond { arguments: vec!["--batch-cipher=true".to_owned()] },
             Self::Bare => Daemon::Nothing,
         };
         HostOptions { daemon, ..HostOptions::default() }
