@@ -12,10 +12,12 @@ fn the_doctor_reports_what_an_empty_store_sets_aside_and_the_right_store_brings_
     let cluster = Cluster::hosts(1);
     cluster.import_image("h1");
     let h1 = cluster.rconctl("h1");
-    let id = h1.run(&["run", "-d", "--name", "db", "--network", "none", "-v", "vol:/data", IMAGE, "sleep", "10000"]).unwrap();
+    let id = h1.run(&["run", "-d", "--name", "db", "-v", "vol:/data", IMAGE, "sleep", "10000"]).unwrap();
     h1.run(&["exec", "db", "sh", "-c", "echo shared > /data/file; echo own > /own"]).unwrap();
     let pid = || h1.object(&["container", "inspect", "db"]).unwrap()["State"]["Pid"].clone();
     let pid_before = pid();
+    let interface = || h1.run(&["exec", "db", "ip", "-o", "-4", "address", "show", "eth0"]).unwrap();
+    let interface_before = interface();
     let data = cluster.lab.status().unwrap().hosts[0].data_dir.clone();
     let swap_store = |content: &[u8]| {
         cluster.lab.kill("h1", None).unwrap();
@@ -36,6 +38,7 @@ fn the_doctor_reports_what_an_empty_store_sets_aside_and_the_right_store_brings_
     let directory = data.join("containers").join(&id).display().to_string();
     assert!(["`db`", "still running", &directory, "restore"].iter().all(|words| container.contains(words)), "{container}");
     assert!(volume.contains("rconctl volume create vol"), "{volume}");
+    assert!(h1.run(&["info"]).unwrap().contains("without a record are set aside (2)"));
     assert!(fs::read_to_string(cluster.lab.daemon_log("h1")).unwrap().contains(&directory));
 
     assert_eq!(h1.run(&["run", "--rm", "--network", "none", "-v", "vol:/data", IMAGE, "cat", "/data/file"]).unwrap(), "shared");
@@ -44,5 +47,6 @@ fn the_doctor_reports_what_an_empty_store_sets_aside_and_the_right_store_brings_
 
     swap_store(&current);
     assert_eq!((pid(), findings()), (pid_before, vec![]));
+    assert_eq!(interface(), interface_before, "the container kept its network");
     assert_eq!(h1.run(&["exec", "db", "cat", "/own", "/data/file"]).unwrap(), "own\nshared");
 }

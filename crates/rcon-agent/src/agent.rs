@@ -317,6 +317,6 @@ fn until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'stat
 
 /// Now and then, and first of all after a start: what belongs to no living container goes.
 async fn tidy(engine: Engine, networking: Arc<Networking>) {
-    let alive = |container: &ContainerId| engine.inspect(*container).is_ok_and(|record| record.is_alive());
+    let alive = |id: &ContainerId| engine.inspect(*id).is_ok_and(|record| record.is_alive()) || engine.is_running_without_record(*id);
     tokio::join!(networking.tidy(alive, limits::TIDY), networking.tidy_plugs(limits::TIDY));
 }

@@ -76,6 +76,11 @@ impl System {
             ..Default::default()
         };
         info.warnings.extend(self.membership.troubles().iter().map(|failure| failure.to_string().replace('\n', ";")));
+        let set_aside = self.engine.set_aside().len();
+        if set_aside > 0 {
+            info.warnings
+                .push(format!("containers, volumes or images without a record are set aside ({set_aside}): `rconctl doctor` lists them"));
+        }
         info.locked = self.membership.is_locked();
         if let Some(kept) = self.membership.kept_identity().filter(|_| info.locked) {
             info.cluster_id = kept.cluster_id.to_bytes().to_vec().into();
