@@ -79,3 +79,18 @@ fn our_own_processes_have_their_names_and_are_in_nobodys_way() {
         eventually(&format!("`{name}` runs"), || Ok(cluster.lab.run("h1", &["pgrep", "--exact", name])?.success()?));
     }
 }
+
+#[test]
+fn output_that_nobody_reads_is_no_error() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    for line in ["rconctl doctor", "rconctl doctor --format json", "rcond manual", "rconctl info", "rconctl network ls", "rconctl --help"] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let output = cluster.lab.command("h1", "sh").unwrap().args(["-c", line]).stdout(writer).stderr(Stdio::piped()).output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!stderr.contains("Broken pipe") && matches!(output.status.code(), Some(0 | 1)), "{line}: {}: {stderr}", output.status);
+    }
+}

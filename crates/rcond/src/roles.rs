@@ -159,7 +159,10 @@ pub fn doctor(arguments: Vec<OsString>) -> ExitCode {
 /// The agent's manual page, out of the grammar of its flags.
 pub fn manual() -> ExitCode {
     let page = clap_mangen::Man::new(Flags::command()).section("8");
-    finish(page.render(&mut std::io::stdout()).map_err(anyhow::Error::new))
+    match page.render(&mut std::io::stdout()) {
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
+        rendered => finish(rendered.map_err(anyhow::Error::new)),
+    }
 }
 
 /// The agent.

@@ -4,7 +4,12 @@
 mod facts;
 mod judge;
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{
+    ffi::OsString,
+    io::{self, Write},
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use clap::{Parser, ValueEnum};
 use serde_json::json;
@@ -37,20 +42,33 @@ enum Format {
 /// Looks, prints what it found, and fails where an agent cannot do its work.
 pub fn run(flags: &DoctorFlags) -> ExitCode {
     let findings = examine(&flags.config);
-    match flags.format {
-        Format::Table => findings.iter().for_each(|finding| {
-            println!("{:<8} {:<11} {}", finding.verdict, finding.subject, finding.message.replace('\n', " "));
-            if let Some(fix) = &finding.fix {
-                println!("{:<20} fix: {fix}", "");
-            }
-        }),
-        Format::Json => findings.iter().for_each(|finding| {
-            let Finding { subject, verdict, message, fix } = finding;
-            println!("{}", json!({"Subject": subject, "Verdict": verdict.to_string(), "Message": message, "Fix": fix}));
-        }),
+    // A reader that has seen enough, as `head` has, is no failure.
+    if let Err(error) = print(&findings, flags.format)
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        eprintln!("error: could not print the findings: {error}");
+        return ExitCode::FAILURE;
     }
     let unfit = findings.iter().any(|finding| finding.verdict == Verdict::Error);
     ExitCode::from(u8::from(unfit))
+}
+
+fn print(findings: &[Finding], format: Format) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    for Finding { subject, verdict, message, fix } in findings {
+        match format {
+            Format::Table => {
+                writeln!(out, "{verdict:<8} {subject:<11} {}", message.replace('\n', " "))?;
+                if let Some(fix) = fix {
+                    writeln!(out, "{:<20} fix: {fix}", "")?;
+                }
+            }
+            Format::Json => {
+                writeln!(out, "{}", json!({"Subject": subject, "Verdict": verdict.to_string(), "Message": message, "Fix": fix}))?
+            }
+        }
+    }
+    Ok(())
 }
 
 fn examine(file: &PathBuf) -> Vec<Finding> {
