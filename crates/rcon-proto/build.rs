@@ -14,7 +14,7 @@ use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 const REPLICATED: [&str; 2] = ["Txn", "StateSnapshot"];
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 11] = [
+const SECRET: [&str; 12] = [
     "Cluster",
     "JoinToken",
     "GetJoinTokenResponse",
@@ -26,6 +26,7 @@ const SECRET: [&str; 11] = [
     "SwarmInitResponse",
     "SwarmJoinRequest",
     "JoinRequest",
+    "RegistryLogin",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -36,6 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "objects",
         "state",
         "control",
+        "services",
         "session",
         "recall",
         "ca",

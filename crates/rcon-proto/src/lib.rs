@@ -12,6 +12,7 @@ pub mod mounts;
 pub mod pieces;
 pub mod ports;
 mod redacted;
+pub mod services;
 
 /// The generated messages.
 #[allow(missing_docs, clippy::all)]

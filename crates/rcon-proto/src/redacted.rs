@@ -80,6 +80,11 @@ impl fmt::Debug for v1::JoinRequest {
         f.debug_struct("JoinRequest").field("description", &self.description).finish_non_exhaustive()
     }
 }
+impl fmt::Debug for v1::RegistryLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegistryLogin").field("host", &self.host).finish_non_exhaustive()
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -104,6 +109,7 @@ mod tests {
                 v1::SwarmInitResponse { worker_token: text(), unlock_key: text(), ..Default::default() },
                 v1::SwarmJoinRequest { token: text(), ..Default::default() },
                 v1::JoinRequest { token_secret: bytes(), ..Default::default() },
+                v1::RegistryLogin { secret: text(), ..Default::default() },
             )
         );
         assert!(!shown.contains(secret), "{shown}");

@@ -149,6 +149,15 @@ pub struct NetworkKind;
 /// Marks [`EndpointId`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EndpointKind;
+/// Marks [`ServiceId`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ServiceKind;
+/// Marks [`TemplateId`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TemplateKind;
+/// Marks [`TaskId`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TaskKind;
 
 impl Kind for ClusterKind {
     const NAME: &'static str = "cluster";
@@ -162,6 +171,15 @@ impl Kind for NetworkKind {
 impl Kind for EndpointKind {
     const NAME: &'static str = "endpoint";
 }
+impl Kind for ServiceKind {
+    const NAME: &'static str = "service";
+}
+impl Kind for TemplateKind {
+    const NAME: &'static str = "template";
+}
+impl Kind for TaskKind {
+    const NAME: &'static str = "task";
+}
 
 /// Names one cluster for ever; in every certificate and every session.
 pub type ClusterId = Id<ClusterKind>;
@@ -171,6 +189,12 @@ pub type NodeId = Id<NodeKind>;
 pub type NetworkId = Id<NetworkKind>;
 /// Names one attachment of a container to a cluster-wide network.
 pub type EndpointId = Id<EndpointKind>;
+/// Names a service.
+pub type ServiceId = Id<ServiceKind>;
+/// Names what the tasks of one version of a service share.
+pub type TemplateId = Id<TemplateKind>;
+/// Names one run of a service's container.
+pub type TaskId = Id<TaskKind>;
 
 /// A container's id: 256 random bits, 64 hexadecimal digits, as Docker's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -181,6 +205,21 @@ impl ContainerId {
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
+    }
+
+    /// The id of a task's container: the task's id, then the same bytes in reverse. So a node that creates the container twice has one.
+    #[must_use]
+    pub fn of_task(task: TaskId) -> Self {
+        let mut bytes = [0; 32];
+        bytes[..16].copy_from_slice(&task.raw.to_be_bytes());
+        bytes[16..].copy_from_slice(&task.raw.to_le_bytes());
+        Self(bytes)
+    }
+
+    /// The task whose container this is, if it is one's.
+    #[must_use]
+    pub fn task(&self) -> Option<TaskId> {
+        TaskId::from_slice(&self.0[..16]).ok().filter(|task| Self::of_task(*task) == *self)
     }
 
     /// The first 12 hexadecimal digits, which is also the default hostname of the container.

@@ -15,7 +15,7 @@ pub mod size;
 
 pub use cluster::{Availability, NodeState, Role};
 pub use failure::{Failure, FailureKind};
-pub use id::{ClusterId, ContainerId, EndpointId, Id, NetworkId, NodeId, ParseIdError};
+pub use id::{ClusterId, ContainerId, EndpointId, Id, NetworkId, NodeId, ParseIdError, ServiceId, TaskId, TemplateId};
 pub use id_map::{HostIds, IdMap};
 pub use mount::{Mount, MountError, MountSource};
 pub use name::{ContainerName, NameError, NetworkName, NodeName, VolumeName};

@@ -1,0 +1,143 @@
+//! What managers, nodes and clients must derive from services and tasks in the same way: defaults, names, ids and the order of states.
+
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+use rcon_types::{EndpointId, NetworkId, NodeId, TaskId};
+
+use crate::v1::{self, TaskState};
+
+/// The feature level that brought services.
+pub const SERVICES_LEVEL: u32 = 3;
+
+/// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
+pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");
+/// The IPv4 subnet of [`INGRESS_NETWORK`].
+pub const INGRESS_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(100, 120, 0, 0), 14);
+/// The addresses of nodes in the routing mesh.
+pub const MESH_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(100, 112, 0, 0), 13);
+
+/// Default of `ServiceSpec.reschedule_after_ms`.
+pub const DEFAULT_RESCHEDULE_AFTER_MS: u64 = 15_000;
+/// Default of `TaskRestartPolicy.delay_ms`, before it doubles.
+pub const DEFAULT_RESTART_DELAY_MS: u64 = 5_000;
+/// Default of `UpdateConfig.monitor_ms`.
+pub const DEFAULT_MONITOR_MS: u64 = 5_000;
+/// Default of `UpdateConfig.deadline_ms`.
+pub const DEFAULT_UPDATE_DEADLINE_MS: u64 = 600_000;
+/// Default of `Cluster.task_history_limit`.
+pub const DEFAULT_TASK_HISTORY: u32 = 5;
+/// The most reports in one `TaskReports`.
+pub const REPORT_BATCH: usize = 500;
+
+impl TaskState {
+    /// Whether a task in this state has ended for good.
+    #[must_use]
+    pub fn is_finished(self) -> bool {
+        self >= Self::Complete
+    }
+}
+
+impl v1::ServiceMode {
+    /// Whether tasks run to completion.
+    #[must_use]
+    pub const fn is_job(self) -> bool {
+        matches!(self, Self::ReplicatedJob | Self::GlobalJob)
+    }
+
+    /// Whether each eligible node has one task.
+    #[must_use]
+    pub const fn is_global(self) -> bool {
+        matches!(self, Self::Global | Self::GlobalJob)
+    }
+}
+
+impl v1::Task {
+    /// The stored state.
+    #[must_use]
+    pub fn state(&self) -> TaskState {
+        self.status.as_ref().map_or(TaskState::Pending, v1::TaskStatus::state)
+    }
+
+    /// Whether the desired state is SHUTDOWN or REMOVE.
+    #[must_use]
+    pub fn is_meant_to_stop(&self) -> bool {
+        self.desired_state() >= TaskState::Shutdown
+    }
+
+    /// Whether it was assigned and has not finished: it holds addresses, host ports and reservations.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        (TaskState::Assigned..=TaskState::Running).contains(&self.state())
+    }
+
+    /// Whether it gets traffic.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.state() == TaskState::Running && !self.is_meant_to_stop()
+    }
+
+    /// Its node. A global task has one before it is assigned.
+    #[must_use]
+    pub fn node(&self) -> Option<NodeId> {
+        NodeId::from_slice(&self.node_id).ok()
+    }
+
+    /// SERVICE.SLOT, or SERVICE.NODE_ID in global modes.
+    #[must_use]
+    pub fn slot_name(&self, service: &str) -> String {
+        match self.node().filter(|_| self.slot == 0) {
+            Some(node) => format!("{service}.{node}"),
+            None => format!("{service}.{}", self.slot),
+        }
+    }
+
+    /// The name of the task, its container and its endpoints: the slot's name and the task's id. At most 115 characters.
+    #[must_use]
+    pub fn name(&self, service: &str) -> String {
+        let id = TaskId::from_slice(&self.id).map(|id| id.to_string()).unwrap_or_default();
+        format!("{}.{id}", self.slot_name(service))
+    }
+
+    /// Whether a status that its node reports belongs in the log, and is not there yet.
+    #[must_use]
+    pub fn needs(&self, reported: &v1::TaskStatus) -> bool {
+        let restarts = self.status.as_ref().map_or(0, |status| status.local_restarts);
+        match reported.state() {
+            _ if !self.is_active() => false,
+            TaskState::Ready => self.state() < TaskState::Ready && self.desired_state() == TaskState::Ready,
+            TaskState::Running => self.state() < TaskState::Running || reported.local_restarts > restarts,
+            state => state.is_finished() && state != TaskState::Remove,
+        }
+    }
+}
+
+impl v1::TaskSpec {
+    /// The names of its named local volumes, before templates are expanded. Volumes with another driver or with driver options are left
+    /// out: their data need not be on the node.
+    pub fn local_volumes(&self) -> impl Iterator<Item = &str> {
+        self.container.iter().flat_map(|container| &container.mounts).filter_map(|mount| match &mount.source {
+            Some(v1::mount::Source::Volume(volume))
+                if !volume.name.is_empty() && matches!(volume.driver.as_str(), "" | "local") && volume.options.is_empty() =>
+            {
+                Some(volume.name.as_str())
+            }
+            _ => None,
+        })
+    }
+}
+
+/// The id of a task's endpoint on a network.
+#[must_use]
+pub fn endpoint_id(task: TaskId, network: NetworkId) -> EndpointId {
+    EndpointId::from_bytes((u128::from_be_bytes(task.to_bytes()) ^ u128::from_be_bytes(network.to_bytes())).to_be_bytes())
+}
+
+/// The registry of an image reference, as `RegistryLogin.host` names it.
+#[must_use]
+pub fn registry_host(image: &str) -> &str {
+    match image.split_once('/') {
+        Some((host, _)) if (host.contains(['.', ':']) || host == "localhost") && host != "index.docker.io" => host,
+        _ => "docker.io",
+    }
+}
