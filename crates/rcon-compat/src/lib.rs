@@ -12,6 +12,7 @@ pub mod labels;
 pub mod network;
 pub mod node;
 pub mod prune;
+pub mod service;
 pub mod task_template;
 pub mod template;
 pub mod text;
