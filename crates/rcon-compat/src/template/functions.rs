@@ -25,6 +25,8 @@ pub fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         ("println", _) => (arguments.iter().map(text).collect::<Vec<_>>().join(" ") + "\n").into(),
         ("printf", [Value::String(format), values @ ..]) => printf(format, values)?.into(),
         ("json", [value]) => value.to_string().into(),
+        // Swarm's form, for the templates of tasks.
+        ("join", [Value::String(between), parts @ ..]) => parts.iter().map(text).collect::<Vec<_>>().join(between).into(),
         ("join", [list, Value::String(between)]) => {
             list.as_array().ok_or_else(wrong)?.iter().map(text).collect::<Vec<_>>().join(between).into()
         }

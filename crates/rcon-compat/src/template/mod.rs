@@ -30,8 +30,15 @@ impl Template {
     /// # Errors
     /// An action that is not closed, or that the language does not have.
     pub fn parse(text: &str) -> Result<Self, Failure> {
-        let text = text.replace("\\t", "\t").replace("\\n", "\n");
-        let nodes = lex::pieces(&text).and_then(parse::nodes);
+        Self::parse_verbatim(&text.replace("\\t", "\t").replace("\\n", "\n"))
+    }
+
+    /// Parses a template whose backslashes are ordinary text, such as a value in a service's specification.
+    ///
+    /// # Errors
+    /// As [`Template::parse`].
+    pub fn parse_verbatim(text: &str) -> Result<Self, Failure> {
+        let nodes = lex::pieces(text).and_then(parse::nodes);
         Ok(Self { nodes: nodes.map_err(|why| invalid(format!("the template `{text}` is not understood: {why}")))? })
     }
 

@@ -71,3 +71,9 @@ fn a_template_that_makes_no_sense_says_why() {
         assert!(said.contains(expected), "{template}: {said}");
     }
 }
+
+#[test]
+fn task_templates_keep_backslashes_and_join_their_arguments() {
+    let template = Template::parse_verbatim(r#"C:\temp\{{join "-" .Name .State.Pid}}"#).unwrap();
+    assert_eq!(template.render(&container()).unwrap(), r"C:\temp\web-7");
+}
