@@ -48,7 +48,7 @@ pub use store::{
     Removed, Step, UnindexedImage, Usage, unindexed_images,
 };
 pub use transfer::{
-    BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, RegistryError,
-    RegistrySettings, Transfers, Update,
+    BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, Reach,
+    RegistryError, RegistrySettings, Resolved, Transfers, Update,
 };
 pub use unpack::{Purpose, UnpackReport, Unpacker, unpack_main};

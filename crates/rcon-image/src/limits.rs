@@ -46,6 +46,16 @@ pub const TRUSTED_FAULTS: u32 = 3;
 pub const REGISTRY_CONNECT: Duration = Duration::from_secs(10);
 /// How long a registry may say nothing within an answer.
 pub const REGISTRY_SILENCE: Duration = Duration::from_secs(30);
+/// How long a registry may take to resolve a name that the cluster has an image for.
+pub const RESOLVE_KNOWN: Duration = Duration::from_secs(3);
+/// The same for a name that no node has.
+pub const RESOLVE_UNKNOWN: Duration = Duration::from_secs(10);
+/// How long the other nodes are searched for a name that is being resolved.
+pub const RESOLVE_PEERS: Duration = Duration::from_secs(15);
+/// How long another node may take to send a manifest, an index or a configuration.
+pub const PEER_DOCUMENT: Duration = Duration::from_secs(10);
+/// How long a registry is asked alone for a pinned image, before all nodes are searched too.
+pub const REGISTRY_HEAD_START: Duration = Duration::from_secs(2);
 
 /// How much one archive may become.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

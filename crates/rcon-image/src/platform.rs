@@ -68,6 +68,16 @@ impl Platform {
         Self::normal(&configuration.os().to_string(), &configuration.architecture().to_string(), variant)
     }
 
+    /// The platforms that an index has images for, without the attestations' `unknown/unknown`.
+    pub(crate) fn of_index(manifests: &[Descriptor]) -> Vec<Self> {
+        let named = manifests.iter().filter_map(|manifest| manifest.platform().as_ref());
+        let normal = named.map(|found| {
+            Self::normal(&found.os().to_string(), &found.architecture().to_string(), found.variant().as_deref().unwrap_or(""))
+        });
+        let distinct: std::collections::BTreeSet<Self> = normal.filter(|platform| platform.os != "unknown").collect();
+        distinct.into_iter().collect()
+    }
+
     /// Whether an image for `self` is what somebody who asks for `wanted` means.
     #[must_use]
     pub fn fits(&self, wanted: &Self) -> bool {

@@ -55,6 +55,10 @@ impl Images for ImagesService {
         reply(self.0.log_in(request.into_inner()).await)
     }
 
+    async fn resolve(&self, request: Request<v1::ResolveImageRequest>) -> Reply<v1::ResolveImageResponse> {
+        reply(self.0.resolve(request.into_inner()).await)
+    }
+
     async fn list(&self, _: Request<v1::ListImagesRequest>) -> Reply<v1::ListImagesResponse> {
         reply(self.0.list(&[]).await)
     }

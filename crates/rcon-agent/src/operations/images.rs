@@ -88,6 +88,57 @@ impl Images {
         }))
     }
 
+    /// Pins an image name to a digest and finds its platforms. An image that is found nowhere stays unpinned, with a warning.
+    pub async fn resolve(&self, asked: v1::ResolveImageRequest) -> Result<v1::ResolveImageResponse, Failure> {
+        if let Some(image) = self.by_id(&asked.image) {
+            // Other nodes fetch an image by its manifest, under any name.
+            let name = image.references.first().map_or_else(|| format!("{}:latest", image.id.short()), ToString::to_string);
+            let reference = format!("{name}@{}", image.manifest);
+            return Ok(v1::ResolveImageResponse { reference, platforms: vec![image.platform.to_string()], warning: String::new() });
+        }
+        let name: ImageName = asked.image.parse().map_err(bad_name)?;
+        let resolved = self.transfers.resolve(&name, transfers::credentials(asked.credentials).as_ref()).await;
+        let reference = match (name.digest, resolved.digest) {
+            (Some(_), _) => asked.image,
+            (None, Some(digest)) => format!("{}@{digest}", name.reference),
+            (None, None) => name.reference.to_string(),
+        };
+        let warning = resolved.registry_error.map(|error| {
+            let Failure { message, causes, .. } = error.failure();
+            let outcome =
+                if resolved.digest.is_some() { "using the cluster's copy" } else { "no node has it, so its digest is not pinned" };
+            format!("{}; {outcome}", [vec![message], causes].concat().join(": "))
+        });
+        let platforms = resolved.platforms.iter().map(ToString::to_string).collect();
+        Ok(v1::ResolveImageResponse { reference, platforms, warning: warning.unwrap_or_default() })
+    }
+
+    /// Makes sure that this node has a task's image, and returns the reference to create the container from. A missing image is fetched
+    /// from other nodes, or else from its registry. Concurrent calls for one image share one transfer. An empty `platform` is this host's.
+    pub async fn ensure(&self, image: &str, platform: &str, credentials: Option<v1::RegistryCredentials>) -> Result<String, Failure> {
+        let platform = self::platform(platform)?;
+        if self.engine.images().resolve_for(image, platform.as_ref()).is_ok() {
+            return Ok(image.to_owned());
+        }
+        let request = PullRequest {
+            name: image.parse().map_err(bad_name)?,
+            platform: platform.unwrap_or_else(Platform::host),
+            credentials: transfers::credentials(credentials),
+            cluster_first: true,
+        };
+        if self.transfers.ensure(&request).await.map_err(|error| unavailable(&request.name, &error))?.is_some() {
+            self.events.tell_of_image("pull", request.name.to_string(), &request.name);
+        }
+        Ok(image.to_owned())
+    }
+
+    /// The local image that a text names by its id, unless an image has that text as its name.
+    fn by_id(&self, text: &str) -> Option<Arc<Image>> {
+        let image = self.engine.images().resolve(text).ok()?;
+        let is_name = text.parse::<ImageName>().is_ok_and(|name| name.digest.is_some() || image.references.contains(&name.reference));
+        (!is_name).then_some(image)
+    }
+
     /// Pushes an image to its registry. Dropping the stream cancels the push.
     pub fn push(&self, asked: v1::PushImageRequest) -> Result<Messages<v1::TransferUpdate>, Failure> {
         let name: Reference = asked.image.parse().map_err(bad_name)?;
@@ -197,6 +248,20 @@ impl Images {
         let answer = tokio::task::spawn_blocking(move || question(&images)).await;
         answer.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?.map_err(|error| error.failure())
     }
+}
+
+/// Why a task's image could not be fetched, with a remedy that applies to services.
+fn unavailable(name: &ImageName, error: &rcon_image::ImageError) -> Failure {
+    let failure = error.failure();
+    if !matches!(error, rcon_image::ImageError::Pull { .. }) {
+        return failure;
+    }
+    let hint = if failure.kind == FailureKind::PermissionDenied {
+        "check the name; for a private image, run `rconctl login` and then `rconctl service update --with-registry-auth`"
+    } else {
+        "check the name and the tag, or put the image on any node with `rconctl image load` or `rconctl image import`"
+    };
+    failure.during(format!("no node has image `{name}`")).hint(hint)
 }
 
 fn bad_name(error: rcon_image::ReferenceError) -> Failure {

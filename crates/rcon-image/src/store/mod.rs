@@ -252,7 +252,8 @@ impl ImageStore {
 fn find(images: &BTreeMap<ImageId, Arc<Image>>, text: &str) -> Result<(Arc<Image>, Option<Reference>), ImageError> {
     if let Ok(name) = text.parse::<ImageName>() {
         let found = images.values().find(|image| match &name.digest {
-            Some(digest) => image.has_digest(name.reference.repository(), digest),
+            // An image that no registry has is pinned by its manifest, and may have lost its name since.
+            Some(digest) => image.has_digest(name.reference.repository(), digest) || image.manifest == *digest,
             None => image.references.contains(&name.reference),
         });
         if let Some(image) = found {

@@ -178,6 +178,8 @@ impl ImageStore {
         used_layers.extend(keep);
         for image in images.values() {
             used_blobs.extend([image.id, image.manifest]);
+            // Indexes: other nodes need them to verify a pinned name.
+            used_blobs.extend(image.digests.iter().map(|known| known.digest));
             used_blobs.extend(blobs(&read_manifest(&self.content, &image.manifest)?));
             used_layers.extend(&image.layers);
         }

@@ -3,7 +3,9 @@
 //! Whoever asks for a blob that is on its way waits for it; a transfer that broke off goes on where it ended; nothing is seen of an image
 //! before all of it is here and has the digests that its name promises.
 
+mod documents;
 mod endpoint;
+mod ensure;
 mod fetch;
 mod peers;
 mod progress;
@@ -11,6 +13,7 @@ mod pull;
 mod push;
 mod registry;
 mod registry_error;
+mod resolve;
 mod sink;
 
 use std::{
@@ -22,12 +25,13 @@ use std::{
 use tokio::sync::{Mutex, Semaphore};
 
 pub use endpoint::RegistrySettings;
-pub use peers::{Duties, Duty, Offer, PeerImage, Peers};
+pub use peers::{Duties, Duty, Offer, PeerImage, Peers, Reach};
 pub use progress::{Part, PartStep, Progress, Update};
 pub use pull::{PullRequest, Pulled};
 pub use push::Pushed;
 pub use registry::BlobStream;
 pub use registry_error::RegistryError;
+pub use resolve::Resolved;
 
 use crate::{
     error::ImageError, limits::TRANSFERS, reference::ReferenceError, repository::Repository, store::ImageStore,
@@ -65,6 +69,8 @@ struct Inner {
     fetching: Turns<Mutex<()>>,
     /// Blobs being written: an abandoned transfer may still be at its last bytes when the next one begins.
     writing: Turns<std::sync::Mutex<()>>,
+    /// Calls of [`Transfers::ensure`] in progress, by a hash of their request.
+    ensuring: Turns<ensure::SharedPull>,
     /// Other nodes that are asked before registries.
     peers: OnceLock<Arc<dyn Peers>>,
     duties: Duties,
@@ -85,6 +91,7 @@ impl Transfers {
                 settings,
                 fetching: Turns::default(),
                 writing: Turns::default(),
+                ensuring: Turns::default(),
                 peers: OnceLock::new(),
                 duties: Duties::default(),
                 transfers: Semaphore::new(TRANSFERS),

@@ -19,10 +19,22 @@ use crate::{
 /// The other nodes of a cluster. They need not be trusted: all that comes is checked against its digest.
 pub trait Peers: Send + Sync + 'static {
     /// The image that a name means on other nodes; none where nobody has it.
-    fn image<'a>(&'a self, name: &'a ImageName, platform: &'a Platform) -> BoxFuture<'a, Option<PeerImage>>;
+    fn image<'a>(&'a self, name: &'a ImageName, platform: Option<&'a Platform>, reach: Reach) -> BoxFuture<'a, Option<PeerImage>>;
+
+    /// A blob that another node has now.
+    fn stored_blob(&self, digest: Digest) -> BoxFuture<'_, Option<BlobStream>>;
 
     /// A blob from an offset on, or the task to bring it into the cluster.
     fn blob(&self, digest: Digest, offset: u64) -> BoxFuture<'_, Offer>;
+}
+
+/// How many nodes are asked for an image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// A bounded number of those most likely to have it.
+    Few,
+    /// Those first, then the others in batches until one has it.
+    All,
 }
 
 /// An image that another node has.

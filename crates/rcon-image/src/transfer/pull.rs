@@ -1,24 +1,28 @@
 //! An image from a registry.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
-use oci_client::RegistryOperation;
+use futures::{
+    StreamExt, TryStreamExt,
+    future::{self, Either},
+    stream,
+};
 use oci_spec::image::{ImageIndex, ImageManifest};
+use tokio::time::timeout;
 
 use crate::{
     digest::Digest,
     documents::{LayerPlan, blobs, layer_plans, parse, parse_digest, read_configuration},
     error::ImageError,
     image::Image,
-    limits::DOCUMENT_BYTES,
+    limits::{DOCUMENT_BYTES, REGISTRY_HEAD_START},
     pins::Pins,
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
     store::{Names, is_index, platforms},
     transfer::{
-        Credentials, Inner, PartStep, Progress, RegistryError, Transfers, blocking,
+        Credentials, Inner, PartStep, Progress, Reach, Transfers, blocking,
         fetch::Wanted,
         registry::{Registry, Which},
     },
@@ -56,6 +60,8 @@ struct Found {
     /// What the name means.
     digest: Digest,
     manifest: Bytes,
+    /// The index that `digest` names, if it names one. It is stored, so that other nodes can verify the digest without the registry.
+    index: Option<Bytes>,
     /// Where registries have it.
     digests: Vec<RepositoryDigest>,
 }
@@ -101,24 +107,48 @@ impl Transfers {
 impl Inner {
     /// Finds out what a name means.
     async fn find(&self, pins: &Arc<Pins>, request: &PullRequest) -> Result<Found, ImageError> {
+        if request.cluster_first && request.name.digest.is_some() {
+            return self.find_pinned(pins, request).await;
+        }
         if request.cluster_first
-            && let Some(found) = self.find_on_nodes(pins, request).await
+            && let Some(found) = self.find_on_nodes(pins, request, Reach::All).await
         {
             return Ok(found);
         }
         match self.find_at_registries(request).await {
-            Err(error @ ImageError::Pull { .. }) if !request.cluster_first => self.find_on_nodes(pins, request).await.ok_or(error),
+            Err(error @ ImageError::Pull { .. }) if !request.cluster_first => {
+                self.find_on_nodes(pins, request, Reach::All).await.ok_or(error)
+            }
             other => other,
         }
     }
 
-    /// Asks other nodes for a name's manifest.
-    async fn find_on_nodes(&self, pins: &Arc<Pins>, request: &PullRequest) -> Option<Found> {
-        let image = self.peers.get()?.image(&request.name, &request.platform).await?;
-        // A node is believed no more than a registry: a digest means this manifest, or is asked for where its index is.
-        if request.name.digest.is_some_and(|wanted| wanted != image.manifest) {
-            return None;
+    /// Finds a pinned image, which is the same everywhere. All nodes are asked only if the registry fails or is slow: every node of a
+    /// service does this at once.
+    async fn find_pinned(&self, pins: &Arc<Pins>, request: &PullRequest) -> Result<Found, ImageError> {
+        if let Some(found) = self.find_on_nodes(pins, request, Reach::Few).await {
+            return Ok(found);
         }
+        let mut from_registry = pin!(self.find_at_registries(request));
+        match timeout(REGISTRY_HEAD_START, &mut from_registry).await {
+            Ok(Ok(found)) => Ok(found),
+            Ok(Err(error)) => self.find_on_nodes(pins, request, Reach::All).await.ok_or(error),
+            Err(_) => match future::select(from_registry, pin!(self.find_on_nodes(pins, request, Reach::All))).await {
+                Either::Left((Ok(found), _)) | Either::Right((Some(found), _)) => Ok(found),
+                Either::Left((Err(error), from_nodes)) => from_nodes.await.ok_or(error),
+                Either::Right((None, from_registry)) => from_registry.await,
+            },
+        }
+    }
+
+    /// Asks other nodes for a name's manifest.
+    async fn find_on_nodes(&self, pins: &Arc<Pins>, request: &PullRequest, reach: Reach) -> Option<Found> {
+        let image = self.peers.get()?.image(&request.name, Some(&request.platform), reach).await?;
+        // A node is believed no more than a registry: a digest means this manifest, or an index that lists it.
+        let index = match request.name.digest.filter(|wanted| *wanted != image.manifest) {
+            Some(digest) => Some(self.cluster_document(digest).await.filter(|index| lists(index, &image.manifest))?),
+            None => None,
+        };
         let wanted = Wanted { digest: image.manifest, bytes: image.manifest_bytes };
         if wanted.bytes > DOCUMENT_BYTES {
             return None;
@@ -130,7 +160,10 @@ impl Inner {
             Err(error) => Err(error),
         };
         match read {
-            Ok(manifest) => Some(Found { registry: None, digest: wanted.digest, manifest: manifest.into(), digests: image.digests }),
+            Ok(manifest) => {
+                let digest = request.name.digest.unwrap_or(wanted.digest);
+                Some(Found { registry: None, digest, manifest: manifest.into(), index, digests: image.digests })
+            }
             Err(error) => {
                 tracing::warn!(image = %request.name, %error, "a node has an image but does not give it");
                 None
@@ -141,32 +174,11 @@ impl Inner {
     /// Asks the registries for a name's manifest, one after the other.
     async fn find_at_registries(&self, request: &PullRequest) -> Result<Found, ImageError> {
         let PullRequest { name, platform, credentials, .. } = request;
-        let repository = name.reference.repository();
-        let which = name.digest.as_ref().map_or(Which::Tag(name.reference.tag()), Which::Digest);
-        let mut first = None;
-        for registry in self.registries(repository, credentials.as_ref())? {
-            let asked = async {
-                registry.authenticate(RegistryOperation::Pull).await?;
-                registry.manifest(&which).await
-            };
-            match asked.await {
-                Ok((bytes, digest)) => {
-                    let manifest = select(&registry, name, platform, bytes).await?;
-                    let digests = vec![RepositoryDigest { repository: repository.clone(), digest }];
-                    return Ok(Found { registry: Some(registry), digest, manifest, digests });
-                }
-                Err(error) => {
-                    tracing::debug!(?registry, %error, "a registry did not give a manifest");
-                    // What the registry itself says counts more than a mirror, and an answer more than none.
-                    let counts = !registry.endpoint().mirror && first.as_ref().is_none_or(RegistryError::is_passing);
-                    if counts || first.is_none() {
-                        first = Some(error);
-                    }
-                }
-            }
-        }
-        let error = first.unwrap_or_else(|| RegistryError::Unreachable("it has no address".into()));
-        Err(ImageError::Pull { image: name.to_string(), host: repository.host().to_owned(), source: error })
+        let (registry, document, digest) = self.named_document(name, credentials.as_ref()).await?;
+        let index = is_index(&document).then(|| document.clone());
+        let manifest = select(&registry, name, platform, document).await?;
+        let digests = vec![RepositoryDigest { repository: name.reference.repository().clone(), digest }];
+        Ok(Found { registry: Some(registry), digest, manifest, index, digests })
     }
 
     /// Fetches all blobs of a manifest, a few at a time, and unpacks each layer as soon as it is here. Returns the manifest's digest.
@@ -178,9 +190,10 @@ impl Inner {
             return Err(ImageError::Archive(format!("the manifest {digest} does not describe an image")));
         }
         self.fetch(pins, found.registry.as_ref(), configuration, &Progress::default()).await?;
-        let (store, ours, bytes) = (self.store.clone(), pins.clone(), found.manifest.clone());
+        let (store, ours, bytes, index) = (self.store.clone(), pins.clone(), found.manifest.clone(), found.index.clone());
         let layers = blocking(move || {
             store.put(&ours, &bytes)?;
+            index.map(|index| store.put(&ours, &index)).transpose()?;
             layer_plans(&manifest, &read_configuration(store.content(), &configuration.digest)?)
         })
         .await?;
@@ -209,6 +222,13 @@ impl Inner {
         progress.part(layer.blob, if existed { PartStep::Exists } else { PartStep::Complete }, layer.blob_bytes).await;
         Ok(())
     }
+}
+
+/// Whether a document is an index with this manifest.
+fn lists(index: &[u8], manifest: &Digest) -> bool {
+    let entries =
+        |index: ImageIndex| index.manifests().iter().any(|entry| parse_digest(entry.digest()).is_ok_and(|digest| digest == *manifest));
+    parse(index, String::new).is_ok_and(entries)
 }
 
 /// The manifest for a platform, where a document is an index.

@@ -8,14 +8,18 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use rcon_identity::Identity;
-use rcon_image::{BlobStream, Digest, Duties, ImageName, Offer, PeerImage, Platform};
+use rcon_image::{BlobStream, Digest, Duties, ImageName, Offer, PeerImage, Platform, Reach};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{Channel, tonic::Response, v1::blobs_client::BlobsClient};
 use rcon_types::{Failure, NodeId};
 use tracing::debug;
 
-use super::{claims::in_charge, service::BlobsService};
-use crate::{cluster::members::Member, peers::client::Peers};
+use super::{
+    candidates::{self, Sources},
+    claims::in_charge,
+    service::BlobsService,
+};
+use crate::{cluster::members::Member, limits::PEER_FAN_OUT, peers::client::Peers, session::ledger::Ledger};
 
 /// How long a node may take to say whether it has something.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -23,6 +27,8 @@ const ANSWER: Duration = Duration::from_secs(2);
 const REST: Duration = Duration::from_secs(30);
 /// How often somebody who should bring a blob may turn out not to, before this node does it.
 const TURNS: usize = 4;
+/// Of the nodes that report an image, how many are asked for its blobs.
+const SOURCES_PER_IMAGE: usize = 3;
 
 /// The other nodes, as [`rcon_image::Peers`].
 pub struct ClusterImages {
@@ -31,6 +37,9 @@ pub struct ClusterImages {
     service: BlobsService,
     duties: Duties,
     silent: Mutex<HashMap<NodeId, Instant>>,
+    sources: Mutex<Sources>,
+    /// Names the managers.
+    ledger: Option<Arc<Ledger>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -41,7 +50,22 @@ impl ClusterImages {
     /// The images of whatever cluster this host is in.
     #[must_use]
     pub fn new(peers: Peers, service: BlobsService, duties: Duties) -> Self {
-        Self { peers, service, duties, silent: Mutex::default() }
+        Self { peers, service, duties, silent: Mutex::default(), sources: Mutex::default(), ledger: None }
+    }
+
+    /// Always asks the managers too: images are usually imported or loaded there.
+    #[must_use]
+    pub fn with_managers(self, ledger: Arc<Ledger>) -> Self {
+        Self { ledger: Some(ledger), ..self }
+    }
+
+    /// Splits members into those that are asked first for `key` and the rest.
+    fn candidates(&self, key: &str, members: Vec<Member>) -> (Vec<Member>, Vec<Member>) {
+        let mut preferred: Vec<NodeId> = lock(&self.sources).nodes().collect();
+        if let Some(ledger) = &self.ledger {
+            preferred.extend(ledger.current().managers.iter().filter_map(|manager| NodeId::from_slice(&manager.node_id).ok()));
+        }
+        candidates::split(key, members, &preferred, |member| member.id)
     }
 
     /// Those who may answer, and this node.
@@ -66,7 +90,8 @@ impl ClusterImages {
     async fn holders(&self, others: &[Member], digest: &Digest) -> Vec<Member> {
         let wanted = &v1::BlobReference { digest: digest.to_bytes().to_vec().into() };
         let has = |channel: Channel| async move { BlobsClient::new(channel).has(wanted.clone()).await };
-        let answers = self.peers.call_all(others.to_vec(), ANSWER, has).await;
+        let (asked, _) = self.candidates(&digest.to_string(), others.to_vec());
+        let answers = self.peers.call_all(asked, ANSWER, has).await;
         answers.into_iter().filter_map(|(member, result)| self.answered(&member, result)?.has.then_some(member)).collect()
     }
 
@@ -81,6 +106,17 @@ impl ClusterImages {
                 None
             }
         }
+    }
+
+    /// A blob from a node that has it now.
+    async fn get_stored(&self, others: &[Member], digest: Digest, offset: u64) -> Option<BlobStream> {
+        for member in self.holders(others, &digest).await {
+            let asked = v1::GetBlobRequest { digest: digest.to_bytes().to_vec().into(), offset, wait: false };
+            if let Some(stream) = self.get(&member, asked).await {
+                return Some(stream);
+            }
+        }
+        None
     }
 
     /// Who is to bring a blob from its registry.
@@ -101,20 +137,18 @@ impl ClusterImages {
 
     async fn find_blob(&self, digest: Digest, offset: u64) -> Offer {
         let mut instead_of = None;
-        let asked = |wait| v1::GetBlobRequest { digest: digest.to_bytes().to_vec().into(), offset, wait };
+        let when_there = v1::GetBlobRequest { digest: digest.to_bytes().to_vec().into(), offset, wait: true };
         for _ in 0..TURNS {
             let Some((own, others)) = self.others().await else { break };
-            for member in self.holders(&others, &digest).await {
-                if let Some(stream) = self.get(&member, asked(false)).await {
-                    return Offer::Stream(stream);
-                }
+            if let Some(stream) = self.get_stored(&others, digest, offset).await {
+                return Offer::Stream(stream);
             }
             // Taken before the claim is known to others, so that whoever is sent here finds somebody to wait for.
             let duty = self.duties.take(digest);
             let holder = self.claim(&own, &others, &digest, instead_of).await;
             let Some(member) = others.iter().find(|member| member.id == holder) else { return Offer::Nobody(duty) };
             drop(duty);
-            if let Some(stream) = self.get(member, asked(true)).await {
+            if let Some(stream) = self.get(member, when_there.clone()).await {
                 return Offer::Stream(stream);
             }
             instead_of = Some(holder);
@@ -122,14 +156,35 @@ impl ClusterImages {
         Offer::Nobody(self.duties.take(digest))
     }
 
-    async fn find_image(&self, name: &ImageName, platform: &Platform) -> Option<PeerImage> {
-        let (_, others) = self.others().await?;
-        let wanted = &v1::FindImageRequest { image: name.canonical(), platform: platform.to_string() };
+    async fn find_image(&self, name: &ImageName, platform: Option<&Platform>, reach: Reach) -> Option<PeerImage> {
+        let (own, others) = self.others().await?;
+        let wanted = v1::FindImageRequest { image: name.canonical(), platform: platform.map(ToString::to_string).unwrap_or_default() };
+        let (first, mut rest) = self.candidates(&wanted.image, others);
+        let found = self.ask_for_image(first, &wanted).await;
+        if found.is_some() || reach == Reach::Few {
+            return found;
+        }
+        // Each node searches in an order of its own, so that the copies that others have fetched meanwhile share the load.
+        candidates::rank(&own.node_id().to_string(), &mut rest, |member| member.id);
+        for batch in rest.chunks(PEER_FAN_OUT) {
+            if let Some(found) = self.ask_for_image(batch.to_vec(), &wanted).await {
+                return Some(found);
+            }
+        }
+        None
+    }
+
+    /// Asks some nodes for an image, and remembers those that have it as sources of its blobs.
+    async fn ask_for_image(&self, members: Vec<Member>, wanted: &v1::FindImageRequest) -> Option<PeerImage> {
         let find = |channel: Channel| async move { BlobsClient::new(channel).find_image(wanted.clone()).await };
-        let answers = self.peers.call_all(others, ANSWER, find).await;
-        let found = answers.into_iter().filter_map(|(member, result)| self.answered(&member, result));
+        let answers = self.peers.call_all(members, ANSWER, find).await;
+        let found = answers.into_iter().filter_map(|(member, result)| Some((member.id, self.answered(&member, result)?)));
+        let found: Vec<_> = found.filter(|(_, found)| !found.manifest.is_empty()).collect();
         // Where nodes disagree on a name, the newest image is meant.
-        let newest = found.filter(|found| !found.manifest.is_empty()).max_by_key(|found| (found.created_ms, found.manifest.clone()))?;
+        let newest = found.iter().map(|(_, found)| found).max_by_key(|found| (found.created_ms, &found.manifest))?;
+        for (node, _) in found.iter().filter(|(_, found)| found.manifest == newest.manifest).take(SOURCES_PER_IMAGE) {
+            lock(&self.sources).add(*node);
+        }
         Some(PeerImage {
             manifest: Digest::from_bytes(newest.manifest[..].try_into().ok()?),
             manifest_bytes: newest.manifest_bytes,
@@ -139,8 +194,12 @@ impl ClusterImages {
 }
 
 impl rcon_image::Peers for ClusterImages {
-    fn image<'a>(&'a self, name: &'a ImageName, platform: &'a Platform) -> BoxFuture<'a, Option<PeerImage>> {
-        self.find_image(name, platform).boxed()
+    fn image<'a>(&'a self, name: &'a ImageName, platform: Option<&'a Platform>, reach: Reach) -> BoxFuture<'a, Option<PeerImage>> {
+        self.find_image(name, platform, reach).boxed()
+    }
+
+    fn stored_blob(&self, digest: Digest) -> BoxFuture<'_, Option<BlobStream>> {
+        async move { self.get_stored(&self.others().await?.1, digest, 0).await }.boxed()
     }
 
     fn blob(&self, digest: Digest, offset: u64) -> BoxFuture<'_, Offer> {
