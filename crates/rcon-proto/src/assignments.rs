@@ -4,11 +4,14 @@
 //! [`apply_delta`] to the set in its ledger. In flow two sets, or a set and a delta; out flows a delta, or the new set. Both sides
 //! keep their sets in the order of [`sort`], so that equal sets are equal messages. Nothing here knows the replicated state.
 
+mod list;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use thiserror::Error;
 
+pub use self::list::{Keyed, difference};
 use crate::v1;
 
 /// Why a delta does not fit the set that the node has. The remedy is always the same: ask for a full set.
@@ -51,6 +54,11 @@ pub fn sort(set: &mut v1::Assignments) {
     }
     set.peers.sort_by(|a, b| a.node_id.cmp(&b.node_id));
     set.managers.sort_by(|a, b| a.node_id.cmp(&b.node_id));
+    list::sort(&mut set.tasks);
+    list::sort(&mut set.templates);
+    list::sort(&mut set.service_addresses);
+    list::sort(&mut set.mesh_services);
+    list::sort(&mut set.mesh_peers);
 }
 
 /// The change that leads from `old` to `new`, two sets of the same node and epoch.
@@ -71,6 +79,12 @@ pub fn delta(old: &v1::Assignments, new: &v1::Assignments) -> v1::AssignmentsDel
     peers(old, new, &mut out);
     networks(old, new, &mut out);
     endpoints(old, new, &mut out);
+    (out.tasks, out.removed_tasks) = difference(&old.tasks, &new.tasks);
+    (out.templates, out.removed_templates) = difference(&old.templates, &new.templates);
+    (out.service_addresses, out.removed_service_addresses) = difference(&old.service_addresses, &new.service_addresses);
+    (out.mesh_services, out.removed_mesh_services) = difference(&old.mesh_services, &new.mesh_services);
+    (out.mesh_peers, out.removed_mesh_peers) = difference(&old.mesh_peers, &new.mesh_peers);
+    out.mesh_mtu = Some(new.mesh_mtu).filter(|mtu| *mtu != old.mesh_mtu);
     out
 }
 
@@ -119,6 +133,12 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
         networks.get_mut(&mtu.network_id).ok_or(Refused::UnknownNetwork)?.mtu = mtu.mtu;
     }
     set.networks = networks.into_values().collect();
+    list::apply(&mut set.tasks, delta.tasks, delta.removed_tasks);
+    list::apply(&mut set.templates, delta.templates, delta.removed_templates);
+    list::apply(&mut set.service_addresses, delta.service_addresses, delta.removed_service_addresses);
+    list::apply(&mut set.mesh_services, delta.mesh_services, delta.removed_mesh_services);
+    list::apply(&mut set.mesh_peers, delta.mesh_peers, delta.removed_mesh_peers);
+    set.mesh_mtu = delta.mesh_mtu.unwrap_or(set.mesh_mtu);
     sort(&mut set);
     Ok(set)
 }
@@ -213,6 +233,15 @@ mod tests {
                 }).collect(),
                 peers: peers.iter().map(|(number, version)| peer(*number, *version)).collect(),
                 managers: managers.iter().map(|(n, a)| v1::ManagerAddress { node_id: id(*n), address: a.to_string() }).collect(),
+                tasks: endpoints.iter().map(|(n, (_, v))| v1::Task { id: id(*n), version: u64::from(*v), ..Default::default() }).collect(),
+                templates: managers.iter().map(|(n, v)| v1::Template { id: id(*n), version: u64::from(*v), ..Default::default() }).collect(),
+                service_addresses: endpoints.iter().map(|(service, (network, name))| v1::ServiceAddress {
+                    service_id: id(*service), network_id: id(*network), name: name.to_string(), ..Default::default()
+                }).collect(),
+                mesh_services: peers.iter().map(|(n, v)| v1::MeshService { service_id: id(*n), ipv6: *v > 0, ..Default::default() }).collect(),
+                mesh_peers: managers.iter().map(|(number, version)| peer(*number, *version)).collect(),
+                mesh_mtu: own.try_into().unwrap(),
+                feature_level: 3,
             };
             sort(&mut set);
             set

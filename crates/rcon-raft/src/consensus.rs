@@ -205,6 +205,12 @@ impl Consensus {
         self.manager.context.applied.mailboxes.subscribe(node)
     }
 
+    /// Told of every change. Subscribe first, then read the state.
+    #[must_use]
+    pub fn subscribe_to_all(&self) -> Mailbox {
+        self.manager.context.applied.mailboxes.subscribe_to_all()
+    }
+
     /// The revision of [`Consensus::state`], as it moves.
     #[must_use]
     pub fn revision(&self) -> watch::Receiver<Revision> {

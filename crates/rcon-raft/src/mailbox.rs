@@ -9,12 +9,14 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
-use rcon_state::{Dirty, ObjectKey, State};
+use rcon_state::{Audience, Dirty, ObjectKey, State};
 use rcon_types::NodeId;
 use tokio::sync::Notify;
 
 /// The most keys that a mailbox remembers; beyond that it only knows that much has changed.
 const MAX_KEYS: usize = 1_024;
+/// The same for a mailbox that is told of everything.
+const MAX_KEYS_OF_ALL: usize = 65_536;
 
 /// What changed for a node since it last looked.
 #[derive(Debug, Clone)]
@@ -34,8 +36,9 @@ pub struct Mailbox {
     delivered: Arc<Mutex<State>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Slot {
+    max_keys: usize,
     pending: Mutex<Option<Changes>>,
     arrived: Notify,
 }
@@ -44,6 +47,8 @@ struct Slot {
 #[derive(Debug, Default)]
 pub(crate) struct Mailboxes {
     slots: Mutex<BTreeMap<NodeId, Vec<Weak<Slot>>>>,
+    /// Those that are told of every change.
+    of_all: Mutex<Vec<Weak<Slot>>>,
     /// All that changed up to here has been delivered.
     delivered: Arc<Mutex<State>>,
 }
@@ -86,6 +91,10 @@ impl Mailbox {
 }
 
 impl Slot {
+    fn new(max_keys: usize) -> Arc<Self> {
+        Arc::new(Self { max_keys, pending: Mutex::default(), arrived: Notify::new() })
+    }
+
     fn put(&self, state: &State, keys: Option<&BTreeSet<ObjectKey>>) {
         {
             let mut pending = lock(&self.pending);
@@ -96,7 +105,7 @@ impl Slot {
                 Some(_) => {}
                 None => changes.everything = true,
             }
-            changes.everything |= changes.keys.len() > MAX_KEYS;
+            changes.everything |= changes.keys.len() > self.max_keys;
             if changes.everything {
                 changes.keys.clear();
             }
@@ -108,7 +117,7 @@ impl Slot {
 impl Mailboxes {
     /// A new mailbox for a node. It is empty: subscribe first, then read the state.
     pub(crate) fn subscribe(&self, node: NodeId) -> Mailbox {
-        let slot = Arc::new(Slot::default());
+        let slot = Slot::new(MAX_KEYS);
         let mut slots = lock(&self.slots);
         let list = slots.entry(node).or_default();
         list.retain(|weak| weak.strong_count() > 0);
@@ -116,15 +125,34 @@ impl Mailboxes {
         Mailbox { slot, delivered: Arc::clone(&self.delivered) }
     }
 
+    /// A new mailbox that is told of every change, whomever it concerns.
+    pub(crate) fn subscribe_to_all(&self) -> Mailbox {
+        let slot = Slot::new(MAX_KEYS_OF_ALL);
+        lock(&self.of_all).push(Arc::downgrade(&slot));
+        Mailbox { slot, delivered: Arc::clone(&self.delivered) }
+    }
+
     /// Tells the nodes that the applied entries interest. `state` is that after all of them, and each node is told at once of all that
     /// interests it: whoever has the state has the changes.
     pub(crate) fn deliver(&self, state: &State, entries: &[Dirty]) {
         let mut slots = lock(&self.slots);
-        let everyone: BTreeSet<ObjectKey> = entries.iter().filter(|dirty| dirty.everyone).flat_map(|dirty| &dirty.keys).copied().collect();
+        let mut everyone: BTreeSet<ObjectKey> = BTreeSet::new();
+        for dirty in entries {
+            everyone.extend(dirty.unaddressed().filter(|_| dirty.everyone));
+            everyone.extend(dirty.addressed.iter().filter(|(_, audience)| **audience == Audience::Everyone).map(|(key, _)| *key));
+        }
         let mut some: BTreeMap<NodeId, BTreeSet<ObjectKey>> = BTreeMap::new();
-        for dirty in entries.iter().filter(|dirty| !dirty.everyone && !dirty.is_empty()) {
-            for node in dirty.nodes.iter().filter(|node| slots.contains_key(node)) {
-                some.entry(*node).or_insert_with(|| everyone.clone()).extend(&dirty.keys);
+        for dirty in entries {
+            let shared: Vec<ObjectKey> = dirty.unaddressed().filter(|_| !dirty.everyone).collect();
+            for node in dirty.nodes.iter().filter(|node| !shared.is_empty() && slots.contains_key(node)) {
+                some.entry(*node).or_insert_with(|| everyone.clone()).extend(&shared);
+            }
+            for (key, audience) in &dirty.addressed {
+                if let Audience::Node(node) = audience
+                    && slots.contains_key(node)
+                {
+                    some.entry(*node).or_insert_with(|| everyone.clone()).insert(*key);
+                }
             }
         }
         if everyone.is_empty() {
@@ -137,12 +165,18 @@ impl Mailboxes {
             slots.retain(|node, list| put_all(list, state, Some(some.get(node).unwrap_or(&everyone))));
         }
         drop(slots);
+        let mut of_all = lock(&self.of_all);
+        if !of_all.is_empty() && entries.iter().any(|dirty| !dirty.is_empty()) {
+            put_all(&mut of_all, state, Some(&entries.iter().flat_map(|dirty| &dirty.keys).copied().collect()));
+        }
+        drop(of_all);
         advance(&mut lock(&self.delivered), state);
     }
 
     /// Tells everybody that the whole state was replaced.
     pub(crate) fn deliver_everything(&self, state: &State) {
         lock(&self.slots).retain(|_, list| put_all(list, state, None));
+        put_all(&mut lock(&self.of_all), state, None);
         advance(&mut lock(&self.delivered), state);
     }
 }
@@ -173,7 +207,7 @@ mod tests {
     async fn only_interested_nodes_are_told_and_changes_add_up() {
         let boxes = Mailboxes::default();
         let (one, two) = (boxes.subscribe(node(1)), boxes.subscribe(node(2)));
-        let dirty = |n: u8| Dirty { everyone: false, nodes: [node(1)].into(), keys: [ObjectKey::Node(node(n))].into() };
+        let dirty = |n: u8| Dirty { everyone: false, nodes: [node(1)].into(), keys: [ObjectKey::Node(node(n))].into(), ..Dirty::default() };
         boxes.deliver(&at(5), &[dirty(7)]);
         boxes.deliver(&at(8), &[dirty(8), dirty(9)]);
         one.changed().await;
@@ -187,10 +221,23 @@ mod tests {
     }
 
     #[test]
+    fn an_addressed_key_reaches_its_audience_alone_and_the_leader_gets_every_key() {
+        let boxes = Mailboxes::default();
+        let (one, two, all) = (boxes.subscribe(node(1)), boxes.subscribe(node(2)), boxes.subscribe_to_all());
+        let key = |n: u8| ObjectKey::Node(node(n));
+        let addressed = [(key(7), Audience::Node(node(2))), (key(8), Audience::Everyone), (key(9), Audience::Nobody)].into();
+        boxes.deliver(&at(5), &[Dirty { everyone: false, nodes: [node(1)].into(), keys: [6, 7, 8, 9].map(key).into(), addressed }]);
+        assert_eq!(one.take().unwrap().keys, [6, 8].map(key).into());
+        assert_eq!(two.take().unwrap().keys, [7, 8].map(key).into());
+        assert_eq!(all.take().unwrap().keys, [6, 7, 8, 9].map(key).into());
+    }
+
+    #[test]
     fn a_change_for_everyone_comes_with_what_interests_some() {
         let boxes = Mailboxes::default();
         let (one, two) = (boxes.subscribe(node(1)), boxes.subscribe(node(2)));
-        let dirty = |everyone, n: u8| Dirty { everyone, nodes: [node(1)].into(), keys: [ObjectKey::Node(node(n))].into() };
+        let dirty =
+            |everyone, n: u8| Dirty { everyone, nodes: [node(1)].into(), keys: [ObjectKey::Node(node(n))].into(), ..Dirty::default() };
         boxes.deliver(&at(5), &[dirty(false, 7), dirty(true, 8)]);
         assert_eq!(one.take().unwrap().keys, [7, 8].map(|n| ObjectKey::Node(node(n))).into());
         assert_eq!(two.take().unwrap().keys, [ObjectKey::Node(node(8))].into());
@@ -200,7 +247,7 @@ mod tests {
     fn nobody_is_led_back_by_a_log_that_is_replayed() {
         let boxes = Mailboxes::default();
         let mailbox = boxes.subscribe(node(1));
-        let dirty = Dirty { everyone: true, nodes: BTreeSet::new(), keys: [ObjectKey::Cluster].into() };
+        let dirty = Dirty { everyone: true, nodes: BTreeSet::new(), keys: [ObjectKey::Cluster].into(), ..Dirty::default() };
         boxes.deliver(&at(9), std::slice::from_ref(&dirty));
         boxes.deliver(&at(5), &[dirty]);
         assert_eq!(mailbox.take().unwrap().state.revision(), Revision(9));
@@ -215,7 +262,7 @@ mod tests {
             let mut id = [0; 16];
             id[..2].copy_from_slice(&n.to_be_bytes());
             let keys = [ObjectKey::Node(NodeId::from_bytes(id))].into();
-            boxes.deliver(&at(1), &[Dirty { everyone: true, nodes: BTreeSet::new(), keys }]);
+            boxes.deliver(&at(1), &[Dirty { everyone: true, nodes: BTreeSet::new(), keys, ..Dirty::default() }]);
         }
         let changes = mailbox.take().unwrap();
         assert!(changes.everything && changes.keys.is_empty());

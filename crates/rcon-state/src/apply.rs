@@ -1,18 +1,22 @@
 //! How a transaction becomes a new state.
 
+mod assign;
 mod cluster;
 mod endpoint;
 mod network;
 mod node;
+mod port;
+mod service;
+mod task;
 mod token;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use rcon_proto::{Message, v1};
+use rcon_proto::{Message, services::INGRESS_NETWORK, v1};
 use rcon_types::{NetworkId, NodeId};
 
 use crate::{
-    ApplyError, Dirty, ObjectKey, State, TxnId,
+    ApplyError, Audience, Dirty, ObjectKey, State, TxnId,
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_OPERATIONS, MAX_TXN_BYTES},
@@ -21,7 +25,7 @@ use crate::{
 /// What became of a transaction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outcome {
-    /// What it wrote, one object an operation; or why it changed nothing.
+    /// What it wrote, one object for each operation that records one; or why it changed nothing.
     pub result: Result<v1::Applied, v1::Rejected>,
     /// Who is interested; empty where nothing changed.
     pub dirty: Dirty,
@@ -100,16 +104,25 @@ impl State {
         if let Err(rejected) = check_limits(txn).map_err(|r| r.at(-1)).and_then(|()| self.check_preconditions(txn)) {
             return Ok(Outcome::rejected(rejected));
         }
-        let mut transition = Transition { state: self.clone(), index, time_ms: txn.time_ms, initialised: false, dirty: Dirty::default() };
+        let mut transition = Transition {
+            state: self.clone(),
+            index,
+            time_ms: txn.time_ms,
+            initialised: false,
+            dirty: Dirty::default(),
+            networks: BTreeSet::new(),
+        };
         let mut written = Vec::with_capacity(txn.ops.len());
         for (position, op) in txn.ops.iter().enumerate() {
             match transition.operation(op, position) {
-                Ok(object) => written.push(v1::Written { object: Some(object) }),
+                Ok(None) => {}
+                Ok(object) => written.push(v1::Written { object }),
                 Err(Halt::Stop(error)) => return Err(error),
                 Err(Halt::Refused(refusal)) => return Ok(Outcome::rejected(refusal.at(i32::try_from(position).unwrap_or(i32::MAX)))),
             }
         }
         *self = transition.state;
+        transition.dirty.nodes.extend(transition.networks.iter().flat_map(|network| self.nodes_of_network(*network)));
         Ok(Outcome { result: Ok(v1::Applied { index, written }), dirty: transition.dirty, repeated: false })
     }
 
@@ -163,14 +176,18 @@ struct Transition {
     /// Whether this transaction creates the cluster.
     initialised: bool,
     dirty: Dirty,
+    /// Networks whose nodes are interested. They are listed once, at the end, however many operations name a network.
+    networks: BTreeSet<NetworkId>,
 }
 
 type Done = Result<v1::written::Object, Halt>;
 
 impl Transition {
-    fn operation(&mut self, op: &v1::Op, position: usize) -> Done {
+    fn operation(&mut self, op: &v1::Op, position: usize) -> Result<Option<v1::written::Object>, Halt> {
         use v1::op::Op;
-        match op.op.as_ref() {
+        // Outcomes stay in every snapshot for a while, which batches of tasks and replaced logins must not.
+        let unrecorded = |done: Result<(), Halt>| done.map(|()| None);
+        let written = match op.op.as_ref() {
             None => Err(Halt::Stop(ApplyError::UnknownOperation { index: self.index, op: position })),
             Some(Op::InitCluster(cluster)) => self.init_cluster(cluster),
             Some(Op::PutCluster(cluster)) => self.put_cluster(cluster),
@@ -188,7 +205,19 @@ impl Transition {
             Some(Op::PutToken(token)) => self.put_token(token),
             Some(Op::RemoveToken(id)) => self.remove_token(id),
             Some(Op::UseToken(id)) => self.use_token(id),
-        }
+            Some(Op::CreateService(service)) => return unrecorded(self.create_service(service)),
+            Some(Op::UpdateService(update)) => return unrecorded(self.update_service(update)),
+            Some(Op::RemoveService(id)) => return unrecorded(self.remove_service(id)),
+            Some(Op::SetServiceStatus(set)) => return unrecorded(self.set_service_status(set)),
+            Some(Op::CreateTask(task)) => return unrecorded(self.create_task(task)),
+            Some(Op::AssignTask(assign)) => return unrecorded(self.assign_task(assign)),
+            Some(Op::SetDesiredState(set)) => return unrecorded(self.set_desired_state(set)),
+            Some(Op::ReleaseTask(id)) => return unrecorded(self.release_task(id)),
+            Some(Op::ReportTask(report)) => return unrecorded(self.report_task(report)),
+            Some(Op::PinSlot(pin)) => return unrecorded(self.pin_slot(pin)),
+            Some(Op::PutRegistryLogin(login)) => return unrecorded(self.put_registry_login(login)),
+        };
+        written.map(Some)
     }
 
     /// The cluster object; most operations make no sense before it is there.
@@ -196,20 +225,33 @@ impl Transition {
         self.state.cluster.clone().ok_or_else(|| Refusal::not_found("the cluster is not initialised"))
     }
 
-    fn interest_network(&mut self, network: NetworkId) {
-        self.dirty.nodes.extend(self.state.index.nodes_of_network(network));
+    /// Notes that an endpoint was written or removed.
+    fn endpoint_changed(&mut self, ids: EndpointIds) {
+        let key = ObjectKey::Endpoint(ids.endpoint);
+        if ids.network == INGRESS_NETWORK {
+            return self.dirty.address(key, Audience::Node(ids.node));
+        }
+        self.dirty.keys.insert(key);
+        // With its last endpoint a node leaves the network.
+        self.dirty.nodes.insert(ids.node);
+        self.networks.insert(ids.network);
     }
 
-    fn interest_neighbours(&mut self, node: NodeId) {
-        self.dirty.nodes.extend(self.state.neighbours(node));
+    /// Notes that a node was written or removed. Any node may have any other as a peer in the routing mesh.
+    fn node_changed(&mut self, node: NodeId) {
+        self.dirty.keys.insert(ObjectKey::Node(node));
+        self.dirty.nodes.insert(node);
+        self.networks.extend(self.state.shared_networks_of_node(node));
+        if self.state.mesh_services().next().is_some() {
+            self.dirty.address(ObjectKey::Node(node), Audience::Everyone);
+        }
     }
 
     /// The only way in which an endpoint goes.
     fn drop_endpoint(&mut self, ids: EndpointIds) {
-        self.interest_network(ids.network);
         if let Some(endpoint) = self.state.endpoints.remove(&ids.endpoint) {
             self.state.index.remove_endpoint(ids, &endpoint);
-            self.dirty.keys.insert(ObjectKey::Endpoint(ids.endpoint));
+            self.endpoint_changed(ids);
         }
     }
 }

@@ -36,10 +36,10 @@ pub(crate) struct Index {
     pub(crate) addresses: OrdMap<(NetworkId, IpAddr), EndpointId>,
 }
 
-const fn first<K: Kind>() -> Id<K> {
+pub(crate) const fn first<K: Kind>() -> Id<K> {
     Id::from_bytes([0; 16])
 }
-const fn last<K: Kind>() -> Id<K> {
+pub(crate) const fn last<K: Kind>() -> Id<K> {
     Id::from_bytes([0xff; 16])
 }
 

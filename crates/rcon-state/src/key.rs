@@ -3,7 +3,7 @@
 use std::fmt;
 
 use rcon_proto::{convert, v1};
-use rcon_types::{EndpointId, Id, NetworkId, NodeId, id::Kind};
+use rcon_types::{EndpointId, Id, NetworkId, NodeId, ServiceId, TaskId, TemplateId, id::Kind};
 
 /// Marks [`TokenId`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +37,12 @@ pub enum ObjectKey {
     Endpoint(EndpointId),
     /// A join token.
     Token(TokenId),
+    /// A service, its pins, or where its backends are.
+    Service(ServiceId),
+    /// A template of tasks.
+    Template(TemplateId),
+    /// A task.
+    Task(TaskId),
 }
 
 impl ObjectKey {
@@ -52,6 +58,9 @@ impl ObjectKey {
             Some(Key::Network(id)) => convert::id("key.network", id).map(Self::Network),
             Some(Key::Endpoint(id)) => convert::id("key.endpoint", id).map(Self::Endpoint),
             Some(Key::Token(id)) => convert::id("key.token", id).map(Self::Token),
+            Some(Key::Service(id)) => convert::id("key.service", id).map(Self::Service),
+            Some(Key::Template(id)) => convert::id("key.template", id).map(Self::Template),
+            Some(Key::Task(id)) => convert::id("key.task", id).map(Self::Task),
             None => Err(convert::Malformed { field: "key", why: "it names no object".to_owned() }),
         }
     }
@@ -66,6 +75,9 @@ impl ObjectKey {
             Self::Network(id) => Key::Network(convert::id_bytes(id)),
             Self::Endpoint(id) => Key::Endpoint(convert::id_bytes(id)),
             Self::Token(id) => Key::Token(convert::id_bytes(id)),
+            Self::Service(id) => Key::Service(convert::id_bytes(id)),
+            Self::Template(id) => Key::Template(convert::id_bytes(id)),
+            Self::Task(id) => Key::Task(convert::id_bytes(id)),
         };
         v1::Key { key: Some(key) }
     }
@@ -79,6 +91,9 @@ impl fmt::Display for ObjectKey {
             Self::Network(id) => write!(f, "network {id}"),
             Self::Endpoint(id) => write!(f, "endpoint {id}"),
             Self::Token(id) => write!(f, "token {id}"),
+            Self::Service(id) => write!(f, "service {id}"),
+            Self::Template(id) => write!(f, "template {id}"),
+            Self::Task(id) => write!(f, "task {id}"),
         }
     }
 }

@@ -20,9 +20,11 @@ mod recent;
 mod snapshot;
 mod state;
 mod validate;
+mod workloads;
 
 pub use apply::Outcome;
-pub use dirty::Dirty;
+pub use dirty::{Audience, Dirty};
 pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};
 pub use state::State;
+pub use workloads::{Slot, TaskCounts};

@@ -68,3 +68,14 @@ pub const ADDRESSING_LEVEL: u32 = 2;
 pub const MAX_SUBNETS: usize = 16;
 /// Most auxiliary addresses of a subnet.
 pub const MAX_RESERVED: usize = 256;
+
+/// The ports of the routing mesh that are given to services that name none.
+pub const AUTOMATIC_PORTS: std::ops::RangeInclusive<u32> = 30_000..=32_767;
+/// The most ports of a service.
+pub const MAX_SERVICE_PORTS: usize = 1_024;
+/// The longest error or hint in a task's status, in bytes.
+pub const MAX_STATUS_TEXT: usize = 1_024;
+/// The most registries that a cluster keeps a login for.
+pub const MAX_LOGINS: usize = 256;
+/// The largest registry login in bytes. Some clouds' tokens have several kilobytes.
+pub const MAX_LOGIN_BYTES: usize = 32 << 10;

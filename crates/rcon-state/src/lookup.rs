@@ -1,7 +1,7 @@
 //! How people name things: by id, by name, by the start of an id.
 
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, NetworkId, NodeId};
+use rcon_types::{Failure, FailureKind, NetworkId, NodeId, ServiceId, TaskId};
 
 use crate::State;
 
@@ -36,6 +36,30 @@ impl State {
             Some(network) => Ok(network),
             None => found(one_by_prefix("network", reference, self.networks.keys().copied())?).ok_or_else(|| unknown("network", reference)),
         }
+    }
+
+    /// The service of an id, a name or an unambiguous start of an id, in this order.
+    ///
+    /// # Errors
+    /// When there is none, or more than one.
+    pub fn service_by_reference(&self, reference: &str) -> Result<(ServiceId, &v1::Service), Failure> {
+        let found = |id: ServiceId| self.service(id).map(|service| (id, service));
+        match reference.parse().ok().and_then(found).or_else(|| self.service_by_name(reference).and_then(found)) {
+            Some(service) => Ok(service),
+            None => {
+                found(one_by_prefix("service", reference, self.services().map(|(id, _)| id))?).ok_or_else(|| unknown("service", reference))
+            }
+        }
+    }
+
+    /// The task of an id or an unambiguous start of one.
+    ///
+    /// # Errors
+    /// When there is none, or more than one.
+    pub fn task_by_reference(&self, reference: &str) -> Result<(TaskId, &v1::Task), Failure> {
+        let id = reference.parse().or_else(|_| one_by_prefix("task", reference, self.tasks().map(|(id, _)| id)));
+        let found = id.and_then(|id| self.task(id).map(|task| (id, task)).ok_or_else(|| unknown("task", reference)));
+        found.map_err(|failure| failure.hint("`rconctl service ps SERVICE` lists the tasks of a service"))
     }
 }
 

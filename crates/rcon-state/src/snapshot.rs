@@ -7,10 +7,13 @@ use rcon_proto::{
     levels::{Replicated, without_newer},
     v1,
 };
-use rcon_types::{Id, NetworkId, Vni, id::Kind};
+use rcon_types::{
+    Id, NetworkId, Vni,
+    id::{Kind, TaskKind},
+};
 use sha2::{Digest, Sha256};
 
-use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, limits::feature_level};
+use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, limits::feature_level, workloads::TaskIds};
 
 impl State {
     /// The whole state; equal states give equal bytes.
@@ -19,6 +22,11 @@ impl State {
         let recent =
             self.recent.iter().map(|(id, outcome)| v1::RecentTxn { id: convert::id_bytes(id), outcome: Some(outcome.as_ref().clone()) });
         let address = |address: Option<std::net::IpAddr>| address.map(convert::ip_bytes).unwrap_or_default();
+        let pins = self.workloads.pins.iter().map(|((service, slot), node)| v1::SlotPin {
+            service_id: convert::id_bytes(*service),
+            slot: *slot,
+            node_id: convert::id_bytes(*node),
+        });
         v1::StateSnapshot {
             last_index: self.last_index,
             cluster: self.cluster.as_deref().cloned(),
@@ -43,6 +51,11 @@ impl State {
                     ipv6: address(cursor.ipv6.map(Into::into)),
                 })
                 .collect(),
+            services: self.services().map(|(_, service)| service.clone()).collect(),
+            templates: self.workloads.templates.values().map(|template| template.as_ref().clone()).collect(),
+            tasks: self.tasks().map(|(_, task)| task.clone()).collect(),
+            pins: pins.collect(),
+            logins: self.workloads.logins.values().map(|login| login.as_ref().clone()).collect(),
         }
     }
 
@@ -67,7 +80,7 @@ impl State {
     /// Whether the indexes are exactly those that the objects make. Always true; O(n), for tests.
     #[must_use]
     pub fn has_consistent_indexes(&self) -> bool {
-        Self::from_snapshot(self.snapshot()).is_ok_and(|again| again.index == self.index)
+        Self::from_snapshot(self.snapshot()).is_ok_and(|again| again.index == self.index && again.workloads.index == self.workloads.index)
     }
 
     /// The state of a snapshot, with its indexes.
@@ -106,6 +119,20 @@ impl State {
             let cursor = cursor(&wire).map_err(|e| malformed("cursors", position, e))?;
             state.cursors.insert(id as NetworkId, cursor);
         }
+        let workloads = &mut state.workloads;
+        for (id, service) in keyed("services", snapshot.services, |service: &v1::Service| &service.id)? {
+            workloads.write_service(id, Some(service));
+        }
+        let templates = keyed("templates", snapshot.templates, |template: &v1::Template| &template.id)?;
+        workloads.templates = templates.into_iter().map(|(id, template)| (id, Arc::new(template))).collect();
+        for (position, (_, task)) in keyed::<TaskKind, _>("tasks", snapshot.tasks, |task: &v1::Task| &task.id)?.into_iter().enumerate() {
+            workloads.write_task(TaskIds::of(&task).map_err(|e| malformed("tasks", position, e))?, Some(task));
+        }
+        for (position, pin) in snapshot.pins.into_iter().enumerate() {
+            let service = Id::from_slice(&pin.service_id).map_err(|e| malformed("pins", position, e))?;
+            workloads.pins.insert((service, pin.slot), Id::from_slice(&pin.node_id).map_err(|e| malformed("pins", position, e))?);
+        }
+        workloads.logins = snapshot.logins.into_iter().map(|login| (login.host.clone(), Arc::new(login))).collect();
         Ok(state)
     }
 }

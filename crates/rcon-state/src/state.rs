@@ -7,10 +7,10 @@ use std::{
 };
 
 use imbl::OrdMap;
-use rcon_proto::v1;
+use rcon_proto::{services::INGRESS_NETWORK, v1};
 use rcon_types::{ClusterId, EndpointId, NetworkId, NodeId, Revision, Vni};
 
-use crate::{ObjectKey, TokenId, cursor::AddressCursor, index::Index, recent::Recent};
+use crate::{ObjectKey, TokenId, cursor::AddressCursor, index::Index, recent::Recent, workloads::Workloads};
 
 /// Everything that the managers agree on, as of one Raft entry.
 ///
@@ -29,6 +29,7 @@ pub struct State {
     pub(crate) next_vni: Vni,
     pub(crate) last_vtep: Option<Ipv4Addr>,
     pub(crate) cursors: OrdMap<NetworkId, AddressCursor>,
+    pub(crate) workloads: Workloads,
     /// Derived from the objects; never in a snapshot.
     pub(crate) index: Index,
 }
@@ -47,6 +48,7 @@ impl Default for State {
             next_vni: Vni::FIRST,
             last_vtep: None,
             cursors: OrdMap::new(),
+            workloads: Workloads::default(),
             index: Index::default(),
         }
     }
@@ -184,6 +186,18 @@ impl State {
         self.index.networks_of_node(node)
     }
 
+    /// The same without the ingress network, where nodes know nothing of each other.
+    pub fn shared_networks_of_node(&self, node: NodeId) -> impl Iterator<Item = NetworkId> + '_ {
+        self.networks_of_node(node).filter(|network| *network != INGRESS_NETWORK)
+    }
+
+    /// The endpoints of a network that a node on it is told of, in order of their ids: all, but on the ingress network only its own.
+    pub fn endpoints_known_to(&self, node: NodeId, network: NetworkId) -> impl Iterator<Item = (EndpointId, &v1::Endpoint)> {
+        let all = (network != INGRESS_NETWORK).then(|| self.endpoints_of_network(network));
+        let own = all.is_none().then(|| self.endpoints_of_node(node).filter(move |(_, own)| own.network_id[..] == network.to_bytes()));
+        all.into_iter().flatten().chain(own.into_iter().flatten())
+    }
+
     /// The nodes that have an endpoint on a network, in order of their ids.
     pub fn nodes_of_network(&self, network: NetworkId) -> impl Iterator<Item = NodeId> + '_ {
         self.index.nodes_of_network(network)
@@ -198,7 +212,7 @@ impl State {
     /// The node itself and all nodes that share a network with it: who has to know about it, and whom it has to know.
     #[must_use]
     pub fn neighbours(&self, node: NodeId) -> BTreeSet<NodeId> {
-        let mut all: BTreeSet<NodeId> = self.networks_of_node(node).flat_map(|network| self.nodes_of_network(network)).collect();
+        let mut all: BTreeSet<NodeId> = self.shared_networks_of_node(node).flat_map(|network| self.nodes_of_network(network)).collect();
         all.insert(node);
         all
     }
@@ -236,6 +250,9 @@ impl State {
             ObjectKey::Network(id) => self.network(id).map_or(0, |o| o.version),
             ObjectKey::Endpoint(id) => self.endpoint(id).map_or(0, |o| o.version),
             ObjectKey::Token(id) => self.token(id).map_or(0, |o| o.version),
+            ObjectKey::Service(id) => self.service(id).map_or(0, |o| o.version),
+            ObjectKey::Template(id) => self.template(id).map_or(0, |o| o.version),
+            ObjectKey::Task(id) => self.task(id).map_or(0, |o| o.version),
         }
     }
 }

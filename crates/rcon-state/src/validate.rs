@@ -64,6 +64,14 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
     text("kernel", &description.kernel)?;
     text("engine_version", &description.engine_version)?;
     convert::ip("data_address", &description.data_address)?;
+    labels("engine_labels", &description.engine_labels)?;
+    let generic = description.resources.iter().flat_map(|resources| resources.generic.keys());
+    for (position, name) in description.volume_drivers.iter().chain(&description.log_drivers).chain(generic).enumerate() {
+        text("drivers and resources", name)?;
+        if position >= MAX_LABELS {
+            return Err(Refusal::invalid(format!("a node has at most {MAX_LABELS} drivers and kinds of resources")));
+        }
+    }
     if !description.wireguard_public_key.is_empty() {
         bytes("wireguard_public_key", &description.wireguard_public_key, 32)?;
     }
@@ -99,6 +107,15 @@ pub(crate) fn endpoint_names(endpoint: &v1::Endpoint) -> Result<(), Refusal> {
         alias.parse::<ContainerName>().map_err(|e| Refusal::invalid(format!("alias: {e}")))?;
     }
     Ok(())
+}
+
+/// The name of a service: one DNS label.
+pub(crate) fn service_name(name: &str) -> Result<(), Refusal> {
+    if name.parse::<ContainerName>().is_ok() && name.len() <= 63 && !name.contains('.') {
+        return Ok(());
+    }
+    let refusal = Refusal::invalid(format!("--name: `{}` cannot be the name of a service", name.escape_debug()));
+    Err(refusal.hint("use 1 to 63 letters, digits, `_` and `-`, starting with a letter or digit"))
 }
 
 /// Whether hosts can have addresses of this prefix: not loopback, link-local, multicast, reserved or unspecified.

@@ -46,16 +46,29 @@ impl Transition {
         };
         self.state.index.insert_endpoint(ids, &endpoint);
         self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint.clone()));
-        self.dirty.keys.insert(ObjectKey::Endpoint(ids.endpoint));
-        self.interest_network(ids.network);
+        self.endpoint_changed(ids);
         Ok(v1::written::Object::Endpoint(endpoint))
     }
 
     pub(super) fn remove_endpoint(&mut self, id: &[u8]) -> Done {
         let id: EndpointId = convert::id("endpoint_id", id)?;
         let endpoint = self.state.endpoints.get(&id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no endpoint {id}")))?;
+        if !endpoint.task_id.is_empty() {
+            return Err(
+                Refusal::in_use(format!("endpoint {id} belongs to task `{}`, and goes when that has finished", endpoint.name)).into()
+            );
+        }
         self.drop_endpoint(EndpointIds::of(&endpoint)?);
         Ok(removed(ObjectKey::Endpoint(id)))
+    }
+
+    /// An endpoint that has nothing but the next free addresses of a network and their MAC address.
+    pub(super) fn free_addresses(&mut self, id: NetworkId) -> Result<v1::Endpoint, Refusal> {
+        let network = self.state.networks.get(&id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no network {id}")))?;
+        let (ipv4, ipv6) = (self.address(id, &network, Family::V4(None))?, self.address(id, &network, Family::V6(None))?);
+        let mac = MacAddr::for_ip(ipv4.or(ipv6).ok_or_else(|| Refusal::exhausted("the network has no addresses"))?);
+        let [ipv4, ipv6] = [ipv4, ipv6].map(|address| address.map_or_else(Bytes::new, convert::ip_bytes));
+        Ok(v1::Endpoint { ipv4, ipv6, mac: Bytes::copy_from_slice(&mac.0), ..v1::Endpoint::default() })
     }
 
     fn check_name(&self, id: NetworkId, network: &v1::Network, name: &str) -> Result<(), Refusal> {
@@ -99,7 +112,8 @@ impl Transition {
         };
         let reserved = network.subnets.iter().flat_map(|subnet| subnet.reserved.values()).filter(|_| self.has_level(ADDRESSING_LEVEL));
         let reserved: BTreeSet<IpAddr> = reserved.filter_map(|address| convert::ip("reserved", address).ok().flatten()).collect();
-        let is_taken = |address| reserved.contains(&address) || self.state.endpoint_by_address(id, address).is_some();
+        let is_vip = |address| self.state.workloads.index.vips.contains(&(id, address));
+        let is_taken = |address| reserved.contains(&address) || is_vip(address) || self.state.endpoint_by_address(id, address).is_some();
         if let Some(asked) = family.asked() {
             let space = spaces.iter().find(|space| space.prefix.contains(&asked)).unwrap_or(first);
             validate::within("address", asked, space.prefix)?;

@@ -16,6 +16,7 @@ use crate::{
         SHORTEST_IPV4_SUBNET, SHORTEST_IPV6_SUBNET,
     },
     validate,
+    workloads::service_name,
 };
 
 /// How many endpoints a refusal to remove a network names.
@@ -60,6 +61,13 @@ impl Transition {
     }
 
     fn check_unused(&self, id: NetworkId, network: &v1::Network) -> Result<(), Refusal> {
+        let services: Vec<String> =
+            self.state.services_of_network(id).take(NAMED_ENDPOINTS).map(|(_, service)| format!("`{}`", service_name(service))).collect();
+        if !services.is_empty() {
+            let name = network.spec.as_ref().map_or("", |s| s.name.as_str());
+            let refusal = Refusal::in_use(format!("network `{name}` is in use by service {}", services.join(", ")));
+            return Err(refusal.hint("remove the service first, or take it off the network with `rconctl service update --network-rm`"));
+        }
         let mut named: Vec<String> = Vec::new();
         let mut count = 0_usize;
         for (_, endpoint) in self.state.endpoints_of_network(id) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, services::SERVICES_LEVEL, v1};
 use rcon_types::NodeId;
 
 use super::{Done, Transition, removed};
@@ -95,7 +95,9 @@ impl Transition {
         if !matches!(set.state(), v1::NodeState::Ready | v1::NodeState::Down) {
             return Err(Refusal::invalid("a node's state is set to ready or down").into());
         }
-        Ok(self.write_node(id, v1::Node { state: set.state, state_message: set.message.clone(), ..node.as_ref().clone() }))
+        let state_changed_ms = if node.state != set.state && self.has_level(SERVICES_LEVEL) { self.time_ms } else { node.state_changed_ms };
+        Ok(self
+            .write_node(id, v1::Node { state: set.state, state_message: set.message.clone(), state_changed_ms, ..node.as_ref().clone() }))
     }
 
     pub(super) fn reserve_raft_id(&mut self, reserve: &v1::ReserveRaftId) -> Done {
@@ -130,7 +132,8 @@ impl Transition {
             let refusal = Refusal::in_use(format!("node `{}` still takes part in Raft", hostname(&node)));
             return Err(refusal.hint("demote it first").into());
         }
-        self.interest_neighbours(id);
+        self.node_changed(id);
+        self.orphan_tasks(id)?;
         let endpoints: Vec<EndpointIds> = self.state.endpoints_of_node(id).filter_map(|(_, e)| EndpointIds::of(e).ok()).collect();
         for ids in endpoints {
             self.drop_endpoint(ids);
@@ -139,7 +142,6 @@ impl Transition {
         self.state.nodes.remove(&id);
         self.state.index.remove_node(id, &node);
         self.dirty.everyone |= self.underlay() != underlay;
-        self.dirty.keys.insert(ObjectKey::Node(id));
         let now = self.time_ms;
         let expired: Vec<NodeId> = self.state.tombstones.iter().filter(|(_, until)| **until < now).map(|(id, _)| *id).collect();
         for id in expired {
@@ -181,8 +183,7 @@ impl Transition {
         }
         self.state.index.insert_node(id, &node);
         self.dirty.everyone |= self.underlay() != underlay || as_manager(old.as_deref()) != as_manager(Some(&node));
-        self.dirty.keys.insert(ObjectKey::Node(id));
-        self.interest_neighbours(id);
+        self.node_changed(id);
         v1::written::Object::Node(node)
     }
 }

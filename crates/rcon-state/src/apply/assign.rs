@@ -1,0 +1,103 @@
+//! Assigns a task to a node, with its endpoints. What the scheduler relied on is checked again, since its decision may be late.
+
+use std::sync::Arc;
+
+use rcon_proto::{
+    convert,
+    services::{INGRESS_NETWORK, SERVICES_LEVEL, endpoint_id},
+    v1::{self, TaskState},
+};
+use rcon_types::{ContainerId, NetworkId, NodeId, TaskId};
+
+use super::{Halt, Transition};
+use crate::{index::EndpointIds, workloads::TaskIds};
+
+impl Transition {
+    pub(super) fn assign_task(&mut self, assign: &v1::AssignTask) -> Result<(), Halt> {
+        let (id, node): (TaskId, NodeId) = (convert::id("task_id", &assign.task_id)?, convert::id("node_id", &assign.node_id)?);
+        let Some(mut task) = self.state.task(id).filter(|task| task.state() == TaskState::Pending).cloned() else { return Ok(()) };
+        let ids = TaskIds::of(&task)?;
+        let Some(template) = self.state.workloads.templates.get(&ids.template).cloned() else { return Ok(()) };
+        let has_volumes = task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some();
+        let pin = self.state.pin(ids.service, task.slot).filter(|_| has_volumes);
+        if task.node().or(pin).is_some_and(|required| required != node) || !self.accepts(node, &template) {
+            return Ok(());
+        }
+        let assigned = v1::Task { node_id: assign.node_id.clone(), ..task.clone() };
+        let endpoints = match self.new_endpoints(&assigned, &template) {
+            Ok(endpoints) => endpoints,
+            Err(status) if task.status.as_ref().is_some_and(|old| old.error == status.error) => return Ok(()),
+            Err(status) => return self.write_task(v1::Task { status: Some(*status), ..task }),
+        };
+        for endpoint in endpoints {
+            let ids = EndpointIds::of(&endpoint)?;
+            self.state.index.insert_endpoint(ids, &endpoint);
+            self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));
+            self.endpoint_changed(ids);
+        }
+        task = v1::Task { assigned_ms: self.time_ms.max(1), status: Some(self.status(TaskState::Assigned)), ..assigned };
+        task.pinned_slot = has_volumes && pin.is_none();
+        if task.pinned_slot {
+            self.state.workloads.pins.insert((ids.service, task.slot), node);
+        }
+        self.write_task(task)
+    }
+
+    /// Whether a node takes new tasks, and has room for the reservations of this one.
+    fn accepts(&self, id: NodeId, template: &v1::Template) -> bool {
+        let Some((node, description)) = self.state.node(id).and_then(|node| Some((node, node.description.as_ref()?))) else { return false };
+        let is_active = matches!(node.availability(), v1::Availability::Active | v1::Availability::Unspecified);
+        if node.state() != v1::NodeState::Ready || !is_active || description.feature_level < SERVICES_LEVEL {
+            return false;
+        }
+        let Some(wanted) = reservations(template) else { return true };
+        let active = self.state.tasks_of_node(id).filter(|(_, task)| task.is_active());
+        let reserved: Vec<&v1::Resources> = active.filter_map(|(_, task)| reservations(self.state.template_of(task)?)).collect();
+        let fits = |amount: &dyn Fn(&v1::Resources) -> u64| {
+            let total = reserved.iter().fold(amount(wanted), |sum, other| sum.saturating_add(amount(other)));
+            amount(wanted) == 0 || total <= description.resources.as_ref().map_or(0, amount)
+        };
+        fits(&|resources| resources.nano_cpus)
+            && fits(&|resources| resources.memory_bytes)
+            && wanted.generic.keys().all(|kind| fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
+    }
+
+    /// An endpoint for each network of the template, or the status that says why the task stays pending.
+    ///
+    /// The texts are stored, so they are made here and not taken from refusals, whose wording may differ between managers' versions.
+    fn new_endpoints(&mut self, task: &v1::Task, template: &v1::Template) -> Result<Vec<v1::Endpoint>, Box<v1::TaskStatus>> {
+        let pending = self.status(TaskState::Pending);
+        let because = |error: String, hint: &str| Box::new(v1::TaskStatus { error, hint: hint.to_owned(), ..pending.clone() });
+        let mut endpoints = Vec::new();
+        let Ok(id) = TaskId::from_slice(&task.id) else { return Ok(endpoints) };
+        for network in template.network_ids.iter().filter_map(|network| NetworkId::from_slice(network).ok()) {
+            let exists = network != INGRESS_NETWORK || self.ensure_ingress_network().is_ok();
+            let Some(name) = self.state.network(network).filter(|_| exists).and_then(|n| n.spec.as_ref()).map(|spec| spec.name.clone())
+            else {
+                return Err(because(format!("network {network} was removed"), "update the service"));
+            };
+            let free = self.free_addresses(network).ok().filter(|_| self.state.endpoint(endpoint_id(id, network)).is_none());
+            let free = free.ok_or_else(|| {
+                because(format!("network `{name}` has no free address"), "run fewer tasks on it, or use a network with a larger --subnet")
+            })?;
+            endpoints.push(v1::Endpoint {
+                id: convert::id_bytes(endpoint_id(id, network)),
+                version: self.index,
+                created_ms: self.time_ms,
+                network_id: convert::id_bytes(network),
+                node_id: task.node_id.clone(),
+                container_id: ContainerId::of_task(id).to_string(),
+                name: task.name(&template.service_name),
+                task_id: task.id.clone(),
+                service_id: task.service_id.clone(),
+                slot: task.slot,
+                ..free
+            });
+        }
+        Ok(endpoints)
+    }
+}
+
+fn reservations(template: &v1::Template) -> Option<&v1::Resources> {
+    template.task.as_ref()?.reservations.as_ref()
+}

@@ -1,0 +1,261 @@
+//! Operations on services: their templates and VIPs are allocated here.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rcon_proto::{
+    Message, convert,
+    services::{INGRESS_NETWORK, INGRESS_SUBNET},
+    v1::{self, ServiceChange, TaskState},
+};
+use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
+use sha2::{Digest, Sha256};
+
+use super::{Halt, Transition};
+use crate::{
+    Audience, ObjectKey,
+    error::Refusal,
+    index::{first, last},
+    limits::{MAX_LOGIN_BYTES, MAX_LOGINS},
+    validate,
+    workloads::service_name,
+};
+
+impl Transition {
+    pub(super) fn create_service(&mut self, service: &v1::Service) -> Result<(), Halt> {
+        self.cluster()?;
+        let id: ServiceId = convert::id("service.id", &service.id)?;
+        let name = service_name(service);
+        if let Some(other) = self.state.service_by_name(name).or(self.state.service(id).map(|_| id)) {
+            let refusal = Refusal::already_exists(format!("service `{name}` exists already ({})", other.short()));
+            return Err(refusal.hint(format!("change it with `rconctl service update {name}`, or choose another --name")).into());
+        }
+        let new = v1::Service {
+            id: service.id.clone(),
+            created_ms: self.time_ms,
+            spec: service.spec.clone(),
+            status: service.status.clone(),
+            ..v1::Service::default()
+        };
+        self.store_spec(id, new)
+    }
+
+    pub(super) fn update_service(&mut self, update: &v1::UpdateService) -> Result<(), Halt> {
+        let id: ServiceId = convert::id("service_id", &update.service_id)?;
+        if update.change() == ServiceChange::AutomaticRollback {
+            return self.roll_back_automatically(id, update);
+        }
+        let old = self.find_service(id)?;
+        let name = service_name(&old);
+        if old.spec_version != update.spec_version {
+            return Err(Refusal::conflict(format!("service `{name}` was changed in between")).hint("read it again and retry").into());
+        }
+        let (spec, previous_spec) = match update.change() {
+            ServiceChange::Update => (update.spec.clone(), old.spec.clone()),
+            ServiceChange::Rollback => (old.previous_spec.clone(), old.spec.clone()),
+            ServiceChange::Rebalance => (old.spec.clone(), old.previous_spec.clone()),
+            ServiceChange::Create | ServiceChange::AutomaticRollback => return Err(Refusal::invalid("that is no kind of update").into()),
+        };
+        if spec.as_ref().map(|spec| (&spec.name, spec.mode)) != old.spec.as_ref().map(|spec| (&spec.name, spec.mode)) {
+            return Err(Refusal::invalid(format!("the name and mode of service `{name}` never change")).into());
+        }
+        self.store_spec(id, v1::Service { spec, previous_spec, change: update.change, status: update.status.clone(), ..(*old).clone() })
+    }
+
+    /// Never refused, since it shares a transaction with other operations of the leader. Where the previous specification cannot be
+    /// restored, for example because its port was taken meanwhile, the rollback is paused and says why.
+    fn roll_back_automatically(&mut self, id: ServiceId, update: &v1::UpdateService) -> Result<(), Halt> {
+        let Some(old) = self.state.service(id).filter(|old| old.spec_version == update.spec_version).cloned() else { return Ok(()) };
+        let mut status = update.status.clone().unwrap_or_default();
+        let restored = v1::Service {
+            spec: old.previous_spec.clone(),
+            previous_spec: None,
+            change: update.change,
+            status: Some(status.clone()),
+            ..old.clone()
+        };
+        let before = self.state.clone();
+        match self.store_spec(id, restored) {
+            Err(Halt::Refused(_)) => {
+                self.state = before;
+                let progress = status.update.get_or_insert_default();
+                progress.set_state(v1::UpdateState::RollbackPaused);
+                progress.message.push_str("; the previous specification cannot be restored: `rconctl service rollback` says why");
+                self.write_status(id, old, Some(status));
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
+    pub(super) fn set_service_status(&mut self, set: &v1::SetServiceStatus) -> Result<(), Halt> {
+        let id: ServiceId = convert::id("service_id", &set.service_id)?;
+        if let Some(old) = self.state.service(id).filter(|old| old.spec_version == set.spec_version && old.status != set.status).cloned() {
+            self.write_status(id, old, set.status.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove_service(&mut self, id: &[u8]) -> Result<(), Halt> {
+        let id: ServiceId = convert::id("service_id", id)?;
+        self.find_service(id)?;
+        self.write_service(id, None);
+        self.unpin_all(id);
+        let tasks: Vec<TaskId> = self.state.tasks_of_service(id).map(|(task, _)| task).collect();
+        tasks.into_iter().try_for_each(|task| self.advance_desired_state(task, TaskState::Remove))
+    }
+
+    pub(super) fn pin_slot(&mut self, pin: &v1::SlotPin) -> Result<(), Halt> {
+        let service: ServiceId = convert::id("service_id", &pin.service_id)?;
+        if self.state.service(service).is_none() {
+            return Ok(());
+        }
+        if pin.node_id.is_empty() {
+            self.state.workloads.pins.remove(&(service, pin.slot));
+        } else {
+            let node: NodeId = convert::id("node_id", &pin.node_id)?;
+            self.state.workloads.pins.insert((service, pin.slot), node);
+        }
+        self.dirty.keys.insert(ObjectKey::Service(service));
+        Ok(())
+    }
+
+    pub(super) fn put_registry_login(&mut self, login: &v1::RegistryLogin) -> Result<(), Halt> {
+        validate::text("host", &login.host)?;
+        if login.host.is_empty() || login.encoded_len() > MAX_LOGIN_BYTES {
+            return Err(Refusal::invalid(format!("a registry login has a host, and at most {MAX_LOGIN_BYTES} bytes")).into());
+        }
+        let logins = &mut self.state.workloads.logins;
+        logins.insert(login.host.clone(), Arc::new(login.clone()));
+        if logins.len() > MAX_LOGINS {
+            return Err(Refusal::exhausted(format!("a cluster keeps logins for at most {MAX_LOGINS} registries")).into());
+        }
+        Ok(())
+    }
+
+    /// Removes a template that neither its service nor a task refers to.
+    pub(super) fn collect_template(&mut self, service: ServiceId, id: TemplateId) {
+        let is_current = self.state.service(service).is_some_and(|service| service.template_id[..] == id.to_bytes());
+        let has_tasks = self.state.workloads.index.template_tasks.range((id, first())..=(id, last())).next().is_some();
+        if !is_current && !has_tasks && self.state.workloads.templates.remove(&id).is_some() {
+            self.dirty.keys.insert(ObjectKey::Template(id));
+        }
+    }
+
+    /// Creates the ingress network, unless it exists.
+    pub(super) fn ensure_ingress_network(&mut self) -> Result<(), Halt> {
+        if self.state.network(INGRESS_NETWORK).is_some() {
+            return Ok(());
+        }
+        let name = if self.state.network_by_name("ingress").is_none() { "ingress" } else { "rcon-ingress" };
+        let spec = v1::NetworkSpec {
+            name: name.to_owned(),
+            driver: "overlay".to_owned(),
+            encrypted: true,
+            subnets: vec![v1::Subnet { prefix: Some(convert::prefix_to_wire(INGRESS_SUBNET.into())), ..v1::Subnet::default() }],
+            ..v1::NetworkSpec::default()
+        };
+        let id = convert::id_bytes(INGRESS_NETWORK);
+        self.create_network(&v1::Network { id, created_ms: self.time_ms, spec: Some(spec), ..v1::Network::default() }).map(drop)
+    }
+
+    fn find_service(&self, id: ServiceId) -> Result<Arc<v1::Service>, Refusal> {
+        self.state.workloads.services.get(&id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no service {id}")))
+    }
+
+    /// Stores a service whose specification is new. Its `addresses` and `ports` are still those of the one before.
+    fn store_spec(&mut self, id: ServiceId, mut service: v1::Service) -> Result<(), Halt> {
+        let spec = service.spec.clone().ok_or_else(|| Refusal::invalid("the service has no such specification"))?;
+        validate::service_name(&spec.name)?;
+        validate::labels("labels", &spec.labels)?;
+        service.ports = self.allocate_ports(id, &spec)?;
+        service.addresses = self.allocate_addresses(&service, &spec)?;
+        service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
+        (service.version, service.spec_version, service.updated_ms) = (self.index, self.index, self.time_ms);
+        if spec.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_none() {
+            self.unpin_all(id);
+        }
+        self.write_service(id, Some(service));
+        Ok(())
+    }
+
+    /// A service keeps its VIPs on the networks that it stays on.
+    fn allocate_addresses(&mut self, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<Vec<v1::ServiceAddress>, Refusal> {
+        let wants_vips = spec.endpoint.as_ref().is_none_or(|endpoint| endpoint.mode() == v1::EndpointMode::Vip);
+        let mut addresses: Vec<v1::ServiceAddress> = Vec::new();
+        for attachment in spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.networks) {
+            // `host` and `none` are no ids.
+            let Ok(network) = attachment.network.parse::<NetworkId>() else { continue };
+            let network_id = convert::id_bytes(network);
+            if self.state.network(network).is_none() {
+                return Err(Refusal::not_found(format!("there is no network {network} any more")));
+            }
+            if network == INGRESS_NETWORK || addresses.iter().any(|other| other.network_id == network_id) {
+                return Err(Refusal::invalid(format!("network {network} is the ingress network, or is named twice")));
+            }
+            let (ipv4, ipv6) = match service.addresses.iter().find(|old| old.network_id == network_id && !old.ipv4.is_empty()) {
+                _ if !wants_vips => (Bytes::new(), Bytes::new()),
+                Some(old) => (old.ipv4.clone(), old.ipv6.clone()),
+                None => self.free_addresses(network).map(|free| (free.ipv4, free.ipv6))?,
+            };
+            let (name, aliases, ports) = (spec.name.clone(), attachment.aliases.clone(), service.ports.clone());
+            addresses.push(v1::ServiceAddress { service_id: service.id.clone(), network_id, name, aliases, ipv4, ipv6, ports });
+        }
+        Ok(addresses)
+    }
+
+    fn store_template(&mut self, id: ServiceId, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<TemplateId, Halt> {
+        let mut template =
+            v1::Template { service_id: service.id.clone(), task: spec.task.clone(), endpoint: spec.endpoint.clone(), ..Default::default() };
+        let template_id =
+            TemplateId::from_slice(&Sha256::digest(template.encode_to_vec())[..16]).map_err(|e| Refusal::invalid(e.to_string()))?;
+        template.network_ids = service.addresses.iter().map(|address| address.network_id.clone()).collect();
+        let networks = template.network_ids.iter().filter_map(|id| self.state.network(NetworkId::from_slice(id).ok()?)?.spec.as_ref());
+        let has_gateway = networks.into_iter().any(|network| !network.internal);
+        if !has_gateway && service.ports.iter().any(|port| port.mode() == v1::PublishMode::Ingress) {
+            self.ensure_ingress_network()?;
+            template.network_ids.push(convert::id_bytes(INGRESS_NETWORK));
+        }
+        match self.state.template(template_id) {
+            Some(known) if known.service_labels == spec.labels => return Ok(template_id),
+            Some(_) => {
+                let nodes = self.state.tasks_of_service(id).filter_map(|(_, task)| task.node());
+                self.dirty.nodes.extend(nodes);
+            }
+            None => {}
+        }
+        (template.id, template.version, template.mode) = (convert::id_bytes(template_id), self.index, spec.mode);
+        (template.service_name, template.service_labels) = (spec.name.clone(), spec.labels.clone());
+        self.state.workloads.templates.insert(template_id, Arc::new(template));
+        self.dirty.keys.insert(ObjectKey::Template(template_id));
+        Ok(template_id)
+    }
+
+    /// Stores or removes a service, and tells the nodes that know its addresses or ports.
+    fn write_service(&mut self, id: ServiceId, service: Option<v1::Service>) {
+        let key = ObjectKey::Service(id);
+        let was_in_mesh = self.state.workloads.index.in_mesh.contains(&id);
+        let old = self.state.workloads.write_service(id, service);
+        let addresses = old.as_deref().into_iter().chain(self.state.service(id)).flat_map(|service| &service.addresses);
+        self.networks.extend(addresses.filter_map(|address| NetworkId::from_slice(&address.network_id).ok()));
+        self.dirty.keys.insert(key);
+        if was_in_mesh || self.state.workloads.index.in_mesh.contains(&id) {
+            self.dirty.address(key, Audience::Everyone);
+        }
+        if let Some(template) = old.and_then(|old| TemplateId::from_slice(&old.template_id).ok()) {
+            self.collect_template(id, template);
+        }
+    }
+
+    /// No node is told of a service's status.
+    fn write_status(&mut self, id: ServiceId, old: v1::Service, status: Option<v1::ServiceStatus>) {
+        self.state.workloads.services.insert(id, Arc::new(v1::Service { version: self.index, status, ..old }));
+        self.dirty.keys.insert(ObjectKey::Service(id));
+    }
+
+    fn unpin_all(&mut self, id: ServiceId) {
+        for (slot, _) in self.state.pins(id).collect::<Vec<_>>() {
+            self.state.workloads.pins.remove(&(id, slot));
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Operations on tasks. They come in batches, so one that no longer applies is skipped; only a malformed one is refused.
+
+use std::sync::Arc;
+
+use rcon_proto::{
+    convert,
+    services::{DEFAULT_TASK_HISTORY, endpoint_id},
+    v1::{self, TaskState},
+};
+use rcon_types::{NetworkId, NodeId, ServiceId, TaskId};
+
+use super::{Halt, Transition};
+use crate::{
+    Audience, ObjectKey, Slot,
+    error::Refusal,
+    index::EndpointIds,
+    limits::{MAX_SERVICE_PORTS, MAX_STATUS_TEXT},
+    workloads::{TaskIds, assigned_node},
+};
+
+impl Transition {
+    pub(super) fn create_task(&mut self, asked: &v1::Task) -> Result<(), Halt> {
+        let (id, service_id): (TaskId, ServiceId) = (convert::id("task.id", &asked.id)?, convert::id("service_id", &asked.service_id)?);
+        let Some(service) = self.state.service(service_id).filter(|service| service.spec_version == asked.spec_version) else {
+            return Ok(());
+        };
+        let is_global = service.spec.as_ref().is_some_and(|spec| spec.mode().is_global());
+        let slot = Slot::of(asked);
+        let fits_mode = if is_global { matches!(slot, Slot::Node(_)) } else { asked.slot > 0 && asked.node_id.is_empty() };
+        if !fits_mode || !matches!(asked.desired_state(), TaskState::Ready | TaskState::Running | TaskState::Complete) {
+            return Err(Refusal::invalid("a new task is meant to run, and has a slot, or in global modes a node").into());
+        }
+        let newest = self.state.tasks_of_slot(service_id, slot).next_back().map_or(0, |(_, task)| task.sequence);
+        let lost_node = asked.node().is_some_and(|node| self.state.node(node).is_none());
+        if asked.sequence != newest + 1 || lost_node || self.state.task(id).is_some() {
+            return Ok(());
+        }
+        let task = v1::Task {
+            created_ms: self.time_ms,
+            template_id: service.template_id.clone(),
+            desired_ms: self.time_ms,
+            status: Some(self.status(TaskState::Pending)),
+            assigned_ms: 0,
+            running_ms: 0,
+            withdrawn_revision: 0,
+            pinned_slot: false,
+            ..asked.clone()
+        };
+        self.write_task(task)
+    }
+
+    pub(super) fn set_desired_state(&mut self, set: &v1::SetDesiredState) -> Result<(), Halt> {
+        if !matches!(set.state(), TaskState::Running | TaskState::Complete | TaskState::Shutdown | TaskState::Remove) {
+            return Err(Refusal::invalid("a desired state advances to running, complete, shutdown or remove").into());
+        }
+        self.advance_desired_state(convert::id("task_id", &set.task_id)?, set.state())
+    }
+
+    pub(super) fn advance_desired_state(&mut self, id: TaskId, desired: TaskState) -> Result<(), Halt> {
+        let Some(old) = self.state.task(id).filter(|task| task.desired_state() < desired) else { return Ok(()) };
+        let mut task = v1::Task { desired_state: desired.into(), desired_ms: self.time_ms, ..old.clone() };
+        let has_endpoints = self.state.template_of(old).is_some_and(|template| !template.network_ids.is_empty());
+        if old.is_serving() && !task.is_serving() && has_endpoints {
+            task.withdrawn_revision = self.index;
+        }
+        if task.is_meant_to_stop() && task.state() == TaskState::Pending {
+            task.status = Some(self.status(TaskState::Shutdown));
+        }
+        self.write_task(task)
+    }
+
+    pub(super) fn release_task(&mut self, id: &[u8]) -> Result<(), Halt> {
+        match self.state.task(convert::id("task_id", id)?) {
+            Some(task) if task.withdrawn_revision != 0 => self.write_task(v1::Task { withdrawn_revision: 0, ..task.clone() }),
+            _ => Ok(()),
+        }
+    }
+
+    /// The report comes from a node, and is not trusted: whatever makes no sense is skipped or cut.
+    pub(super) fn report_task(&mut self, report: &v1::TaskReport) -> Result<(), Halt> {
+        let task = TaskId::from_slice(&report.task_id).ok().and_then(|id| self.state.task(id));
+        let Some((old, reported)) = task.zip(report.status.as_ref()) else { return Ok(()) };
+        if old.node_id != report.node_id || !old.needs(reported) {
+            return Ok(());
+        }
+        let mut status = reported.clone();
+        status.time_ms = old.status.as_ref().filter(|old| old.state == status.state).map_or(self.time_ms, |old| old.time_ms);
+        for text in [&mut status.error, &mut status.hint] {
+            text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
+        }
+        status.host_ports.truncate(MAX_SERVICE_PORTS);
+        status.host_ports.retain(|port| port.protocol.len() <= "sctp".len() && port.address.len() <= size_of::<u128>());
+        let mut task = v1::Task { status: Some(status), ..old.clone() };
+        if task.state() == TaskState::Running && task.running_ms == 0 {
+            task.running_ms = self.time_ms.max(1);
+        }
+        if task.state() == TaskState::Rejected {
+            self.unpin_unused(&task)?;
+        }
+        self.write_task(task)
+    }
+
+    /// Ends the tasks of a node that is being removed. Those of global services go with it, as their slot does.
+    pub(super) fn orphan_tasks(&mut self, node: NodeId) -> Result<(), Halt> {
+        let waiting = self.state.pending_tasks().filter(|(_, task)| task.node() == Some(node));
+        let ids: Vec<TaskId> = self.state.tasks_of_node(node).chain(waiting).map(|(id, _)| id).collect();
+        for id in ids {
+            // History that was trimmed by the round before is gone.
+            let Some(mut task) = self.state.task(id).cloned() else { continue };
+            if !task.state().is_finished() {
+                task.status = Some(v1::TaskStatus { error: "its node was removed".to_owned(), ..self.status(TaskState::Orphaned) });
+            }
+            if task.slot == 0 {
+                task.set_desired_state(TaskState::Remove);
+            }
+            self.write_task(task)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn status(&self, state: TaskState) -> v1::TaskStatus {
+        v1::TaskStatus { state: state.into(), time_ms: self.time_ms, ..v1::TaskStatus::default() }
+    }
+
+    /// The only way in which a task changes. Its endpoints and its slot's history follow.
+    pub(super) fn write_task(&mut self, mut task: v1::Task) -> Result<(), Halt> {
+        let (ids, slot, finished) = (TaskIds::of(&task)?, Slot::of(&task), task.state().is_finished());
+        let old = self.state.task(ids.task).map(|old| (old.is_active(), old.is_serving()));
+        task.version = self.index;
+        if finished {
+            task.withdrawn_revision = 0;
+        }
+        if old.unwrap_or_default() != (task.is_active(), task.is_serving()) {
+            self.update_endpoints(ids.task, &task);
+            if self.state.workloads.index.in_mesh.contains(&ids.service) {
+                self.dirty.address(ObjectKey::Service(ids.service), Audience::Everyone);
+            }
+        }
+        if finished && task.desired_state() == TaskState::Remove {
+            return self.delete_task(&task);
+        }
+        self.task_changed(ids.task, &task);
+        self.state.workloads.write_task(ids, Some(task));
+        if finished || old.is_none() { self.trim_history(ids.service, slot) } else { Ok(()) }
+    }
+
+    fn update_endpoints(&mut self, id: TaskId, task: &v1::Task) {
+        let networks = self.state.template_of(task).map(|template| template.network_ids.clone()).unwrap_or_default();
+        let Some(node) = task.node() else { return };
+        for network in networks.iter().filter_map(|network| NetworkId::from_slice(network).ok()) {
+            let ids = EndpointIds { endpoint: endpoint_id(id, network), network, node };
+            match self.state.endpoint(ids.endpoint).filter(|endpoint| endpoint.task_id == task.id) {
+                Some(_) if !task.is_active() => self.drop_endpoint(ids),
+                Some(endpoint) if endpoint.serving != task.is_serving() => {
+                    let endpoint = v1::Endpoint { version: self.index, serving: task.is_serving(), ..endpoint.clone() };
+                    self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));
+                    self.endpoint_changed(ids);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Deletes the oldest finished tasks of a slot that has more than the limit. The newest task always stays.
+    fn trim_history(&mut self, service: ServiceId, slot: Slot) -> Result<(), Halt> {
+        let limit = self.state.cluster().and_then(|cluster| cluster.task_history_limit).unwrap_or(DEFAULT_TASK_HISTORY).max(1);
+        let beyond = self.state.tasks_of_slot(service, slot).rev().skip(limit as usize);
+        let old: Vec<v1::Task> = beyond.filter(|(_, task)| task.state().is_finished()).map(|(_, task)| task.clone()).collect();
+        old.iter().try_for_each(|task| self.delete_task(task))
+    }
+
+    fn delete_task(&mut self, task: &v1::Task) -> Result<(), Halt> {
+        let ids = TaskIds::of(task)?;
+        self.task_changed(ids.task, task);
+        self.state.workloads.write_task(ids, None);
+        self.collect_template(ids.service, ids.template);
+        Ok(())
+    }
+
+    fn task_changed(&mut self, id: TaskId, task: &v1::Task) {
+        match assigned_node(task) {
+            Some(node) => self.dirty.address(ObjectKey::Task(id), Audience::Node(node)),
+            None => self.dirty.address(ObjectKey::Task(id), Audience::Nobody),
+        }
+    }
+
+    /// A rejected task has left no data, so the pin that it made need not keep its slot on a node that cannot run it.
+    fn unpin_unused(&mut self, task: &v1::Task) -> Result<(), Halt> {
+        if task.pinned_slot {
+            let service = TaskIds::of(task)?.service;
+            self.state.workloads.pins.remove(&(service, task.slot));
+            self.dirty.keys.insert(ObjectKey::Service(service));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! Services, templates and tasks with their indexes. Every write goes through the methods here, which keep the indexes in step.
+
+mod read;
+
+use std::{net::IpAddr, sync::Arc};
+
+use imbl::{OrdMap, OrdSet};
+use rcon_proto::{convert, v1};
+use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
+
+/// The place of a task in its service. A replacement takes the slot of the task before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Slot {
+    /// In replicated modes, from 1.
+    Number(u64),
+    /// In global modes.
+    Node(NodeId),
+}
+
+impl Slot {
+    pub(crate) const FIRST: Self = Self::Number(0);
+    pub(crate) const LAST: Self = Self::Node(NodeId::from_bytes([0xff; 16]));
+
+    /// The slot of a task.
+    #[must_use]
+    pub fn of(task: &v1::Task) -> Self {
+        task.node().filter(|_| task.slot == 0).map_or(Self::Number(task.slot), Self::Node)
+    }
+}
+
+/// How many tasks of one service a node has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TaskCounts {
+    /// Assigned and not finished.
+    pub active: u32,
+    /// Those of them that get traffic.
+    pub serving: u32,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Workloads {
+    pub(crate) services: OrdMap<ServiceId, Arc<v1::Service>>,
+    pub(crate) templates: OrdMap<TemplateId, Arc<v1::Template>>,
+    pub(crate) tasks: OrdMap<TaskId, Arc<v1::Task>>,
+    pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
+    pub(crate) logins: OrdMap<String, Arc<v1::RegistryLogin>>,
+    pub(crate) index: WorkloadIndex,
+}
+
+/// Derived from the objects alone; never in a snapshot.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct WorkloadIndex {
+    pub(crate) names: OrdMap<String, ServiceId>,
+    pub(crate) network_services: OrdSet<(NetworkId, ServiceId)>,
+    pub(crate) vips: OrdSet<(NetworkId, IpAddr)>,
+    /// Published ports of all protocols and both modes.
+    pub(crate) ports: OrdSet<(u32, ServiceId)>,
+    /// Services with ports in the routing mesh.
+    pub(crate) in_mesh: OrdSet<ServiceId>,
+    /// The number is the task's sequence.
+    pub(crate) slots: OrdMap<(ServiceId, Slot, u64), TaskId>,
+    pub(crate) node_tasks: OrdSet<(NodeId, TaskId)>,
+    pub(crate) template_tasks: OrdSet<(TemplateId, TaskId)>,
+    pub(crate) pending: OrdSet<TaskId>,
+    pub(crate) withdrawn: OrdSet<TaskId>,
+    /// Without entries for nodes that have no active task.
+    pub(crate) counts: OrdMap<(ServiceId, NodeId), TaskCounts>,
+}
+
+/// The parsed ids of a task.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TaskIds {
+    pub(crate) task: TaskId,
+    pub(crate) service: ServiceId,
+    pub(crate) template: TemplateId,
+}
+
+impl TaskIds {
+    pub(crate) fn of(task: &v1::Task) -> Result<Self, convert::Malformed> {
+        Ok(Self {
+            task: convert::id("task.id", &task.id)?,
+            service: convert::id("task.service_id", &task.service_id)?,
+            template: convert::id("task.template_id", &task.template_id)?,
+        })
+    }
+}
+
+/// The node that a task was assigned to.
+pub(crate) fn assigned_node(task: &v1::Task) -> Option<NodeId> {
+    task.node().filter(|_| task.assigned_ms > 0)
+}
+
+pub(crate) fn service_name(service: &v1::Service) -> &str {
+    service.spec.as_ref().map_or("", |spec| &spec.name)
+}
+
+/// Adds a member to a set, or removes it.
+fn set<T: Ord + Clone>(set: &mut OrdSet<T>, member: T, present: bool) {
+    if present {
+        set.insert(member);
+    } else {
+        set.remove(&member);
+    }
+}
+
+impl Workloads {
+    /// Stores or removes a service, and returns the one that was there.
+    pub(crate) fn write_service(&mut self, id: ServiceId, service: Option<v1::Service>) -> Option<Arc<v1::Service>> {
+        let old = self.services.remove(&id);
+        if let Some(old) = &old {
+            self.index.service(id, old, false);
+        }
+        if let Some(service) = service {
+            self.index.service(id, &service, true);
+            self.services.insert(id, Arc::new(service));
+        }
+        old
+    }
+
+    /// Stores or removes a task.
+    pub(crate) fn write_task(&mut self, ids: TaskIds, task: Option<v1::Task>) {
+        if let Some(old) = self.tasks.remove(&ids.task) {
+            self.index.task(ids, &old, false);
+        }
+        if let Some(task) = task {
+            self.index.task(ids, &task, true);
+            self.tasks.insert(ids.task, Arc::new(task));
+        }
+    }
+}
+
+impl WorkloadIndex {
+    fn service(&mut self, id: ServiceId, service: &v1::Service, present: bool) {
+        if present {
+            self.names.insert(service_name(service).to_owned(), id);
+        } else {
+            self.names.remove(service_name(service));
+        }
+        for address in &service.addresses {
+            let Ok(network) = NetworkId::from_slice(&address.network_id) else { continue };
+            set(&mut self.network_services, (network, id), present);
+            for vip in [&address.ipv4, &address.ipv6].into_iter().filter_map(|bytes| convert::ip("vip", bytes).ok().flatten()) {
+                set(&mut self.vips, (network, vip), present);
+            }
+        }
+        for port in service.ports.iter().filter(|port| port.published != 0) {
+            set(&mut self.ports, (port.published, id), present);
+            if port.mode() == v1::PublishMode::Ingress {
+                set(&mut self.in_mesh, id, present);
+            }
+        }
+    }
+
+    fn task(&mut self, ids: TaskIds, task: &v1::Task, present: bool) {
+        let slot = (ids.service, Slot::of(task), task.sequence);
+        if present {
+            self.slots.insert(slot, ids.task);
+        } else {
+            self.slots.remove(&slot);
+        }
+        set(&mut self.template_tasks, (ids.template, ids.task), present);
+        if task.state() == v1::TaskState::Pending {
+            set(&mut self.pending, ids.task, present);
+        }
+        if task.withdrawn_revision != 0 {
+            set(&mut self.withdrawn, ids.task, present);
+        }
+        let Some(node) = assigned_node(task) else { return };
+        set(&mut self.node_tasks, (node, ids.task), present);
+        if task.is_active() {
+            let counts = self.counts.entry((ids.service, node)).or_default();
+            let step = if present { 1 } else { -1 };
+            counts.active = counts.active.saturating_add_signed(step);
+            counts.serving = counts.serving.saturating_add_signed(if task.is_serving() { step } else { 0 });
+            if counts.active == 0 {
+                self.counts.remove(&(ids.service, node));
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! How services, templates and tasks are read.
+
+use std::sync::Arc;
+
+use rcon_proto::v1;
+use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
+
+use super::{Slot, TaskCounts};
+use crate::{
+    State,
+    index::{first, last},
+};
+
+impl State {
+    /// The cluster's feature level; 0 before it is initialised.
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        self.cluster().map_or(0, |cluster| cluster.feature_level)
+    }
+
+    /// A service.
+    #[must_use]
+    pub fn service(&self, id: ServiceId) -> Option<&v1::Service> {
+        self.workloads.services.get(&id).map(Arc::as_ref)
+    }
+
+    /// All services, in order of their ids.
+    pub fn services(&self) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
+        self.workloads.services.iter().map(|(id, service)| (*id, service.as_ref()))
+    }
+
+    /// The service of a name.
+    #[must_use]
+    pub fn service_by_name(&self, name: &str) -> Option<ServiceId> {
+        self.workloads.index.names.get(name).copied()
+    }
+
+    /// The services whose specification names a network, in order of their ids.
+    pub fn services_of_network(&self, network: NetworkId) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
+        let ids = self.workloads.index.network_services.range((network, first())..=(network, last()));
+        ids.filter_map(|(_, id)| Some((*id, self.service(*id)?)))
+    }
+
+    /// The services that have ports in the routing mesh, in order of their ids.
+    pub fn mesh_services(&self) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
+        self.workloads.index.in_mesh.iter().filter_map(|id| Some((*id, self.service(*id)?)))
+    }
+
+    /// The nodes that have active tasks of a service, in order of their ids.
+    pub fn nodes_of_service(&self, service: ServiceId) -> impl Iterator<Item = (NodeId, TaskCounts)> + '_ {
+        self.workloads.index.counts.range((service, first())..=(service, last())).map(|((_, node), counts)| (*node, *counts))
+    }
+
+    /// A template.
+    #[must_use]
+    pub fn template(&self, id: TemplateId) -> Option<&v1::Template> {
+        self.workloads.templates.get(&id).map(Arc::as_ref)
+    }
+
+    /// The template of a task. Every stored task has one.
+    #[must_use]
+    pub fn template_of(&self, task: &v1::Task) -> Option<&v1::Template> {
+        self.template(TemplateId::from_slice(&task.template_id).ok()?)
+    }
+
+    /// A task.
+    #[must_use]
+    pub fn task(&self, id: TaskId) -> Option<&v1::Task> {
+        self.workloads.tasks.get(&id).map(Arc::as_ref)
+    }
+
+    /// All tasks, in order of their ids.
+    pub fn tasks(&self) -> impl Iterator<Item = (TaskId, &v1::Task)> {
+        self.workloads.tasks.iter().map(|(id, task)| (*id, task.as_ref()))
+    }
+
+    /// The tasks of a service by slot, oldest first within a slot.
+    pub fn tasks_of_service(&self, service: ServiceId) -> impl DoubleEndedIterator<Item = (TaskId, &v1::Task)> {
+        self.tasks_of_slots(service, Slot::FIRST, Slot::LAST)
+    }
+
+    /// The tasks of a slot, oldest first.
+    pub fn tasks_of_slot(&self, service: ServiceId, slot: Slot) -> impl DoubleEndedIterator<Item = (TaskId, &v1::Task)> {
+        self.tasks_of_slots(service, slot, slot)
+    }
+
+    /// The tasks that were assigned to a node, finished ones included, in order of their ids.
+    pub fn tasks_of_node(&self, node: NodeId) -> impl Iterator<Item = (TaskId, &v1::Task)> {
+        self.workloads.index.node_tasks.range((node, first())..=(node, last())).filter_map(|(_, id)| self.keyed_task(*id))
+    }
+
+    /// The tasks that wait for the scheduler, in order of their ids.
+    pub fn pending_tasks(&self) -> impl Iterator<Item = (TaskId, &v1::Task)> {
+        self.workloads.index.pending.iter().filter_map(|id| self.keyed_task(*id))
+    }
+
+    /// The tasks that get no more traffic and wait for permission to stop, in order of their ids.
+    pub fn withdrawn_tasks(&self) -> impl Iterator<Item = (TaskId, &v1::Task)> {
+        self.workloads.index.withdrawn.iter().filter_map(|id| self.keyed_task(*id))
+    }
+
+    /// The node that has the local volumes of a slot.
+    #[must_use]
+    pub fn pin(&self, service: ServiceId, slot: u64) -> Option<NodeId> {
+        self.workloads.pins.get(&(service, slot)).copied()
+    }
+
+    /// The pinned slots of a service, with their nodes.
+    pub fn pins(&self, service: ServiceId) -> impl Iterator<Item = (u64, NodeId)> + '_ {
+        self.workloads.pins.range((service, 0)..=(service, u64::MAX)).map(|((_, slot), node)| (*slot, *node))
+    }
+
+    /// The cluster's login for a registry.
+    #[must_use]
+    pub fn registry_login(&self, host: &str) -> Option<&v1::RegistryLogin> {
+        self.workloads.logins.get(host).map(Arc::as_ref)
+    }
+
+    fn tasks_of_slots(&self, service: ServiceId, from: Slot, to: Slot) -> impl DoubleEndedIterator<Item = (TaskId, &v1::Task)> {
+        self.workloads.index.slots.range((service, from, 0)..=(service, to, u64::MAX)).filter_map(|(_, id)| self.keyed_task(*id))
+    }
+
+    fn keyed_task(&self, id: TaskId) -> Option<(TaskId, &v1::Task)> {
+        self.task(id).map(|task| (id, task))
+    }
+}
