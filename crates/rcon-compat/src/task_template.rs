@@ -94,9 +94,9 @@ pub fn expand(container: &v1::CreateContainerRequest, context: &TaskContext) -> 
 /// # Errors
 /// As [`expand`].
 pub fn check(container: &v1::CreateContainerRequest) -> Result<(), Failure> {
-    let node = v1::Node { id: vec![1; 16], ..Default::default() };
-    let template = v1::Template { service_id: vec![2; 16], service_name: "service".into(), ..Default::default() };
-    let task = v1::Task { id: vec![3; 16], slot: 1, ..Default::default() };
+    let node = v1::Node { id: vec![1; 16].into(), ..Default::default() };
+    let template = v1::Template { service_id: vec![2; 16].into(), service_name: "service".into(), ..Default::default() };
+    let task = v1::Task { id: vec![3; 16].into(), slot: 1, ..Default::default() };
     let mut sample = TaskContext::new(&template, &task, &node);
     // The service's labels are not known here, so each `.Service.Labels.KEY` that the container names counts as present.
     sample.service_labels = label_keys(&format!("{container:?}")).map(|key| (key.to_owned(), "value".to_owned())).collect();
@@ -128,7 +128,7 @@ fn expand_text(text: &mut String, values: &Value, flag: &str) -> Result<(), Fail
         ..=MAX_TEXT_BYTES => Ok(text),
         length => Err(invalid(format!("it has {length} bytes, and the limit is {MAX_TEXT_BYTES}"))),
     };
-    let rendered = limited(std::mem::take(text)).and_then(|text| Template::parse(&text)?.render(values)).and_then(limited);
+    let rendered = limited(std::mem::take(text)).and_then(|text| Template::parse_verbatim(&text)?.render(values)).and_then(limited);
     *text = rendered.map_err(|failure| failure.during(format!("could not expand the template in {flag}")).hint(HINT))?;
     Ok(())
 }
@@ -139,10 +139,10 @@ mod tests {
 
     fn context(slot: u64) -> TaskContext {
         let description = v1::NodeDescription { hostname: "h1".into(), architecture: "x86_64".into(), ..Default::default() };
-        let node = v1::Node { id: vec![1; 16], description: Some(description), ..Default::default() };
+        let node = v1::Node { id: vec![1; 16].into(), description: Some(description), ..Default::default() };
         let service_labels = [("tier".to_owned(), "front".to_owned())].into();
-        let template = v1::Template { service_id: vec![2; 16], service_name: "web".into(), service_labels, ..Default::default() };
-        TaskContext::new(&template, &v1::Task { id: vec![3; 16], slot, node_id: vec![1; 16], ..Default::default() }, &node)
+        let template = v1::Template { service_id: vec![2; 16].into(), service_name: "web".into(), service_labels, ..Default::default() };
+        TaskContext::new(&template, &v1::Task { id: vec![3; 16].into(), slot, node_id: vec![1; 16].into(), ..Default::default() }, &node)
     }
 
     fn with_env(variable: &str) -> v1::CreateContainerRequest {
@@ -157,6 +157,7 @@ mod tests {
             ("A={{.Node.Hostname}} {{.Node.Platform.OS}}/{{.Node.Platform.Architecture}}", "A=h1 linux/x86_64".to_owned()),
             (r#"A={{index .Service.Labels "tier"}}{{index .Service.Labels "none"}}"#, "A=front".to_owned()),
             ("A={{.Task.Name}}", format!("A=web.2.{}", context.task_id)),
+            (r#"A=C:\temp\{{join "-" .Service.Name .Task.Slot}}"#, r"A=C:\temp\web-2".to_owned()),
             (r#"A={{"{{"}}"#, "A={{".to_owned()),
             (r"{{.Task.ID}}=C:\temp", r"{{.Task.ID}}=C:\temp".to_owned()),
         ] {
