@@ -1,1 +1,26 @@
-//! The orchestrator and the scheduler.
+//! The leader's decisions about services: which tasks should exist (the orchestrator) and on which nodes (the scheduler).
+//!
+//! The replicated state and the keys that changed flow in through [`Planner::plan`]; operations to propose flow out. Nothing here
+//! reads a clock, a file or randomness. Every decision follows from the state and the time, so a new leader continues exactly where
+//! the last one stopped. What a [`Planner`] remembers only keeps the cost of a plan proportional to the change.
+
+mod batch;
+mod constraint;
+mod cron;
+mod orchestrator;
+mod planner;
+mod platform;
+mod scheduler;
+mod spec;
+mod status;
+mod timers;
+mod validate;
+mod view;
+
+pub use cron::{Schedule, ScheduleError};
+pub use planner::{Plan, Planner};
+pub use scheduler::pending_reasons;
+pub use spec::is_current;
+pub use status::status_after;
+pub use validate::validate;
+pub use view::view;

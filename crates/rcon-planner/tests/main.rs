@@ -1,1 +1,1 @@
-//! Integration tests of the planner.
+//! Tests of the planner against the real state machine.

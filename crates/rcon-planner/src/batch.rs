@@ -1,0 +1,48 @@
+//! Collects the operations of one plan, and shows their effects to the scheduler at once, so that later decisions build on them.
+
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, TaskState, op::Op},
+};
+use rcon_state::State;
+use rcon_types::{NodeId, TaskId};
+
+use crate::scheduler::Tables;
+
+pub(crate) struct Batch<'a> {
+    pub state: &'a State,
+    pub tables: &'a mut Tables,
+    pub new_id: &'a mut dyn FnMut() -> TaskId,
+    pub ops: Vec<Op>,
+}
+
+impl Batch<'_> {
+    /// Gives the task an id and creates it from the service's current template.
+    pub fn create(&mut self, service: &v1::Service, task: v1::Task) -> TaskId {
+        let id = (self.new_id)();
+        let task = v1::Task { id: id_bytes(id), service_id: service.id.clone(), spec_version: service.spec_version, ..task };
+        self.tables.assume(self.state, id, &v1::Task { template_id: service.template_id.clone(), ..task.clone() });
+        self.ops.push(Op::CreateTask(task));
+        id
+    }
+
+    pub fn set_desired_state(&mut self, id: TaskId, desired: TaskState) {
+        if let Some(task) = self.state.task(id) {
+            self.tables.assume(self.state, id, &v1::Task { desired_state: desired.into(), ..task.clone() });
+        }
+        self.ops.push(Op::SetDesiredState(v1::SetDesiredState { task_id: id_bytes(id), state: desired.into() }));
+    }
+
+    pub fn assign(&mut self, id: TaskId, node: NodeId) {
+        if let Some(task) = self.tables.pending(id) {
+            let status = Some(v1::TaskStatus { state: TaskState::Assigned.into(), ..v1::TaskStatus::default() });
+            self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, ..task.clone() });
+        }
+        self.ops.push(Op::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node) }));
+    }
+
+    pub fn set_status(&mut self, service: &v1::Service, status: v1::ServiceStatus) {
+        let set = v1::SetServiceStatus { service_id: service.id.clone(), spec_version: service.spec_version, status: Some(status) };
+        self.ops.push(Op::SetServiceStatus(set));
+    }
+}

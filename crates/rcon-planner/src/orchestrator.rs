@@ -1,0 +1,122 @@
+//! Decides which tasks a service needs.
+//!
+//! Each slot is decided by itself, from its own tasks (`replica`, `job`). What involves several slots (scaling, parallelism, the
+//! failure ratio, a job's concurrency) is decided here from the slots' summaries, which are kept up to date as slots change.
+
+mod attempt;
+mod census;
+mod context;
+mod handover;
+mod job;
+mod progress;
+mod rebalance;
+mod replica;
+mod restart;
+mod scale;
+mod slot;
+mod task;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use census::Census;
+pub(crate) use census::Summary;
+pub(crate) use context::{Clock, Context};
+use rcon_proto::v1::{self, TaskCause};
+use rcon_state::Slot;
+use rcon_types::{NodeId, TaskId};
+use slot::{Decision, SlotPlanner};
+
+use crate::{batch::Batch, timers::Timers};
+
+/// Decides about one slot. With a `permit`, it fills the slot or begins to replace its task for that cause.
+pub(crate) fn decide(context: &Context<'_>, slot: Slot, permit: Option<TaskCause>) -> Decision {
+    let mut planner = SlotPlanner::new(context, slot, permit);
+    if context.spec.mode().is_job() {
+        planner.plan_job();
+    } else {
+        planner.plan_replica();
+    }
+    planner.decision
+}
+
+/// The memory of one service, valid until the service itself changes.
+#[derive(Default)]
+pub(crate) struct Orchestrator {
+    census: Census,
+    timers: Timers<Slot>,
+    /// The slots to decide in the next plan; `None` stands for all.
+    dirty: Option<BTreeSet<Slot>>,
+    /// The decisions of the current plan that have operations. A later decision about a slot replaces an earlier one.
+    decisions: BTreeMap<Slot, Decision>,
+}
+
+impl Orchestrator {
+    pub fn slot_changed(&mut self, slot: Slot) {
+        if let Some(dirty) = &mut self.dirty {
+            dirty.insert(slot);
+        }
+    }
+
+    /// How many slots each node has. A task that is being replaced does not count.
+    pub fn tasks_per_node(&self) -> BTreeMap<NodeId, u64> {
+        self.census.tasks_per_node()
+    }
+
+    /// Adds the service's operations to the batch, and returns when to plan it again.
+    pub fn plan(&mut self, context: &Context<'_>, batch: &mut Batch<'_>) -> Option<u64> {
+        let mut dirty = self.dirty.replace(BTreeSet::new()).unwrap_or_else(|| context.slots());
+        dirty.extend(std::iter::from_fn(|| self.timers.pop_due(context.clock.now_ms)));
+        for slot in dirty {
+            self.record(slot, decide(context, slot, None));
+        }
+        if let Some(op) = progress::halt(context, &self.census) {
+            // The slots' decisions assumed that the update goes on.
+            *self = Self::default();
+            batch.ops.push(op);
+            return None;
+        }
+        if context.spec.mode() == v1::ServiceMode::Replicated {
+            self.scale(context);
+        }
+        self.admit_candidates(context);
+        for (slot, decision) in std::mem::take(&mut self.decisions) {
+            decision.emit(context, slot, batch);
+        }
+        if context.is_rebalancing() {
+            self.rebalance(context, batch);
+        }
+        let (status, next_run_ms) = progress::advance(context, &self.census);
+        if let Some(status) = status {
+            batch.set_status(context.service, status);
+        }
+        self.timers.next_ms().into_iter().chain(next_run_ms).min()
+    }
+
+    fn record(&mut self, slot: Slot, decision: Decision) {
+        self.census.set(slot, decision.summary);
+        self.timers.set(slot, decision.wake_at_ms);
+        if decision.has_operations() {
+            self.decisions.insert(slot, decision);
+        } else {
+            self.decisions.remove(&slot);
+        }
+    }
+
+    /// Lets the most urgent waiting slots begin, as far as the parallelism or a job's concurrency allows.
+    fn admit_candidates(&mut self, context: &Context<'_>) {
+        let free = usize::try_from(self.free_permits(context)).unwrap_or(usize::MAX);
+        for (slot, cause) in self.census.candidates().take(free).collect::<Vec<_>>() {
+            self.record(slot, decide(context, slot, Some(cause)));
+        }
+    }
+
+    fn free_permits(&self, context: &Context<'_>) -> u64 {
+        context.concurrency().saturating_sub(self.census.counts.busy)
+    }
+
+    /// Begins to replace a slot's task at once, and returns the new task.
+    fn replace_now(&mut self, context: &Context<'_>, slot: Slot, cause: TaskCause, batch: &mut Batch<'_>) -> Option<TaskId> {
+        self.record(slot, decide(context, slot, Some(cause)));
+        self.decisions.remove(&slot)?.emit(context, slot, batch)
+    }
+}

@@ -1,0 +1,97 @@
+//! Judges a task that replaces another: when it settled, and whether it failed.
+
+use rcon_proto::v1::{self, TaskCause, TaskState};
+
+use super::{
+    Context,
+    slot::SlotPlanner,
+    task::{self, is_rolling, origin},
+};
+
+/// How much longer than the update delay the last monitor period lasts at least.
+const MONITOR_MARGIN_MS: u64 = 1_000;
+
+/// The outcome of a replacement so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Attempt {
+    /// When the task was running, had ended, or missed its deadline.
+    pub settled_ms: Option<u64>,
+    pub failed: bool,
+}
+
+impl Attempt {
+    pub fn of(context: &Context<'_>, task: &v1::Task) -> Self {
+        let (running_ms, end) = (Some(task.running_ms).filter(|time_ms| *time_ms != 0), task::end(task));
+        let settled_ms = running_ms.or(end.map(|end| end.time_ms));
+        let missed_ms = deadline_ms(context, task).filter(|deadline| *deadline <= settled_ms.unwrap_or(context.clock.now_ms));
+        let monitored_until_ms = running_ms.map_or(u64::MAX, |time_ms| time_ms.saturating_add(context.rollout.monitor_ms));
+        let ended_early = end.is_some_and(|end| end.by_itself && end.time_ms <= monitored_until_ms);
+        Self { settled_ms: missed_ms.or(settled_ms), failed: missed_ms.is_some() || ended_early }
+    }
+
+    /// The outcome of the current update in the slot whose newest task this is. `None` if the update has not touched the slot.
+    pub fn in_update(context: &Context<'_>, newest: &v1::Task) -> Option<Self> {
+        let origin = origin(newest);
+        let own = (is_rolling(origin.cause()) && origin.update_settled_ms == 0).then(|| Self::of(context, newest));
+        if origin.update_version == context.service.spec_version {
+            return own.or(Some(Self { settled_ms: Some(origin.update_settled_ms), failed: origin.update_failed }));
+        }
+        // An update that supersedes another adopts the replacements in flight that suit it.
+        let was_in_flight = |own: &Self| own.settled_ms.is_none_or(|time_ms| time_ms >= context.service.updated_ms);
+        own.filter(|own| origin.cause() == TaskCause::Update && was_in_flight(own) && context.is_current(newest))
+    }
+}
+
+impl SlotPlanner<'_> {
+    /// Whether a task has missed the update deadline. If it still may, the slot is decided again then.
+    pub fn is_overdue(&mut self, task: &v1::Task) -> bool {
+        task.running_ms == 0 && deadline_ms(self.context, task).is_some_and(|time_ms| self.reached(time_ms))
+    }
+
+    /// Creates a task that inherits the slot's part in the current update. A `monitored` one is a new attempt of that update.
+    pub fn create_replica(&mut self, cause: TaskCause, mut origin: v1::TaskOrigin, monitored: bool) {
+        let context = self.context;
+        let earlier = self.newest().and_then(|newest| Attempt::in_update(context, newest));
+        origin.set_cause(cause);
+        if monitored || earlier.is_some() {
+            origin.update_version = context.service.spec_version;
+        }
+        if let Some(earlier) = earlier.filter(|earlier| earlier.failed || !monitored) {
+            origin.update_failed = earlier.failed;
+            origin.update_settled_ms = earlier.settled_ms.unwrap_or(context.clock.now_ms);
+        }
+        self.create(origin);
+        let summary = &mut self.decision.summary;
+        summary.busy = is_rolling(cause);
+        summary.in_update |= monitored;
+    }
+
+    /// Fills in the summary's fields about the current update and the permit.
+    pub fn summarize_progress(&mut self) {
+        let (context, rollout) = (self.context, self.context.rollout);
+        let Some(newest) = self.newest() else { return };
+        // A drained task that has nowhere to go must not hold up the others.
+        let is_stranded = origin(newest).cause() == TaskCause::Drain && newest.state() == TaskState::Pending && self.live.len() == 1;
+        let is_live = self.live.last().is_some_and(|(_, task)| task.id == newest.id);
+        let is_starting = is_live && newest.running_ms == 0 && is_rolling(origin(newest).cause()) && context.is_current(newest);
+        let mut busy = self.live.len() > 1 || (is_starting && !is_stranded && !self.is_overdue(newest));
+        let mut unsettled = self.decision.has_operations();
+        if let Some(attempt) = Attempt::in_update(context, newest).filter(|_| context.is_updating()) {
+            let period_ms = rollout.monitor_ms.max(rollout.delay_ms.saturating_add(MONITOR_MARGIN_MS));
+            busy |= attempt.settled_ms.is_some_and(|time_ms| !self.reached(time_ms.saturating_add(rollout.delay_ms)));
+            unsettled |= match attempt.settled_ms {
+                Some(time_ms) => !self.reached(time_ms.saturating_add(period_ms)),
+                None => !self.is_overdue(newest),
+            };
+            self.decision.summary.in_update = true;
+            self.decision.summary.failed = attempt.failed;
+            self.decision.summary.movable = false;
+        }
+        self.decision.summary.busy |= busy;
+        self.decision.summary.unsettled |= unsettled;
+    }
+}
+
+fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
+    context.rollout.deadline_ms.map(|deadline| task.created_ms.saturating_add(deadline))
+}

@@ -1,0 +1,128 @@
+//! What all decisions about one service read: its specification, the state and the time.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    services::{DEFAULT_RESCHEDULE_AFTER_MS, SERVICES_LEVEL},
+    v1::{self, Availability, NodeState, UpdateState},
+};
+use rcon_state::{Slot, State};
+use rcon_types::{ServiceId, TemplateId};
+
+use crate::{
+    constraint,
+    spec::{self, Rollout},
+};
+
+/// How long a node was silent before it was marked down.
+const SILENT_BEFORE_DOWN_MS: u64 = 3_000;
+/// How long nodes have to find a new leader before it acts on their being down.
+const LEADER_GRACE_MS: u64 = 6_000;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Clock {
+    pub now_ms: u64,
+    pub leader_since_ms: u64,
+}
+
+impl Clock {
+    /// Postpones a time at which a down node loses its tasks to the end of a new leader's grace period.
+    pub fn after_grace(self, time_ms: u64) -> u64 {
+        time_ms.max(self.leader_since_ms.saturating_add(LEADER_GRACE_MS))
+    }
+}
+
+pub(crate) struct Context<'a> {
+    pub state: &'a State,
+    pub id: ServiceId,
+    pub service: &'a v1::Service,
+    pub spec: &'a v1::ServiceSpec,
+    /// The template of new tasks.
+    pub template: &'a v1::Template,
+    pub rollout: Rollout,
+    pub clock: Clock,
+}
+
+impl<'a> Context<'a> {
+    pub fn new(state: &'a State, service: &'a v1::Service, clock: Clock) -> Option<Self> {
+        let id = ServiceId::from_slice(&service.id).ok()?;
+        let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
+        Some(Self { state, id, service, spec: service.spec.as_ref()?, template, rollout: Rollout::of(service), clock })
+    }
+
+    /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
+    pub fn slots(&self) -> BTreeSet<Slot> {
+        let mut slots: BTreeSet<Slot> = self.state.tasks_of_service(self.id).map(|(_, task)| Slot::of(task)).collect();
+        match self.spec.mode() {
+            v1::ServiceMode::Replicated => {}
+            v1::ServiceMode::ReplicatedJob => slots.extend((1..=self.replicas()).map(Slot::Number)),
+            v1::ServiceMode::Global | v1::ServiceMode::GlobalJob => slots.extend(self.state.nodes().map(|(id, _)| Slot::Node(id))),
+        }
+        slots
+    }
+
+    pub fn replicas(&self) -> u64 {
+        self.spec.replicas.unwrap_or(1)
+    }
+
+    /// How many slots may be busy at once: being replaced, or for a job, running.
+    pub fn concurrency(&self) -> u64 {
+        match self.spec.mode() {
+            v1::ServiceMode::Replicated | v1::ServiceMode::Global => self.rollout.parallelism,
+            v1::ServiceMode::ReplicatedJob => self.spec.max_concurrent.filter(|tasks| *tasks > 0).unwrap_or(u64::MAX),
+            v1::ServiceMode::GlobalJob => u64::MAX,
+        }
+    }
+
+    /// Whether an update, a rollback or a rebalance is in progress.
+    pub fn is_updating(&self) -> bool {
+        matches!(spec::update_state(self.service), UpdateState::Updating | UpdateState::RollbackStarted)
+    }
+
+    pub fn is_paused(&self) -> bool {
+        matches!(spec::update_state(self.service), UpdateState::Paused | UpdateState::RollbackPaused)
+    }
+
+    pub fn is_rebalancing(&self) -> bool {
+        self.is_updating() && self.service.change() == v1::ServiceChange::Rebalance && self.spec.mode() == v1::ServiceMode::Replicated
+    }
+
+    pub fn job(&self) -> v1::JobStatus {
+        self.service.status.as_ref().and_then(|status| status.job).unwrap_or_default()
+    }
+
+    /// False between the runs of a scheduled job. The run of another job never ends: a node that joins later takes part in it.
+    pub fn job_is_running(&self) -> bool {
+        self.job().iteration > 0 && self.job().finished_ms == 0
+    }
+
+    pub fn is_current(&self, task: &v1::Task) -> bool {
+        spec::is_current(self.state, self.service, task)
+    }
+
+    pub fn node_of(&self, task: &v1::Task) -> Option<&'a v1::Node> {
+        self.state.node(task.node()?)
+    }
+
+    pub fn is_down(&self, task: &v1::Task) -> bool {
+        self.node_of(task).is_some_and(|node| node.state() == NodeState::Down)
+    }
+
+    pub fn is_draining(&self, task: &v1::Task) -> bool {
+        self.node_of(task).is_some_and(|node| node.availability() == Availability::Drain)
+    }
+
+    /// When the task is replaced because its node is down.
+    pub fn lost_at_ms(&self, task: &v1::Task) -> Option<u64> {
+        let node = self.node_of(task).filter(|node| node.state() == NodeState::Down)?;
+        let silent_since_ms = node.state_changed_ms.saturating_sub(SILENT_BEFORE_DOWN_MS);
+        Some(self.clock.after_grace(silent_since_ms.saturating_add(self.spec.reschedule_after_ms.unwrap_or(DEFAULT_RESCHEDULE_AFTER_MS))))
+    }
+
+    /// Whether a global service belongs on a node, be it up or down.
+    pub fn belongs_on(&self, node: &v1::Node) -> bool {
+        node.availability() != Availability::Drain
+            && node.description.as_ref().is_some_and(|description| description.feature_level >= SERVICES_LEVEL)
+            && constraint::satisfied(self.spec.task.as_ref(), node)
+    }
+}

@@ -1,0 +1,83 @@
+//! How a slot passes from one task to the next: which of the two stops or starts first.
+//!
+//! Stop-first: the new task is held at READY until it is prepared; the old one stops; the new one starts when the old has ended.
+//! Start-first: the new task starts; the old one stops when the new is running. Tasks that cannot coexist always go stop-first.
+
+use rcon_proto::v1::{self, TaskCause, TaskState};
+
+use super::{
+    slot::{SlotPlanner, TaskRef},
+    task,
+};
+use crate::spec::{has_local_volumes, host_ports, ports_conflict};
+
+/// How long a new task waits for one that was told to stop, unless the two cannot coexist.
+const STOP_TIMEOUT_MS: u64 = 60_000;
+
+impl<'a> SlotPlanner<'a> {
+    /// Advances a replacement while the slot has more than one live task.
+    pub fn hand_over(&mut self) {
+        while let [(oldest, _), _, _, ..] = self.live[..] {
+            self.stop(oldest);
+        }
+        let [(old_id, old), (new_id, new)] = self.live[..] else { return };
+        let context = self.context;
+        let new_state = if context.is_down(new) { TaskState::Assigned } else { new.state() };
+        if !context.is_current(new) {
+            // A later update or a rollback has superseded the replacement.
+            self.stop(if new_state == TaskState::Running && !context.is_current(old) { old_id } else { new_id });
+        } else if new_state == TaskState::Running || old.state() != TaskState::Running || self.needs_address_of(new, old) {
+            self.stop(old_id);
+        } else if self.is_overdue(new) {
+            // An update keeps the task that works. A drain has to end.
+            self.stop(if task::origin(new).cause() == TaskCause::Drain { old_id } else { new_id });
+        } else if context.rollout.start_first && !self.cannot_coexist(Some(new), old) {
+            self.start_when_clear((new_id, new));
+        } else if new_state == TaskState::Ready && new.desired_state() == TaskState::Ready {
+            self.stop(old_id);
+        }
+    }
+
+    /// Starts a task that is held at READY, once its restart delay is over and no other task is in its way.
+    pub fn start_when_clear(&mut self, (id, task): TaskRef<'a>) {
+        if task.desired_state() == TaskState::Ready && self.reached(task::origin(task).start_after_ms) && self.is_clear_to_start(Some(task))
+        {
+            self.start(id);
+        }
+    }
+
+    /// Whether the slot's other tasks let this one start. `None` stands for a task that is about to be created.
+    pub fn is_clear_to_start(&mut self, new: Option<&v1::Task>) -> bool {
+        let context = self.context;
+        let is_other = |task: &v1::Task| task.is_active() && new.is_none_or(|new| new.id != task.id);
+        let others: Vec<TaskRef<'a>> = self.tasks.iter().copied().filter(|(_, task)| is_other(task)).collect();
+        others.into_iter().all(|(id, other)| {
+            if self.cannot_coexist(new, other) {
+                false
+            } else if context.rollout.start_first {
+                true
+            } else if self.live.iter().any(|(live, _)| *live == id) {
+                false
+            } else {
+                context.is_down(other) || (other.is_meant_to_stop() && self.reached(other.desired_ms.saturating_add(STOP_TIMEOUT_MS)))
+            }
+        })
+    }
+
+    /// Whether both tasks use local volumes, or may need the same port of one node.
+    fn cannot_coexist(&self, new: Option<&v1::Task>, old: &v1::Task) -> bool {
+        let context = self.context;
+        let new_template = new.and_then(|new| context.state.template_of(new)).unwrap_or(context.template);
+        let Some(old_template) = context.state.template_of(old) else { return false };
+        let may_share_node = new.and_then(v1::Task::node).map_or(!context.is_down(old), |node| Some(node) == old.node());
+        let share_port = || host_ports(new_template).any(|new| host_ports(old_template).any(|old| ports_conflict(new, old)));
+        (has_local_volumes(new_template) && has_local_volumes(old_template)) || (may_share_node && share_port())
+    }
+
+    /// Whether the new task found no free address, and the old one holds an address on each of its networks.
+    fn needs_address_of(&self, new: &v1::Task, old: &v1::Task) -> bool {
+        let found_none = new.state() == TaskState::Pending && new.status.as_ref().is_some_and(|status| !status.error.is_empty());
+        let templates = self.context.state.template_of(new).zip(self.context.state.template_of(old));
+        found_none && templates.is_some_and(|(new, old)| new.network_ids.iter().all(|network| old.network_ids.contains(network)))
+    }
+}

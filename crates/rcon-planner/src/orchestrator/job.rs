@@ -1,0 +1,69 @@
+//! Decides about one slot of a job. Each slot completes once in each run.
+
+use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_state::Slot;
+
+use super::{
+    census::Urgency,
+    restart,
+    slot::SlotPlanner,
+    task::{self, origin},
+};
+
+impl SlotPlanner<'_> {
+    pub fn plan_job(&mut self) {
+        let context = self.context;
+        if matches!(self.slot, Slot::Number(number) if number > context.replicas()) {
+            return self.remove();
+        }
+        let iteration = context.job().iteration;
+        let in_this_run = |task: &v1::Task| origin(task).job_iteration >= iteration;
+        self.acknowledge_ended_tasks();
+        for (id, _) in self.live.clone().into_iter().filter(|(_, task)| !in_this_run(task)) {
+            self.stop(id);
+        }
+        self.evict();
+        let newest = self.newest().filter(|task| in_this_run(task));
+        let may_create = self.is_open() && context.job_is_running();
+        match (self.live.last().copied(), newest) {
+            (Some(live), _) => {
+                self.start_when_clear(live);
+                self.decision.summary.busy = true;
+            }
+            (None, Some(task)) if task.state() == TaskState::Complete => self.decision.summary.completed = true,
+            (None, Some(task)) => self.retry(task, may_create),
+            (None, None) if !may_create => {}
+            (None, None) if self.permit.is_none() => self.decision.summary.candidate = Some((Urgency::Normal, TaskCause::New)),
+            (None, None) => {
+                self.create(v1::TaskOrigin { job_iteration: iteration, ..v1::TaskOrigin::default() });
+                self.decision.summary.busy = true;
+            }
+        }
+        self.summarize_live_task();
+        let (is_open, summary) = (self.is_open(), &mut self.decision.summary);
+        // A task that is still stopping must not overlap with the next run.
+        let is_stopping = self.tasks.iter().any(|(_, task)| task.is_active() && !context.is_down(task));
+        summary.occupied = is_open || summary.busy || summary.completed;
+        summary.unsettled = summary.busy || summary.candidate.is_some() || is_stopping;
+    }
+
+    /// Follows up on a task that ended without completing. The slot keeps its permit meanwhile.
+    fn retry(&mut self, task: &v1::Task, may_create: bool) {
+        let successor = if task::end(task).is_some_and(|end| end.by_itself) {
+            restart::after(self.context, task)
+        } else {
+            let origin = v1::TaskOrigin { cause: TaskCause::Eviction.into(), ..restart::inherit(self.context, task) };
+            Some(restart::Restart { create_at_ms: 0, origin })
+        };
+        match successor {
+            None => self.decision.summary.exhausted = true,
+            Some(successor) if may_create => {
+                self.decision.summary.busy = true;
+                if self.reached(successor.create_at_ms) {
+                    self.create(successor.origin);
+                }
+            }
+            Some(_) => {}
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Advances a service's status: pauses, rolls back or completes an update, and begins and ends the runs of a scheduled job.
+
+use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
+
+use super::{Context, attempt::Attempt, census::Census, task};
+use crate::{Schedule, spec::update_state};
+
+/// The operation that pauses or rolls back an update with too many failed slots.
+pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
+    let (service, rollout) = (context.service, context.rollout);
+    let is_tolerated = census.failed.len() as u64 * 1_000_000 <= census.counts.in_update * u64::from(rollout.max_failure_ppm);
+    if !context.is_updating() || is_tolerated || rollout.failure_action == FailureAction::Continue {
+        return None;
+    }
+    let failure = describe_failure(context, census);
+    let (service_id, spec_version) = (service.id.clone(), service.spec_version);
+    let is_rollback = update_state(service) == UpdateState::RollbackStarted;
+    // A rebalance has changed no specification that could be restored.
+    let can_roll_back = !is_rollback && service.change() == ServiceChange::Update && service.previous_spec.is_some();
+    if rollout.failure_action == FailureAction::Rollback && can_roll_back {
+        let update = v1::UpdateStatus {
+            state: UpdateState::RollbackStarted.into(),
+            started_ms: context.clock.now_ms,
+            completed_ms: 0,
+            message: format!("update rolled back: {failure}"),
+        };
+        let (change, status) = (ServiceChange::AutomaticRollback.into(), Some(v1::ServiceStatus { update: Some(update), job: None }));
+        return Some(Op::UpdateService(v1::UpdateService { service_id, spec_version, change, spec: None, status }));
+    }
+    let status =
+        next_update_status(context, if is_rollback { UpdateState::RollbackPaused } else { UpdateState::Paused }, "paused", &failure);
+    Some(Op::SetServiceStatus(v1::SetServiceStatus { service_id, spec_version, status: Some(status) }))
+}
+
+/// The service's next status, if it changes now, and when the next run of a scheduled job is due.
+pub(super) fn advance(context: &Context<'_>, census: &Census) -> (Option<v1::ServiceStatus>, Option<u64>) {
+    let is_settled = census.counts.unsettled == 0;
+    if let Ok(schedule) = context.spec.schedule.parse::<Schedule>() {
+        let (job, due_ms) = advance_schedule(context, &schedule, is_settled);
+        return (job.map(|job| v1::ServiceStatus { update: None, job: Some(job) }), due_ms);
+    }
+    // A rebalance looks for further moves only while it has a free permit.
+    let is_complete = context.is_updating() && is_settled && (!context.is_rebalancing() || census.counts.busy == 0);
+    (is_complete.then(|| completed(context, census)), None)
+}
+
+/// A run begins only after the last has ended. However many times were missed meanwhile, one run makes up for them.
+fn advance_schedule(context: &Context<'_>, schedule: &Schedule, is_settled: bool) -> (Option<v1::JobStatus>, Option<u64>) {
+    let (job, now_ms) = (context.job(), context.clock.now_ms);
+    if context.job_is_running() {
+        return (is_settled.then_some(v1::JobStatus { finished_ms: now_ms, ..job }), None);
+    }
+    match schedule.next_after(job.schedule_from_ms) {
+        Some(due_ms) if due_ms <= now_ms => {
+            (Some(v1::JobStatus { iteration: job.iteration + 1, started_ms: now_ms, finished_ms: 0, schedule_from_ms: now_ms }), None)
+        }
+        due_ms => (None, due_ms),
+    }
+}
+
+fn completed(context: &Context<'_>, census: &Census) -> v1::ServiceStatus {
+    let is_rollback = update_state(context.service) == UpdateState::RollbackStarted;
+    let failures = match census.failed.len() {
+        0 => String::new(),
+        failed => format!("{failed} of {} slots failed; {}", census.counts.in_update, describe_failure(context, census)),
+    };
+    let mut status = next_update_status(
+        context,
+        if is_rollback { UpdateState::RollbackCompleted } else { UpdateState::Completed },
+        "completed",
+        &failures,
+    );
+    status.update.get_or_insert_default().completed_ms = context.clock.now_ms;
+    status
+}
+
+/// The message of an automatic rollback keeps the reason for it.
+fn next_update_status(context: &Context<'_>, state: UpdateState, verb: &str, details: &str) -> v1::ServiceStatus {
+    let old = context.service.status.as_ref().and_then(|status| status.update.clone()).unwrap_or_default();
+    let subject = match context.service.change() {
+        ServiceChange::Create | ServiceChange::Update => "update".to_owned(),
+        ServiceChange::Rebalance => "rebalance".to_owned(),
+        ServiceChange::Rollback => "rollback".to_owned(),
+        ServiceChange::AutomaticRollback => format!("{}; rollback", old.message),
+    };
+    let message = if details.is_empty() { format!("{subject} {verb}") } else { format!("{subject} {verb}: {details}") };
+    v1::ServiceStatus { update: Some(v1::UpdateStatus { state: state.into(), message, ..old }), job: None }
+}
+
+/// Names the task that failed last, and quotes its error.
+fn describe_failure(context: &Context<'_>, census: &Census) -> String {
+    let tasks = census.failed.iter().flat_map(|slot| context.state.tasks_of_slot(context.id, *slot)).map(|(_, task)| task);
+    let failed = tasks.filter(|task| task.template_id == context.service.template_id && Attempt::of(context, task).failed);
+    let Some(task) = failed.max_by_key(|task| task::status_ms(task)) else { return "a task failed".to_owned() };
+    let name = task.name(&context.spec.name);
+    if task::end(task).is_some_and(|end| end.by_itself) {
+        return format!("task {name} failed: {}", task::describe_end(task));
+    }
+    let late = format!("task {name} was not running within the deadline of {} s", context.rollout.deadline_ms.unwrap_or(0).div_ceil(1_000));
+    let pending = rcon_types::TaskId::from_slice(&task.id).ok().filter(|_| task.state() == TaskState::Pending);
+    match pending.and_then(|id| crate::pending_reasons(context.state, &[id]).remove(&id)) {
+        Some(reason) => format!("{late}: {reason}"),
+        None => late,
+    }
+}

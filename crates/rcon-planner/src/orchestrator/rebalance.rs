@@ -1,0 +1,27 @@
+//! Moves tasks from the fullest nodes to the emptiest, by the service's update settings.
+//!
+//! A task moves only if that makes the spread strictly more even, and each slot moves at most once.
+
+use rcon_proto::v1::TaskCause;
+
+use super::{Context, Orchestrator};
+use crate::{batch::Batch, scheduler::Placer};
+
+impl Orchestrator {
+    pub(super) fn rebalance(&mut self, context: &Context<'_>, batch: &mut Batch<'_>) {
+        if self.free_permits(context) == 0 {
+            return;
+        }
+        let mut placer = Placer::new(batch, context.template, &self.census.tasks_per_node(), context.clock.now_ms);
+        while self.free_permits(context) > 0 {
+            let sources = placer.fullest_nodes().into_iter().filter_map(|node| Some((node, self.census.movable_on(node)?)));
+            let mut moves = sources.filter_map(|(source, slot)| Some((slot, placer.move_from(batch.tables, source)?)));
+            let Some((slot, target)) = moves.next() else { return };
+            let Some(task) = self.replace_now(context, slot, TaskCause::Rebalance, batch) else { return };
+            batch.assign(task, target);
+            placer.placed(batch.tables, target);
+            let summary = self.census.slots.get(&slot).copied().unwrap_or_default();
+            self.census.set(slot, super::Summary { node: Some(target), ..summary });
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Applies the restart policy to a task that has failed or exited.
+
+use rcon_proto::{
+    services::DEFAULT_RESTART_DELAY_MS,
+    v1::{self, RestartCondition, TaskCause, TaskState},
+};
+
+use super::{Context, task};
+
+/// The longest default restart delay. A task that ran for this long also ends the doubling.
+const MAX_DEFAULT_DELAY_MS: u64 = 60_000;
+/// The least time between the creations of a task that never ran and of its successor, whatever the delay.
+const MIN_RETRY_INTERVAL_MS: u64 = 500;
+
+/// The successor that the policy allows.
+pub(super) struct Restart {
+    /// A task can be rejected while it is still held for its own delay. Its successor waits, or the two would spin.
+    pub create_at_ms: u64,
+    pub origin: v1::TaskOrigin,
+}
+
+/// `None` if the slot is exhausted.
+pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
+    let policy = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default();
+    let ended_ms = task::end(task).map_or(context.clock.now_ms, |end| end.time_ms);
+    let mut origin = inherit(context, task);
+    origin.restart_times_ms.retain(|time_ms| time_ms.saturating_add(policy.window_ms) > ended_ms);
+    let attempts = if policy.window_ms == 0 { origin.restarts } else { origin.restart_times_ms.len() as u64 };
+    let condition_holds = match policy.condition() {
+        RestartCondition::Any => true,
+        RestartCondition::OnFailure => task.state() != TaskState::Complete,
+        RestartCondition::None => false,
+    };
+    let updated_since = task.spec_version != context.service.spec_version && ended_ms <= context.service.updated_ms;
+    if !updated_since && (!condition_holds || (policy.max_attempts > 0 && attempts >= policy.max_attempts)) {
+        return None;
+    }
+    if policy.window_ms > 0 && policy.max_attempts > 0 {
+        origin.restart_times_ms.push(ended_ms);
+    }
+    let was_stable = task.running_ms != 0 && ended_ms.saturating_sub(task.running_ms) >= MAX_DEFAULT_DELAY_MS;
+    let crashes = if was_stable { 0 } else { origin.crashes };
+    let doubled_ms = DEFAULT_RESTART_DELAY_MS.saturating_mul(2_u64.saturating_pow(crashes)).min(MAX_DEFAULT_DELAY_MS);
+    let held_until_ms = task::origin(task).start_after_ms;
+    origin.set_cause(TaskCause::Restart);
+    origin.restarts += 1;
+    origin.crashes = crashes.saturating_add(1);
+    origin.start_after_ms = ended_ms.max(held_until_ms).saturating_add(policy.delay_ms.unwrap_or(doubled_ms));
+    let create_at_ms = if task.running_ms == 0 { held_until_ms.max(task.created_ms.saturating_add(MIN_RETRY_INTERVAL_MS)) } else { 0 };
+    Some(Restart { create_at_ms, origin })
+}
+
+/// The restart accounting that a task passes on. It starts afresh with each change of the service.
+pub(super) fn inherit(context: &Context<'_>, task: &v1::Task) -> v1::TaskOrigin {
+    let old = task::origin(task);
+    let fresh = v1::TaskOrigin { job_iteration: old.job_iteration, ..v1::TaskOrigin::default() };
+    if task.spec_version != context.service.spec_version {
+        return fresh;
+    }
+    v1::TaskOrigin { restarts: old.restarts, restart_times_ms: old.restart_times_ms.clone(), crashes: old.crashes, ..fresh }
+}

@@ -1,0 +1,178 @@
+//! The decision about one slot, and the steps that services and jobs have in common.
+
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, TaskCause, TaskState},
+};
+use rcon_state::Slot;
+use rcon_types::{NodeId, TaskId};
+
+use super::{Context, Summary, task};
+use crate::{batch::Batch, constraint, scheduler::takes_tasks, spec::has_local_volumes};
+
+/// A stored task with its id.
+pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);
+
+#[derive(Debug, Default)]
+pub(crate) struct Decision {
+    /// New desired states. They precede the creation, so that a slot never has one task too many.
+    transitions: Vec<(TaskId, TaskState)>,
+    create: Option<v1::Task>,
+    /// When the decision would differ, even if nothing changes.
+    pub wake_at_ms: Option<u64>,
+    /// The slot as it will be after the operations.
+    pub summary: Summary,
+}
+
+impl Decision {
+    pub fn has_operations(&self) -> bool {
+        self.create.is_some() || !self.transitions.is_empty()
+    }
+
+    /// Adds the operations to a batch, and returns the id of the new task.
+    pub fn emit(self, context: &Context<'_>, slot: Slot, batch: &mut Batch<'_>) -> Option<TaskId> {
+        for (id, desired) in self.transitions {
+            batch.set_desired_state(id, desired);
+        }
+        let task = match slot {
+            Slot::Number(slot) => v1::Task { slot, ..self.create? },
+            Slot::Node(node) => v1::Task { node_id: id_bytes(node), ..self.create? },
+        };
+        Some(batch.create(context.service, task))
+    }
+}
+
+/// A decision in the making.
+pub(super) struct SlotPlanner<'a> {
+    pub context: &'a Context<'a>,
+    pub slot: Slot,
+    pub permit: Option<TaskCause>,
+    /// All tasks of the slot, oldest first.
+    pub tasks: Vec<TaskRef<'a>>,
+    /// Those that have not finished, and are still meant to run after the decision so far.
+    pub live: Vec<TaskRef<'a>>,
+    pub decision: Decision,
+}
+
+impl<'a> SlotPlanner<'a> {
+    pub fn new(context: &'a Context<'a>, slot: Slot, permit: Option<TaskCause>) -> Self {
+        let tasks: Vec<TaskRef<'a>> = context.state.tasks_of_slot(context.id, slot).collect();
+        let live = tasks.iter().copied().filter(|(_, task)| task::end(task).is_none()).collect();
+        Self { context, slot, permit, tasks, live, decision: Decision::default() }
+    }
+
+    /// The newest task, unless the slot is empty or being removed.
+    pub fn newest(&self) -> Option<&'a v1::Task> {
+        self.tasks.last().map(|(_, task)| *task).filter(|task| task.desired_state() != TaskState::Remove)
+    }
+
+    /// Whether a time has come. If not, the slot is decided again then.
+    pub fn reached(&mut self, time_ms: u64) -> bool {
+        let reached = self.context.clock.now_ms >= time_ms;
+        if !reached {
+            self.decision.wake_at_ms = Some(self.decision.wake_at_ms.map_or(time_ms, |earlier| earlier.min(time_ms)));
+        }
+        reached
+    }
+
+    /// Stops a live task.
+    pub fn stop(&mut self, id: TaskId) {
+        self.live.retain(|(other, _)| *other != id);
+        self.decision.transitions.push((id, TaskState::Shutdown));
+    }
+
+    /// Lets a task start that is held at READY.
+    pub fn start(&mut self, id: TaskId) {
+        self.decision.transitions.push((id, self.goal()));
+    }
+
+    /// Removes the slot with its history. The newest task goes last: the slot exists until then.
+    pub fn remove(&mut self) {
+        let kept = self.tasks.iter().filter(|(_, task)| task.desired_state() != TaskState::Remove);
+        self.decision.transitions.extend(kept.map(|(id, _)| (*id, TaskState::Remove)));
+    }
+
+    /// Creates a task, held at READY if it has to wait for its restart delay or for another task.
+    pub fn create(&mut self, origin: v1::TaskOrigin) {
+        let may_start = origin.start_after_ms <= self.context.clock.now_ms && self.is_clear_to_start(None);
+        let desired = if may_start { self.goal() } else { TaskState::Ready };
+        let sequence = self.tasks.last().map_or(0, |(_, task)| task.sequence) + 1;
+        self.decision.create = Some(v1::Task { sequence, desired_state: desired.into(), origin: Some(origin), ..v1::Task::default() });
+    }
+
+    /// Sets the desired state of tasks that ended by themselves to SHUTDOWN, as Swarm shows them.
+    pub fn acknowledge_ended_tasks(&mut self) {
+        for position in 0..self.tasks.len() {
+            let (id, task) = self.tasks[position];
+            let stays = match task.state() {
+                TaskState::Complete => self.context.spec.mode().is_job(),
+                // Otherwise it would look as if the leader had stopped it.
+                TaskState::Shutdown => position + 1 == self.tasks.len(),
+                state => !state.is_finished(),
+            };
+            // Waiting for the status's time keeps the order that `task::end` relies on, also if managers' clocks differ.
+            if !stays && !task.is_meant_to_stop() && self.reached(task::status_ms(task)) {
+                self.decision.transitions.push((id, TaskState::Shutdown));
+            }
+        }
+    }
+
+    /// Stops the tasks that cannot stay, without waiting for a permit. Returns the newest of them.
+    pub fn evict(&mut self) -> Option<&'a v1::Task> {
+        let mut evicted = None;
+        for (id, task) in self.live.clone() {
+            if self.must_leave(task) || self.context.lost_at_ms(task).is_some_and(|time_ms| self.reached(time_ms)) {
+                self.stop(id);
+                evicted = Some(task);
+            }
+        }
+        evicted
+    }
+
+    /// The node that the slot's local volumes are on.
+    pub fn pin(&self) -> Option<NodeId> {
+        match self.slot {
+            Slot::Number(number) if has_local_volumes(self.context.template) => self.context.state.pin(self.context.id, number),
+            _ => None,
+        }
+    }
+
+    /// Whether the slot may get a new task. That of a global service may only while its node is eligible and takes tasks.
+    pub fn is_open(&self) -> bool {
+        match self.slot {
+            Slot::Number(_) => true,
+            Slot::Node(id) => self.context.state.node(id).is_some_and(|node| takes_tasks(node) && self.context.belongs_on(node)),
+        }
+    }
+
+    /// Fills in the summary's fields about the newest live task.
+    pub fn summarize_live_task(&mut self) {
+        let Some((_, task)) = self.live.last().copied().filter(|_| self.decision.create.is_none()) else { return };
+        let (context, summary) = (self.context, &mut self.decision.summary);
+        summary.node = task.node().filter(|_| task.is_active());
+        summary.running = task.state() == TaskState::Running && !context.is_down(task);
+        summary.up_to_date = summary.running && self.live.len() == 1 && context.is_current(task) && !context.is_draining(task);
+    }
+
+    fn goal(&self) -> TaskState {
+        if self.context.spec.mode().is_job() { TaskState::Complete } else { TaskState::Running }
+    }
+
+    fn must_leave(&self, task: &v1::Task) -> bool {
+        let context = self.context;
+        if task.state() == TaskState::Pending && !context.is_current(task) {
+            return true;
+        }
+        let Some(node) = context.node_of(task) else { return false };
+        if context.spec.mode().is_global() {
+            return !context.belongs_on(node);
+        }
+        let template = context.state.template_of(task);
+        // A node that satisfies only the task's own constraints loses it to the rolling update instead.
+        let is_excluded = !constraint::satisfied(context.spec.task.as_ref(), node)
+            && !constraint::satisfied(template.and_then(|template| template.task.as_ref()), node);
+        let volume_moved = template.is_some_and(has_local_volumes) && self.pin().is_some_and(|pin| Some(pin) != task.node());
+        let serves_traffic = task.state() == TaskState::Running && !context.spec.mode().is_job();
+        is_excluded || volume_moved || (context.is_draining(task) && !serves_traffic)
+    }
+}

@@ -1,0 +1,48 @@
+//! What the stored states and times of a task say about its life.
+
+use std::sync::LazyLock;
+
+use rcon_proto::v1::{self, TaskCause, TaskState};
+
+/// How and when a task ended, or began to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct End {
+    pub time_ms: u64,
+    /// False if the leader stopped it or gave it up.
+    pub by_itself: bool,
+}
+
+/// `None` while the task is meant to run and has not finished.
+///
+/// A task that ends by itself gets the desired state SHUTDOWN afterwards, so the order of the two times tells the cases apart.
+pub(super) fn end(task: &v1::Task) -> Option<End> {
+    let (state, time_ms) = (task.state(), status_ms(task));
+    if task.is_meant_to_stop() && (!state.is_finished() || state == TaskState::Shutdown || task.desired_ms < time_ms) {
+        Some(End { time_ms: task.desired_ms, by_itself: false })
+    } else {
+        state.is_finished().then_some(End { time_ms, by_itself: state != TaskState::Orphaned })
+    }
+}
+
+pub(super) fn status_ms(task: &v1::Task) -> u64 {
+    task.status.as_ref().map_or(0, |status| status.time_ms)
+}
+
+pub(super) fn origin(task: &v1::Task) -> &v1::TaskOrigin {
+    static NONE: LazyLock<v1::TaskOrigin> = LazyLock::new(v1::TaskOrigin::default);
+    task.origin.as_ref().unwrap_or_else(|| &NONE)
+}
+
+/// Whether a task of this cause replaces another by the update order and parallelism.
+pub(super) const fn is_rolling(cause: TaskCause) -> bool {
+    matches!(cause, TaskCause::Update | TaskCause::Drain | TaskCause::Rebalance)
+}
+
+/// Why a task ended, for people.
+pub(super) fn describe_end(task: &v1::Task) -> String {
+    match &task.status {
+        Some(status) if !status.error.is_empty() => status.error.clone(),
+        Some(v1::TaskStatus { exit_code: Some(code), .. }) => format!("exited with code {code}"),
+        _ => "ended early".to_owned(),
+    }
+}

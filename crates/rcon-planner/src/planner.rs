@@ -1,0 +1,167 @@
+//! Turns changed keys and expired timers into the slots that need a decision, then runs the orchestrator and the scheduler.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_proto::v1::{self, TaskState, op::Op};
+use rcon_state::{ObjectKey, Slot, State};
+use rcon_types::{NodeId, ServiceId, TaskId};
+
+use crate::{
+    batch::Batch,
+    orchestrator::{Clock, Context, Orchestrator},
+    scheduler::{self, Tables},
+    timers::Timers,
+};
+
+/// How long a node is down before its tasks are given up, which frees their addresses.
+const ORPHAN_AFTER_MS: u64 = 24 * 3_600_000;
+
+/// What to propose, and when to plan again if nothing changes.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Plan {
+    /// To be proposed in order. Any prefix is safe by itself.
+    pub ops: Vec<Op>,
+    /// Always later than the time of the plan.
+    pub wake_at_ms: Option<u64>,
+}
+
+/// The leader's memory: the scheduler's tables and wake-up times. It is only a cache of the state.
+pub struct Planner {
+    leader_since_ms: u64,
+    /// Built by the first plan.
+    cache: Option<Cache>,
+}
+
+impl Planner {
+    /// A planner for a manager that has just become the leader.
+    #[must_use]
+    pub const fn new(now_ms: u64) -> Self {
+        Self { leader_since_ms: now_ms, cache: None }
+    }
+
+    /// Decides what has to happen now.
+    ///
+    /// `changed` holds the keys that were written since the last call. `None` recomputes everything; pass it also after a failed
+    /// proposal. The operations must be applied, or skipped by the state machine, before the next call.
+    pub fn plan(&mut self, state: &State, changed: Option<&BTreeSet<ObjectKey>>, now_ms: u64, new_id: &mut dyn FnMut() -> TaskId) -> Plan {
+        let clock = Clock { now_ms, leader_since_ms: self.leader_since_ms };
+        let cache = match (self.cache.take(), changed) {
+            (Some(mut cache), Some(changed)) => {
+                cache.refresh(state, changed, clock);
+                cache
+            }
+            _ => Cache::build(state, clock),
+        };
+        self.cache.insert(cache).plan(state, clock, new_id)
+    }
+}
+
+#[derive(Default)]
+struct Cache {
+    tables: Tables,
+    services: BTreeMap<ServiceId, Orchestrator>,
+    /// The services to visit in the next plan.
+    dirty: BTreeSet<ServiceId>,
+    service_timers: Timers<ServiceId>,
+    orphan_timers: Timers<NodeId>,
+}
+
+impl Cache {
+    fn build(state: &State, clock: Clock) -> Self {
+        let mut cache = Self::default();
+        state.tasks().for_each(|(id, _)| cache.task_changed(state, id));
+        state.nodes().for_each(|(id, _)| cache.set_orphan_timer(state, id, clock));
+        state.services().for_each(|(id, _)| cache.service_changed(state, id));
+        cache
+    }
+
+    fn refresh(&mut self, state: &State, changed: &BTreeSet<ObjectKey>, clock: Clock) {
+        // An operation that was skipped has changed no key.
+        for id in self.tables.take_assumed() {
+            if !changed.contains(&ObjectKey::Task(id)) {
+                self.task_changed(state, id);
+            }
+        }
+        for key in changed {
+            match *key {
+                ObjectKey::Task(id) => self.task_changed(state, id),
+                ObjectKey::Node(id) => self.node_changed(state, id, clock),
+                ObjectKey::Service(id) => self.service_changed(state, id),
+                ObjectKey::Endpoint(id) if state.endpoint(id).is_none() => self.tables.queue.addresses_freed(),
+                _ => {}
+            }
+        }
+    }
+
+    fn task_changed(&mut self, state: &State, id: TaskId) {
+        if let Some((service, slot)) = self.tables.refresh(state, id) {
+            self.slot_changed(service, slot);
+        }
+    }
+
+    fn slot_changed(&mut self, service: ServiceId, slot: Slot) {
+        if let Some(orchestrator) = self.services.get_mut(&service) {
+            orchestrator.slot_changed(slot);
+            self.dirty.insert(service);
+        }
+    }
+
+    fn service_changed(&mut self, state: &State, id: ServiceId) {
+        self.services.remove(&id);
+        self.service_timers.set(id, None);
+        if state.service(id).is_some() {
+            self.services.insert(id, Orchestrator::default());
+            self.dirty.insert(id);
+        }
+        // A pin may have moved, or a VIP been freed.
+        self.tables.queue.wake_all();
+        self.tables.queue.addresses_freed();
+    }
+
+    fn node_changed(&mut self, state: &State, id: NodeId, clock: Clock) {
+        for (_, task) in state.tasks_of_node(id) {
+            if let Ok(service) = ServiceId::from_slice(&task.service_id) {
+                self.slot_changed(service, Slot::of(task));
+            }
+        }
+        for (service, _) in state.services().filter(|(_, service)| service.spec.as_ref().is_some_and(|spec| spec.mode().is_global())) {
+            self.slot_changed(service, Slot::Node(id));
+        }
+        self.set_orphan_timer(state, id, clock);
+        self.tables.queue.wake_all();
+    }
+
+    fn set_orphan_timer(&mut self, state: &State, id: NodeId, clock: Clock) {
+        let down = state.node(id).filter(|node| node.state() == v1::NodeState::Down);
+        self.orphan_timers.set(id, down.map(|node| clock.after_grace(node.state_changed_ms.saturating_add(ORPHAN_AFTER_MS))));
+    }
+
+    fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan {
+        let mut batch = Batch { state, tables: &mut self.tables, new_id, ops: Vec::new() };
+        while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
+            batch.ops.extend(state.tasks_of_node(node).filter(|(_, task)| task.is_active()).map(|(_, task)| orphan(task)));
+        }
+        while let Some(service) = self.service_timers.pop_due(clock.now_ms) {
+            self.dirty.insert(service);
+        }
+        for id in std::mem::take(&mut self.dirty) {
+            let context = state.service(id).and_then(|service| Context::new(state, service, clock));
+            let Some((context, orchestrator)) = context.zip(self.services.get_mut(&id)) else { continue };
+            self.service_timers.set(id, orchestrator.plan(&context, &mut batch));
+            // Whether a move is possible depends on the tasks of all services.
+            if context.is_rebalancing() {
+                self.dirty.insert(id);
+            }
+        }
+        let services = &self.services;
+        scheduler::schedule(&mut batch, clock.now_ms, |id| services.get(&id).map(Orchestrator::tasks_per_node).unwrap_or_default());
+        let wake_times = [self.service_timers.next_ms(), self.orphan_timers.next_ms(), batch.tables.queue.wake_at_ms()];
+        Plan { ops: batch.ops, wake_at_ms: wake_times.into_iter().flatten().min() }
+    }
+}
+
+fn orphan(task: &v1::Task) -> Op {
+    let error = "its node has been down for 24 hours".to_owned();
+    let status = v1::TaskStatus { state: TaskState::Orphaned.into(), error, ..v1::TaskStatus::default() };
+    Op::ReportTask(v1::TaskReport { task_id: task.id.clone(), node_id: task.node_id.clone(), status: Some(status) })
+}

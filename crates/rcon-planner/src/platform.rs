@@ -1,0 +1,35 @@
+//! Matches nodes, which name their architecture as `uname -m` does, with image platforms, which use OCI's names.
+
+/// The operating system of every node.
+pub(crate) const OS: &str = "linux";
+
+/// OCI's architectures, each with its other names.
+const ALIASES: [(&str, &[&str]); 5] = [
+    ("amd64", &["x86_64", "x86-64"]),
+    ("arm64", &["aarch64"]),
+    ("386", &["i386", "i486", "i586", "i686", "x86"]),
+    ("arm", &["armv5l", "armv5tel", "armv6l", "armv7l", "armv8l", "armhf", "armel"]),
+    ("loong64", &["loongarch64"]),
+];
+
+/// Whether two names, of either kind, mean the same architecture.
+pub(crate) fn same_architecture(one: &str, other: &str) -> bool {
+    oci_name(one).eq_ignore_ascii_case(oci_name(other))
+}
+
+/// The system and architecture of OS/ARCHITECTURE[/VARIANT].
+pub(crate) fn parse(platform: &str) -> Option<(&str, &str)> {
+    let mut parts = platform.split('/');
+    let (os, architecture) = (parts.next()?, parts.next()?);
+    (parts.count() <= 1 && !platform.split('/').any(str::is_empty)).then_some((os, architecture))
+}
+
+/// Whether a node can run an image that exists for these platforms. As in Swarm, variants are ignored.
+pub(crate) fn supports(platforms: &[String], architecture: &str) -> bool {
+    let mut parsed = platforms.iter().filter_map(|platform| parse(platform));
+    platforms.is_empty() || parsed.any(|(os, wanted)| os.eq_ignore_ascii_case(OS) && same_architecture(wanted, architecture))
+}
+
+fn oci_name(name: &str) -> &str {
+    ALIASES.iter().find(|(_, aliases)| aliases.iter().any(|alias| alias.eq_ignore_ascii_case(name))).map_or(name, |(oci, _)| oci)
+}

@@ -1,0 +1,116 @@
+//! Assigns pending tasks to nodes.
+//!
+//! Pending tasks are grouped by template. Nodes are filtered and ranked once for a group, so placing it costs
+//! O(nodes + tasks × log nodes). What remains of a group sleeps until a node changes or capacity is freed.
+
+mod binding;
+mod explain;
+mod filter;
+mod placer;
+mod queue;
+mod ranking;
+mod tables;
+mod usage;
+
+use std::collections::BTreeMap;
+
+use binding::Binding;
+pub use explain::pending_reasons;
+pub(crate) use filter::takes_tasks;
+pub(crate) use placer::Placer;
+use queue::Class;
+use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_types::{NodeId, ServiceId, TaskId, TemplateId};
+pub(crate) use tables::Tables;
+
+use crate::{
+    batch::Batch,
+    spec::{Rollout, has_local_volumes},
+};
+
+/// Places what can be placed. `tasks_per_node` says where a service's tasks are, or will be when its replacements are done.
+pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_per_node: impl Fn(ServiceId) -> BTreeMap<NodeId, u64>) {
+    let state = batch.state;
+    let retry_addresses = batch.tables.queue.start_address_retry(now_ms);
+    for id in batch.tables.queue.take_awake() {
+        let Some(template) = state.template(id) else { continue };
+        let Ok(service) = ServiceId::from_slice(&template.service_id) else { continue };
+        let group = Group { id, template, now_ms, retry_addresses };
+        group.place(batch, || tasks_per_node(service));
+    }
+}
+
+struct Group<'a> {
+    id: TemplateId,
+    template: &'a v1::Template,
+    now_ms: u64,
+    /// Whether some of the tasks that found no free address are tried again.
+    retry_addresses: bool,
+}
+
+impl Group<'_> {
+    fn place(&self, batch: &mut Batch<'_>, tasks_per_node: impl Fn() -> BTreeMap<NodeId, u64>) {
+        let may_be_bound = self.template.mode().is_global() || has_local_volumes(self.template);
+        let mut placer: Option<Placer<'_>> = None;
+        let mut cursor = batch.tables.queue.cursor(self.id, self.retry_addresses);
+        while let Some((class, id)) = batch.tables.queue.next(&mut cursor) {
+            let Some(task) = batch.tables.pending(id).cloned() else { continue };
+            let node = match binding::of(batch.state, self.template, &task) {
+                Binding::Blocked { .. } => None,
+                Binding::Node(node) | Binding::Volume(node) => self.place_in_slot(batch, &task, Some(node)),
+                Binding::Free => {
+                    let placer = placer.get_or_insert_with(|| Placer::new(batch, self.template, &tasks_per_node(), self.now_ms));
+                    let best = placer.best(batch.tables);
+                    // Only new tasks follow, and they have the same needs.
+                    if best.is_none() && class == Class::New && !may_be_bound {
+                        cursor.skip_rest();
+                    }
+                    best.or_else(|| self.place_in_slot(batch, &task, None))
+                }
+            };
+            if let Some(node) = node {
+                batch.assign(id, node);
+                // A pinned task must count in the ranking, even if no task has needed one yet.
+                if may_be_bound && !self.template.mode().is_global() && placer.is_none() {
+                    placer = Some(Placer::new(batch, self.template, &tasks_per_node(), self.now_ms));
+                }
+                if let Some(placer) = &mut placer {
+                    placer.placed(batch.tables, node);
+                }
+            }
+        }
+    }
+
+    /// Tries the `required` node, or else that of the task which this one replaces. The slot's own tasks must not keep it out.
+    ///
+    /// They do not count towards the replicas per node, and a task that is held at READY does not need their ports yet. If their
+    /// reservations are all that is in the way, they are stopped first.
+    fn place_in_slot(&self, batch: &mut Batch<'_>, task: &v1::Task, required: Option<NodeId>) -> Option<NodeId> {
+        let state = batch.state;
+        let predecessors: Vec<(TaskId, &v1::Task)> = binding::predecessors(state, task).collect();
+        let id = required.or_else(|| predecessors.last()?.1.node())?;
+        let here: Vec<TaskId> = predecessors.iter().filter(|(_, old)| old.node() == Some(id)).map(|(old, _)| *old).collect();
+        let is_suitable = state.node(id).is_some_and(|node| filter::check_node(self.template, node).is_ok());
+        let alone = batch.tables.load_without(id, self.template, &here);
+        let fits =
+            |load: &usage::Load| is_suitable && state.node(id).is_some_and(|node| filter::check_load(self.template, node, load).is_ok());
+        if fits(&batch.tables.load_beside(id, self.template, task, &here)) {
+            return Some(id);
+        }
+        if fits(&alone) || self.drain_stops_first(batch, task) {
+            for (old, _) in predecessors {
+                if batch.tables.is_meant_to_run(old) {
+                    batch.set_desired_state(old, TaskState::Shutdown);
+                }
+            }
+        }
+        None
+    }
+
+    /// A drained task whose replacement has nowhere to go stops all the same, unless its service asks for start-first.
+    fn drain_stops_first(&self, batch: &Batch<'_>, task: &v1::Task) -> bool {
+        let service = ServiceId::from_slice(&task.service_id).ok().and_then(|id| batch.state.service(id));
+        task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Drain)
+            && (has_local_volumes(self.template) || service.is_some_and(|service| !Rollout::of(service).start_first))
+    }
+}

@@ -1,0 +1,83 @@
+//! What a specification means for planning: its update settings with their defaults, what its tasks cannot share, and which tasks run it.
+
+use rcon_proto::{
+    services::{DEFAULT_MONITOR_MS, DEFAULT_UPDATE_DEADLINE_MS},
+    v1::{self, UpdateState},
+};
+use rcon_state::State;
+
+use crate::{constraint, platform};
+
+/// The update or rollback settings that are in force.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rollout {
+    /// `u64::MAX` for all slots at once.
+    pub parallelism: u64,
+    pub delay_ms: u64,
+    pub monitor_ms: u64,
+    pub start_first: bool,
+    pub failure_action: v1::FailureAction,
+    pub max_failure_ppm: u32,
+    pub deadline_ms: Option<u64>,
+}
+
+impl Rollout {
+    pub fn of(service: &v1::Service) -> Self {
+        let rolls_back = matches!(update_state(service), UpdateState::RollbackStarted | UpdateState::RollbackPaused);
+        let config = service.spec.as_ref().and_then(|spec| if rolls_back { spec.rollback } else { spec.update }).unwrap_or_default();
+        Self {
+            parallelism: Some(config.parallelism.unwrap_or(1)).filter(|slots| *slots > 0).unwrap_or(u64::MAX),
+            delay_ms: config.delay_ms,
+            monitor_ms: config.monitor_ms.unwrap_or(DEFAULT_MONITOR_MS),
+            start_first: config.order() == v1::UpdateOrder::StartFirst,
+            failure_action: config.failure_action(),
+            max_failure_ppm: config.max_failure_ppm,
+            deadline_ms: Some(config.deadline_ms.unwrap_or(DEFAULT_UPDATE_DEADLINE_MS)).filter(|deadline| *deadline > 0),
+        }
+    }
+}
+
+/// Whether a task runs the service's current specification. A difference in placement alone does not count if its node satisfies it.
+#[must_use]
+pub fn is_current(state: &State, service: &v1::Service, task: &v1::Task) -> bool {
+    if task.template_id == service.template_id {
+        return true;
+    }
+    let node = task.node().filter(|_| task.assigned_ms != 0).and_then(|id| state.node(id));
+    let (Some(node), Some(spec), Some(template)) = (node, &service.spec, state.template_of(task)) else { return false };
+    let (Some(wanted), Some(actual)) = (&spec.task, &template.task) else { return false };
+    // Without `..`, so that a new field cannot be forgotten.
+    let v1::TaskSpec { container, reservations, placement: _, restart, force_update, stop_drain_ms, entrypoint_args } = wanted;
+    (container, reservations, restart) == (&actual.container, &actual.reservations, &actual.restart)
+        && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
+        && spec.endpoint == template.endpoint
+        && constraint::satisfied(Some(wanted), node)
+        && supports_platform(Some(wanted), node)
+}
+
+pub(crate) fn update_state(service: &v1::Service) -> UpdateState {
+    service.status.as_ref().and_then(|status| status.update.as_ref()).map_or(UpdateState::Unspecified, v1::UpdateStatus::state)
+}
+
+pub(crate) fn supports_platform(task: Option<&v1::TaskSpec>, node: &v1::Node) -> bool {
+    let architecture = node.description.as_ref().map_or("", |description| &description.architecture);
+    task.and_then(|task| task.placement.as_ref()).is_none_or(|placement| platform::supports(&placement.platforms, architecture))
+}
+
+pub(crate) fn has_local_volumes(template: &v1::Template) -> bool {
+    template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some()
+}
+
+/// The `mode=host` ports that have a fixed number.
+pub(crate) fn host_ports(template: &v1::Template) -> impl Iterator<Item = &v1::ServicePort> {
+    let ports = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    ports.filter(|port| port.mode() == v1::PublishMode::Host && port.published != 0)
+}
+
+/// Whether two ports cannot both be published on one node.
+pub(crate) fn ports_conflict(one: &v1::ServicePort, other: &v1::ServicePort) -> bool {
+    let is_wildcard = |port: &v1::ServicePort| port.address.iter().all(|byte| *byte == 0);
+    one.published == other.published
+        && one.protocol == other.protocol
+        && (one.address == other.address || is_wildcard(one) || is_wildcard(other))
+}

@@ -1,0 +1,46 @@
+//! The status that is stored together with a user's change of a service.
+
+use rcon_proto::v1::{self, ServiceChange, UpdateState};
+
+use crate::spec::update_state;
+
+/// The status to store with a user's change. `before` is `None` on creation; `spec` is the specification that will be current.
+#[must_use]
+pub fn status_after(before: Option<&v1::Service>, spec: &v1::ServiceSpec, change: ServiceChange, now_ms: u64) -> v1::ServiceStatus {
+    if spec.mode().is_job() {
+        return v1::ServiceStatus { update: None, job: Some(job_after(before, spec, change, now_ms)) };
+    }
+    let started = |state: UpdateState, message: &str| v1::UpdateStatus {
+        state: state.into(),
+        started_ms: now_ms,
+        completed_ms: 0,
+        message: message.to_owned(),
+    };
+    let update = before.and_then(|before| match change {
+        ServiceChange::Rollback | ServiceChange::AutomaticRollback => Some(started(UpdateState::RollbackStarted, "rollback in progress")),
+        ServiceChange::Rebalance => Some(started(UpdateState::Updating, "rebalance in progress")),
+        _ => may_replace_tasks(before, spec).then(|| started(UpdateState::Updating, "update in progress")),
+    });
+    v1::ServiceStatus { update, job: None }
+}
+
+/// Whether the tasks' template changes, or an earlier update has left tasks to replace.
+fn may_replace_tasks(before: &v1::Service, spec: &v1::ServiceSpec) -> bool {
+    let was_finished = matches!(update_state(before), UpdateState::Unspecified | UpdateState::Completed | UpdateState::RollbackCompleted);
+    !was_finished || before.spec.as_ref().is_none_or(|old| old.task != spec.task || old.endpoint != spec.endpoint)
+}
+
+/// An update runs a job again, unless it has a schedule: then it applies to the tasks that start from now on.
+fn job_after(before: Option<&v1::Service>, spec: &v1::ServiceSpec, change: ServiceChange, now_ms: u64) -> v1::JobStatus {
+    let job = before.and_then(|before| before.status.as_ref()?.job).unwrap_or_default();
+    let old_schedule = before.and_then(|before| before.spec.as_ref()).map_or("", |old| &old.schedule);
+    if change == ServiceChange::Rebalance {
+        job
+    } else if spec.schedule.is_empty() {
+        v1::JobStatus { iteration: job.iteration + 1, started_ms: now_ms, ..v1::JobStatus::default() }
+    } else if spec.schedule == old_schedule {
+        job
+    } else {
+        v1::JobStatus { schedule_from_ms: now_ms, ..job }
+    }
+}
