@@ -68,6 +68,7 @@ async fn begin(cluster: Arc<Cluster>, directory: Arc<Path>, number: usize, addre
         applied: applied.subscribe(),
         description: watch::Sender::new(description).subscribe(),
         removed: watch::Sender::new(false),
+        statuses: watch::Sender::default().subscribe(),
         translated: Default::default(),
     };
     tokio::spawn(session.run(CancellationToken::new()));

@@ -24,7 +24,7 @@ use crate::{
     cluster::{cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService},
     events::{EventLog, follow_containers, follow_volumes},
     file,
-    host::Facts,
+    host::{Attributes, Facts},
     limits,
     network::{
         attachments::Attachments,
@@ -52,7 +52,8 @@ use crate::{
         recall,
         volumes::ClusterVolumes,
     },
-    session::ledger::Ledger,
+    session::{ledger::Ledger, reports::Statuses},
+    tasks::{Runner, StartMarkers},
 };
 
 /// What an agent is made of.
@@ -91,6 +92,8 @@ pub struct AgentOptions {
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may seal several packets at once with our own code, where the processor can.
     pub batch_cipher: bool,
+    /// The host's labels and generic resources.
+    pub attributes: Attributes,
     /// Changes what this process logs.
     pub set_log_filter: SetLogFilter,
 }
@@ -98,6 +101,7 @@ pub struct AgentOptions {
 /// A running agent.
 pub struct Agent {
     membership: Arc<Membership>,
+    ledger: Arc<Ledger>,
     operations: Operations,
     routes: Routes,
     stop: CancellationToken,
@@ -115,6 +119,9 @@ impl Agent {
         let ledger = Ledger::open(options.data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
         let (ledger, events) = (Arc::new(ledger), Arc::<EventLog>::default());
         let (networking, reconciler) = open_network(&options, &ledger, &events)?;
+        let markers = StartMarkers::open(options.data_dir.join("agent/started-tasks"), options.run_dir.join("started-tasks"));
+        let markers = markers.map_err(|e| internal("could not read which tasks were started", &e))?;
+        let statuses = watch::Sender::<Statuses>::default();
         let membership = Membership::new(Parts {
             data_dir: options.data_dir.clone(),
             store: options.store.clone(),
@@ -123,6 +130,8 @@ impl Agent {
             side: options.side.clone(),
             applied: reconciler.applied.subscribe(),
             net: options.net.clone(),
+            attributes: options.attributes.clone(),
+            statuses: statuses.subscribe(),
         });
         let peers = Peers::new(Members::new(membership.clone()));
         let starter = Starter::new(options.engine.clone(), networking.clone());
@@ -136,8 +145,10 @@ impl Agent {
         wiring.membership.resume().await;
         // Not earlier: what it starts may be on networks of the cluster.
         tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
+        let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), markers, statuses);
+        tasks.push(until(&stop, runner.run()));
         let routes = wiring.local_routes(&operations);
-        Ok(Self { membership: wiring.membership, operations, routes, stop, tasks })
+        Ok(Self { membership: wiring.membership, ledger: wiring.ledger, operations, routes, stop, tasks })
     }
 
     /// The operations of this host, for front ends beside gRPC.
@@ -168,6 +179,7 @@ impl Agent {
             // Cancelled, or panicked and logged.
             let _ = task.await;
         }
+        self.ledger.flush().await;
     }
 }
 
@@ -203,11 +215,13 @@ impl Wiring {
         let Self { options, events, networking, .. } = self;
         let engine = &options.engine;
         let host_networks = HostNetworks::new(engine.clone(), networking.clone(), options.capabilities.backend);
+        let control = Control::new(self.membership.clone(), options.side.clone());
+        let cluster_volumes = ClusterVolumes::new(self.peers.clone(), control.clone());
         Operations {
             containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone()),
             images: Images::new(engine.clone(), options.transfers.clone(), events.clone()),
-            volumes: Volumes::new(engine.clone(), events.clone(), ClusterVolumes::new(self.peers.clone()), self.facts.hostname.clone()),
-            networks: Networks::new(host_networks, Control::new(self.membership.clone(), options.side.clone())),
+            volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone()),
+            networks: Networks::new(host_networks, control),
             system: System {
                 facts: self.facts.clone(),
                 data_dir: options.data_dir.clone(),

@@ -1,8 +1,15 @@
 //! What this host says of itself.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
-use rcon_proto::{convert, levels::feature_level, v1::NodeDescription};
+use rcon_proto::{
+    convert,
+    levels::feature_level,
+    v1::{NodeDescription, Resources},
+};
 use rcon_types::Mtu;
 
 /// The part of a description that the host's kernel gives.
@@ -54,10 +61,24 @@ impl Facts {
             underlay_mtu: underlay.0,
             wireguard_public_key: wireguard_public_key.to_vec().into(),
             control_address: control.to_string(),
+            resources: Some(Resources {
+                nano_cpus: u64::from(self.processors) * 1_000_000_000,
+                memory_bytes: self.memory_bytes,
+                generic: BTreeMap::new(),
+            }),
             // Whoever has a certificate adds it.
             ..NodeDescription::default()
         }
     }
+}
+
+/// What the operator says of this host in the daemon's settings, for the scheduler.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Attributes {
+    /// `engine.labels.KEY` in placement constraints.
+    pub labels: BTreeMap<String, String>,
+    /// How many of each named resource tasks can reserve.
+    pub generic_resources: BTreeMap<String, u64>,
 }
 
 /// The distribution's name and version, out of its file.

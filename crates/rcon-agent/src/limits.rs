@@ -91,3 +91,25 @@ pub const NETWORK_IDLE: Duration = Duration::from_secs(5);
 pub const TUNNEL_IDLE: Duration = Duration::from_secs(60);
 /// A tunnel or a name server that was killed is missed for no longer than this.
 pub const HELPER_LOOK: Duration = Duration::from_millis(250);
+/// The shortest time between two writes of a ledger that has services in it.
+pub const LEDGER_WRITE_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a task waits for the ledger's file to catch up.
+pub const LEDGER_STORED: Duration = Duration::from_secs(5);
+/// The shortest time between two batches of task statuses.
+pub const REPORT_INTERVAL: Duration = Duration::from_millis(5);
+/// A status that the assignments do not show yet is sent again after this long.
+pub const REPORT_REPEAT: Duration = Duration::from_secs(1);
+/// The longest error or hint in a task's status.
+pub const STATUS_TEXT_BYTES: usize = 1024;
+/// Containers of tasks that are created, started or removed at the same time.
+pub const TASK_OPERATIONS: usize = 8;
+/// Images of tasks that are fetched at the same time.
+pub const TASK_PULLS: usize = 4;
+/// How long the managers have to log the end of a task before its node restarts it in place.
+pub const LOCAL_RESTART_AFTER: Duration = Duration::from_secs(3);
+/// The longest default restart delay; a run of this length resets it.
+pub const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
+/// How often the connections of a draining task are counted.
+pub const DRAIN_POLL: Duration = Duration::from_millis(100);
+/// The pause after a task's container could not be stopped or removed.
+pub const TASK_RETRY: Duration = Duration::from_secs(2);

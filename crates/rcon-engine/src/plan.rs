@@ -28,7 +28,7 @@ const HOSTNAME_BYTES: usize = 64;
 /// What a container calls itself unless it is told: the name that people gave it, or else the start of its id.
 fn default_hostname(name: &str, id: ContainerId) -> String {
     let name = name.trim_start_matches('/');
-    if (1..=HOSTNAME_BYTES).contains(&name.len()) { name.to_owned() } else { id.short() }
+    if id.task().is_none() && (1..=HOSTNAME_BYTES).contains(&name.len()) { name.to_owned() } else { id.short() }
 }
 
 /// A new container's record.

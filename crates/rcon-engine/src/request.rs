@@ -10,6 +10,8 @@ use crate::{health::HealthRequest, log::LogSettings, restart::RestartPolicy};
 /// A container to be made. Empty fields take the image's default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CreateRequest {
+    /// The task whose container this is. The container's id is then derived from the task's, and its name may be longer.
+    pub task: Option<rcon_types::TaskId>,
     /// Empty: two random words.
     pub name: String,
     /// Name, id or start of an id.

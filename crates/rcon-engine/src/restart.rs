@@ -80,6 +80,12 @@ impl Restarts {
         Self { pending: false, again: true, ..self }
     }
 
+    /// Whether the last run was ended on request, by `stop` or `kill`.
+    #[must_use]
+    pub fn was_stopped(&self) -> bool {
+        self.stopped
+    }
+
     /// How long to wait before the next run.
     #[must_use]
     pub fn delay(&self) -> Duration {

@@ -45,7 +45,8 @@ fn check(what: &'static str, max: usize, text: &str) -> Result<(), NameError> {
 #[serde(transparent)]
 pub struct NetworkName(String);
 
-/// The name of a container, and so a DNS label on its networks: up to 63 characters (RFC 1035 §2.3.4).
+/// The name of a container, and so a DNS label on its networks: up to 63 characters (RFC 1035 §2.3.4). Only the containers of
+/// tasks have longer ones.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct ContainerName(String);
@@ -75,6 +76,14 @@ impl NetworkName {
     }
 }
 impl ContainerName {
+    /// Parses a name that may be a task's, `SERVICE.SLOT.TASK`: up to 115 characters.
+    ///
+    /// # Errors
+    /// When it is longer, or has characters that no name has.
+    pub fn parse_long(text: &str) -> Result<Self, NameError> {
+        check("container name", 115, text).map(|()| Self(text.to_owned()))
+    }
+
     /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -148,7 +157,7 @@ impl<'de> Deserialize<'de> for NetworkName {
 }
 impl<'de> Deserialize<'de> for ContainerName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+        Self::parse_long(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
 }
 impl<'de> Deserialize<'de> for NodeName {
@@ -166,6 +175,12 @@ mod tests {
         for text in ["web", "a", "my_app-1.2", "0x", &"n".repeat(63)] {
             assert!(text.parse::<ContainerName>().is_ok(), "{text}");
         }
+    }
+
+    #[test]
+    fn the_name_of_a_task_may_be_longer() {
+        assert!(ContainerName::parse_long(&"n".repeat(115)).is_ok());
+        assert!(ContainerName::parse_long(&"n".repeat(116)).is_err() && ContainerName::parse_long("a/b").is_err());
     }
 
     #[test]

@@ -8,10 +8,11 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
+use rcon_agent::host::Attributes;
 use rcon_image::RegistrySettings;
 use serde::Deserialize;
 
-use crate::logging::LogFormat;
+use crate::{attributes, logging::LogFormat};
 
 /// The agent of an rcon node.
 #[derive(Debug, Parser)]
@@ -59,6 +60,12 @@ pub struct Flags {
     /// Whether packets of encrypted networks are sealed several at once, where the processor can; off by default
     #[arg(long, value_name = "BOOL")]
     batch_cipher: Option<bool>,
+    /// Label of this host, `engine.labels.KEY` in the constraints of services; may be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE")]
+    labels: Vec<String>,
+    /// Countable resource of this host that services can reserve, such as gpu=2; may be repeated
+    #[arg(long = "generic-resource", value_name = "NAME=COUNT")]
+    generic_resources: Vec<String>,
     /// How the log looks
     #[arg(long, value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -99,6 +106,10 @@ struct File {
     publish_address: Option<IpAddr>,
     metrics_address: Option<SocketAddr>,
     batch_cipher: Option<bool>,
+    #[serde(default)]
+    labels: Vec<String>,
+    #[serde(default)]
+    generic_resources: Vec<String>,
 }
 
 /// What the agent runs with.
@@ -128,6 +139,8 @@ pub struct Config {
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may use our own code of the cipher beside ring's.
     pub batch_cipher: bool,
+    /// The host's labels and generic resources.
+    pub attributes: Attributes,
 }
 
 impl Config {
@@ -163,6 +176,10 @@ impl Config {
             publish_address: flags.publish_address.or(file.publish_address),
             metrics_address: flags.metrics_address.or(file.metrics_address),
             batch_cipher: flags.batch_cipher.or(file.batch_cipher).unwrap_or(false),
+            attributes: Attributes {
+                labels: attributes::labels(file.labels.iter().chain(&flags.labels))?,
+                generic_resources: attributes::generic_resources(file.generic_resources.iter().chain(&flags.generic_resources))?,
+            },
         };
         config.check()?;
         Ok(config)
@@ -217,6 +234,14 @@ mod tests {
         ] {
             assert_eq!(load(file, flags).unwrap().batch_cipher, expected, "{file} {flags:?}");
         }
+    }
+
+    #[test]
+    fn labels_and_generic_resources_come_from_the_file_and_from_flags() {
+        let file = "labels = [\"zone=a\", \"disk=ssd\"]\ngeneric_resources = [\"gpu=2\"]";
+        let attributes = load(file, &["--label", "zone=b", "--generic-resource", "fpga=1"]).unwrap().attributes;
+        assert_eq!(attributes.labels, [("disk".into(), "ssd".into()), ("zone".into(), "b".into())].into());
+        assert_eq!(attributes.generic_resources, [("fpga".into(), 1), ("gpu".into(), 2)].into());
     }
 
     #[test]

@@ -88,6 +88,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         set_log_filter,
         metrics_address: config.metrics_address,
         batch_cipher: config.batch_cipher,
+        attributes: config.attributes.clone(),
     })
     .await?;
     let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };

@@ -9,6 +9,7 @@
 //! - `rcond doctor …` looks whether the host is fit for an agent;
 //! - `rcond manual` prints the agent's manual page, for packages.
 
+mod attributes;
 mod config;
 mod control;
 mod daemon;

@@ -11,6 +11,7 @@ use regex::Regex;
 const LAYERS: &[&[&str]] = &[
     &["agent", "fuzzing"],
     &["api"],
+    &["tasks"],
     &["observe"],
     &["operations"],
     &["peers"],

@@ -26,6 +26,7 @@ struct Parts {
 impl NodeVolumesService {
     /// Gives it something to tell.
     pub fn fill(&self, volumes: operations::Volumes, members: Members, ledger: Arc<Ledger>) {
+        let volumes = volumes.ignoring_finished_tasks(ledger.clone());
         // There is one agent a process.
         let _ = self.0.set(Parts { volumes: VolumesService(volumes), members, ledger });
     }

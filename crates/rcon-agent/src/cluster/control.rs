@@ -3,10 +3,16 @@
 use std::sync::Arc;
 
 use rcon_proto::v1;
-use rcon_rpc::{Channel, batches::collect, status_to_failure, v1::control_client::ControlClient};
-use rcon_types::{Failure, Role};
+use rcon_rpc::{
+    Channel,
+    batches::collect,
+    status_to_failure,
+    tonic::Request,
+    v1::{control_client::ControlClient, services_client::ServicesClient},
+};
+use rcon_types::{Failure, FailureKind, Role};
 
-use crate::{cluster::membership::Membership, session::link::LocalManager};
+use crate::{cluster::membership::Membership, limits, session::link::LocalManager};
 
 /// A client of this node's manager. On any other node its calls fail, and say where to go.
 #[derive(Clone)]
@@ -51,7 +57,22 @@ impl Control {
         self.client()?.remove_network(v1::NetworkReference { network: reference.to_owned() }).await.map(drop).map_err(status_to_failure)
     }
 
+    /// Lets the slots of services follow a volume that was moved.
+    pub async fn volume_moved(&self, moved: v1::VolumeMovedRequest) -> Result<(), Failure> {
+        let mut request = Request::new(moved);
+        request.set_timeout(limits::MANAGER_CALL);
+        match ServicesClient::new(self.channel()?).volume_moved(request).await.map_err(status_to_failure) {
+            // A cluster below the feature level of services has no slots.
+            Err(failure) if failure.kind != FailureKind::Unimplemented => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
     fn client(&self) -> Result<ControlClient<Channel>, Failure> {
-        self.manager.channel().map(ControlClient::new).ok_or_else(|| self.membership.no_manager_here())
+        self.channel().map(ControlClient::new)
+    }
+
+    fn channel(&self) -> Result<Channel, Failure> {
+        self.manager.channel().ok_or_else(|| self.membership.no_manager_here())
     }
 }

@@ -176,6 +176,7 @@ impl Membership {
     async fn take_place(self: &Arc<Self>) -> Result<Option<Active>, Failure> {
         let Some(kept) = self.parts.store.load().map_err(Failure::from)? else {
             // What a host that left may still have.
+            self.parts.ledger.revoke();
             self.parts.ledger.keep_only(None);
             return Ok(None);
         };
@@ -251,6 +252,7 @@ impl Membership {
             applied: parts.applied.clone(),
             description: place.description.subscribe(),
             removed,
+            statuses: parts.statuses.clone(),
             translated: Default::default(),
         };
         let described_anew = Arc::new(tokio::sync::Notify::new());

@@ -7,7 +7,12 @@ use rcon_net::HostNet;
 use rcon_types::Revision;
 use tokio::sync::watch;
 
-use crate::{cluster::cluster_side::ClusterSide, network::networking::Networking, session::ledger::Ledger};
+use crate::{
+    cluster::cluster_side::ClusterSide,
+    host::Attributes,
+    network::networking::Networking,
+    session::{ledger::Ledger, reports::Statuses},
+};
 
 /// What a membership is made with.
 pub struct Parts {
@@ -25,4 +30,8 @@ pub struct Parts {
     pub applied: watch::Receiver<Revision>,
     /// Knows the host's interfaces.
     pub net: HostNet,
+    /// The host's labels and generic resources.
+    pub attributes: Attributes,
+    /// The statuses of this node's tasks.
+    pub statuses: watch::Receiver<Statuses>,
 }

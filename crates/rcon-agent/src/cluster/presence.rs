@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use crate::{
     cluster::{moving::moved, parts::Parts, settings::NodeSettings},
-    host::Facts,
+    host::{Attributes, Facts},
     limits,
     network::underlay::underlay_mtu,
     session::{address, ledger::Ledger},
@@ -24,6 +24,7 @@ pub struct Presence {
     store: Arc<IdentityStore>,
     ledger: Arc<Ledger>,
     net: HostNet,
+    attributes: Attributes,
 }
 
 /// What a host says of itself.
@@ -55,7 +56,13 @@ pub struct Place {
 impl Presence {
     /// That of the host that a membership is made for.
     pub fn new(parts: &Parts) -> Self {
-        Self { data_dir: parts.data_dir.clone(), store: parts.store.clone(), ledger: parts.ledger.clone(), net: parts.net.clone() }
+        Self {
+            data_dir: parts.data_dir.clone(),
+            store: parts.store.clone(),
+            ledger: parts.ledger.clone(),
+            net: parts.net.clone(),
+            attributes: parts.attributes.clone(),
+        }
     }
 
     /// The host as it is found at these addresses.
@@ -140,6 +147,9 @@ impl Presence {
             Err(failure) => (self.known_mtu(), Some(failure)),
         };
         let mut says = facts.describe(settings.advertised, settings.data_address, mtu, key.public_bytes());
+        says.engine_labels = self.attributes.labels.clone();
+        says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
+        (says.volume_drivers, says.log_drivers) = (rcon_engine::volume_drivers(), rcon_engine::log_drivers());
         // Whatever is wrong with its certificate, others hear of the host.
         if let Ok(Some((issuer, roots))) = self.store.trust() {
             (says.certificate_issuer, says.trusted_roots) = (issuer.to_vec().into(), roots.to_vec().into());

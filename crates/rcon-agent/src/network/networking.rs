@@ -7,6 +7,7 @@ mod local;
 mod plugged;
 mod published;
 mod renamed;
+mod tasks;
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, sync::Arc};
 
@@ -294,7 +295,7 @@ impl Networking {
         }
         let leased: Vec<EndpointId> =
             held.iter().filter(|attached| attached.lease.is_none()).map(|attached| attached.endpoint_id).collect();
-        if !leased.is_empty() {
+        if !leased.is_empty() && container.task().is_none() {
             self.release(leased).await;
         }
     }
@@ -350,11 +351,19 @@ impl Networking {
         self.attachments.read(|table| table.values().flat_map(|networks| &networks.attached).map(|attached| attached.network_id).collect())
     }
 
-    /// The names of containers that hold an endpoint of the cluster.
+    /// The names of containers that hold an endpoint of the cluster, but for those of tasks.
     #[must_use]
     pub fn attached_containers(&self) -> Vec<String> {
         let of_cluster = |networks: &&ContainerNetworks| networks.attached.iter().any(|attached| attached.lease.is_none());
-        self.attachments.read(|table| table.values().filter(of_cluster).map(|networks| networks.name.to_string()).collect())
+        self.attachments.read(|table| {
+            table
+                .iter()
+                .filter(|(id, _)| id.task().is_none())
+                .map(|(_, networks)| networks)
+                .filter(of_cluster)
+                .map(|networks| networks.name.to_string())
+                .collect()
+        })
     }
 
     /// What is wrong with a network on this host.

@@ -4,12 +4,13 @@ mod connect;
 mod files;
 mod io;
 mod list;
+pub(crate) mod tasks;
 
 use std::sync::Arc;
 
 use rcon_engine::{CreateRequest, Engine, StopRequest};
 use rcon_proto::{mounts, v1};
-use rcon_types::{ContainerId, Failure, FailureKind};
+use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 
 use super::{
     confinement, life, places, ports,
@@ -41,8 +42,15 @@ impl Containers {
 
     /// Creates a container from an image that this host has.
     pub async fn create(&self, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
+        self.create_for(None, asked).await
+    }
+
+    async fn create_for(&self, task: Option<TaskId>, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
         let mut notes = places::notes(&self.engine, asked.networks, asked.names)?;
-        self.networking.check(&mut notes.networks).await?;
+        match task {
+            Some(_) => notes.networks.iter_mut().for_each(tasks::set_reach),
+            None => self.networking.check(&mut notes.networks).await?,
+        }
         let security = confinement::security(asked.security, &self.engine)?;
         (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
         notes.names.hostname.clone_from(&asked.hostname);
@@ -54,6 +62,7 @@ impl Containers {
         let created = self
             .engine
             .create(CreateRequest {
+                task,
                 name: asked.name,
                 image: asked.image,
                 platform: super::images::platform(&asked.platform)?,
@@ -89,7 +98,12 @@ impl Containers {
 
     /// Connects a container to its networks and starts it. One that is running already is left alone.
     pub async fn start(&self, container: &str) -> Result<v1::StartContainerResponse, Failure> {
-        Ok(v1::StartContainerResponse { warnings: self.starter.start(self.resolve(container)?, Cause::User).await? })
+        let id = self.resolve(container)?;
+        if id.task().is_some() && self.engine.inspect(id)?.is_alive() {
+            return Ok(v1::StartContainerResponse::default());
+        }
+        self.refuse_task(id, "start", "--force")?;
+        Ok(v1::StartContainerResponse { warnings: self.starter.start(id, Cause::User).await? })
     }
 
     /// Sends the stop signal, and SIGKILL after the timeout.
@@ -100,6 +114,7 @@ impl Containers {
     /// Stops a container if it is running, and starts it.
     pub async fn restart(&self, asked: v1::StopContainerRequest) -> Result<v1::StartContainerResponse, Failure> {
         let id = self.resolve(&asked.container)?;
+        self.refuse_task(id, "restart", "--force")?;
         let warnings = self.starter.restart(id, StopRequest { timeout_s: asked.timeout_s, signal: asked.signal }).await?;
         self.events.tell_of(&self.engine.inspect(id)?, "restart", None);
         Ok(v1::StartContainerResponse { warnings })
@@ -117,12 +132,17 @@ impl Containers {
 
     /// Renames a container, in the DNS of its networks too.
     pub async fn rename(&self, asked: v1::RenameContainerRequest) -> Result<v1::RenameContainerResponse, Failure> {
-        Ok(v1::RenameContainerResponse { warnings: self.starter.rename(self.resolve(&asked.container)?, &asked.name).await? })
+        let id = self.resolve(&asked.container)?;
+        self.refuse_task(id, "rename", "--hostname NAME")?;
+        Ok(v1::RenameContainerResponse { warnings: self.starter.rename(id, &asked.name).await? })
     }
 
     /// Changes resource limits and the restart policy.
     pub async fn update(&self, asked: v1::UpdateContainerRequest) -> Result<v1::UpdateContainerResponse, Failure> {
         let id = self.resolve(&asked.container)?;
+        if asked.restart.is_some() {
+            self.refuse_task(id, "change the restart policy of", "--restart-condition CONDITION")?;
+        }
         let changes = confinement::resources(asked.resources)?;
         let restart = asked.restart.map(|policy| life::restart_policy(Some(policy)));
         Ok(v1::UpdateContainerResponse { warnings: self.engine.update(id, changes, restart).await? })

@@ -28,6 +28,7 @@ use rcon_types::Failure;
 
 pub use archive::Upload;
 pub use containers::Containers;
+pub(crate) use containers::tasks::{SERVICE_NAME_LABEL, TaskContainer, TaskRun};
 pub use host_networks::HostNetworks;
 pub use images::Images;
 pub use networks::Networks;

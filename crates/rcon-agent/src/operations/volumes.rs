@@ -5,13 +5,13 @@ use std::sync::Arc;
 use rcon_engine::{Engine, EngineError, VolumeInfo, VolumeRequest};
 use rcon_image::Packing;
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, VolumeName};
+use rcon_types::{ContainerId, Failure, FailureKind, VolumeName};
 
 use super::{
     Messages,
     archive::{self, Upload, pieces},
 };
-use crate::{events::EventLog, peers::volumes::ClusterVolumes};
+use crate::{events::EventLog, peers::volumes::ClusterVolumes, session::ledger::Ledger};
 
 /// Volumes of this host, and for its users those of its cluster.
 #[derive(Clone)]
@@ -20,11 +20,27 @@ pub struct Volumes {
     events: Arc<EventLog>,
     cluster: ClusterVolumes,
     hostname: String,
+    /// Present where the containers of finished tasks do not count as users.
+    ledger: Option<Arc<Ledger>>,
 }
 
 impl Volumes {
     pub(crate) fn new(engine: Engine, events: Arc<EventLog>, cluster: ClusterVolumes, hostname: String) -> Self {
-        Self { engine, events, cluster, hostname }
+        Self { engine, events, cluster, hostname, ledger: None }
+    }
+
+    /// The volumes as managers see them when they move one: the containers of finished tasks are not listed as users, and are removed
+    /// with the volume.
+    pub(crate) fn ignoring_finished_tasks(self, ledger: Arc<Ledger>) -> Self {
+        Self { ledger: Some(ledger), ..self }
+    }
+
+    /// The container of that name, if it belongs to a finished task and does not count as a user.
+    fn finished_task(&self, user: &str) -> Option<ContainerId> {
+        let set = self.ledger.as_ref()?.current();
+        let record = self.engine.inspect(self.engine.resolve(user).ok()?).ok()?;
+        let id = record.id.task()?.to_bytes();
+        (!record.is_alive() && set.tasks.iter().any(|task| task.id[..] == id && task.state().is_finished())).then_some(record.id)
     }
 
     /// Creates a volume. One that exists with the same driver and options is not an error.
@@ -37,7 +53,8 @@ impl Volumes {
         if asked.cluster {
             return self.cluster.list(&asked.filters).await;
         }
-        let volumes = self.engine.volumes(&asked.filters)?;
+        let mut volumes = self.engine.volumes(&asked.filters)?;
+        volumes.iter_mut().for_each(|volume| volume.users.retain(|user| self.finished_task(user).is_none()));
         let volumes = volumes.into_iter().map(|volume| v1::VolumeView { node: self.hostname.clone(), ..view(volume) }).collect();
         Ok(v1::ListVolumesResponse { volumes, warnings: Vec::new() })
     }
@@ -49,6 +66,14 @@ impl Volumes {
 
     /// Removes a volume that no container uses, with its files.
     pub async fn remove(&self, asked: v1::RemoveVolumeRequest) -> Result<(), Failure> {
+        let users = self.engine.volume(&asked.volume).map(|volume| volume.users).unwrap_or_default();
+        // Any other user keeps the volume, and then the finished tasks keep their logs.
+        for container in users.iter().map(|user| self.finished_task(user)).collect::<Option<Vec<_>>>().unwrap_or_default() {
+            match self.engine.remove(container, false, true).await {
+                Err(EngineError::Unknown(_)) => {}
+                other => other?,
+            }
+        }
         match self.engine.remove_volume(&asked.volume, asked.force, asked.generation).await {
             Err(EngineError::UnknownVolume(_)) if asked.force => {}
             other => other?,

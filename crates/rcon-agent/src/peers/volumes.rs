@@ -15,7 +15,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::client::Peers;
-use crate::cluster::members::{Member, find};
+use crate::cluster::{
+    control::Control,
+    members::{Member, find},
+};
 
 /// How long a node may take to list its volumes.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -30,13 +33,14 @@ const LOCAL: &str = "local";
 #[derive(Clone)]
 pub struct ClusterVolumes {
     peers: Peers,
+    control: Control,
 }
 
 impl ClusterVolumes {
     /// Those of whatever cluster this host is in.
     #[must_use]
-    pub fn new(peers: Peers) -> Self {
-        Self { peers }
+    pub fn new(peers: Peers, control: Control) -> Self {
+        Self { peers, control }
     }
 
     /// The volumes of all nodes that pass the filters, and who did not answer.
@@ -86,6 +90,7 @@ impl ClusterVolumes {
             return Err(name_taken(&volume, to));
         }
         let Err(failure) = source.remove(removal(&volume)).await.map_err(status_to_failure) else {
+            self.move_slots(&volume.name, &from, to).await?;
             return Ok(v1::VolumeView { node: to.hostname.clone(), ..moved });
         };
         // Only a refusal proves that the original is still there.
@@ -94,6 +99,15 @@ impl ClusterVolumes {
         }
         let during = format!("volume `{}` was copied to node `{}`, and may still be on `{}`", volume.name, to.hostname, from.hostname);
         Err(failure.during(during).hint("remove neither until `rconctl volume ls --cluster` shows both"))
+    }
+
+    async fn move_slots(&self, volume: &str, from: &Member, to: &Member) -> Result<(), Failure> {
+        let moved = v1::VolumeMovedRequest { volume: volume.to_owned(), from_node: from.id.to_string(), to_node: to.id.to_string() };
+        self.control.volume_moved(moved).await.map_err(|failure| {
+            let (from, to) = (&from.hostname, &to.hostname);
+            let message = format!("volume `{volume}` is on node `{to}` now, but tasks that use it are still bound to `{from}`");
+            failure.during(message).hint(format!("when the managers answer again, move it to `{from}` and then back to `{to}`"))
+        })
     }
 
     /// The volumes of each member, with its name in them, sorted by host name.

@@ -12,11 +12,15 @@ use std::{
 use rcon_proto::{
     Message,
     assignments::{self, Refused},
+    levels::feature_level,
     v1::{Assignments, AssignmentsDelta},
 };
 use rcon_types::NodeId;
 use thiserror::Error;
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tracing::warn;
 
 use crate::{
@@ -53,10 +57,24 @@ pub enum LedgerError {
     },
 }
 
+/// How far the set at hand can be trusted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Validity {
+    /// It was read from the disk, and may be stale, damaged or empty.
+    Unconfirmed,
+    /// A manager has sent a full set since this process started.
+    Confirmed,
+    /// This host has left its cluster, was removed from it, or is in none.
+    Revoked,
+}
+
 /// The node's assignments. Cheap to share behind an `Arc`.
 pub struct Ledger {
     path: PathBuf,
     current: watch::Sender<Arc<Assignments>>,
+    validity: watch::Sender<Validity>,
+    /// The set that the file has.
+    stored: watch::Sender<Arc<Assignments>>,
     /// Held while the file changes: what was forgotten is not written again.
     writing: Mutex<()>,
 }
@@ -82,7 +100,33 @@ impl Ledger {
                 })
             }
         };
-        Ok(Self { path, current: watch::Sender::new(Arc::new(set)), writing: Mutex::new(()) })
+        let set = Arc::new(set);
+        let (current, stored) = (watch::Sender::new(set.clone()), watch::Sender::new(set));
+        Ok(Self { path, current, validity: watch::Sender::new(Validity::Unconfirmed), stored, writing: Mutex::new(()) })
+    }
+
+    /// Read it before the set: a set is published before it is confirmed.
+    #[must_use]
+    pub fn validity(&self) -> watch::Receiver<Validity> {
+        self.validity.subscribe()
+    }
+
+    /// Notes that this host is no member of a cluster, until it takes a full set again.
+    pub fn revoke(&self) {
+        self.validity.send_replace(Validity::Revoked);
+    }
+
+    /// The revision to resume a session from; 0 asks for a full set. A set of a lower feature level lacks fields that no delta would bring.
+    #[must_use]
+    pub fn resume_revision(&self) -> u64 {
+        let is_confirmed = *self.validity.borrow() == Validity::Confirmed;
+        let set = self.current();
+        if is_confirmed && set.feature_level >= feature_level() { set.revision } else { 0 }
+    }
+
+    /// Waits until the set in the file meets a condition, for at most [`limits::LEDGER_STORED`]: a failing disk holds nobody up.
+    pub async fn wait_stored(&self, condition: impl Fn(&Assignments) -> bool) {
+        let _ = timeout(limits::LEDGER_STORED, self.stored.subscribe().wait_for(|set| condition(set))).await;
     }
 
     /// The set at hand.
@@ -108,6 +152,7 @@ impl Ledger {
         }
         assignments::sort(&mut set);
         self.current.send_replace(Arc::new(set));
+        self.validity.send_replace(Validity::Confirmed);
         Ok(())
     }
 
@@ -128,6 +173,7 @@ impl Ledger {
     pub fn clear(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.current.send_replace(Arc::new(Assignments::default()));
+        self.stored.send_replace(self.current());
         file::forget(&self.path)
     }
 
@@ -148,7 +194,19 @@ impl Ledger {
     fn write(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let set = self.current();
-        if set.node.is_none() { Ok(()) } else { file::replace(&self.path, &set.encode_to_vec(), Durability::Synced) }
+        if set.node.is_some() && !Arc::ptr_eq(&set, &self.stored.borrow()) {
+            file::replace(&self.path, &set.encode_to_vec(), Durability::Synced)?;
+            self.stored.send_replace(set);
+        }
+        Ok(())
+    }
+
+    /// Writes the set at hand unless the file has it.
+    pub async fn flush(self: Arc<Self>) {
+        let written = tokio::task::spawn_blocking(move || self.write().map_err(|error| (self.path.clone(), error)));
+        if let Ok(Err((path, error))) = written.await {
+            warn!(path = %path.display(), %error, "could not write the ledger; a restart without a manager would use an older one");
+        }
     }
 
     /// Keeps the file up with the set until the ledger is dropped; one write a change at most, fewer when they come quickly.
@@ -158,13 +216,42 @@ impl Ledger {
         drop(self);
         while changes.changed().await.is_ok() {
             let Some(ledger) = weak.upgrade() else { return };
-            changes.mark_unchanged();
-            let written = tokio::task::spawn_blocking(move || ledger.write().map_err(|error| (ledger.path.clone(), error)));
-            if let Ok(Err((path, error))) = written.await {
-                warn!(path = %path.display(), %error, "could not write the ledger; a restart without a manager would use an older one");
+            let has_services = has_services(&changes.borrow_and_update());
+            ledger.flush().await;
+            if has_services {
+                // Rollouts change the set many times a second.
+                sleep(limits::LEDGER_WRITE_INTERVAL).await;
             }
         }
     }
+}
+
+fn has_services(set: &Assignments) -> bool {
+    !(set.tasks.is_empty() && set.service_addresses.is_empty() && set.mesh_services.is_empty())
+}
+
+/// Whether two sets differ in nothing but their revisions, tasks and templates, so that they ask for the same networks.
+#[must_use]
+pub fn only_tasks_differ(old: &Assignments, new: &Assignments) -> bool {
+    let Assignments {
+        epoch,
+        node,
+        cluster,
+        networks,
+        peers,
+        managers,
+        service_addresses,
+        mesh_services,
+        mesh_peers,
+        mesh_mtu,
+        feature_level,
+        revision: _,
+        tasks: _,
+        templates: _,
+    } = new;
+    (epoch, node, cluster, mesh_mtu, feature_level) == (&old.epoch, &old.node, &old.cluster, &old.mesh_mtu, &old.feature_level)
+        && (networks, peers, managers) == (&old.networks, &old.peers, &old.managers)
+        && (service_addresses, mesh_services, mesh_peers) == (&old.service_addresses, &old.mesh_services, &old.mesh_peers)
 }
 
 #[cfg(test)]
@@ -186,6 +273,26 @@ mod tests {
         assert_eq!(ledger.current().revision, 1);
         let delta = AssignmentsDelta { epoch: 2, revision: 3, from_revision: 2, ..Default::default() };
         assert!(matches!(ledger.take_delta(delta), Err(LedgerError::Delta(_))));
+    }
+
+    #[test]
+    fn a_session_resumes_only_from_a_confirmed_set_of_this_feature_level() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("ledger");
+        let ledger = Ledger::open(path.clone()).unwrap();
+        ledger.take_full(Assignments { feature_level: feature_level() - 1, ..set(7) }).unwrap();
+        assert_eq!(ledger.resume_revision(), 0);
+        ledger.take_full(Assignments { feature_level: feature_level(), ..set(8) }).unwrap();
+        assert_eq!(ledger.resume_revision(), 8);
+        ledger.write().unwrap();
+        let reopened = Ledger::open(path).unwrap();
+        assert_eq!((reopened.current().revision, reopened.resume_revision()), (8, 0));
+    }
+
+    #[test]
+    fn a_change_of_tasks_alone_is_told_from_one_of_networks() {
+        assert!(only_tasks_differ(&set(1), &Assignments { tasks: vec![Default::default()], ..set(2) }));
+        assert!(!only_tasks_differ(&set(1), &Assignments { peers: vec![Default::default()], ..set(2) }));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 pub mod address;
 pub mod ledger;
 pub mod link;
+pub mod reports;
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +19,7 @@ use rcon_rpc::{Channel, status_to_failure, tonic::Streaming, v1::node_session_cl
 use rcon_types::{Failure, FailureKind, Revision};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at},
+    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -29,6 +30,7 @@ use crate::{
     session::{
         ledger::{Ledger, LedgerError},
         link::{Candidate, ManagerLink},
+        reports::{Outbox, Statuses},
     },
 };
 
@@ -44,6 +46,8 @@ pub struct Session {
     pub description: watch::Receiver<v1::NodeDescription>,
     /// Told when the cluster says that this node is not its member.
     pub removed: watch::Sender<bool>,
+    /// The statuses of this node's tasks.
+    pub statuses: watch::Receiver<Statuses>,
     /// Where the manager sees this node, if no interface of this host has that address.
     pub translated: Bytes,
 }
@@ -125,7 +129,7 @@ impl Session {
         let set = self.ledger.current();
         let hello = v1::Hello {
             epoch: set.epoch,
-            last_revision: if full { 0 } else { set.revision },
+            last_revision: if full { 0 } else { self.ledger.resume_revision() },
             description: Some(self.description.borrow().clone()),
         };
         up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
@@ -147,6 +151,7 @@ impl Session {
         let (mut greeted, mut heard) = (false, Instant::now());
         self.translated = Bytes::new();
         let mut assembly = Assembly::new(limits::SET_BYTES);
+        let mut outbox = Outbox::new(Instant::now());
         let lost = |text: &str| End::Lost(Failure::new(FailureKind::Unavailable, text));
         loop {
             let message = tokio::select! {
@@ -158,6 +163,14 @@ impl Session {
                 },
                 _ = beats.tick() => {
                     if up.try_send(self.beat()).is_err() { return lost("the manager takes no beats") }
+                    continue;
+                }
+                Ok(()) = self.statuses.changed() => {
+                    outbox.look_soon();
+                    continue;
+                }
+                () = sleep_until(outbox.next_look()), if greeted => {
+                    self.report(&mut outbox, &up);
                     continue;
                 }
                 Ok(()) = self.applied.changed() => {
@@ -190,6 +203,7 @@ impl Session {
                 }
                 Some(Down::Piece(_)) | None => Ok(()),
                 Some(Down::Removed(removed)) => {
+                    self.ledger.revoke();
                     self.removed.send_if_modified(|known| !std::mem::replace(known, true));
                     return lost(&format!("the cluster has removed this node: {}", removed.message));
                 }
@@ -202,6 +216,18 @@ impl Session {
                 self.removed.send_if_modified(|removed| std::mem::replace(removed, false));
                 info!(manager = candidate.address, revision = self.ledger.current().revision, "session open");
             }
+        }
+    }
+
+    /// Sends the statuses that are due, unless the queue is half full: the rest of it is for heartbeats.
+    fn report(&mut self, outbox: &mut Outbox, up: &mpsc::Sender<v1::SessionUp>) {
+        let now = Instant::now();
+        let Some(permit) = up.try_reserve().ok().filter(|_| up.capacity() >= limits::SESSION_QUEUE / 2) else {
+            return outbox.postpone(now);
+        };
+        let reports = outbox.take_due(&self.ledger.current().tasks, &self.statuses.borrow_and_update(), now);
+        if !reports.is_empty() {
+            permit.send(v1::SessionUp { up: Some(Up::Tasks(v1::TaskReports { reports })) });
         }
     }
 

@@ -50,7 +50,10 @@ impl Inner {
             Ok(image)
         })
         .await?;
-        let id = random_id()?;
+        let id = request.task.map_or_else(random_id, |task| Ok(ContainerId::of_task(task)))?;
+        if self.table().get(id).is_some() || self.unrecorded.containers.contains_key(&id) {
+            return Err(EngineError::NameTaken { name: request.name, holder: id.short() });
+        }
         let name = self.reserve_name(&request.name, id)?;
         let made = self.make(request, &image, id, &name).await;
         match made {
@@ -70,7 +73,7 @@ impl Inner {
 
     fn reserve_name(&self, asked: &str, id: ContainerId) -> Result<ContainerName, EngineError> {
         if !asked.is_empty() {
-            let name = asked.parse()?;
+            let name = if id.task().is_some() { ContainerName::parse_long(asked)? } else { asked.parse()? };
             return self.table().reserve(&name, id).map(|()| name);
         }
         for attempt in 0.. {

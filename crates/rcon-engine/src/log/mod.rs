@@ -8,3 +8,10 @@ mod settings;
 pub(crate) use follow::{Ending, read};
 pub(crate) use journal::{fields as journal_fields, read as read_journal};
 pub use settings::{LogDriver, LogSettings};
+
+/// The log drivers that work on this host.
+#[must_use]
+pub fn log_drivers() -> Vec<String> {
+    let journal = std::path::Path::new(rcon_oci::log::JOURNAL_SOCKET).exists().then_some("journald");
+    ["json-file", "local", "none"].into_iter().chain(journal).map(str::to_owned).collect()
+}

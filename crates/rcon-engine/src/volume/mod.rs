@@ -15,6 +15,7 @@ mod table;
 
 pub(crate) use copy::copy_content;
 pub(crate) use driver::Driver;
+pub use driver::volume_drivers;
 pub(crate) use filter::Filters;
 pub(crate) use layered::{changed_bytes, copy_changes, copy_layer};
 pub(crate) use paths::{VolumePaths, is_empty, remove as remove_files};

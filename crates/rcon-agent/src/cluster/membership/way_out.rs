@@ -74,6 +74,7 @@ impl Membership {
     /// Brings the host outside again. Each part is tried even when another fails.
     pub(super) async fn undo(&self) {
         self.parts.networking.set_link(None, None);
+        self.parts.ledger.revoke();
         if let Err(failure) = self.parts.side.stop(true).await {
             warn!(%failure, "could not clean up the manager's files");
         }

@@ -23,6 +23,9 @@ impl Networking {
         let Guest { id: container, name, .. } = guest;
         let joining = Joining { guest, requested, endpoint_id: EndpointId::from_bytes(random()?) };
         self.refuse_twice(container, name, requested)?;
+        if let (Some(task), Some(Reach::Cluster)) = (container.task(), requested.reach) {
+            return self.connect_task(task, guest, requested).await;
+        }
         let here = if requested.reach == Some(Reach::Cluster) { None } else { self.local(&requested.network).await? };
         match here {
             Some(network) if network.plugins.is_some() => return self.plug_in(joining, &network).await,
@@ -65,7 +68,7 @@ impl Networking {
     /// Waits until an endpoint that was written down is in the kernel; takes it back where that fails.
     pub(super) async fn arrive(&self, joining: Joining<'_>, attached: &Attached) -> Result<Joined, Failure> {
         let Guest { id: container, name, names, .. } = joining.guest;
-        match self.applied(attached).await {
+        match self.applied(container, attached).await {
             Ok(warnings) => {
                 self.tell("connect", container, attached);
                 Ok(Joined {
@@ -147,7 +150,7 @@ impl Networking {
     }
 
     /// Waits until the endpoint is in the kernel; returns what keeps it from being useful all the same.
-    async fn applied(&self, attached: &Attached) -> Result<Vec<String>, Failure> {
+    async fn applied(&self, container: ContainerId, attached: &Attached) -> Result<Vec<String>, Failure> {
         let mut passes = self.passes.clone();
         let there = timeout(limits::APPLY, passes.wait_for(|pass| pass.endpoints.contains(&attached.endpoint_id))).await.is_ok();
         if !there {
@@ -166,7 +169,8 @@ impl Networking {
             .problems_of(attached.network_id)
             .map(|problem| format!("network `{}`: {}", attached.network_name, problem.failure.to_string().replace('\n', ";")))
             .collect();
-        if attached.lease.is_some() {
+        // Nobody reads the warnings of a task, so it waits for no handshake.
+        if attached.lease.is_some() || container.task().is_some() {
             return Ok(warnings);
         }
         let missing = self.tunnel.without_handshake(&self.ledger.current(), attached.network_id, limits::HANDSHAKE).await;

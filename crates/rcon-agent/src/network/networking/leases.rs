@@ -18,7 +18,7 @@ use super::Networking;
 use crate::{
     limits,
     network::{
-        attachments::ContainerNetworks,
+        attachments::{ContainerNetworks, Table},
         desired::{self, Unheld},
     },
 };
@@ -42,6 +42,11 @@ impl Unclaimed {
     }
 }
 
+/// The unheld endpoints that this node may give back. Those of tasks are the managers' to release.
+fn unheld_leases(set: &v1::Assignments, table: &Table) -> Vec<Unheld> {
+    desired::unheld(set, table).into_iter().filter(|lease| lease.container.task().is_none()).collect()
+}
+
 /// The requests that give leases back: a manager takes a limited number at once.
 fn requests(endpoints: &[EndpointId]) -> impl Iterator<Item = v1::DetachRequest> {
     let request = |batch: &[EndpointId]| v1::DetachRequest { endpoint_ids: batch.iter().map(|id| convert::id_bytes(*id)).collect() };
@@ -51,7 +56,7 @@ fn requests(endpoints: &[EndpointId]) -> impl Iterator<Item = v1::DetachRequest>
 impl Networking {
     /// Gives back what a run of the container had that ended with its host's power: its name is to be free at once. The caller has its turn.
     pub(super) async fn release_earlier(&self, container: ContainerId) {
-        let unheld = self.attachments.read(|table| desired::unheld(&self.ledger.current(), table));
+        let unheld = self.attachments.read(|table| unheld_leases(&self.ledger.current(), table));
         let left: Vec<EndpointId> = unheld.into_iter().filter(|lease| lease.container == container).map(|lease| lease.endpoint).collect();
         if !left.is_empty() {
             self.release(left).await;
@@ -83,7 +88,7 @@ impl Networking {
                     self.tear_down(container).await;
                 }
             }
-            let unheld = desired::unheld(&self.ledger.current(), &self.attachments.table());
+            let unheld = unheld_leases(&self.ledger.current(), &self.attachments.table());
             let due = unclaimed.due(&unheld, |lease| self.may_claim(lease, &alive), Instant::now(), limits::LEASE_GRACE);
             // Right after a start the way to the managers is not known yet, and containers wait for their names.
             let told = self.release(due).await;

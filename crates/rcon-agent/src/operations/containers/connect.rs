@@ -13,6 +13,7 @@ impl Containers {
     /// Connects a container to a network: at once if it is running, and at every later start.
     pub async fn connect(&self, asked: v1::NetworkConnectRequest) -> Result<v1::NetworkConnectResponse, Failure> {
         let id = self.engine.resolve(&asked.container)?;
+        self.refuse_task(id, "connect", "--network-add NETWORK")?;
         let mut wanted = places::one(asked.attachment)?;
         // The end of its run waits until it has joined, and takes that down, too.
         let _turn = self.networking.turns.take(id).await;
@@ -38,6 +39,7 @@ impl Containers {
     /// Disconnects a container from a network, for later starts too.
     pub async fn disconnect(&self, asked: v1::NetworkDisconnectRequest) -> Result<(), Failure> {
         let id = self.engine.resolve(&asked.container)?;
+        self.refuse_task(id, "disconnect", "--network-rm NETWORK")?;
         // A start or an end that is under way has its say about all of the container's networks first.
         let _turn = self.networking.turns.take(id).await;
         let record = self.engine.inspect(id)?;

@@ -16,6 +16,12 @@ use crate::{
 use local::LocalMount;
 use plugin::Plugin;
 
+/// The volume drivers of this host: `local`, and the installed plugins.
+#[must_use]
+pub fn volume_drivers() -> Vec<String> {
+    [LOCAL.to_owned()].into_iter().chain(Plugin::installed()).collect()
+}
+
 /// The keeper of a volume.
 #[derive(Debug)]
 pub(crate) enum Driver {

@@ -3,7 +3,7 @@
 //! A volume is mounted once, whoever many containers have it: the engine counts them, the plugin need not.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
     time::Duration,
@@ -61,6 +61,16 @@ impl Plugin {
     /// The plugin of that name, as Docker finds it: its socket first, then what a file says.
     pub(crate) fn find(name: &str) -> Result<Self, EngineError> {
         Self::find_in(name, Path::new(SOCKETS), &SPECS.map(Path::new))
+    }
+
+    /// The names that [`Plugin::find`] finds.
+    pub(crate) fn installed() -> BTreeSet<String> {
+        let entries = [SOCKETS].into_iter().chain(SPECS).filter_map(|directory| fs::read_dir(directory).ok()).flatten().flatten();
+        let names = entries.filter_map(|entry| {
+            let path = entry.path();
+            Some(if path.is_dir() { path.file_name() } else { path.file_stem() }?.to_str()?.to_owned())
+        });
+        names.filter(|name| Self::find(name).is_ok()).collect()
     }
 
     fn find_in(name: &str, sockets: &Path, specs: &[&Path]) -> Result<Self, EngineError> {

@@ -1,0 +1,134 @@
+//! The containers of tasks: what the task runner does with them, and what users may not.
+
+use futures::{StreamExt, stream::BoxStream};
+use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, StopRequest};
+use rcon_netplan::PublishedPort;
+use rcon_proto::v1;
+use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
+use tokio::sync::broadcast::error::RecvError;
+
+use super::Containers;
+use crate::{
+    network::{
+        attachments::{Reach, Requested},
+        local::BRIDGE,
+    },
+    operations::starter::Cause,
+};
+
+/// Docker's label with the name of a task's service.
+pub const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
+
+/// The state of a task's container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TaskContainer {
+    /// Its current or last run.
+    pub run: TaskRun,
+    /// How often it was started.
+    pub starts: u32,
+    /// The verdict on that run; none without a health check.
+    pub health: Option<Health>,
+    /// Its published ports, while it runs.
+    pub ports: Vec<PublishedPort>,
+}
+
+/// One run of a task's container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TaskRun {
+    /// It has not begun.
+    Created,
+    /// The process runs.
+    Running {
+        /// In the host's namespace.
+        pid: u32,
+    },
+    /// The process has ended, or could not be started.
+    Exited {
+        /// How it ended.
+        exit: Exit,
+        /// How long it ran; none if it never did.
+        duration_ms: Option<u64>,
+        /// Whether it was ended on request.
+        stopped: bool,
+    },
+    /// The container is being removed.
+    Removing,
+}
+
+impl Containers {
+    /// Creates the container of a task. Its networks are `bridge`, `host`, `none`, or the ids of overlays on which the task has endpoints.
+    pub(crate) async fn create_task(&self, task: TaskId, asked: v1::CreateContainerRequest) -> Result<(), Failure> {
+        self.create_for(Some(task), asked).await.map(drop)
+    }
+
+    /// Connects the container of a task to its networks and starts it.
+    pub(crate) async fn start_task(&self, task: TaskId) -> Result<(), Failure> {
+        self.starter.start(ContainerId::of_task(task), Cause::User).await.map(drop)
+    }
+
+    /// Sends the stop signal to the container of a task, and SIGKILL after its grace period.
+    pub(crate) async fn stop_task(&self, task: TaskId) -> Result<(), Failure> {
+        Ok(self.engine.stop(ContainerId::of_task(task), StopRequest::default()).await?)
+    }
+
+    /// Removes the container of a task with its anonymous volumes.
+    pub(crate) async fn remove_task(&self, task: TaskId) -> Result<(), Failure> {
+        match self.engine.remove(ContainerId::of_task(task), false, true).await {
+            Ok(()) | Err(EngineError::Unknown(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The container of a task, if there is one.
+    pub(crate) fn task_container(&self, task: TaskId) -> Option<TaskContainer> {
+        let record = self.engine.inspect(ContainerId::of_task(task)).ok()?;
+        let run = match (record.state, record.pid, record.exit) {
+            (ContainerState::Removing, ..) => TaskRun::Removing,
+            (_, Some(pid), _) => TaskRun::Running { pid },
+            (_, None, Some(exit)) => {
+                let duration_ms = record.started_ms.map(|started_ms| exit.finished_ms.saturating_sub(started_ms));
+                TaskRun::Exited { exit, duration_ms, stopped: record.restarts.was_stopped() }
+            }
+            (_, None, None) => TaskRun::Created,
+        };
+        let health = record.health_check.map(|_| record.health);
+        Some(TaskContainer { run, starts: record.run, health, ports: self.networking.ports(record.id) })
+    }
+
+    /// The tasks that have a container on this host.
+    pub(crate) fn tasks(&self) -> Vec<TaskId> {
+        self.engine.list(ListFilter::All).iter().filter_map(|record| record.id.task()).collect()
+    }
+
+    /// The tasks whose containers change from now on. `None` means that changes were missed.
+    pub(crate) fn task_changes(&self) -> BoxStream<'static, Option<TaskId>> {
+        let changes = futures::stream::unfold(self.engine.events(), |mut events| async move {
+            loop {
+                match events.recv().await.map(|event| event.record.id.task()) {
+                    Ok(None) => {}
+                    Ok(task) => return Some((task, events)),
+                    Err(RecvError::Lagged(_)) => return Some((None, events)),
+                    Err(RecvError::Closed) => return None,
+                }
+            }
+        });
+        changes.boxed()
+    }
+
+    /// Refuses `action` on the container of a task; `flag` is that of `service update` which serves instead.
+    pub(super) fn refuse_task(&self, id: ContainerId, action: &str, flag: &str) -> Result<(), Failure> {
+        if id.task().is_none() {
+            return Ok(());
+        }
+        let record = self.engine.inspect(id)?;
+        let service = record.labels.get(SERVICE_NAME_LABEL).map_or("SERVICE", String::as_str);
+        let message = format!("cannot {action} container `{}`: it is a task of service `{service}`", record.name);
+        let hint = format!("a task runs once and never changes; `rconctl service update {flag} {service}` on a manager replaces it");
+        Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+    }
+}
+
+/// Decides whose network a task asks for. No manager is asked: they have checked the service's networks.
+pub(super) fn set_reach(requested: &mut Requested) {
+    requested.reach = Some(if requested.network == BRIDGE { Reach::Host } else { Reach::Cluster });
+}

@@ -1,0 +1,106 @@
+//! The slow operations of workers, with the bounds that all of them share.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+
+use rcon_proto::{convert::id_bytes, v1};
+use rcon_types::{Failure, FailureKind, TaskId};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+use tracing::warn;
+
+use super::markers::StartMarkers;
+use crate::{cluster::membership::Membership, limits, operations::Operations, session::ledger::Ledger};
+
+/// Fetches images, and creates, starts and removes containers.
+pub struct Executor {
+    /// The host's operations.
+    pub operations: Operations,
+    /// The node's assignments.
+    pub ledger: Arc<Ledger>,
+    /// Which tasks were started.
+    pub markers: StartMarkers,
+    membership: Arc<Membership>,
+    container_permits: Semaphore,
+    pull_permits: Semaphore,
+    /// One lock for each image that is being fetched, so that its replicas take one permit between them.
+    image_locks: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
+}
+
+impl Executor {
+    /// An executor with nothing in flight.
+    pub fn new(operations: Operations, membership: Arc<Membership>, ledger: Arc<Ledger>, markers: StartMarkers) -> Self {
+        let (container_permits, pull_permits) = (Semaphore::new(limits::TASK_OPERATIONS), Semaphore::new(limits::TASK_PULLS));
+        Self { operations, ledger, markers, membership, container_permits, pull_permits, image_locks: Mutex::default() }
+    }
+
+    /// Fetches the image unless this host has it, and returns the reference to create the container from. May be cancelled.
+    pub async fn fetch_image(&self, task: TaskId, image: &str, platform: &str) -> Result<String, Failure> {
+        let images = &self.operations.images;
+        let lock = self.image_lock(image);
+        let _image = lock.lock().await;
+        if images.inspect(v1::ImageReference { image: image.to_owned(), platform: platform.to_owned() }).await.is_ok() {
+            return images.ensure(image, platform, None).await;
+        }
+        let _permit = self.pull_permits.acquire().await;
+        images.ensure(image, platform, self.registry_login(task).await).await
+    }
+
+    /// Creates the task's container.
+    pub async fn create(&self, task: TaskId, request: v1::CreateContainerRequest) -> Result<(), Failure> {
+        let _permit = self.container_permits.acquire().await;
+        self.operations.containers.create_task(task, request).await
+    }
+
+    /// Has on disk that the task is started, and the assignment that its networks need after a restart of the daemon.
+    pub async fn record_start(&self, task: TaskId) -> Result<(), Failure> {
+        let (marked, ()) = tokio::join!(self.with_markers(move |markers| markers.set(task)), self.ledger.wait_stored(|set| has(set, task)));
+        marked.map_err(|failure| failure.during("could not record the task's start").hint("free space in rcond's data directory"))
+    }
+
+    /// Starts the task's container.
+    pub async fn start(&self, task: TaskId) -> Result<(), Failure> {
+        let _permit = self.container_permits.acquire().await;
+        self.operations.containers.start_task(task).await
+    }
+
+    /// Removes the task's container. Its marker goes once the ledger's file cannot bring the task back.
+    pub async fn remove(&self, task: TaskId) -> Result<(), Failure> {
+        let permit = self.container_permits.acquire().await;
+        self.operations.containers.remove_task(task).await?;
+        drop(permit);
+        self.ledger.wait_stored(|set| !has(set, task)).await;
+        self.with_markers(move |markers| markers.remove(task)).await
+    }
+
+    /// The cluster's login for the task's registry. Without an answer the image may still come from a peer, or be public.
+    async fn registry_login(&self, task: TaskId) -> Option<v1::RegistryCredentials> {
+        let link = self.membership.view()?.link;
+        let asked = v1::GetRegistryLoginRequest { task_id: id_bytes(task) };
+        let answer =
+            link.ask("for a registry login", asked, |mut manager, request| async move { manager.get_registry_login(request).await });
+        let login = answer.await.inspect_err(|failure| warn!(%failure, "fetching an image without a login")).ok()?.login?;
+        Some(v1::RegistryCredentials { user: login.user, secret: login.secret })
+    }
+
+    fn image_lock(&self, image: &str) -> Arc<AsyncMutex<()>> {
+        let mut locks = self.image_locks.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let lock = locks.get(image).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(image.to_owned(), Arc::downgrade(&lock));
+        lock
+    }
+
+    async fn with_markers(&self, work: impl FnOnce(&StartMarkers) -> io::Result<()> + Send + 'static) -> Result<(), Failure> {
+        let markers = self.markers.clone();
+        let done = tokio::task::spawn_blocking(move || work(&markers)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        done.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
+    }
+}
+
+fn has(set: &v1::Assignments, task: TaskId) -> bool {
+    let id = task.to_bytes();
+    set.tasks.iter().any(|task| task.id[..] == id)
+}

@@ -1,0 +1,21 @@
+//! Runs the tasks that the managers have assigned to this node.
+//!
+//! In: the ledger, and the state of containers. Out: calls of [`Operations`](crate::Operations), and statuses for the session. The
+//! [`Runner`] keeps one worker for each task; a worker observes, calls the pure [`step`](step::step), and executes the action.
+//!
+//! A status is derived from the container each time, so a new process continues where the last one ended. Only the fact that a task was
+//! started is stored apart ([`StartMarkers`]), because it must outlive the container. Until a manager has confirmed the ledger, nothing
+//! is created, started for the first time, stopped on request or removed.
+
+mod connections;
+mod executor;
+mod markers;
+mod request;
+mod restart;
+mod runner;
+mod status;
+mod step;
+mod worker;
+
+pub use markers::StartMarkers;
+pub use runner::Runner;

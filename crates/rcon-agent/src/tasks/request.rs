@@ -1,0 +1,92 @@
+//! The container that a task asks for. Pure.
+
+use rcon_compat::task_template::{self, TaskContext};
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind, NetworkId};
+
+use crate::operations::SERVICE_NAME_LABEL;
+
+/// The request that creates the container of `task` on `node`.
+pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> Result<v1::CreateContainerRequest, Failure> {
+    let missing = || Failure::new(FailureKind::Internal, "the task's template has no container");
+    let spec = template.task.as_ref().ok_or_else(missing)?;
+    let context = TaskContext::new(template, task, node);
+    let mut request = task_template::expand(spec.container.as_ref().ok_or_else(missing)?, &context)?;
+    request.name.clone_from(&context.task_name);
+    (request.restart, request.auto_remove) = (None, false);
+    request.command.splice(..0, spec.entrypoint_args.iter().cloned());
+    request.labels.extend(swarm_labels(context).map(|(key, value)| (key.to_owned(), value)));
+    request.publications = host_ports(template).map(publication).collect();
+    // The service's aliases name its VIP, not its tasks.
+    request.networks.iter_mut().for_each(|network| network.aliases.clear());
+    if !template.network_ids.is_empty() {
+        request.networks = template.network_ids.iter().map(|id| attachment(id)).collect::<Result<_, _>>()?;
+    }
+    Ok(request)
+}
+
+fn swarm_labels(context: TaskContext) -> impl Iterator<Item = (&'static str, String)> {
+    let labels = [
+        ("com.docker.swarm.node.id", context.node_id),
+        ("com.docker.swarm.service.id", context.service_id),
+        (SERVICE_NAME_LABEL, context.service_name),
+        ("com.docker.swarm.task", String::new()),
+        ("com.docker.swarm.task.id", context.task_id),
+        ("com.docker.swarm.task.name", context.task_name),
+    ];
+    labels.into_iter()
+}
+
+fn host_ports(template: &v1::Template) -> impl Iterator<Item = &v1::ServicePort> {
+    template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).filter(|port| port.mode() == v1::PublishMode::Host)
+}
+
+fn publication(port: &v1::ServicePort) -> v1::PortPublication {
+    let container_port = format!("{}/{}", port.target, port.protocol);
+    v1::PortPublication { address: port.address.clone(), first_port: port.published, last_port: port.published, container_port }
+}
+
+fn attachment(network: &[u8]) -> Result<v1::NetworkAttachment, Failure> {
+    let id = NetworkId::from_slice(network).map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
+    Ok(v1::NetworkAttachment { network: id.to_string(), ..Default::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(spec: v1::TaskSpec, template: v1::Template) -> v1::CreateContainerRequest {
+        let template = v1::Template { service_name: "web".into(), task: Some(spec), ..template };
+        container_request(&template, &v1::Task { id: vec![3; 16].into(), slot: 2, ..Default::default() }, &v1::Node::default()).unwrap()
+    }
+
+    #[test]
+    fn the_container_has_the_tasks_name_labels_and_whole_entrypoint() {
+        let labels = [(SERVICE_NAME_LABEL.to_owned(), "forged".to_owned())].into();
+        let container =
+            v1::CreateContainerRequest { entrypoint: Some("sh".into()), command: vec!["true".into()], labels, ..Default::default() };
+        let spec = v1::TaskSpec { container: Some(container), entrypoint_args: vec!["-c".into()], ..Default::default() };
+        let request = request(spec, v1::Template::default());
+        assert!(request.name.starts_with("web.2.") && request.labels["com.docker.swarm.task.name"] == request.name);
+        assert_eq!(request.labels[SERVICE_NAME_LABEL], "web");
+        assert_eq!(request.command, ["-c", "true"]);
+    }
+
+    #[test]
+    fn only_host_ports_are_published_and_the_networks_are_the_templates() {
+        let port = |mode: v1::PublishMode, published| v1::ServicePort {
+            protocol: "udp".into(),
+            target: 53,
+            published,
+            mode: mode.into(),
+            ..Default::default()
+        };
+        let ports = vec![port(v1::PublishMode::Ingress, 1053), port(v1::PublishMode::Host, 2053)];
+        let endpoint = Some(v1::EndpointSpec { ports, ..Default::default() });
+        let template = v1::Template { endpoint, network_ids: vec![vec![7; 16].into()], ..Default::default() };
+        let request = request(v1::TaskSpec { container: Some(Default::default()), ..Default::default() }, template);
+        let published: Vec<_> = request.publications.iter().map(|port| (port.first_port, port.container_port.as_str())).collect();
+        assert_eq!(published, [(2053, "53/udp")]);
+        assert_eq!(request.networks[0].network, NetworkId::from_bytes([7; 16]).to_string());
+    }
+}

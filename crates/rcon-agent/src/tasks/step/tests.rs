@@ -1,0 +1,152 @@
+use rcon_engine::{Health, HealthStatus};
+
+use super::*;
+use crate::limits::LOCAL_RESTART_AFTER;
+
+const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
+
+/// A task of a service that restarts without delay and drains for a second.
+#[derive(Clone)]
+struct Case {
+    task: v1::Task,
+    confirmed: bool,
+    observed: Observed,
+}
+
+impl Case {
+    fn new(logged: TaskState, desired: TaskState, run: Option<TaskRun>) -> Self {
+        let starts = u32::from(!matches!(run, None | Some(TaskRun::Created)));
+        let started = if starts == 0 { Started::Never } else { Started::ThisBoot };
+        let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new() });
+        let observed = Observed { container, started, outcome: None, drained: false, since_exit: Duration::ZERO };
+        let task = v1::Task { desired_state: desired.into(), status: Some(status::plain(logged)), ..Default::default() };
+        Self { task, confirmed: true, observed }
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
+        change(&mut self);
+        self
+    }
+
+    fn health(self, status: HealthStatus) -> Self {
+        self.with(|case| case.observed.container.as_mut().unwrap().health = Some(Health { status, ..Health::default() }))
+    }
+
+    fn step(&self) -> Step {
+        let restart = Some(v1::TaskRestartPolicy { delay_ms: Some(0), ..Default::default() });
+        let template =
+            v1::Template { task: Some(v1::TaskSpec { restart, stop_drain_ms: 1000, ..Default::default() }), ..Default::default() };
+        let assigned = Assigned { task: Arc::new(self.task.clone()), template: Arc::new(template), confirmed: self.confirmed };
+        step(&Assignment::Assigned(assigned), &self.observed)
+    }
+
+    fn next(&self) -> (Option<TaskState>, Action) {
+        let Step { status, action } = self.step();
+        (status.map(|status| status.state()), action)
+    }
+}
+
+fn exited(code: i32, stopped: bool) -> TaskRun {
+    TaskRun::Exited { exit: Exit { code, error: String::new(), oom_killed: false, finished_ms: 9 }, duration_ms: Some(5), stopped }
+}
+
+fn assigned(run: Option<TaskRun>) -> Case {
+    Case::new(TaskState::Assigned, TaskState::Running, run)
+}
+
+fn serving(run: Option<TaskRun>) -> Case {
+    Case::new(TaskState::Running, TaskState::Running, run)
+}
+
+fn stopping(run: Option<TaskRun>) -> Case {
+    Case::new(TaskState::Running, TaskState::Shutdown, run)
+}
+
+#[test]
+fn a_task_is_prepared_held_at_ready_and_started() {
+    assert_eq!(assigned(None).next(), (Some(TaskState::Preparing), Action::Prepare));
+    assert_eq!(Case::new(TaskState::Assigned, TaskState::Ready, Some(TaskRun::Created)).next(), (Some(TaskState::Ready), Action::Wait));
+    assert_eq!(assigned(Some(TaskRun::Created)).next(), (Some(TaskState::Starting), Action::Start));
+    assert_eq!(assigned(Some(RUNNING)).next(), (Some(TaskState::Running), Action::Wait));
+}
+
+#[test]
+fn health_gates_running_and_an_unhealthy_task_is_stopped_and_fails() {
+    assert_eq!(assigned(Some(RUNNING)).health(HealthStatus::Starting).next(), (Some(TaskState::Starting), Action::Wait));
+    assert_eq!(assigned(Some(RUNNING)).health(HealthStatus::Healthy).next(), (Some(TaskState::Running), Action::Wait));
+    assert_eq!(serving(Some(RUNNING)).health(HealthStatus::Unhealthy).next(), (None, Action::Stop));
+    let status = serving(Some(exited(0, true))).health(HealthStatus::Unhealthy).step().status.unwrap();
+    assert_eq!((status.state(), status.error.as_str()), (TaskState::Failed, "unhealthy container"));
+}
+
+#[test]
+fn a_task_stops_after_its_withdrawal_and_its_drain() {
+    let case = stopping(Some(RUNNING));
+    assert_eq!(case.clone().with(|case| case.task.withdrawn_revision = 9).next().1, Action::Wait);
+    assert_eq!(case.next().1, Action::Drain { pid: 7, limit: Duration::from_secs(1) });
+    assert_eq!(case.with(|case| case.observed.drained = true).next().1, Action::Stop);
+    assert_eq!(stopping(Some(exited(143, true))).next(), (Some(TaskState::Shutdown), Action::Wait));
+}
+
+#[test]
+fn a_task_that_is_to_stop_is_never_started() {
+    for run in [None, Some(TaskRun::Created)] {
+        assert_eq!(Case::new(TaskState::Assigned, TaskState::Remove, run).next(), (Some(TaskState::Shutdown), Action::Wait));
+    }
+}
+
+#[test]
+fn the_exit_code_decides_between_complete_and_failed() {
+    assert_eq!(serving(Some(exited(0, false))).next().0, Some(TaskState::Complete));
+    assert_eq!(stopping(Some(exited(0, false))).next(), (Some(TaskState::Complete), Action::Wait));
+    let status = serving(Some(exited(3, false))).step().status.unwrap();
+    assert_eq!((status.state(), status.exit_code, status.error.as_str()), (TaskState::Failed, Some(3), "task: non-zero exit (3)"));
+}
+
+#[test]
+fn a_crash_that_no_manager_logs_is_restarted_in_place_and_counted() {
+    let crashed = serving(Some(exited(1, false)));
+    assert_eq!(crashed.next().1, Action::WaitFor(LOCAL_RESTART_AFTER));
+    assert_eq!(crashed.with(|case| (case.confirmed, case.observed.since_exit) = (false, LOCAL_RESTART_AFTER)).next().1, Action::Restart);
+    let restarted = serving(Some(RUNNING)).with(|case| case.observed.container.as_mut().unwrap().starts = 3);
+    assert_eq!(restarted.step().status.unwrap().local_restarts, 2);
+}
+
+#[test]
+fn nothing_is_restarted_after_a_users_stop_a_reboot_or_a_logged_end() {
+    let overdue = |case: Case| case.with(|case| case.observed.since_exit = Duration::MAX).next().1;
+    assert_eq!(overdue(serving(Some(exited(137, true)))), Action::Wait);
+    assert_eq!(overdue(serving(Some(exited(1, false))).with(|case| case.observed.started = Started::EarlierBoot)), Action::Wait);
+    assert_eq!(overdue(Case::new(TaskState::Failed, TaskState::Running, Some(exited(1, false)))), Action::Wait);
+}
+
+#[test]
+fn a_task_that_may_have_run_is_never_run_again() {
+    let failed = (Some(TaskState::Failed), Action::Wait);
+    assert_eq!(serving(None).next(), failed);
+    assert_eq!(serving(Some(TaskRun::Created)).next(), failed);
+    assert_eq!(assigned(None).with(|case| case.observed.started = Started::ThisBoot).next(), failed);
+    assert_eq!(assigned(Some(TaskRun::Created)).with(|case| case.observed.started = Started::EarlierBoot).next(), failed);
+}
+
+#[test]
+fn an_outcome_outlives_the_container() {
+    let removed = serving(None).with(|case| case.observed.outcome = Some(status::plain(TaskState::Complete)));
+    assert_eq!(removed.next(), (Some(TaskState::Complete), Action::Wait));
+}
+
+#[test]
+fn an_unconfirmed_ledger_starts_stops_and_removes_nothing() {
+    let orphaned = Case::new(TaskState::Orphaned, TaskState::Shutdown, Some(RUNNING));
+    assert_eq!(orphaned.next(), (None, Action::Stop));
+    for case in [assigned(None), assigned(Some(TaskRun::Created)), stopping(Some(RUNNING)), orphaned] {
+        assert_eq!(step(&Assignment::Unknown, &case.observed).action, Action::Wait);
+        assert_eq!(case.with(|case| case.confirmed = false).next().1, Action::Wait);
+    }
+}
+
+#[test]
+fn a_task_that_has_left_the_assignments_is_stopped_and_then_removed() {
+    assert_eq!(step(&Assignment::Removed, &serving(Some(RUNNING)).observed).action, Action::Stop);
+    assert_eq!(step(&Assignment::Removed, &serving(Some(exited(0, true))).observed).action, Action::Remove);
+}

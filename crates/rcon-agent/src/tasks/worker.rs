@@ -1,0 +1,144 @@
+//! The loop of one task: observe, [`step`], publish the status, execute the action.
+
+use std::{sync::Arc, time::Duration};
+
+use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_types::{Failure, TaskId};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+use tracing::{info, warn};
+
+use super::{
+    connections,
+    executor::Executor,
+    markers::Started,
+    request::container_request,
+    status,
+    step::{Action, Assignment, Observed, Step, step},
+};
+use crate::{limits, operations::TaskRun, session::reports::Statuses};
+
+/// Runs one task, from its assignment to the removal of its container.
+pub struct Worker {
+    id: TaskId,
+    executor: Arc<Executor>,
+    /// Also marked as changed when the container changes.
+    assignment: watch::Receiver<Assignment>,
+    statuses: watch::Sender<Statuses>,
+    observed: Observed,
+    exit_noticed: Option<Instant>,
+}
+
+impl Worker {
+    /// A worker that continues with whatever is on the host.
+    pub fn new(id: TaskId, executor: Arc<Executor>, assignment: watch::Receiver<Assignment>, statuses: watch::Sender<Statuses>) -> Self {
+        let started = executor.markers.get(id);
+        let observed = Observed { container: None, started, outcome: None, drained: false, since_exit: Duration::ZERO };
+        Self { id, executor, assignment, statuses, observed, exit_noticed: None }
+    }
+
+    /// Returns when nothing of the task is left on this host.
+    pub async fn run(mut self) {
+        loop {
+            let assignment = self.assignment.borrow_and_update().clone();
+            self.observe();
+            let Step { status, action } = step(&assignment, &self.observed);
+            self.publish(status);
+            match self.execute(action).await {
+                Ok(()) if action == Action::Remove => return,
+                Ok(()) => {}
+                Err(failure) => {
+                    warn!(?action, %failure, "an operation on a task failed; will retry");
+                    sleep(limits::TASK_RETRY).await;
+                }
+            }
+        }
+    }
+
+    fn observe(&mut self) {
+        self.observed.container = self.executor.operations.containers.task_container(self.id);
+        let has_exited = self.observed.container.as_ref().is_some_and(|container| matches!(container.run, TaskRun::Exited { .. }));
+        self.exit_noticed = has_exited.then(|| self.exit_noticed.unwrap_or_else(Instant::now));
+        self.observed.since_exit = self.exit_noticed.map_or(Duration::ZERO, |noticed| noticed.elapsed());
+    }
+
+    fn publish(&mut self, status: Option<TaskStatus>) {
+        if self.exit_noticed.is_some() && status.is_some() {
+            self.observed.outcome.clone_from(&status);
+        }
+        let is_changed = self.statuses.send_if_modified(|statuses| match &status {
+            Some(status) => statuses.insert(self.id, status.clone()).as_ref() != Some(status),
+            None => statuses.remove(&self.id).is_some(),
+        });
+        if let Some(status) = status.filter(|status| is_changed && status.state() >= TaskState::Running) {
+            info!(state = ?status.state(), exit_code = status.exit_code, error = status.error, "the task's state has changed");
+        }
+    }
+
+    /// Failures that end the task become its outcome; those that are returned are retried.
+    async fn execute(&mut self, action: Action) -> Result<(), Failure> {
+        match action {
+            Action::Wait => self.changed().await,
+            Action::WaitFor(limit) => timeout(limit, self.changed()).await.unwrap_or(()),
+            Action::Prepare => {
+                self.observed.outcome = self.prepare().await.err().map(|failure| status::of_failure(TaskState::Rejected, &failure));
+            }
+            Action::Start => {
+                self.observed.outcome = self.start().await.err().map(|failure| status::of_failure(TaskState::Failed, &failure));
+            }
+            Action::Restart => {
+                info!("no manager has logged the task's end; restarting it in place");
+                (self.exit_noticed, self.observed.outcome) = (None, None);
+                self.executor.start(self.id).await?;
+            }
+            Action::Drain { pid, limit } => {
+                // Connections that outlast the limit are left to the grace period.
+                let _ = timeout(limit, drain(pid)).await;
+                self.observed.drained = true;
+            }
+            Action::Stop => self.executor.operations.containers.stop_task(self.id).await?,
+            Action::Remove => self.executor.remove(self.id).await?,
+        }
+        Ok(())
+    }
+
+    async fn changed(&mut self) {
+        if self.assignment.changed().await.is_err() {
+            // The runner has ended, and is about to abort this worker.
+            std::future::pending().await
+        }
+    }
+
+    async fn prepare(&mut self) -> Result<(), Failure> {
+        let Assignment::Assigned(assigned) = self.assignment.borrow().clone() else { return Ok(()) };
+        let node = self.executor.ledger.current().node.clone().unwrap_or_default();
+        let mut request = container_request(&assigned.template, &assigned.task, &node)?;
+        let mut assignment = self.assignment.clone();
+        request.image = tokio::select! {
+            image = self.executor.fetch_image(self.id, &request.image, &request.platform) => image?,
+            _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
+        };
+        self.executor.create(self.id, request).await
+    }
+
+    async fn start(&mut self) -> Result<(), Failure> {
+        self.executor.record_start(self.id).await?;
+        self.observed.started = Started::ThisBoot;
+        if !is_wanted(&self.assignment.borrow()) {
+            return Ok(());
+        }
+        self.executor.start(self.id).await
+    }
+}
+
+fn is_wanted(assignment: &Assignment) -> bool {
+    matches!(assignment, Assignment::Assigned(assigned) if assigned.task.is_active() && !assigned.task.is_meant_to_stop())
+}
+
+async fn drain(pid: u32) {
+    while tokio::task::spawn_blocking(move || connections::inbound(pid)).await.is_ok_and(|open| open > 0) {
+        sleep(limits::DRAIN_POLL).await;
+    }
+}
