@@ -252,7 +252,7 @@ impl Wiring {
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
         options.containers.fill(operations.containers.clone(), members.clone(), self.ledger.clone());
         let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());
-        options.transfers.ask_peers(Arc::new(images));
+        options.transfers.ask_peers(Arc::new(images.with_managers(self.ledger.clone())));
     }
 
     async fn serve_metrics(&self, stop: &CancellationToken) -> Option<JoinHandle<()>> {
