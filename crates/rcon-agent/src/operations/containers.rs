@@ -42,7 +42,7 @@ impl Containers {
 
     /// Creates a container from an image that this host has.
     pub async fn create(&self, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
-        self.create_for(None, asked).await
+        Box::pin(self.create_for(None, asked)).await
     }
 
     async fn create_for(&self, task: Option<TaskId>, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
