@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::{assignments::sort, convert, v1};
+use rcon_proto::{assignments::sort, convert, levels::feature_level, v1};
 use rcon_state::State;
-use rcon_types::{Mtu, NodeId};
+use rcon_types::{Mtu, NodeId, TemplateId};
 
-use crate::limits::UNDERLAY_MTU_DEFAULT;
+use crate::{limits::UNDERLAY_MTU_DEFAULT, mesh::Mesh};
 
 /// What the hosts' own networks allow the overlays; the same for every network and node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +46,7 @@ impl Underlay {
 #[must_use]
 pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
     let node = state.node(id)?;
+    let mesh = Mesh::of(state, id);
     let mut set = v1::Assignments {
         epoch: state.epoch(),
         revision: state.revision().0,
@@ -54,6 +55,13 @@ pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
         networks: networks(state, id),
         peers: peers(state, state.neighbours(id)),
         managers: managers(state),
+        tasks: tasks(state, id).cloned().collect(),
+        templates: templates(state, id).cloned().collect(),
+        service_addresses: service_addresses(state, id).cloned().collect(),
+        mesh_services: mesh.services,
+        mesh_peers: mesh.peers,
+        mesh_mtu: mesh.mtu,
+        feature_level: feature_level(),
     };
     sort(&mut set);
     Some(set)
@@ -98,9 +106,27 @@ fn networks(state: &State, node: NodeId) -> Vec<v1::NetworkAssignment> {
         .map(|(id, network)| v1::NetworkAssignment {
             mtu: network.spec.as_ref().map_or(0, |spec| underlay.mtu_of(spec).0),
             network: Some(network.clone()),
-            endpoints: state.endpoints_of_network(id).map(|(_, endpoint)| endpoint.clone()).collect(),
+            endpoints: state.endpoints_known_to(node, id).map(|(_, endpoint)| endpoint.clone()).collect(),
         })
         .collect()
+}
+
+pub(crate) fn tasks(state: &State, node: NodeId) -> impl Iterator<Item = &v1::Task> {
+    state.tasks_of_node(node).map(|(_, task)| task)
+}
+
+/// The templates of a node's tasks, each once.
+pub(crate) fn templates(state: &State, node: NodeId) -> impl Iterator<Item = &v1::Template> {
+    let ids: BTreeSet<TemplateId> = tasks(state, node).filter_map(|task| TemplateId::from_slice(&task.template_id).ok()).collect();
+    ids.into_iter().filter_map(|id| state.template(id))
+}
+
+/// The addresses of the services on a node's networks.
+pub(crate) fn service_addresses(state: &State, node: NodeId) -> impl Iterator<Item = &v1::ServiceAddress> {
+    state.networks_of_node(node).flat_map(|network| {
+        let addresses = state.services_of_network(network).flat_map(|(_, service)| &service.addresses);
+        addresses.filter(move |address| address.network_id[..] == network.to_bytes())
+    })
 }
 
 /// Everybody, as nodes know each other.

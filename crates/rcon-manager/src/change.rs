@@ -5,11 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::{convert, v1};
+use rcon_proto::{assignments::difference, convert, services::INGRESS_NETWORK, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 
-use crate::assignments::{Underlay, cluster_view, managers, peer};
+use crate::{
+    assignments::{Underlay, cluster_view, managers, peer, service_addresses, tasks, templates},
+    mesh::Mesh,
+};
 
 /// The change that leads from the set of node `id` in one state to that in a later one of the same epoch. `keys` has all objects that were
 /// written or removed in between while they interested the node; others do no harm.
@@ -36,6 +39,7 @@ pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectK
     between.networks(&mut out);
     between.endpoints(&mut out);
     between.peers(keys, &mut out);
+    between.services(keys, &mut out);
     out
 }
 
@@ -69,7 +73,7 @@ impl<'a> Between<'a> {
             }
         }
         for network in &missed {
-            endpoints.extend(before.endpoints_of_network(*network).chain(after.endpoints_of_network(*network)).map(|(id, _)| id));
+            endpoints.extend(before.endpoints_known_to(id, *network).chain(after.endpoints_known_to(id, *network)).map(|(id, _)| id));
         }
         Self { id, before, after, had, has, missed, endpoints }
     }
@@ -95,7 +99,7 @@ impl<'a> Between<'a> {
     fn endpoints(&self, out: &mut v1::AssignmentsDelta) {
         let mut come: BTreeMap<(NetworkId, EndpointId), &v1::Endpoint> = BTreeMap::new();
         for network in self.has.difference(&self.had) {
-            come.extend(self.after.endpoints_of_network(*network).map(|(id, endpoint)| ((*network, id), endpoint)));
+            come.extend(self.after.endpoints_known_to(self.id, *network).map(|(id, endpoint)| ((*network, id), endpoint)));
         }
         for (id, old, new) in self.changed_endpoints() {
             let old = old.filter(|place| self.had.contains(&place.network));
@@ -119,11 +123,12 @@ impl<'a> Between<'a> {
         for (_, old, new) in self.changed_endpoints() {
             candidates.extend([old, new].into_iter().flatten().map(|place| place.node));
         }
-        for network in self.had.symmetric_difference(&self.has).chain(&self.missed) {
+        for network in self.had.symmetric_difference(&self.has).chain(&self.missed).filter(|network| **network != INGRESS_NETWORK) {
             candidates.extend(self.before.nodes_of_network(*network).chain(self.after.nodes_of_network(*network)));
         }
         let known = |state: &State, networks: &BTreeSet<NetworkId>, node: NodeId| {
-            let is_known = node == self.id || networks.iter().any(|network| state.is_on_network(node, *network));
+            let is_known =
+                node == self.id || networks.iter().any(|network| *network != INGRESS_NETWORK && state.is_on_network(node, *network));
             state.node(node).filter(|_| is_known).map(peer)
         };
         for node in candidates {
@@ -136,9 +141,33 @@ impl<'a> Between<'a> {
         }
     }
 
+    /// Each list is compared whole, but only when an object of its kind has changed.
+    fn services(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
+        let Self { id, before, after, .. } = *self;
+        if keys.iter().any(|key| matches!(key, ObjectKey::Task(_) | ObjectKey::Template(_))) {
+            (out.tasks, out.removed_tasks) = difference(tasks(before, id), tasks(after, id));
+            (out.templates, out.removed_templates) = difference(templates(before, id), templates(after, id));
+        }
+        let any_service = keys.iter().any(|key| matches!(key, ObjectKey::Service(_)));
+        if any_service || self.had != self.has || !self.missed.is_empty() {
+            (out.service_addresses, out.removed_service_addresses) =
+                difference(service_addresses(before, id), service_addresses(after, id));
+        }
+        if any_service || keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Network(_))) {
+            let (old, new) = (Mesh::of(before, id), Mesh::of(after, id));
+            (out.mesh_services, out.removed_mesh_services) = difference(&old.services, &new.services);
+            (out.mesh_peers, out.removed_mesh_peers) = difference(&old.peers, &new.peers);
+            out.mesh_mtu = Some(new.mtu).filter(|mtu| *mtu != old.mtu);
+        }
+    }
+
     /// The endpoints that may differ, as they were and as they are.
     fn changed_endpoints(&self) -> impl Iterator<Item = (EndpointId, Option<Place<'_>>, Option<Place<'_>>)> {
-        self.endpoints.iter().map(|id| (*id, self.before.endpoint(*id).and_then(Place::of), self.after.endpoint(*id).and_then(Place::of)))
+        let is_known = |place: &Place<'_>| place.network != INGRESS_NETWORK || place.node == self.id;
+        self.endpoints.iter().map(move |id| {
+            let [old, new] = [self.before, self.after].map(|state| state.endpoint(*id).and_then(Place::of).filter(is_known));
+            (*id, old, new)
+        })
     }
 }
 
@@ -164,6 +193,7 @@ mod tests {
         assignments::{apply_delta, delta},
         v1::op::Op,
     };
+    use rcon_state::Audience;
     use rcon_types::Role;
 
     use super::*;
@@ -213,6 +243,21 @@ mod tests {
         Replace {
             network: usize,
         },
+        /// Creates, updates or removes one of three services.
+        Service {
+            number: u8,
+            network: Option<usize>,
+            published: bool,
+            remove: bool,
+        },
+        Assign {
+            service: u8,
+            node: u8,
+        },
+        /// The next step of a task: it runs, is withdrawn, or ends.
+        Advance {
+            nth: usize,
+        },
     }
 
     fn event() -> impl Strategy<Value = Event> {
@@ -226,6 +271,10 @@ mod tests {
             1 => node.clone().prop_map(|node| Event::Promote { node }),
             1 => node.clone().prop_map(|node| Event::Demote { node }),
             1 => node.clone().prop_map(|node| Event::Remove { node }),
+            3 => (0_u8..3, proptest::option::of(network.clone()), any::<bool>(), proptest::bool::weighted(0.2))
+                .prop_map(|(number, network, published, remove)| Event::Service { number, network, published, remove }),
+            5 => (0_u8..3, node.clone()).prop_map(|(service, node)| Event::Assign { service, node }),
+            6 => (0_usize..4).prop_map(|nth| Event::Advance { nth }),
             1 => node.prop_map(|node| Event::Come { node }),
             1 => Just(Event::Rotate),
             1 => network.prop_map(|network| Event::Replace { network }),
@@ -270,7 +319,10 @@ mod tests {
                     let id = node(number)?;
                     let own =
                         state.endpoints_of_node(id).filter(|(_, endpoint)| endpoint.network_id == self.networks[network].to_bytes()[..]);
-                    let own: Vec<Op> = own.map(|(id, _)| Op::RemoveEndpoint(convert::id_bytes(id))).collect();
+                    let own: Vec<Op> = own
+                        .filter(|(_, endpoint)| endpoint.task_id.is_empty())
+                        .map(|(id, _)| Op::RemoveEndpoint(convert::id_bytes(id)))
+                        .collect();
                     if !own.is_empty() {
                         self.fixture.apply(own);
                     }
@@ -278,7 +330,35 @@ mod tests {
                     self.happen(Event::Attach { node: number, network });
                     None
                 }
-                Event::Detach { nth } => Some(vec![Op::RemoveEndpoint(convert::id_bytes(state.endpoints().nth(nth)?.0))]),
+                Event::Detach { nth } => {
+                    Some(vec![Op::RemoveEndpoint(convert::id_bytes(state.endpoints().filter(|(_, e)| e.task_id.is_empty()).nth(nth)?.0))])
+                }
+                Event::Service { number, network, published, remove } => {
+                    let (name, port) = (format!("s{number}"), published.then_some(8080 + u32::from(number)));
+                    let networks = Vec::from_iter(network.map(|network| self.networks[network]));
+                    let Ok((_, known)) = state.service_by_reference(&name) else {
+                        self.fixture.add_service(&name, &networks, port);
+                        return None;
+                    };
+                    let mut spec = crate::fixture::service_spec(&name, &networks, port);
+                    spec.labels.insert("revision".to_owned(), state.revision().to_string());
+                    let (service_id, spec_version, change) = (known.id.clone(), known.spec_version, v1::ServiceChange::Update.into());
+                    let update = v1::UpdateService { service_id, spec_version, change, spec: Some(spec), status: None };
+                    Some(vec![if remove { Op::RemoveService(known.id.clone()) } else { Op::UpdateService(update) }])
+                }
+                Event::Assign { service, node: number } => {
+                    self.fixture.assign_task(state.service_by_name(&format!("s{service}"))?, u64::from(number), node(number)?);
+                    None
+                }
+                Event::Advance { nth } => {
+                    let (id, task) = state.tasks().filter(|(_, task)| task.is_active()).nth(nth)?;
+                    match task.state() {
+                        _ if task.is_meant_to_stop() => self.fixture.report_task(id, v1::TaskState::Shutdown),
+                        v1::TaskState::Running => self.fixture.stop_task(id),
+                        _ => self.fixture.report_task(id, v1::TaskState::Running),
+                    }
+                    None
+                }
                 Event::Beat { node: number, ready } => {
                     let id = node(number)?;
                     self.fixture.set_state(id, if ready { v1::NodeState::Ready } else { v1::NodeState::Down });
@@ -322,6 +402,10 @@ mod tests {
                 }
                 Event::Replace { network } => {
                     let id = self.networks[network];
+                    if state.services_of_network(id).next().is_some() || state.endpoints_of_network(id).any(|(_, e)| !e.task_id.is_empty())
+                    {
+                        return None;
+                    }
                     let old = state.network(id)?.clone();
                     let endpoints = state.endpoints_of_network(id).map(|(id, _)| Op::RemoveEndpoint(convert::id_bytes(id)));
                     let remove = endpoints.chain([Op::RemoveNetwork(convert::id_bytes(id))]);
@@ -336,7 +420,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
 
         #[test]
-        fn what_changed_objects_say_is_what_differs_between_the_sets(flushes in collection::vec(collection::vec(event(), 1..5), 1..12)) {
+        fn what_changed_objects_say_is_what_differs_between_the_sets(flushes in collection::vec(collection::vec(event(), 1..8), 1..16)) {
             let mut cluster = Cluster::new();
             for flush in flushes {
                 let (before, told) = (cluster.fixture.state.clone(), cluster.fixture.told.len());
@@ -345,8 +429,12 @@ mod tests {
                 for id in before.nodes().map(|(id, _)| id).filter(|id| after.node(*id).is_some()) {
                     let (old, new) = (assignments(&before, id).unwrap(), assignments(after, id).unwrap());
                     // As a mailbox has them: a node that nothing interests is told nothing.
-                    let interesting = cluster.fixture.told[told..].iter().filter(|dirty| dirty.interests(id));
-                    let keys: BTreeSet<ObjectKey> = interesting.flat_map(|dirty| &dirty.keys).copied().collect();
+                    let mut keys: BTreeSet<ObjectKey> = BTreeSet::new();
+                    for dirty in &cluster.fixture.told[told..] {
+                        keys.extend(dirty.unaddressed().filter(|_| dirty.everyone || dirty.nodes.contains(&id)));
+                        let addressed = dirty.addressed.iter().filter(|(_, to)| [Audience::Everyone, Audience::Node(id)].contains(to));
+                        keys.extend(addressed.map(|(key, _)| *key));
+                    }
                     let change = change(id, &before, after, &keys);
                     prop_assert_eq!(&change, &delta(&old, &new), "{:?}", keys);
                     prop_assert_eq!(apply_delta(old, change).unwrap(), new);

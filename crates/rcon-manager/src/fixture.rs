@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use rcon_identity::{NodeKey, RequestedKey};
 use rcon_proto::{convert, v1};
-use rcon_state::{Dirty, State};
-use rcon_types::{EndpointId, NetworkId, NodeId, Role};
+use rcon_state::{Dirty, Slot, State};
+use rcon_types::{EndpointId, NetworkId, NodeId, Role, ServiceId, TaskId};
 
 use crate::{
     initial::{Founded, Founding, initial_transaction},
@@ -39,6 +39,20 @@ pub fn description(number: u8) -> v1::NodeDescription {
         underlay_mtu: 1500,
         wireguard_public_key: vec![number; 32].into(),
         control_address: format!("192.168.0.{number}:2377"),
+        ..Default::default()
+    }
+}
+
+/// One replica of nginx on these networks, with port 80 published in the mesh.
+pub fn service_spec(name: &str, networks: &[NetworkId], published: Option<u32>) -> v1::ServiceSpec {
+    let networks = networks.iter().map(|id| v1::NetworkAttachment { network: id.to_string(), ..Default::default() }).collect();
+    let container = Some(v1::CreateContainerRequest { image: "nginx".to_owned(), networks, ..Default::default() });
+    let ports = published.map(|published| v1::ServicePort { protocol: "tcp".to_owned(), target: 80, published, ..Default::default() });
+    v1::ServiceSpec {
+        name: name.to_owned(),
+        replicas: Some(1),
+        task: Some(v1::TaskSpec { container, ..Default::default() }),
+        endpoint: Some(v1::EndpointSpec { ports: ports.into_iter().collect(), ..Default::default() }),
         ..Default::default()
     }
 }
@@ -102,6 +116,50 @@ impl Fixture {
             ..Default::default()
         })]);
         id
+    }
+
+    pub fn add_service(&mut self, name: &str, networks: &[NetworkId], published: Option<u32>) -> ServiceId {
+        self.create_service(service_spec(name, networks, published))
+    }
+
+    pub fn create_service(&mut self, spec: v1::ServiceSpec) -> ServiceId {
+        let id: ServiceId = random::id().unwrap();
+        self.apply(vec![v1::op::Op::CreateService(v1::Service { id: convert::id_bytes(id), spec: Some(spec), ..Default::default() })]);
+        id
+    }
+
+    /// The next task of a slot, on a node.
+    pub fn assign_task(&mut self, service: ServiceId, slot: u64, node: NodeId) -> TaskId {
+        let id: TaskId = random::id().unwrap();
+        let task = v1::Task {
+            id: convert::id_bytes(id),
+            service_id: convert::id_bytes(service),
+            slot,
+            sequence: self.state.tasks_of_slot(service, Slot::Number(slot)).next_back().map_or(0, |(_, task)| task.sequence) + 1,
+            spec_version: self.state.service(service).unwrap().spec_version,
+            desired_state: v1::TaskState::Running.into(),
+            ..Default::default()
+        };
+        let assign = v1::AssignTask { task_id: task.id.clone(), node_id: convert::id_bytes(node) };
+        self.apply(vec![v1::op::Op::CreateTask(task), v1::op::Op::AssignTask(assign)]);
+        id
+    }
+
+    pub fn run_task(&mut self, service: ServiceId, slot: u64, node: NodeId) -> TaskId {
+        let id = self.assign_task(service, slot, node);
+        self.report_task(id, v1::TaskState::Running);
+        id
+    }
+
+    pub fn report_task(&mut self, id: TaskId, state: v1::TaskState) {
+        let (node_id, status) =
+            (self.state.task(id).unwrap().node_id.clone(), v1::TaskStatus { state: state.into(), ..Default::default() });
+        self.apply(vec![v1::op::Op::ReportTask(v1::TaskReport { task_id: convert::id_bytes(id), node_id, status: Some(status) })]);
+    }
+
+    pub fn stop_task(&mut self, id: TaskId) {
+        let set = v1::SetDesiredState { task_id: convert::id_bytes(id), state: v1::TaskState::Shutdown.into() };
+        self.apply(vec![v1::op::Op::SetDesiredState(set)]);
     }
 
     pub fn set_role(&mut self, id: NodeId, role: Role) {

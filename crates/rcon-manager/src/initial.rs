@@ -16,6 +16,7 @@ use rcon_state::{State, rejected_failure};
 use rcon_types::{ClusterId, Failure, NodeId, Role};
 
 use crate::{
+    control_service::task_history_limit,
     random::{self, RandomError},
     tokens,
     transaction::{milliseconds, op, transaction},
@@ -51,6 +52,8 @@ pub struct Founding {
     pub certificate_life: Duration,
     /// What managers lock their disks with, if they are to.
     pub unlock_key: Option<UnlockKey>,
+    /// The tasks that each slot keeps; none: the default.
+    pub task_history_limit: Option<u32>,
 }
 
 impl Founding {
@@ -69,6 +72,7 @@ impl Founding {
             encrypted_port: ENCRYPTED_PORT,
             certificate_life: rcon_identity::DEFAULT_CERTIFICATE_LIFE,
             unlock_key: None,
+            task_history_limit: None,
         }
     }
 }
@@ -134,6 +138,7 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         ca_key_pkcs8: authority.key_pkcs8().to_vec().into(),
         certificate_life_s: founding.certificate_life.as_secs(),
         key_generation: 0,
+        task_history_limit: founding.task_history_limit.map(task_history_limit).transpose()?,
         cross_signed_pem: Default::default(),
         unlock_key: founding.unlock_key.as_ref().map(|key| key.as_bytes().to_vec().into()).unwrap_or_default(),
     })

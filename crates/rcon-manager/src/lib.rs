@@ -1,6 +1,6 @@
 //! The manager: control service, node sessions, certificate authority and the leader's loops, over the replicated state.
 //!
-//! Requests flow in from people (`Control`), nodes (`NodeSession`, `CertificateAuthority`) and other managers (`SessionReports`); each is
+//! Requests flow in from people (`Control`, `Services`), nodes (`NodeSession`, `CertificateAuthority`) and other managers (`SessionReports`); each is
 //! authorised against the certificate **and** the state ([`authorise`]), validated in pure code, and becomes a transaction that
 //! `rcon-raft` replicates. Applied changes flow out on the sessions of the nodes that they concern. A manager never touches the kernel of its
 //! host: that is the agent's, which it meets only through `proto/`.
@@ -18,6 +18,7 @@ mod leader;
 pub mod limits;
 pub mod liveness;
 mod manager;
+mod mesh;
 pub mod network_spec;
 mod peer_client;
 mod random;
@@ -25,9 +26,11 @@ mod recovery;
 mod replica;
 mod reports;
 mod rotation;
+mod services;
 mod session_service;
 mod sessions;
 mod shared;
+mod task_reports;
 mod tokens;
 mod transaction;
 

@@ -75,3 +75,28 @@ pub const NAMED_IN_WARNING: usize = 3;
 pub const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// How long a removal waits until the leader has taken the node out of Raft.
 pub const RETIREMENT_DEADLINE: Duration = Duration::from_secs(30);
+
+/// A batch of operations ends when it has this many bytes; with one more operation it still fits into a transaction.
+pub const BYTES_PER_TXN: usize = 512 << 10;
+/// The largest specification of a service, in bytes.
+pub const SPEC_BYTES: usize = 256 << 10;
+/// The most replicas of a service, or completions of a job.
+pub const MAX_REPLICAS: u64 = 100_000;
+/// The most networks of a service.
+pub const SERVICE_NETWORKS: usize = 16;
+/// The largest status of a task, in bytes.
+pub const STATUS_BYTES: usize = 64 << 10;
+/// How often a manager forgets the statuses in its memory that the state has overtaken.
+pub const STATUS_SWEEP: Duration = Duration::from_secs(10);
+/// How long a list of tasks waits for the statuses in other managers' memory.
+pub const STATUS_COLLECTION: Duration = Duration::from_millis(300);
+/// The most nodes that an entry of the routing mesh sends one service's clients to.
+pub const MESH_BACKENDS: usize = 32;
+/// The longest that a withdrawn task waits for nodes to confirm that they send it no new connections.
+pub const WITHDRAWAL: Duration = Duration::from_secs(2);
+/// The pause after the leader could not propose for services.
+pub const PLANNER_RETRY: Duration = Duration::from_millis(200);
+/// The longest that the planner sleeps. Its wake-up times are by the wall clock, which may be set meanwhile.
+pub const PLANNER_SLEEP: Duration = Duration::from_secs(10);
+/// The most finished tasks that a slot may be asked to keep.
+pub const MAX_TASK_HISTORY: u32 = 1_000;

@@ -8,7 +8,7 @@ use rcon_rpc::{
     Routes,
     v1::{
         certificate_authority_server::CertificateAuthorityServer, control_server::ControlServer, node_session_server::NodeSessionServer,
-        session_reports_server::SessionReportsServer,
+        services_server::ServicesServer, session_reports_server::SessionReportsServer,
     },
 };
 use rcon_state::State;
@@ -20,12 +20,14 @@ use crate::{
     leader::lead_loop,
     replica::Replica,
     reports::{ReportService, report_loop},
+    services::ServicesApi,
     session_service::SessionService,
     shared::{ManagerGate, Shared},
+    task_reports::propose_loop,
 };
 
 impl ManagerGate {
-    /// What managers serve on 2377/tcp: `Control`, `NodeSession`, `SessionReports`, `CertificateAuthority` and, behind its own gate,
+    /// What managers serve on 2377/tcp: `Control`, `Services`, `NodeSession`, `SessionReports`, `CertificateAuthority` and, behind its own gate,
     /// `Raft`. Serve them on every node from the start: they say so while the node is no manager.
     #[must_use]
     pub fn routes(&self, raft: &RaftGate) -> Routes {
@@ -36,10 +38,11 @@ impl ManagerGate {
             .add_service(raft.service())
     }
 
-    /// What managers serve on the unix socket: `Control` alone.
+    /// What managers serve on the unix socket: `Control` and `Services`.
     #[must_use]
     pub fn local_routes(&self) -> Routes {
         Routes::new(ControlServer::new(ControlService::new(self.clone())))
+            .add_service(ServicesServer::new(ServicesApi { gate: self.clone() }))
     }
 }
 
@@ -58,6 +61,7 @@ impl Manager {
         let mut work = JoinSet::new();
         work.spawn(report_loop(Arc::clone(&shared)));
         work.spawn(lead_loop(Arc::clone(&shared)));
+        work.spawn(propose_loop(Arc::clone(&shared)));
         gate.set(Some(Arc::clone(&shared)));
         Self { shared, gate: gate.clone(), work }
     }

@@ -8,21 +8,21 @@ use std::{
 use rcon_proto::{convert, v1};
 use rcon_rpc::{Address, Channel, connect, status_to_failure, tonic::Request, v1::session_reports_client::SessionReportsClient};
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 
 use crate::{assignments::control_address, limits::PEER_DEADLINE, liveness::core::Heard, shared::lock};
 
-/// Channels to other managers; the last one is kept.
+/// Channels to other managers, one for each.
 pub struct PeerClient {
     identity: Arc<rcon_identity::Identity>,
-    last: Mutex<Option<(NodeId, String, Channel)>>,
+    channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
 }
 
 impl PeerClient {
     /// A client of this node.
     #[must_use]
     pub const fn new(identity: Arc<rcon_identity::Identity>) -> Self {
-        Self { identity, last: Mutex::new(None) }
+        Self { identity, channels: Mutex::new(BTreeMap::new()) }
     }
 
     /// Tells the leader which nodes are heard here.
@@ -45,19 +45,29 @@ impl PeerClient {
         Ok(answer.sessions.iter().filter_map(heard).map(|h| (h.node, h)).collect())
     }
 
+    /// Asks a manager for the statuses of these tasks that it has in memory.
+    ///
+    /// # Errors
+    /// When it does not answer in time.
+    pub async fn collect_tasks(&self, manager: NodeId, state: &State, tasks: &[TaskId]) -> Result<Vec<v1::TaskReport>, Failure> {
+        let mut client = SessionReportsClient::new(self.channel(manager, state)?);
+        let asked = v1::CollectTasksRequest { task_ids: tasks.iter().copied().map(convert::id_bytes).collect() };
+        Ok(client.collect_tasks(timed(asked)).await.map_err(status_to_failure)?.into_inner().reports)
+    }
+
     fn channel(&self, to: NodeId, state: &State) -> Result<Channel, Failure> {
         let unavailable = |why: &str| Failure::new(FailureKind::Unavailable, why.to_owned());
         let address = control_address(state.node(to).ok_or_else(|| unavailable("the manager is not in the state"))?);
-        let mut last = lock(&self.last);
-        if let Some((node, at, channel)) = last.as_ref()
-            && *node == to
+        let mut channels = lock(&self.channels);
+        if let Some((at, channel)) = channels.get(&to)
             && at == address
         {
             return Ok(channel.clone());
         }
         let parsed: Address = address.parse().map_err(|_| unavailable("the manager's address cannot be read"))?;
         let channel = connect(&parsed, &self.identity, Some(to))?;
-        *last = Some((to, address.to_owned(), channel.clone()));
+        channels.retain(|node, _| state.node(*node).is_some_and(|node| node.manager.is_some()));
+        channels.insert(to, (address.to_owned(), channel.clone()));
         Ok(channel)
     }
 }

@@ -12,7 +12,7 @@ use rcon_types::{Failure, FailureKind, NodeId, Revision};
 use tokio::sync::watch;
 
 use crate::{
-    limits::CONFLICT_RETRIES,
+    limits::{BYTES_PER_TXN, CONFLICT_RETRIES, OPS_PER_TXN},
     random::{self, RandomError},
     transaction::{op, transaction, unchanged},
 };
@@ -58,6 +58,12 @@ impl Replica {
     #[must_use]
     pub fn subscribe(&self, node: NodeId) -> Mailbox {
         self.consensus.subscribe(node)
+    }
+
+    /// Told of every change. Subscribe first, then read.
+    #[must_use]
+    pub fn subscribe_to_all(&self) -> Mailbox {
+        self.consensus.subscribe_to_all()
     }
 
     /// The revision of [`Replica::state`], as it moves.
@@ -113,6 +119,23 @@ impl Replica {
         let mut txn = transaction(id, SystemTime::now(), change.ops.into_iter().map(op).collect());
         txn.preconditions = change.relies_on.into_iter().map(|key| unchanged(state, key)).collect();
         Ok(self.consensus.propose(txn).await?)
+    }
+
+    /// Proposes any number of operations in order, in as many transactions as they need. Returns the index of the last one; 0 for none.
+    ///
+    /// # Errors
+    /// The first failure; the transactions before it have taken effect.
+    pub async fn propose_in_batches(&self, ops: Vec<v1::op::Op>, state: &State) -> Result<u64, Failure> {
+        let (mut ops, mut index) = (ops.into_iter().peekable(), 0);
+        while ops.peek().is_some() {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while let Some(op) = ops.next_if(|_| batch.len() < OPS_PER_TXN && bytes < BYTES_PER_TXN) {
+                bytes += op.encoded_len();
+                batch.push(op);
+            }
+            index = self.propose(Change::new(batch), state).await?.index;
+        }
+        Ok(index)
     }
 
     /// Reads, decides and proposes, again when something came in between. `decide` gives nothing where nothing is to be done.

@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rcon_proto::v1;
+use rcon_proto::{services::REPORT_BATCH, v1};
 use rcon_rpc::{
     tonic::{Request, Response, Status},
     v1::session_reports_server::SessionReports,
 };
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -51,6 +51,12 @@ impl SessionReports for ReportService {
         let at = self.gate.admit(&table::COLLECT_SESSIONS, &request).await?;
         let sessions = own_table(&at.shared).map(|all| v1::CollectSessionsResponse { sessions: all.values().map(digest).collect() });
         reply(sessions.ok_or_else(not_leading))
+    }
+
+    async fn collect_tasks(&self, request: Request<v1::CollectTasksRequest>) -> Result<Response<v1::TaskReports>, Status> {
+        let at = self.gate.admit(&table::COLLECT_TASKS, &request).await?;
+        let ids = request.get_ref().task_ids.iter().take(REPORT_BATCH).filter_map(|id| TaskId::from_slice(id).ok());
+        Ok(Response::new(v1::TaskReports { reports: at.shared.task_reports.in_memory(ids) }))
     }
 }
 

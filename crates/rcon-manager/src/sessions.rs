@@ -109,6 +109,11 @@ impl Sessions {
         self.changed.notified().await;
     }
 
+    /// Has the sessions reported to the leader now, instead of with the next second.
+    pub fn report_soon(&self) {
+        self.changed.notify_one();
+    }
+
     /// Ends all sessions: their nodes look for another manager.
     pub fn end_all(&self) {
         for entry in self.lock().entries.values() {

@@ -20,6 +20,7 @@ use crate::{
     peer_client::PeerClient,
     replica::Replica,
     sessions::Sessions,
+    task_reports::TaskReports,
 };
 
 /// One manager, while this node is one.
@@ -30,6 +31,8 @@ pub struct Shared {
     pub identity: Arc<Identity>,
     /// The sessions it serves.
     pub sessions: Sessions,
+    /// What their nodes report of tasks.
+    pub task_reports: TaskReports,
     /// The leader's table; none while another manager leads.
     pub liveness: Mutex<Option<Liveness>>,
     /// Woken when `liveness` has something new.
@@ -49,6 +52,7 @@ impl Shared {
             peers: PeerClient::new(Arc::clone(&identity)),
             identity,
             sessions: Sessions::default(),
+            task_reports: TaskReports::default(),
             liveness: Mutex::new(None),
             liveness_changed: tokio::sync::Notify::new(),
             join_failures: Mutex::new(FailureLimiter::default()),

@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
+    local_services::LocalServices,
     node::{ForMembers, Node},
     remap, supervisor,
 };
@@ -92,7 +93,8 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     })
     .await?;
     let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };
-    let routes = agent.routes().add_service(ControlServer::new(control));
+    let services = LocalServices { node: node.clone(), refusal: agent.no_manager_here().into() };
+    let routes = agent.routes().add_service(ControlServer::new(control)).add_service(services);
     let stop = CancellationToken::new();
     let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group: config.socket_group.as_deref().map(group_id).transpose()? };
     let attended = tokio::spawn(supervisor::attend(socket.path.clone()));

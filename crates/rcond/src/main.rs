@@ -14,6 +14,7 @@ mod config;
 mod control;
 mod daemon;
 mod doctor;
+mod local_services;
 mod locking;
 mod logging;
 mod node;

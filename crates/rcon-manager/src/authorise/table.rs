@@ -107,6 +107,24 @@ pub const STREAM_NETWORKS: Rule = rule("Control", "StreamNetworks", ADMINISTRATO
 pub const STREAM_NETWORK: Rule = rule("Control", "StreamNetwork", ADMINISTRATORS);
 /// Removes one that nobody uses.
 pub const REMOVE_NETWORK: Rule = rule("Control", "RemoveNetwork", ADMINISTRATORS);
+/// Creates a service.
+pub const CREATE_SERVICE: Rule = rule("Services", "Create", ADMINISTRATORS);
+/// Replaces a service's specification.
+pub const UPDATE_SERVICE: Rule = rule("Services", "Update", ADMINISTRATORS);
+/// Restores a service's previous specification.
+pub const ROLL_BACK_SERVICE: Rule = rule("Services", "Rollback", ADMINISTRATORS);
+/// Spreads a service's tasks evenly again.
+pub const REBALANCE_SERVICE: Rule = rule("Services", "Rebalance", ADMINISTRATORS);
+/// Removes a service and its tasks.
+pub const REMOVE_SERVICE: Rule = rule("Services", "Remove", ADMINISTRATORS);
+/// Shows one service.
+pub const INSPECT_SERVICE: Rule = rule("Services", "Inspect", ADMINISTRATORS);
+/// Lists services in batches.
+pub const LIST_SERVICES: Rule = rule("Services", "List", ADMINISTRATORS);
+/// Lists tasks in batches.
+pub const LIST_TASKS: Rule = rule("Services", "ListTasks", ADMINISTRATORS);
+/// Has pinned slots follow a volume.
+pub const VOLUME_MOVED: Rule = rule("Services", "VolumeMoved", ADMINISTRATORS);
 /// A node's beats and assignments.
 pub const SESSION: Rule = rule("NodeSession", "Session", MEMBERS);
 /// Leases an endpoint for the calling node.
@@ -121,10 +139,14 @@ pub const FIND_NETWORK: Rule = rule("NodeSession", "FindNetwork", MEMBERS);
 pub const LIST_MEMBERS: Rule = rule("NodeSession", "ListMembers", MEMBERS);
 /// The same in batches.
 pub const STREAM_MEMBERS: Rule = rule("NodeSession", "StreamMembers", MEMBERS);
+/// The registry login for a task of the calling node.
+pub const GET_REGISTRY_LOGIN: Rule = rule("NodeSession", "GetRegistryLogin", MEMBERS);
 /// What a manager hears, to the leader.
 pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 /// What all managers hear, from the leader.
 pub const COLLECT_SESSIONS: Rule = rule("SessionReports", "Collect", MANAGERS);
+/// The task statuses that a manager has in memory.
+pub const COLLECT_TASKS: Rule = rule("SessionReports", "CollectTasks", MANAGERS);
 /// Makes the caller a member.
 pub const JOIN: Rule = rule("CertificateAuthority", "Join", JOINERS);
 /// A new certificate for a member.
@@ -153,6 +175,15 @@ pub const TABLE: &[Rule] = &[
     STREAM_NETWORKS,
     STREAM_NETWORK,
     REMOVE_NETWORK,
+    CREATE_SERVICE,
+    UPDATE_SERVICE,
+    ROLL_BACK_SERVICE,
+    REBALANCE_SERVICE,
+    REMOVE_SERVICE,
+    INSPECT_SERVICE,
+    LIST_SERVICES,
+    LIST_TASKS,
+    VOLUME_MOVED,
     SESSION,
     ATTACH,
     DETACH,
@@ -160,8 +191,10 @@ pub const TABLE: &[Rule] = &[
     FIND_NETWORK,
     LIST_MEMBERS,
     STREAM_MEMBERS,
+    GET_REGISTRY_LOGIN,
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
+    COLLECT_TASKS,
     JOIN,
     RENEW,
     STANDING,

@@ -33,6 +33,15 @@ const EXPECTED: &str = "
     Control.InspectNetwork          x x - - - - - - - -
     Control.StreamNetwork           x x - - - - - - - -
     Control.RemoveNetwork           x x - - - - - - - -
+    Services.Create                 x x - - - - - - - -
+    Services.Update                 x x - - - - - - - -
+    Services.Rollback               x x - - - - - - - -
+    Services.Rebalance              x x - - - - - - - -
+    Services.Remove                 x x - - - - - - - -
+    Services.Inspect                x x - - - - - - - -
+    Services.List                   x x - - - - - - - -
+    Services.ListTasks              x x - - - - - - - -
+    Services.VolumeMoved            x x - - - - - - - -
     NodeSession.Session             - x x x - - - - - -
     NodeSession.Attach              - x x x - - - - - -
     NodeSession.Detach              - x x x - - - - - -
@@ -40,8 +49,10 @@ const EXPECTED: &str = "
     NodeSession.FindNetwork         - x x x - - - - - -
     NodeSession.ListMembers         - x x x - - - - - -
     NodeSession.StreamMembers       - x x x - - - - - -
+    NodeSession.GetRegistryLogin    - x x x - - - - - -
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
+    SessionReports.CollectTasks     - x - - - - - - - -
     CertificateAuthority.Join       - - - - x x - - x x
     CertificateAuthority.Renew      - x x x x - - - - -
     CertificateAuthority.Standing   - x x x - - - - - -
@@ -129,7 +140,7 @@ fn each_cell_of_the_table_is_as_it_must_be() {
 fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/rcon/v1");
     let mut declared = BTreeSet::new();
-    for file in ["control", "session", "ca", "raft"] {
+    for file in ["control", "services", "session", "ca", "raft"] {
         let text = std::fs::read_to_string(directory.join(format!("{file}.proto"))).unwrap();
         let mut service = "";
         for line in text.lines().map(str::trim) {

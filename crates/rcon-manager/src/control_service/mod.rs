@@ -21,6 +21,8 @@ use rcon_rpc::{
 };
 
 pub(crate) use node_changes::leave;
+pub(crate) use nodes::find as find_node;
+pub(crate) use settings::task_history_limit;
 
 use crate::{
     authorise::table,

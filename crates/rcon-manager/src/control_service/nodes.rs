@@ -90,7 +90,7 @@ fn gone(id: NodeId) -> Failure {
 }
 
 /// The node of a reference; `self` is the node that answers.
-pub(super) fn find(shared: &Shared, state: &State, reference: &str) -> Result<NodeId, Failure> {
+pub(crate) fn find(shared: &Shared, state: &State, reference: &str) -> Result<NodeId, Failure> {
     match reference {
         "self" => Ok(shared.identity.node_id()),
         _ => state.node_by_reference(reference).map(|(id, _)| id),

@@ -3,13 +3,13 @@
 
 use ipnet::IpNet;
 use rcon_identity::{MINIMUM_CERTIFICATE_LIFE, UnlockKey};
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, services::SERVICES_LEVEL, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    limits::{CERTIFICATE_LIFE_S, FOLLOWED, FOLLOWED_LOOK},
+    limits::{CERTIFICATE_LIFE_S, FOLLOWED, FOLLOWED_LOOK, MAX_TASK_HISTORY},
     replica::Change,
     reports::heard_everywhere,
     rotation::requires_level,
@@ -26,6 +26,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
     let decide = |state: &State| {
         let old = cluster(state)?;
         let mut new = changed(old, asked)?;
+        if asked.task_history_limit.is_some() {
+            requires_level(state, SERVICES_LEVEL, "keep a history of tasks")?;
+        }
         shown = None;
         match asked.autolock {
             Some(true) if old.unlock_key.is_empty() => {
@@ -67,7 +70,18 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
     if let Some(life_s) = asked.certificate_life_s {
         new.certificate_life_s = certificate_life(life_s)?;
     }
+    if let Some(limit) = asked.task_history_limit {
+        new.task_history_limit = Some(task_history_limit(limit)?);
+    }
     Ok(new)
+}
+
+/// A number of tasks that a slot may keep.
+pub(crate) fn task_history_limit(limit: u32) -> Result<u32, Failure> {
+    if limit > MAX_TASK_HISTORY {
+        return Err(Failure::new(FailureKind::InvalidArgument, format!("--task-history-limit is at most {MAX_TASK_HISTORY}, not {limit}")));
+    }
+    Ok(limit)
 }
 
 /// The nodes that are ready and do not follow the state up to `revision` within a moment.

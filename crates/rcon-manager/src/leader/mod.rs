@@ -1,4 +1,4 @@
-//! What only the leader does: it notes who is READY or DOWN, keeps the voters odd, sees demotions through, removes expired tokens, and sees changes of
+//! What only the leader does: it runs services, notes who is READY or DOWN, keeps the voters odd, sees demotions through, removes expired tokens, and sees changes of
 //! the cluster's root and of its version to their end.
 //!
 //! Begun and ended with the leadership. Each loop looks at the state as it is, takes the next step, and looks again: nothing is remembered
@@ -7,6 +7,8 @@
 pub mod level;
 mod loops;
 pub mod membership;
+mod orchestration;
+mod withdrawal;
 
 use std::sync::Arc;
 
@@ -31,6 +33,8 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         work.spawn(loops::membership(Arc::clone(&shared)));
         work.spawn(loops::tokens(Arc::clone(&shared)));
         work.spawn(loops::cluster(Arc::clone(&shared)));
+        work.spawn(orchestration::run(Arc::clone(&shared)));
+        work.spawn(withdrawal::run(Arc::clone(&shared)));
         let ended = leads.wait_for(|leads| !*leads).await.is_err();
         work.shutdown().await;
         *lock(&shared.liveness) = None;

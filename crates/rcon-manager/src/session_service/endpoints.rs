@@ -186,7 +186,8 @@ fn release(state: &State, node: NodeId, ids: &[EndpointId]) -> Result<Option<Cha
         if endpoint.node_id != convert::id_bytes(node) {
             return Err(Failure::new(FailureKind::PermissionDenied, format!("endpoint {id} is another node's")));
         }
-        if !change.relies_on.contains(&ObjectKey::Endpoint(*id)) {
+        // A task's endpoint goes when the task has finished.
+        if endpoint.task_id.is_empty() && !change.relies_on.contains(&ObjectKey::Endpoint(*id)) {
             change.ops.push(v1::op::Op::RemoveEndpoint(convert::id_bytes(*id)));
             change = change.relying_on(ObjectKey::Endpoint(*id));
         }

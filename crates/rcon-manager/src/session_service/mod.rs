@@ -2,6 +2,7 @@
 
 mod endpoints;
 mod flush;
+mod logins;
 mod stream;
 
 use std::pin::Pin;
@@ -90,6 +91,15 @@ impl NodeSession for SessionService {
     async fn list_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<v1::ListMembersResponse>, Status> {
         let at = self.gate.admit(&table::LIST_MEMBERS, &request).await?;
         Ok(Response::new(members(&at.shared).await))
+    }
+
+    async fn get_registry_login(
+        &self,
+        request: Request<v1::GetRegistryLoginRequest>,
+    ) -> Result<Response<v1::GetRegistryLoginResponse>, Status> {
+        let at = self.gate.admit(&table::GET_REGISTRY_LOGIN, &request).await?;
+        let node = at.caller.node().map_err(refused)?;
+        reply(logins::for_task(&at.shared.replica.state(), node, &request.into_inner().task_id))
     }
 
     type StreamMembersStream = Batches<v1::ListMembersResponse>;

@@ -66,6 +66,8 @@ async fn serve(
         describing: JoinSet::new(),
         pieces: VecDeque::new(),
         dirty: true,
+        applied: 0,
+        confirmed: 0,
         last_flush: None,
         last_beat: Instant::now(),
     };
@@ -115,6 +117,10 @@ struct Session<'a> {
     pieces: VecDeque<v1::SessionDown>,
     /// Whether something may have to be sent: at first, and when the mailbox says so.
     dirty: bool,
+    /// The revision that the node last said it has applied.
+    applied: u64,
+    /// The revision up to which it is known to follow the state.
+    confirmed: u64,
     last_flush: Option<Instant>,
     last_beat: Instant,
 }
@@ -155,17 +161,28 @@ impl Session<'_> {
         self.registration.beat();
         match message.up {
             Some(Up::Beat(beat)) => {
-                self.registration.applied(self.outbox.follows(beat.applied_revision));
+                self.applied = beat.applied_revision;
+                self.confirm();
                 self.registration.translated(convert::ip("seen_at", &beat.seen_at).ok().flatten());
             }
             Some(Up::Description(description)) => {
                 self.wanted = Some(description);
                 self.describe();
             }
+            Some(Up::Tasks(tasks)) => self.shared.task_reports.take(&self.shared.replica.state(), self.node, tasks.reports),
             Some(Up::Hello(_)) => return Err(Failure::new(FailureKind::InvalidArgument, "a session has one hello")),
             None => {}
         }
         Ok(())
+    }
+
+    /// Notes how far the node follows the state. A withdrawn task waits for that, so then the leader is told at once.
+    fn confirm(&mut self) {
+        let follows = self.outbox.follows(self.applied);
+        self.registration.applied(follows);
+        if std::mem::replace(&mut self.confirmed, follows) < follows && self.shared.replica.state().withdrawn_tasks().next().is_some() {
+            self.shared.sessions.report_soon();
+        }
     }
 
     fn flush(&mut self, permit: Permit<'_, Message>) -> Result<(), Failure> {
@@ -185,6 +202,7 @@ impl Session<'_> {
             if let Some(first) = self.pieces.pop_front() {
                 permit.send(Ok(first));
             }
+            self.confirm();
             return Ok(());
         }
         if state.is_tombstoned(self.node) {
@@ -219,7 +237,8 @@ impl Session<'_> {
         // What is newer than the cluster is not written, and must not be missed.
         let wanted = described_at(wanted, state.cluster().map_or(0, |cluster| cluster.feature_level));
         if state.node(self.node).is_none_or(|node| node.description.as_ref() == Some(&wanted)) {
-            self.wanted = None;
+            // The rest is written when the cluster's level has risen.
+            self.wanted.take_if(|whole| *whole == wanted);
             return;
         }
         let node_id = rcon_proto::convert::id_bytes(self.node);

@@ -1,0 +1,109 @@
+//! Runs the planner: gives it each change of the state, and proposes what it decides.
+
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use rcon_planner::{Plan, Planner};
+use rcon_raft::Mailbox;
+use rcon_state::{ObjectKey, State};
+use rcon_types::{Failure, FailureKind, TaskId};
+use sha2::{Digest, Sha256};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    limits::{FLUSH_INTERVAL, PLANNER_RETRY, PLANNER_SLEEP},
+    random::{self, RandomError},
+    shared::Shared,
+    transaction::milliseconds,
+};
+
+/// Plans for as long as this manager leads.
+pub(super) async fn run(shared: Arc<Shared>) {
+    loop {
+        let Err(failure) = plan_until_failure(&shared).await;
+        tracing::debug!(%failure, "the planner starts again");
+        sleep(PLANNER_RETRY).await;
+    }
+}
+
+/// A failed proposal may yet be committed, and a leader without a quorum has heard no node for a while. So after any failure the
+/// planner starts as a new leader's does.
+async fn plan_until_failure(shared: &Shared) -> Result<std::convert::Infallible, Failure> {
+    let mailbox = shared.replica.subscribe_to_all();
+    let mut state = shared.replica.read().await?;
+    let mut worker = Worker { planner: Planner::new(now_ms()), seed: random::id().map_err(RandomError::failure)?, ids: 0 };
+    let mut changed = None;
+    loop {
+        let plan;
+        (worker, plan) = worker.plan(state.clone(), changed).await?;
+        let revision = shared.replica.propose_in_batches(plan.ops, &state).await?;
+        let wait = plan.wake_at_ms.map_or(PLANNER_SLEEP, |at| Duration::from_millis(at.saturating_sub(now_ms())).min(PLANNER_SLEEP));
+        let _ = timeout(wait, mailbox.changed()).await;
+        changed = catch_up(&mailbox, &mut state, revision).await;
+    }
+}
+
+/// Advances `state` to at least `revision`, so that the planner sees what became of its operations. Returns the keys that changed.
+async fn catch_up(mailbox: &Mailbox, state: &mut State, revision: u64) -> Option<BTreeSet<ObjectKey>> {
+    let mut changed = Some(BTreeSet::new());
+    loop {
+        let newer = match mailbox.take() {
+            Some(mut changes) => {
+                changed = changed.filter(|_| !changes.everything);
+                changed.iter_mut().for_each(|keys| keys.append(&mut changes.keys));
+                Some(changes.state)
+            }
+            None => mailbox.quiet(),
+        };
+        if let Some(newer) = newer.filter(|newer| newer.revision() > state.revision()) {
+            *state = newer;
+        }
+        if state.revision().0 >= revision {
+            return changed;
+        }
+        let _ = timeout(FLUSH_INTERVAL, mailbox.changed()).await;
+    }
+}
+
+/// The planner, and the source of its task ids.
+struct Worker {
+    planner: Planner,
+    seed: TaskId,
+    ids: u64,
+}
+
+impl Worker {
+    /// On a thread of its own: placing thousands of tasks must not delay heartbeats.
+    async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>) -> Result<(Self, Plan), Failure> {
+        let planned = tokio::task::spawn_blocking(move || {
+            let mut new_id = || {
+                self.ids += 1;
+                let digest = Sha256::new().chain_update(self.seed.to_bytes()).chain_update(self.ids.to_be_bytes()).finalize();
+                TaskId::from_bytes(std::array::from_fn(|index| digest[index]))
+            };
+            let plan = self.planner.plan(&state, changed.as_ref(), now_ms(), &mut new_id);
+            plan.ops.iter().for_each(|op| log(&state, op));
+            (self, plan)
+        });
+        planned.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
+    }
+}
+
+fn log(state: &State, op: &rcon_proto::v1::op::Op) {
+    use rcon_proto::v1::op::Op;
+    let name = |id: &[u8]| Some(state.service(rcon_types::ServiceId::from_slice(id).ok()?)?.spec.as_ref()?.name.as_str());
+    let task = |id: &[u8]| TaskId::from_slice(id).map(|id| id.to_string()).unwrap_or_default();
+    match op {
+        Op::CreateTask(new) => tracing::debug!(service = name(&new.service_id), slot = new.slot, task = task(&new.id), "creating a task"),
+        Op::SetDesiredState(set) => tracing::debug!(task = task(&set.task_id), desired = ?set.state(), "changing a task's desired state"),
+        Op::UpdateService(update) => tracing::warn!(service = name(&update.service_id), "an update has failed; rolling back"),
+        _ => {}
+    }
+}
+
+fn now_ms() -> u64 {
+    milliseconds(SystemTime::now())
+}

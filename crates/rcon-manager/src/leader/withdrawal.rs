@@ -1,0 +1,98 @@
+//! Lets a withdrawn task stop once no node sends it new connections any more.
+//!
+//! That is when every live node that balances over it has applied the revision that withdrew it, or after [`WITHDRAWAL`] at the latest.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
+use rcon_state::State;
+use rcon_types::{NetworkId, NodeId, TaskId, TemplateId};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    limits::{FLUSH_INTERVAL, PLANNER_RETRY, WITHDRAWAL},
+    shared::{Shared, lock},
+};
+
+/// Releases withdrawn tasks for as long as this manager leads.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut revisions = shared.replica.revision();
+    let mut seen: BTreeMap<TaskId, Instant> = BTreeMap::new();
+    loop {
+        revisions.mark_unchanged();
+        let (state, now) = (shared.replica.state(), Instant::now());
+        seen = state.withdrawn_tasks().map(|(id, _)| (id, seen.get(&id).copied().unwrap_or(now))).collect();
+        if seen.is_empty() {
+            drop(state);
+            if revisions.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
+        let due = releasable(&state, &applied_revisions(&shared), |id| seen.get(&id).is_some_and(|since| now >= *since + WITHDRAWAL));
+        let ops = due.into_iter().map(|id| v1::op::Op::ReleaseTask(convert::id_bytes(id))).collect();
+        match shared.replica.propose_in_batches(ops, &state).await {
+            Ok(_) => sleep(FLUSH_INTERVAL).await,
+            Err(failure) => {
+                tracing::debug!(%failure, "withdrawn tasks could not be released; this is tried again");
+                sleep(PLANNER_RETRY).await;
+            }
+        }
+    }
+}
+
+fn applied_revisions(shared: &Shared) -> BTreeMap<NodeId, u64> {
+    let now = shared.sessions.now();
+    lock(&shared.liveness).iter().flat_map(|table| table.heard(now)).map(|heard| (heard.node, heard.applied_revision)).collect()
+}
+
+fn releasable(state: &State, applied: &BTreeMap<NodeId, u64>, is_overdue: impl Fn(TaskId) -> bool) -> Vec<TaskId> {
+    let mut confirmed: BTreeMap<TemplateId, u64> = BTreeMap::new();
+    let mut is_confirmed = |task: &v1::Task| {
+        let Some((id, template)) = TemplateId::from_slice(&task.template_id).ok().zip(state.template_of(task)) else { return true };
+        *confirmed.entry(id).or_insert_with(|| confirmed_revision(state, template, applied)) >= task.withdrawn_revision
+    };
+    state.withdrawn_tasks().filter(|(id, task)| is_overdue(*id) || is_confirmed(task)).map(|(id, _)| id).collect()
+}
+
+/// The revision that all live nodes have applied which balance over the tasks of a template.
+fn confirmed_revision(state: &State, template: &v1::Template, applied: &BTreeMap<NodeId, u64>) -> u64 {
+    let in_mesh = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.mode() == v1::PublishMode::Ingress);
+    let networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok()).filter(|id| *id != INGRESS_NETWORK);
+    let nodes: Vec<NodeId> =
+        if in_mesh { state.nodes().map(|(id, _)| id).collect() } else { networks.flat_map(|id| state.nodes_of_network(id)).collect() };
+    let live = nodes.into_iter().filter(|id| state.node(*id).is_some_and(|node| node.state() == v1::NodeState::Ready));
+    live.map(|id| applied.get(&id).copied().unwrap_or(0)).min().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_types::Role;
+
+    use super::*;
+    use crate::fixture::Fixture;
+
+    #[test]
+    fn a_task_waits_for_the_live_nodes_that_balance_over_it_and_not_for_ever() {
+        let mut fixture = Fixture::new();
+        let [holder, client, stranger] = [2, 3, 4].map(|number| fixture.add_node(number, Role::Worker));
+        fixture.set_state(fixture.founded.node_id, v1::NodeState::Down);
+        let network = fixture.add_network("backend", false);
+        fixture.add_endpoint(client, network, "client");
+        let [internal, published] = [("db", None), ("web", Some(8080))].map(|(name, port)| {
+            let service = fixture.add_service(name, &[network], port);
+            fixture.run_task(service, 1, holder)
+        });
+        fixture.stop_task(internal);
+        fixture.stop_task(published);
+        let revision = fixture.state.revision().0;
+        let due = |nodes: &[NodeId], overdue| {
+            let applied = nodes.iter().map(|node| (*node, revision)).collect();
+            releasable(&fixture.state, &applied, |_| overdue)
+        };
+        assert_eq!(due(&[holder], false), []);
+        assert_eq!(due(&[holder, client], false), [internal]);
+        assert_eq!(due(&[holder, client, stranger], false).len(), 2);
+        assert_eq!(due(&[], true).len(), 2);
+    }
+}

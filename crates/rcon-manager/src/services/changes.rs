@@ -1,0 +1,137 @@
+//! Creates, changes and removes services. Whatever is refused leaves nothing behind.
+
+use std::time::SystemTime;
+
+use rcon_proto::{
+    convert,
+    services::SERVICES_LEVEL,
+    v1::{self, ServiceChange, op::Op},
+};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind, ServiceId};
+
+use super::{spec::normalise, views};
+use crate::{
+    random::{self, RandomError},
+    replica::Change,
+    shared::Shared,
+    transaction::milliseconds,
+};
+
+pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -> Result<v1::ServiceView, Failure> {
+    let id: ServiceId = random::id().map_err(RandomError::failure)?;
+    let mut asked = request.spec.unwrap_or_default();
+    if asked.name.is_empty() {
+        asked.name = format!("service-{}", id.short());
+    }
+    let decide = |state: &State| {
+        require_services(state)?;
+        let spec = normalise(state, asked.clone())?;
+        let status = rcon_planner::status_after(None, &spec, ServiceChange::Create, milliseconds(SystemTime::now()));
+        let service = v1::Service { id: convert::id_bytes(id), spec: Some(spec), status: Some(status), ..v1::Service::default() };
+        Ok(Some(with_login(Op::CreateService(service), request.login.clone())))
+    };
+    shared.replica.change(decide).await?;
+    tracing::info!(service = %id, name = asked.name, "a service was created");
+    views::of(&shared.replica.state(), &id.to_string())
+}
+
+pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -> Result<v1::ServiceView, Failure> {
+    change(shared, &request.service, ServiceChange::Update, request.login, |state, service| {
+        if ![0, service.spec_version].contains(&request.spec_version) {
+            return Err(Failure::new(FailureKind::Conflict, "the service was changed in between").hint("read it again and retry"));
+        }
+        normalise(state, request.spec.clone().unwrap_or_default())
+    })
+    .await
+}
+
+pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
+    change(shared, reference, ServiceChange::Rollback, None, |_, service| {
+        service.previous_spec.clone().ok_or_else(|| {
+            Failure::new(FailureKind::FailedPrecondition, format!("service `{reference}` has no previous specification"))
+                .hint("it was never updated, or its last update was rolled back automatically")
+        })
+    })
+    .await
+}
+
+pub(super) async fn rebalance(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
+    change(shared, reference, ServiceChange::Rebalance, None, |_, service| {
+        service.spec.clone().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).ok_or_else(|| {
+            Failure::new(
+                FailureKind::FailedPrecondition,
+                format!("service `{reference}` cannot be rebalanced: it is not in replicated mode"),
+            )
+        })
+    })
+    .await
+}
+
+pub(super) async fn remove(shared: &Shared, reference: &str) -> Result<v1::RemoveServiceResponse, Failure> {
+    let decide = |state: &State| Ok(Some(Change::new(vec![Op::RemoveService(state.service_by_reference(reference)?.1.id.clone())])));
+    shared.replica.change(decide).await?;
+    tracing::info!(service = reference, "a service was removed");
+    Ok(v1::RemoveServiceResponse {})
+}
+
+/// Makes the specification that `next` returns the current one.
+async fn change(
+    shared: &Shared,
+    reference: &str,
+    kind: ServiceChange,
+    login: Option<v1::RegistryLogin>,
+    next: impl Fn(&State, &v1::Service) -> Result<v1::ServiceSpec, Failure>,
+) -> Result<v1::ServiceView, Failure> {
+    let decide = |state: &State| {
+        let (_, service) = state.service_by_reference(reference)?;
+        let spec = next(state, service)?;
+        let update = v1::UpdateService {
+            service_id: service.id.clone(),
+            spec_version: service.spec_version,
+            change: kind.into(),
+            status: Some(rcon_planner::status_after(Some(service), &spec, kind, milliseconds(SystemTime::now()))),
+            spec: (kind == ServiceChange::Update).then_some(spec),
+        };
+        Ok(Some(with_login(Op::UpdateService(update), login.clone())))
+    };
+    let (id, _) = shared.replica.change(decide).await?.before.service_by_reference(reference)?;
+    tracing::info!(service = %id, change = ?kind, "a service was changed");
+    views::of(&shared.replica.state(), &id.to_string())
+}
+
+fn with_login(op: Op, login: Option<v1::RegistryLogin>) -> Change {
+    Change::new(login.map(Op::PutRegistryLogin).into_iter().chain([op]).collect())
+}
+
+/// Refuses while the cluster's feature level has no services, and names the managers that hold it back.
+fn require_services(state: &State) -> Result<(), Failure> {
+    if state.feature_level() >= SERVICES_LEVEL {
+        return Ok(());
+    }
+    let managers = state.nodes().filter(|(_, node)| node.role() == v1::Role::Manager || node.manager.is_some());
+    let older = managers.filter_map(|(_, node)| node.description.as_ref()).filter(|described| described.feature_level < SERVICES_LEVEL);
+    let older: Vec<&str> = older.map(|described| described.hostname.as_str()).collect();
+    let hint = if older.is_empty() { "try again in a moment".to_owned() } else { format!("upgrade rcond on {}", older.join(", ")) };
+    let message =
+        format!("the cluster cannot run services yet: it is at feature level {}, and they need {SERVICES_LEVEL}", state.feature_level());
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::Fixture;
+
+    #[test]
+    fn below_the_level_of_services_the_managers_to_upgrade_are_named() {
+        let mut fixture = Fixture::new();
+        let older = fixture.add_manager(2);
+        assert_eq!(require_services(&fixture.state), Ok(()));
+        let mut snapshot = fixture.state.snapshot();
+        snapshot.cluster.as_mut().unwrap().feature_level = 2;
+        snapshot.nodes.iter_mut().find(|node| node.id[..] == older.to_bytes()).unwrap().description.as_mut().unwrap().feature_level = 2;
+        let failure = require_services(&State::from_snapshot(snapshot).unwrap()).unwrap_err();
+        assert_eq!(failure.hint.as_deref(), Some("upgrade rcond on h2"));
+    }
+}

@@ -1,0 +1,77 @@
+//! The gRPC service `Services`. Thin: each call is authorised by the table and handed on. All reads are linearizable.
+
+mod changes;
+mod spec;
+mod tasks;
+mod views;
+mod volumes;
+
+use rcon_proto::v1;
+use rcon_rpc::{
+    batches::{self, Batches},
+    tonic::{Request, Response, Status},
+    v1::services_server::Services,
+};
+
+use crate::{
+    authorise::table,
+    shared::{ManagerGate, reply},
+};
+
+/// Answers while a manager is behind the gate.
+#[derive(Clone)]
+pub struct ServicesApi {
+    pub gate: ManagerGate,
+}
+
+#[rcon_rpc::tonic::async_trait]
+impl Services for ServicesApi {
+    async fn create(&self, request: Request<v1::CreateServiceRequest>) -> Result<Response<v1::ServiceView>, Status> {
+        let at = self.gate.admit(&table::CREATE_SERVICE, &request).await?;
+        reply(changes::create(&at.shared, request.into_inner()).await)
+    }
+
+    async fn update(&self, request: Request<v1::UpdateServiceRequest>) -> Result<Response<v1::ServiceView>, Status> {
+        let at = self.gate.admit(&table::UPDATE_SERVICE, &request).await?;
+        reply(changes::update(&at.shared, request.into_inner()).await)
+    }
+
+    async fn rollback(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
+        let at = self.gate.admit(&table::ROLL_BACK_SERVICE, &request).await?;
+        reply(changes::roll_back(&at.shared, &request.into_inner().service).await)
+    }
+
+    async fn rebalance(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
+        let at = self.gate.admit(&table::REBALANCE_SERVICE, &request).await?;
+        reply(changes::rebalance(&at.shared, &request.into_inner().service).await)
+    }
+
+    async fn remove(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::RemoveServiceResponse>, Status> {
+        let at = self.gate.admit(&table::REMOVE_SERVICE, &request).await?;
+        reply(changes::remove(&at.shared, &request.into_inner().service).await)
+    }
+
+    async fn inspect(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
+        let at = self.gate.admit(&table::INSPECT_SERVICE, &request).await?;
+        reply(views::inspect(&at.shared, &request.into_inner().service).await)
+    }
+
+    type ListStream = Batches<v1::ListServicesResponse>;
+
+    async fn list(&self, request: Request<v1::ListServicesRequest>) -> Result<Response<Self::ListStream>, Status> {
+        let at = self.gate.admit(&table::LIST_SERVICES, &request).await?;
+        batches::respond(views::list(&at.shared, &request.into_inner()).await)
+    }
+
+    type ListTasksStream = Batches<v1::ListTasksResponse>;
+
+    async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Result<Response<Self::ListTasksStream>, Status> {
+        let at = self.gate.admit(&table::LIST_TASKS, &request).await?;
+        batches::respond(tasks::list(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn volume_moved(&self, request: Request<v1::VolumeMovedRequest>) -> Result<Response<v1::VolumeMovedResponse>, Status> {
+        let at = self.gate.admit(&table::VOLUME_MOVED, &request).await?;
+        reply(volumes::moved(&at.shared, &request.into_inner()).await)
+    }
+}

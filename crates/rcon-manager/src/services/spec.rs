@@ -1,0 +1,189 @@
+//! Checks the specification of a service, and brings it into the one form in which equal specifications are equal messages. Pure.
+//!
+//! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
+
+#[cfg(test)]
+mod tests;
+
+use rcon_proto::{
+    Message, convert,
+    services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, INGRESS_NETWORK},
+    v1::{self, PublishMode, ServiceMode},
+};
+use rcon_state::{
+    State,
+    limits::{MAX_ALIASES, MAX_SERVICE_PORTS},
+};
+use rcon_types::{ContainerName, Failure, FailureKind};
+
+use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
+
+/// The longest duration in a specification: ten years. Sums of such times cannot overflow.
+const LONGEST_MS: u64 = 10 * 366 * 86_400_000;
+
+pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
+    check(spec.encoded_len() <= SPEC_BYTES, "the specification", format!("it has more than {SPEC_BYTES} bytes"))?;
+    let mode = ServiceMode::try_from(spec.mode).map_err(|_| refusal("--mode", UNKNOWN))?;
+    counts(&mut spec, mode)?;
+    for (flag, config) in [("--update", &mut spec.update), ("--rollback", &mut spec.rollback)] {
+        *config = update_config(flag, config.take(), mode)?;
+    }
+    duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
+    let task = spec.task.get_or_insert_default();
+    task_settings(task, mode)?;
+    let container = task.container.get_or_insert_default();
+    container_settings(container)?;
+    networks(state, &mut container.networks)?;
+    ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
+    rcon_planner::validate(&spec)?;
+    Ok(spec)
+}
+
+const UNKNOWN: &str = "this version does not know that value";
+
+fn refusal(flag: &str, why: impl std::fmt::Display) -> Failure {
+    Failure::new(FailureKind::InvalidArgument, format!("{flag}: {why}"))
+}
+
+fn check(holds: bool, flag: &str, why: impl std::fmt::Display) -> Result<(), Failure> {
+    if holds { Ok(()) } else { Err(refusal(flag, why)) }
+}
+
+fn duration(flag: &str, ms: u64) -> Result<(), Failure> {
+    check(ms <= LONGEST_MS, flag, "it is longer than ten years")
+}
+
+/// An empty message means the same as none.
+fn drop_empty<T: Default + PartialEq>(message: &mut Option<T>) {
+    message.take_if(|message| *message == T::default());
+}
+
+fn counts(spec: &mut v1::ServiceSpec, mode: ServiceMode) -> Result<(), Failure> {
+    if mode.is_global() {
+        check(spec.replicas.is_none(), "--replicas", "a global service has one task on each node")?;
+    } else {
+        check(*spec.replicas.get_or_insert(1) <= MAX_REPLICAS, "--replicas", format!("a service has at most {MAX_REPLICAS}"))?;
+    }
+    check(spec.max_concurrent.is_none() || mode == ServiceMode::ReplicatedJob, "--max-concurrent", "it needs --mode replicated-job")?;
+    check(spec.max_concurrent != Some(0), "--max-concurrent", "with 0 the job would never run")?;
+    check(spec.schedule.is_empty() || mode.is_job(), "--schedule", "it needs --mode replicated-job or global-job")
+}
+
+fn update_config(prefix: &str, config: Option<v1::UpdateConfig>, mode: ServiceMode) -> Result<Option<v1::UpdateConfig>, Failure> {
+    let mut config = config.unwrap_or_default();
+    let flag = |name: &str| format!("{prefix}-{name}");
+    if mode.is_job() {
+        check(config == v1::UpdateConfig::default(), &flag("*"), "a job has no such settings: every update runs it again")?;
+        return Ok(None);
+    }
+    config.parallelism.get_or_insert(1);
+    duration(&flag("delay"), config.delay_ms)?;
+    duration(&flag("monitor"), *config.monitor_ms.get_or_insert(DEFAULT_MONITOR_MS))?;
+    duration(&flag("deadline"), *config.deadline_ms.get_or_insert(DEFAULT_UPDATE_DEADLINE_MS))?;
+    check(config.max_failure_ppm <= 1_000_000, &flag("max-failure-ratio"), "a ratio is from 0 to 1")?;
+    check(v1::UpdateOrder::try_from(config.order).is_ok(), &flag("order"), UNKNOWN)?;
+    let action = v1::FailureAction::try_from(config.failure_action).map_err(|_| refusal(&flag("failure-action"), UNKNOWN))?;
+    check(action != v1::FailureAction::Rollback || prefix == "--update", &flag("failure-action"), "a rollback is never rolled back")?;
+    Ok(Some(config))
+}
+
+fn task_settings(task: &mut v1::TaskSpec, mode: ServiceMode) -> Result<(), Failure> {
+    drop_empty(&mut task.reservations);
+    let placement = task.placement.get_or_insert_default();
+    check(
+        placement.max_replicas_per_node == 0 || !mode.is_global(),
+        "--replicas-max-per-node",
+        "a global service has one task on each node",
+    )?;
+    let restart = task.restart.get_or_insert_default();
+    let condition = v1::RestartCondition::try_from(restart.condition).map_err(|_| refusal("--restart-condition", UNKNOWN))?;
+    if mode.is_job() && condition == v1::RestartCondition::Any {
+        restart.set_condition(v1::RestartCondition::OnFailure);
+    }
+    duration("--restart-delay", restart.delay_ms.unwrap_or(0))?;
+    duration("--restart-window", restart.window_ms)?;
+    duration("--stop-drain", task.stop_drain_ms)
+}
+
+fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), Failure> {
+    let is_printable = !container.image.contains(|c: char| c.is_whitespace() || c.is_control());
+    check(!container.image.is_empty() && is_printable, "--image", format!("`{}` is no image reference", container.image.escape_debug()))?;
+    drop_empty(&mut container.restart);
+    drop_empty(&mut container.health);
+    drop_empty(&mut container.log);
+    drop_empty(&mut container.resources);
+    drop_empty(&mut container.security);
+    drop_empty(&mut container.names);
+    let shares = |mode: &String| mode.starts_with("container:");
+    let unsupported = [
+        ("name", !container.name.is_empty()),
+        ("auto_remove", container.auto_remove),
+        ("restart", container.restart.is_some()),
+        ("publications", !container.publications.is_empty() || container.publish_all),
+        ("volumes_from", !container.volumes_from.is_empty()),
+        ("links", container.names.iter().any(|names| !names.links.is_empty())),
+        ("namespaces of other containers", container.security.iter().any(|security| shares(&security.pid) || shares(&security.ipc))),
+    ];
+    if let Some((what, _)) = unsupported.into_iter().find(|(_, is_set)| *is_set) {
+        return Err(refusal("the specification", format!("the container of a task cannot have {what}")));
+    }
+    // Stable, so that the last of two equal names still wins.
+    container.env.sort_by(|a, b| a.split('=').next().cmp(&b.split('=').next()));
+    rcon_compat::task_template::check(container)
+}
+
+/// Replaces the names of overlays by their ids.
+fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>) -> Result<(), Failure> {
+    const FLAG: &str = "--network";
+    check(networks.len() <= SERVICE_NETWORKS, FLAG, format!("a service has at most {SERVICE_NETWORKS} networks"))?;
+    let is_alone = networks.len() == 1;
+    for attachment in networks.iter_mut() {
+        let name = attachment.network.escape_debug().to_string();
+        let has_address = !(attachment.ipv4.is_empty() && attachment.ipv6.is_empty() && attachment.mac.is_empty());
+        check(!has_address, FLAG, "tasks cannot have fixed addresses")?;
+        if ["host", "none", "bridge"].contains(&name.as_str()) {
+            check(is_alone && attachment.aliases.is_empty(), FLAG, format!("`{name}` cannot be combined with other networks or aliases"))?;
+            continue;
+        }
+        let (id, _) = state.network_by_reference(&attachment.network).map_err(|failure| match failure.kind {
+            FailureKind::NotFound => Failure::new(FailureKind::NotFound, format!("{FLAG}: the cluster has no overlay network `{name}`"))
+                .hint(format!("`rconctl network create --driver overlay {name}` makes it")),
+            _ => failure,
+        })?;
+        check(id != INGRESS_NETWORK, FLAG, format!("`{name}` belongs to the routing mesh; --publish attaches tasks where needed"))?;
+        check(attachment.aliases.len() <= MAX_ALIASES, FLAG, format!("a service has at most {MAX_ALIASES} aliases on a network"))?;
+        for alias in &attachment.aliases {
+            alias.parse::<ContainerName>().map_err(|error| refusal(FLAG, format!("alias: {error}")))?;
+        }
+        attachment.network = id.to_string();
+        attachment.aliases.sort();
+        attachment.aliases.dedup();
+    }
+    let is_repeated =
+        |(position, one): (usize, &v1::NetworkAttachment)| networks[..position].iter().any(|other| other.network == one.network);
+    check(!networks.iter().enumerate().any(is_repeated), FLAG, "a network is named twice")?;
+    // That is where tasks without a network are.
+    networks.retain(|attachment| attachment.network != "bridge");
+    Ok(())
+}
+
+fn ports(endpoint: &mut v1::EndpointSpec, networks: &[v1::NetworkAttachment]) -> Result<(), Failure> {
+    const FLAG: &str = "--publish";
+    let mode = v1::EndpointMode::try_from(endpoint.mode).map_err(|_| refusal("--endpoint-mode", UNKNOWN))?;
+    check(endpoint.ports.len() <= MAX_SERVICE_PORTS, FLAG, format!("a service has at most {MAX_SERVICE_PORTS} ports"))?;
+    let has_no_interface = networks.iter().any(|attachment| ["host", "none"].contains(&attachment.network.as_str()));
+    for port in &mut endpoint.ports {
+        if port.protocol.is_empty() {
+            "tcp".clone_into(&mut port.protocol);
+        }
+        let in_mesh = PublishMode::try_from(port.mode).map_err(|_| refusal(FLAG, UNKNOWN))? == PublishMode::Ingress;
+        check(["tcp", "udp", "sctp"].contains(&port.protocol.as_str()), FLAG, "the protocols are tcp, udp and sctp")?;
+        check((1..=0xffff).contains(&port.target) && port.published <= 0xffff, FLAG, "a port is from 1 to 65535")?;
+        convert::ip("address", &port.address).map_err(|error| refusal(FLAG, error))?;
+        check(!has_no_interface, FLAG, "tasks on network `host` or `none` have no ports to publish")?;
+        check(!in_mesh || port.protocol != "sctp", FLAG, "the routing mesh carries tcp and udp; publish sctp with mode=host")?;
+        check(!in_mesh || mode == v1::EndpointMode::Vip, FLAG, "--endpoint-mode dnsrr has no routing mesh; publish with mode=host")?;
+    }
+    endpoint.ports.sort_by_cached_key(|port| (port.target, port.protocol.clone(), port.published, port.mode, port.address.clone()));
+    Ok(())
+}

@@ -1,0 +1,64 @@
+use rcon_proto::v1;
+
+use super::normalise;
+use crate::fixture::{Fixture, service_spec};
+
+fn container(spec: &mut v1::ServiceSpec) -> &mut v1::CreateContainerRequest {
+    spec.task.as_mut().unwrap().container.as_mut().unwrap()
+}
+
+fn port(spec: &mut v1::ServiceSpec) -> &mut v1::ServicePort {
+    &mut spec.endpoint.as_mut().unwrap().ports[0]
+}
+
+fn attachment(network: &str) -> v1::NetworkAttachment {
+    v1::NetworkAttachment { network: network.to_owned(), ..Default::default() }
+}
+
+#[test]
+fn specifications_that_mean_the_same_become_equal() {
+    let mut fixture = Fixture::new();
+    let network = fixture.add_network("backend", false);
+    let mut plain = service_spec("web", &[network], Some(8080));
+    container(&mut plain).env = ["A=1", "B=2"].map(str::to_owned).into();
+    let mut other = service_spec("web", &[], Some(8080));
+    container(&mut other).env = ["B=2", "A=1"].map(str::to_owned).into();
+    container(&mut other).networks = vec![attachment("backend")];
+    container(&mut other).security = Some(v1::Security::default());
+    port(&mut other).protocol.clear();
+    (other.replicas, other.update) = (None, Some(v1::UpdateConfig { parallelism: Some(1), ..Default::default() }));
+    let normal = normalise(&fixture.state, plain).unwrap();
+    assert_eq!(normalise(&fixture.state, other).unwrap(), normal);
+    assert_eq!(normalise(&fixture.state, normal.clone()).unwrap(), normal);
+}
+
+#[test]
+fn a_refusal_names_the_flag() {
+    type Damage = fn(&mut v1::ServiceSpec);
+    let cases: [(&str, Damage); 14] = [
+        ("--replicas", |spec| spec.set_mode(v1::ServiceMode::Global)),
+        ("--replicas", |spec| spec.replicas = Some(u64::MAX)),
+        ("--max-concurrent", |spec| spec.max_concurrent = Some(2)),
+        ("--schedule", |spec| spec.schedule = "* * * * *".to_owned()),
+        ("--update-*", |spec| {
+            spec.set_mode(v1::ServiceMode::ReplicatedJob);
+            spec.update.get_or_insert_default().delay_ms = 1;
+        }),
+        ("--update-delay", |spec| spec.update.get_or_insert_default().delay_ms = u64::MAX),
+        ("--rollback-failure-action", |spec| spec.rollback.get_or_insert_default().set_failure_action(v1::FailureAction::Rollback)),
+        ("--image", |spec| container(spec).image.clear()),
+        ("--network", |spec| container(spec).networks = vec![attachment("no-such-network")]),
+        ("--network", |spec| container(spec).networks = vec![attachment("host"), attachment("none")]),
+        ("--publish", |spec| container(spec).networks = vec![attachment("host")]),
+        ("--publish", |spec| port(spec).target = 70_000),
+        ("--publish", |spec| spec.endpoint.as_mut().unwrap().set_mode(v1::EndpointMode::Dnsrr)),
+        ("--constraint", |spec| spec.task.as_mut().unwrap().placement.get_or_insert_default().constraints = vec!["node.id".to_owned()]),
+    ];
+    let fixture = Fixture::new();
+    for (flag, damage) in cases {
+        let mut spec = service_spec("web", &[], Some(8080));
+        damage(&mut spec);
+        let failure = normalise(&fixture.state, spec).unwrap_err();
+        assert!(failure.message.contains(flag), "{flag}: {failure}");
+    }
+}

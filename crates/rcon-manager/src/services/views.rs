@@ -1,0 +1,36 @@
+//! Services as users see them.
+
+use rcon_compat::service::ServiceFilter;
+use rcon_proto::v1;
+use rcon_state::State;
+use rcon_types::{Failure, NetworkId};
+
+use crate::shared::Shared;
+
+pub(super) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
+    of(&shared.replica.read().await?, reference)
+}
+
+pub(super) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> Result<v1::ListServicesResponse, Failure> {
+    let filter = ServiceFilter::parse(&request.filters)?;
+    let state = shared.replica.read().await?;
+    let mut services: Vec<&v1::Service> = state.services().map(|(_, service)| service).collect();
+    services.sort_by_key(|service| service.spec.as_ref().map(|spec| &spec.name));
+    Ok(v1::ListServicesResponse {
+        services: services.into_iter().map(|service| view(&state, service)).filter(|view| filter.matches(view)).collect(),
+    })
+}
+
+pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Failure> {
+    Ok(view(state, state.service_by_reference(reference)?.1))
+}
+
+fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
+    let containers = service.spec.iter().chain(&service.previous_spec).filter_map(|spec| spec.task.as_ref()?.container.as_ref());
+    let named = |attachment: &v1::NetworkAttachment| {
+        let network = state.network(attachment.network.parse::<NetworkId>().ok()?)?;
+        Some((attachment.network.clone(), network.spec.as_ref()?.name.clone()))
+    };
+    let network_names = containers.flat_map(|container| &container.networks).filter_map(named).collect();
+    v1::ServiceView { network_names, ..rcon_planner::view(state, service) }
+}
