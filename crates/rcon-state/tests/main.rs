@@ -2,3 +2,4 @@
 
 mod operations;
 mod properties;
+mod services;

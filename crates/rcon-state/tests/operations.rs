@@ -7,8 +7,8 @@ use rcon_types::{FailureKind, NetworkId, NodeId};
 use v1::op::Op;
 
 /// A cluster of one manager, built up by transactions.
-struct World {
-    state: State,
+pub struct World {
+    pub state: State,
     index: u64,
 }
 
@@ -16,7 +16,7 @@ fn prefix(text: &str) -> Option<v1::Prefix> {
     Some(convert::prefix_to_wire(text.parse().unwrap()))
 }
 
-fn id(n: u8) -> Bytes {
+pub fn id(n: u8) -> Bytes {
     Bytes::copy_from_slice(&[n; 16])
 }
 
@@ -36,7 +36,7 @@ fn cluster() -> v1::Cluster {
     }
 }
 
-fn node(n: u8) -> v1::Node {
+pub fn node(n: u8) -> v1::Node {
     let description = v1::NodeDescription { hostname: format!("h{n}"), feature_level: feature_level(), ..v1::NodeDescription::default() };
     v1::Node {
         id: id(n),
@@ -47,14 +47,14 @@ fn node(n: u8) -> v1::Node {
     }
 }
 
-fn network(n: u8, name: &str, subnets: &[&str]) -> v1::Network {
+pub fn network(n: u8, name: &str, subnets: &[&str]) -> v1::Network {
     let subnets: Vec<v1::Subnet> = subnets.iter().map(|text| v1::Subnet { prefix: prefix(text), ..v1::Subnet::default() }).collect();
     let ipv6 = subnets.iter().any(|s| s.prefix.as_ref().unwrap().address.len() == 16);
     let spec = v1::NetworkSpec { name: name.to_owned(), driver: "overlay".to_owned(), subnets, ipv6, ..v1::NetworkSpec::default() };
     v1::Network { id: id(n), spec: Some(spec), ..v1::Network::default() }
 }
 
-fn endpoint(n: u8, network: u8, node: u8, name: &str) -> v1::Endpoint {
+pub fn endpoint(n: u8, network: u8, node: u8, name: &str) -> v1::Endpoint {
     v1::Endpoint {
         id: id(n),
         network_id: id(network),
@@ -66,14 +66,14 @@ fn endpoint(n: u8, network: u8, node: u8, name: &str) -> v1::Endpoint {
 }
 
 impl World {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let mut world = Self { state: State::new(), index: 1 };
         let reserve = v1::ReserveRaftId { node_id: id(1), address: "10.1.1.1:2377".to_owned() };
         world.apply([Op::InitCluster(cluster()), Op::CreateNode(node(1)), Op::ReserveRaftId(reserve)]).unwrap();
         world
     }
 
-    fn apply(&mut self, ops: impl IntoIterator<Item = Op>) -> Result<Vec<v1::written::Object>, v1::Rejected> {
+    pub fn apply(&mut self, ops: impl IntoIterator<Item = Op>) -> Result<Vec<v1::written::Object>, v1::Rejected> {
         self.index += 1;
         let mut txn_id = [0; 16];
         txn_id[..8].copy_from_slice(&self.index.to_be_bytes());
@@ -83,7 +83,7 @@ impl World {
         Ok(applied.written.into_iter().filter_map(|written| written.object).collect())
     }
 
-    fn refuse(&mut self, op: Op) -> rcon_types::Failure {
+    pub fn refuse(&mut self, op: Op) -> rcon_types::Failure {
         rejected_failure(&self.apply([op]).unwrap_err())
     }
 
