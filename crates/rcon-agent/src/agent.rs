@@ -22,7 +22,7 @@ use tracing::error;
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
     cluster::{cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService},
-    events::{EventLog, follow_containers, follow_volumes},
+    events::{EventLog, follow_cluster, follow_containers, follow_volumes},
     file,
     host::{Attributes, Facts},
     limits,
@@ -205,6 +205,7 @@ impl Wiring {
             tokio::spawn(reconciler.run(stop.clone())),
             until(stop, follow_containers(engine.clone(), self.events.clone())),
             until(stop, follow_volumes(engine.clone(), self.events.clone())),
+            until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
             until(stop, recall),
             until(stop, self.peers.clone().close_idle()),
@@ -272,7 +273,8 @@ impl Wiring {
     }
 
     fn figures(&self) -> Figures {
-        Figures { net: self.options.net.clone(), networking: self.networking.clone(), engine: self.options.engine.clone() }
+        let AgentOptions { net, engine, side, .. } = &self.options;
+        Figures { net: net.clone(), networking: self.networking.clone(), engine: engine.clone(), side: side.clone() }
     }
 }
 

@@ -11,7 +11,10 @@ use std::{
 
 use rcon_engine::{ContainerRecord, Engine, Event, EventKind, VolumeEvent, VolumeEventKind};
 use rcon_proto::{Message, v1};
-use tokio::sync::{broadcast::error::RecvError, watch};
+use tokio::sync::{
+    broadcast::{self, error::RecvError},
+    watch,
+};
 use tracing::warn;
 
 use crate::limits;
@@ -135,6 +138,18 @@ pub async fn follow_volumes(engine: Engine, log: Arc<EventLog>) {
                 log.tell("volume", action, record.name.to_string(), [("driver".to_owned(), record.driver.clone())]);
             }
             Err(RecvError::Lagged(missed)) => warn!(missed, "events of volumes were missed, and `rconctl events` does not show them"),
+            Err(RecvError::Closed) => return,
+        }
+    }
+}
+
+/// Records the events of the cluster, for as long as the agent runs.
+pub async fn follow_cluster(events: Option<broadcast::Receiver<v1::HostEvent>>, log: Arc<EventLog>) {
+    let Some(mut events) = events else { return };
+    loop {
+        match events.recv().await {
+            Ok(event) => log.tell(&event.kind, event.action, event.id, event.attributes),
+            Err(RecvError::Lagged(missed)) => warn!(missed, "events of the cluster were missed, and `rconctl events` does not show them"),
             Err(RecvError::Closed) => return,
         }
     }

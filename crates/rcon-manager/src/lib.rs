@@ -20,6 +20,7 @@ pub mod liveness;
 mod manager;
 mod mesh;
 pub mod network_spec;
+mod observe;
 mod peer_client;
 mod random;
 mod recovery;

@@ -1,8 +1,9 @@
 //! A manager of the cluster, from its start to its end.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use rcon_identity::Identity;
+use rcon_proto::v1;
 use rcon_raft::{Consensus, RaftGate};
 use rcon_rpc::{
     Routes,
@@ -12,17 +13,18 @@ use rcon_rpc::{
     },
 };
 use rcon_state::State;
-use tokio::task::JoinSet;
+use tokio::{sync::broadcast, task::JoinSet};
 
 use crate::{
     ca_service::AuthorityService,
     control_service::ControlService,
     leader::lead_loop,
+    observe::{self, Counters},
     replica::Replica,
     reports::{ReportService, report_loop},
     services::ServicesApi,
     session_service::SessionService,
-    shared::{ManagerGate, Shared},
+    shared::{ManagerGate, Shared, lock},
     task_reports::propose_loop,
 };
 
@@ -51,6 +53,7 @@ pub struct Manager {
     shared: Arc<Shared>,
     gate: ManagerGate,
     work: JoinSet<()>,
+    counters: Arc<Mutex<Counters>>,
 }
 
 impl Manager {
@@ -63,7 +66,19 @@ impl Manager {
         work.spawn(lead_loop(Arc::clone(&shared)));
         work.spawn(propose_loop(Arc::clone(&shared)));
         gate.set(Some(Arc::clone(&shared)));
-        Self { shared, gate: gate.clone(), work }
+        Self { shared, gate: gate.clone(), work, counters: Arc::default() }
+    }
+
+    /// Sends the events of services, nodes and networks from now on, and counts for [`Manager::metrics`]. Call it once.
+    pub fn observe(&mut self, events: broadcast::Sender<v1::HostEvent>) {
+        self.work.spawn(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters)));
+    }
+
+    /// The metrics of services as this manager has applied them, in Prometheus' text format.
+    #[must_use]
+    pub fn metrics(&self) -> String {
+        let counters = lock(&self.counters).clone();
+        counters.text(&self.state())
     }
 
     /// The state as it is applied here.

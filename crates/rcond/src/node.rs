@@ -22,11 +22,18 @@ use rcon_rpc::{
 };
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
-use tokio::{net::TcpListener, sync::Mutex, task::JoinHandle};
+use tokio::{
+    net::TcpListener,
+    sync::{Mutex, broadcast},
+    task::JoinHandle,
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use crate::{config::Config, locking::Locked};
+
+/// Events of the cluster that may wait for the agent.
+const CLUSTER_EVENTS: usize = 1_024;
 
 /// What every node serves to the other members of its cluster.
 #[derive(Clone)]
@@ -51,6 +58,8 @@ pub struct Node {
     running: Mutex<Option<Running>>,
     /// The way to the manager of this process and its id in Raft, while there is one.
     manager: Arc<ArcSwapOption<(Channel, u64)>>,
+    /// From each manager that this process has in its life, to the agent.
+    cluster_events: broadcast::Sender<v1::HostEvent>,
 }
 
 /// What serves now.
@@ -91,7 +100,8 @@ impl Node {
     /// A node that serves nobody yet.
     #[must_use]
     pub fn new(config: Config, store: Arc<IdentityStore>, for_members: ForMembers) -> Self {
-        Self { config, store, for_members, running: Mutex::new(None), manager: Arc::default() }
+        let cluster_events = broadcast::Sender::new(CLUSTER_EVENTS);
+        Self { config, store, for_members, running: Mutex::new(None), manager: Arc::default(), cluster_events }
     }
 
     fn raft_directory(&self) -> PathBuf {
@@ -145,7 +155,8 @@ impl Node {
         running.tasks.push(tokio::spawn(async move { until.run_until_cancelled(following).await.unwrap_or(()) }));
         let raft_id = consensus.raft_id();
         let mut stopped = consensus.stopped();
-        let manager = Manager::new(consensus, running.identity.clone(), &running.gates.manager);
+        let mut manager = Manager::new(consensus, running.identity.clone(), &running.gates.manager);
+        manager.observe(self.cluster_events.clone());
         let reachable = running.stop.child_token();
         let (channel, server) =
             rcon_rpc::in_process(running.identity.clone(), running.gates.routes(&self.for_members), reachable.clone().cancelled_owned());
@@ -318,6 +329,14 @@ impl ClusterSide for Node {
         }
         *slot = Some(running);
         Ok(())
+    }
+
+    fn cluster_events(&self) -> Option<broadcast::Receiver<v1::HostEvent>> {
+        Some(self.cluster_events.subscribe())
+    }
+
+    fn manager_metrics(&self) -> String {
+        self.running.try_lock().ok().and_then(|slot| Some(slot.as_ref()?.manager.as_ref()?.metrics())).unwrap_or_default()
     }
 
     fn manager_trouble(&self) -> Option<Failure> {

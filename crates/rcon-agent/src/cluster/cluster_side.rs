@@ -8,6 +8,7 @@ use rcon_identity::{Identity, UnlockKey};
 use rcon_proto::v1;
 use rcon_rpc::tonic;
 use rcon_types::Failure;
+use tokio::sync::broadcast;
 
 use crate::{cluster::settings::NodeSettings, session::link::LocalManager};
 
@@ -54,6 +55,16 @@ pub trait ClusterSide: LocalManager {
 
     /// Why the manager in this process cannot do its work, while there is one that cannot.
     fn manager_trouble(&self) -> Option<Failure>;
+
+    /// The events of services, nodes and networks, whenever there is a manager in this process.
+    fn cluster_events(&self) -> Option<broadcast::Receiver<v1::HostEvent>> {
+        None
+    }
+
+    /// The metrics of the manager in this process in Prometheus' text format; empty while there is none.
+    fn manager_metrics(&self) -> String {
+        String::new()
+    }
 
     /// Goes on as the only manager of the cluster, whose others are lost for good. Returns where the state of before is kept.
     async fn recover(&self, identity: Arc<Identity>, settings: &NodeSettings) -> Result<String, Failure>;

@@ -18,7 +18,10 @@ use tokio::{net::TcpStream, time::timeout};
 
 pub use server::{listen, serve};
 
-use crate::network::{networking::Networking, tunnel_watch::now_ms};
+use crate::{
+    cluster::cluster_side::ClusterSide,
+    network::{networking::Networking, tunnel_watch::now_ms},
+};
 
 /// A host that takes longer has no round trip time.
 const ROUND_TRIP: Duration = Duration::from_millis(500);
@@ -34,6 +37,8 @@ pub struct Figures {
     pub networking: Arc<Networking>,
     /// The containers.
     pub engine: Engine,
+    /// Has the metrics of services, on a manager.
+    pub side: Arc<dyn ClusterSide>,
 }
 
 impl Figures {
@@ -102,7 +107,7 @@ impl Figures {
         let containers = self.engine.list(ListFilter::All);
         let running = containers.iter().filter(|record| record.is_alive()).count();
         let host = page::Host { revision: set.revision, applied, containers: containers.len(), running };
-        Ok(page::text(&host, &traffic))
+        Ok(page::text(&host, &traffic) + &self.side.manager_metrics())
     }
 }
 

@@ -1,0 +1,123 @@
+//! The metrics of services, in Prometheus' text format. Pure. Counters start at 0 with the manager.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::{Display, Write},
+};
+
+use rcon_proto::v1::{self, TaskState};
+use rcon_state::{ObjectKey, State};
+use rcon_types::ServiceId;
+
+/// What has happened to tasks since this manager started.
+#[derive(Debug, Clone, Default)]
+pub struct Counters {
+    services: BTreeMap<ServiceId, ServiceCounters>,
+    scheduled: u64,
+    /// From the creation of those tasks to their assignment, in total.
+    scheduling_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct ServiceCounters {
+    restarts: u64,
+    failures: u64,
+}
+
+impl Counters {
+    /// Counts what happened between two states to the objects of `keys`.
+    pub(super) fn count(&mut self, before: &State, after: &State, keys: &BTreeSet<ObjectKey>) {
+        for key in keys {
+            match *key {
+                ObjectKey::Service(id) if after.service(id).is_none() => _ = self.services.remove(&id),
+                ObjectKey::Task(id) => after.task(id).into_iter().for_each(|new| self.count_task(after, before.task(id), new)),
+                _ => {}
+            }
+        }
+    }
+
+    fn count_task(&mut self, state: &State, old: Option<&v1::Task>, new: &v1::Task) {
+        if new.assigned_ms > 0 && old.is_none_or(|old| old.assigned_ms == 0) {
+            self.scheduled += 1;
+            self.scheduling_ms += new.assigned_ms.saturating_sub(new.created_ms);
+        }
+        let Some(service) = ServiceId::from_slice(&new.service_id).ok().filter(|id| state.service(*id).is_some()) else { return };
+        let restarts = |task: &v1::Task| {
+            let is_restart = task.origin.as_ref().is_some_and(|origin| origin.cause() == v1::TaskCause::Restart);
+            u64::from(is_restart) + task.status.as_ref().map_or(0, |status| u64::from(status.local_restarts))
+        };
+        let failures = |task: &v1::Task| u64::from(matches!(task.state(), TaskState::Failed | TaskState::Rejected));
+        let counters = self.services.entry(service).or_default();
+        counters.restarts += restarts(new).saturating_sub(old.map_or(0, restarts));
+        counters.failures += failures(new).saturating_sub(old.map_or(0, failures));
+    }
+
+    /// These counters, and the gauges of a state.
+    #[must_use]
+    pub fn text(&self, state: &State) -> String {
+        type Value = fn(&v1::ServiceView, ServiceCounters) -> u64;
+        let per_service: [(&str, &str, &str, Value); 5] = [
+            ("gauge", "service_desired_tasks", "Tasks of a service that are meant to run.", |view, _| view.desired_tasks),
+            ("gauge", "service_running_tasks", "Tasks of a service that run on nodes that are not down.", |view, _| view.running_tasks),
+            ("gauge", "service_up_to_date_tasks", "Slots that run the current specification.", |view, _| view.up_to_date_tasks),
+            ("counter", "service_task_restarts_total", "Restarts of tasks that ended by themselves.", |_, counted| counted.restarts),
+            ("counter", "service_task_failures_total", "Tasks that failed or were rejected.", |_, counted| counted.failures),
+        ];
+        // The name of a service has no character that needs escaping.
+        let services = state.services().filter_map(|(id, service)| {
+            let labels = format!("{{service=\"{}\"}}", service.spec.as_ref()?.name);
+            Some((labels, rcon_planner::view(state, service), self.services.get(&id).copied().unwrap_or_default()))
+        });
+        let services: Vec<(String, v1::ServiceView, ServiceCounters)> = services.collect();
+        let mut text = String::new();
+        for (kind, name, help, value) in per_service {
+            metric(&mut text, kind, name, help, services.iter().map(|(labels, view, counted)| (labels.as_str(), value(view, *counted))));
+        }
+        metric(&mut text, "gauge", "pending_tasks", "Tasks that wait for a node.", [("", state.pending_tasks().count())]);
+        let seconds = format!("{}.{:03}", self.scheduling_ms / 1_000, self.scheduling_ms % 1_000);
+        let help = "Time from the creation of a task to its assignment.";
+        metric(&mut text, "summary", "task_scheduling_seconds", help, [("_sum", seconds), ("_count", self.scheduled.to_string())]);
+        text
+    }
+}
+
+/// Each sample is what follows the name, and a value.
+fn metric<'a>(text: &mut String, kind: &str, name: &str, help: &str, samples: impl IntoIterator<Item = (&'a str, impl Display)>) {
+    // Writing to a String cannot fail.
+    let _ = writeln!(text, "# HELP rcon_{name} {help}\n# TYPE rcon_{name} {kind}");
+    for (suffix, value) in samples {
+        let _ = writeln!(text, "rcon_{name}{suffix} {value}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_types::Role;
+
+    use super::*;
+    use crate::fixture::Fixture;
+
+    #[test]
+    fn assignments_and_failures_are_counted_once() {
+        let mut fixture = Fixture::new();
+        let node = fixture.add_node(2, Role::Worker);
+        let service = fixture.add_service("web", &[], None);
+        let (mut counters, empty) = (Counters::default(), fixture.state.clone());
+        let task = fixture.run_task(service, 1, node);
+        let (keys, running) = ([ObjectKey::Task(task)].into(), fixture.state.clone());
+        counters.count(&empty, &running, &keys);
+        assert!(counters.text(&running).contains("rcon_service_running_tasks{service=\"web\"} 1\n"));
+        fixture.report_task(task, TaskState::Failed);
+        counters.count(&running, &fixture.state, &keys);
+        counters.count(&fixture.state, &fixture.state, &keys);
+        let text = counters.text(&fixture.state);
+        for line in [
+            "rcon_service_desired_tasks{service=\"web\"} 1",
+            "rcon_service_running_tasks{service=\"web\"} 0",
+            "rcon_service_task_failures_total{service=\"web\"} 1",
+            "rcon_task_scheduling_seconds_count 1",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
+        }
+    }
+}

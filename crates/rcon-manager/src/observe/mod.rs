@@ -1,0 +1,47 @@
+//! What every manager tells operators about the cluster: events and Prometheus metrics. Both follow from the changes of the state.
+
+mod events;
+mod metrics;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+};
+
+use rcon_proto::v1;
+use rcon_state::{ObjectKey, State};
+use tokio::{sync::broadcast, time::sleep};
+
+pub use self::metrics::Counters;
+use crate::{limits::BEAT, replica::Replica, shared::lock};
+
+/// Follows the state for ever. The events have no time; their receiver gives them its own.
+pub async fn run(replica: Replica, events: broadcast::Sender<v1::HostEvent>, counters: Arc<Mutex<Counters>>) {
+    let mailbox = replica.subscribe_to_all();
+    // What a manager replays while it catches up is not news.
+    let mut before = loop {
+        match replica.read().await {
+            Ok(state) => break state,
+            Err(_) => sleep(BEAT).await,
+        }
+    };
+    loop {
+        mailbox.changed().await;
+        let Some(changes) = mailbox.take().filter(|changes| changes.state.revision() > before.revision()) else { continue };
+        let keys = if changes.everything { all_keys(&before).chain(all_keys(&changes.state)).collect() } else { changes.keys };
+        lock(&counters).count(&before, &changes.state, &keys);
+        for event in keys.iter().filter_map(|key| events::of(&before, &changes.state, *key)) {
+            // An error only says that nobody listens.
+            let _ = events.send(event);
+        }
+        before = changes.state;
+    }
+}
+
+fn all_keys(state: &State) -> impl Iterator<Item = ObjectKey> {
+    let mut keys: BTreeSet<ObjectKey> = state.nodes().map(|(id, _)| ObjectKey::Node(id)).collect();
+    keys.extend(state.networks().map(|(id, _)| ObjectKey::Network(id)));
+    keys.extend(state.services().map(|(id, _)| ObjectKey::Service(id)));
+    keys.extend(state.tasks().map(|(id, _)| ObjectKey::Task(id)));
+    keys.into_iter()
+}
