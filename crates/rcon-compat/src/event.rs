@@ -7,7 +7,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{filters::Filters, text::map_json};
 
-const KEYS: &[&str] = &["type", "event", "container", "image", "label", "network", "volume", "scope"];
+const KEYS: &[&str] = &["type", "event", "container", "image", "label", "network", "volume", "scope", "service", "node"];
 
 /// Which events are wanted: for each key, one of its values must fit.
 #[derive(Debug)]
@@ -38,12 +38,21 @@ fn fits(event: &v1::HostEvent, key: &str, value: &str) -> bool {
             Some((key, value)) => attribute(key) == Some(value),
             None => attribute(value).is_some(),
         },
-        "scope" => value == "local",
+        "scope" => value == scope(event),
         // A thing's own events, by its id or name; of an image also those of its containers.
         _ => {
             (event.kind == key && (event.id.starts_with(value) || attribute("name") == Some(value)))
                 || (key == "image" && attribute("image") == Some(value))
         }
+    }
+}
+
+/// `swarm` for what managers report of the cluster's objects, else `local`.
+fn scope(event: &v1::HostEvent) -> &'static str {
+    match (event.kind.as_str(), event.action.as_str()) {
+        ("service" | "node", _) => "swarm",
+        ("network", "create" | "remove") if event.attributes.get("type").is_some_and(|driver| driver == "overlay") => "swarm",
+        _ => "local",
     }
 }
 
@@ -68,7 +77,7 @@ pub fn object(event: &v1::HostEvent) -> Value {
         "Type": event.kind,
         "Action": event.action,
         "Actor": {"ID": event.id, "Attributes": map_json(&event.attributes)},
-        "scope": "local",
+        "scope": scope(event),
         "time": event.time_ns / 1_000_000_000,
         "timeNano": event.time_ns,
     })

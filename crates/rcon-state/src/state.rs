@@ -29,7 +29,8 @@ pub struct State {
     pub(crate) next_vni: Vni,
     pub(crate) last_vtep: Option<Ipv4Addr>,
     pub(crate) cursors: OrdMap<NetworkId, AddressCursor>,
-    pub(crate) workloads: Workloads,
+    /// Boxed, since futures hold several states.
+    pub(crate) workloads: Box<Workloads>,
     /// Derived from the objects; never in a snapshot.
     pub(crate) index: Index,
 }
@@ -48,7 +49,7 @@ impl Default for State {
             next_vni: Vni::FIRST,
             last_vtep: None,
             cursors: OrdMap::new(),
-            workloads: Workloads::default(),
+            workloads: Box::default(),
             index: Index::default(),
         }
     }

@@ -24,7 +24,7 @@ pub struct Args {
     /// End at a time; at once when it is past
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Only type=container, event=die, container=NAME, image=NAME or label=KEY[=VALUE] (repeatable)
+    /// Only type=container, event=die, container=NAME, service=NAME, node=NAME, image=NAME or label=KEY[=VALUE] (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// `json`, or a Go template such as '{{.Action}} {{.Actor.ID}}'
