@@ -116,8 +116,16 @@ impl Transition {
             let node: NodeId = convert::id("node_id", &pin.node_id)?;
             self.state.workloads.pins.insert((service, pin.slot), node);
         }
-        self.dirty.keys.insert(ObjectKey::Service(service));
+        self.pins_changed(service);
         Ok(())
+    }
+
+    /// Gives the service a new version: the leader then decides about all its slots again.
+    pub(super) fn pins_changed(&mut self, id: ServiceId) {
+        if let Some(service) = self.state.service(id).cloned() {
+            let status = service.status.clone();
+            self.write_status(id, service, status);
+        }
     }
 
     pub(super) fn put_registry_login(&mut self, login: &v1::RegistryLogin) -> Result<(), Halt> {

@@ -189,7 +189,7 @@ impl Transition {
         if task.pinned_slot {
             let service = TaskIds::of(task)?.service;
             self.state.workloads.pins.remove(&(service, task.slot));
-            self.dirty.keys.insert(ObjectKey::Service(service));
+            self.pins_changed(service);
         }
         Ok(())
     }
