@@ -100,6 +100,10 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     inside(&cluster, "h1", "web", "nft delete table inet own");
     expect(&cluster, &["web", "db"], "ok", "");
 
+    for host in ["h1", "h2"] {
+        // A veth passes a GSO batch of small datagrams as one large packet, which the rule would drop.
+        cluster.lab.run(host, &["ethtool", "-K", "eth0", "tx-udp-segmentation", "off"]).unwrap().success().unwrap();
+    }
     cut(&cluster, "udp dport 51820 ip length > 1300");
     expect(&cluster, &["web", "db"], "mtu", "carries less than");
     mend(&cluster);
