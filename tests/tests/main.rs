@@ -41,6 +41,7 @@ mod resources;
 mod returning;
 mod settings;
 mod soak;
+mod tasks;
 mod terminals;
 mod three_managers;
 mod traffic;

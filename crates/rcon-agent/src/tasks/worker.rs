@@ -94,6 +94,7 @@ impl Worker {
                 self.executor.start(self.id).await?;
             }
             Action::Drain { pid, limit } => {
+                info!(?limit, "waiting for the task's connections to close");
                 // Connections that outlast the limit are left to the grace period.
                 let _ = timeout(limit, drain(pid)).await;
                 self.observed.drained = true;
