@@ -109,7 +109,9 @@ pub const TASK_PULLS: usize = 4;
 pub const LOCAL_RESTART_AFTER: Duration = Duration::from_secs(3);
 /// The longest default restart delay; a run of this length resets it.
 pub const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
-/// How often the connections of a draining task are counted.
-pub const DRAIN_POLL: Duration = Duration::from_millis(100);
+/// How long a task without a health check may take to listen on one of its service's ports before it gets traffic all the same.
+pub const TASK_LISTEN: Duration = Duration::from_secs(3);
+/// The shortest and the longest pause between two looks at the sockets of a task that starts or drains.
+pub const SOCKET_POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 /// The pause after a task's container could not be stopped or removed.
 pub const TASK_RETRY: Duration = Duration::from_secs(2);

@@ -218,6 +218,7 @@ impl Node {
         if request.certificate_life_s != 0 {
             founding.certificate_life = Duration::from_secs(request.certificate_life_s);
         }
+        founding.task_history_limit = request.task_history_limit;
         if request.autolock {
             founding.unlock_key = Some(UnlockKey::generate()?);
         }

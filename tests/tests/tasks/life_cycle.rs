@@ -20,7 +20,7 @@ fn a_tasks_container_has_its_name_labels_templates_and_host_port_and_goes_with_i
     let cluster = cluster(1);
     let (h1, name) = (cluster.rconctl("h1"), "n".repeat(63));
     let flags = "--mode global --env WHERE={{.Node.Hostname}} --mount target=/scratch --publish target=80,mode=host";
-    let command = ["--entrypoint", "sh -c", IMAGE, &format!("echo $WHERE >/scratch/index.html; httpd -h /scratch; {SERVER}")];
+    let command = ["--entrypoint", "sh -c", IMAGE, &format!("echo $WHERE >/scratch/index.html; sleep 0.5; httpd -h /scratch; {SERVER}")];
     h1.run(&[&["service", "create", "--detach", "--name", &name], &flags.split(' ').collect::<Vec<_>>()[..], &command].concat()).unwrap();
     let task = task_in(&cluster, &name, 1, TaskState::Running);
 
@@ -32,7 +32,8 @@ fn a_tasks_container_has_its_name_labels_templates_and_host_port_and_goes_with_i
     assert!(h1.fail(&["create", "--name", &"u".repeat(64), IMAGE, "true"]).unwrap().contains("63"));
 
     let url = format!("http://10.99.0.11:{}/", task.status.host_ports[0].published);
-    let page = eventually("the host port answers", || Ok(cluster.lab.run("h1", &["busybox", "wget", "-qO-", &url])?.success()?));
+    // At the first try, though the server is slow to start: a task is not running before it listens.
+    let page = cluster.lab.run("h1", &["busybox", "wget", "-qO-", &url]).unwrap().success().unwrap();
     assert_eq!(page.trim(), "h1");
 
     assert_eq!(h1.rows(&["volume", "ls"]).unwrap().len(), 1);
@@ -140,7 +141,7 @@ fn a_stopping_task_drains_its_connections_before_the_signal_and_is_killed_after_
 
     h1.run(&["service", "update", "--detach", "--force", "echo"]).unwrap();
     eventually("the old task drains", || {
-        ensure!(std::fs::read_to_string(cluster.lab.daemon_log("h1"))?.contains("waiting for the task's connections"));
+        ensure!(std::fs::read_to_string(cluster.lab.daemon_log("h1"))?.contains("draining and stopping the task"));
         Ok(())
     });
     client.write_all(b"?").unwrap();

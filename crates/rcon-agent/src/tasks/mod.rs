@@ -7,12 +7,12 @@
 //! started is stored apart ([`StartMarkers`]), because it must outlive the container. Until a manager has confirmed the ledger, nothing
 //! is created, started for the first time, stopped on request or removed.
 
-mod connections;
 mod executor;
 mod markers;
 mod request;
 mod restart;
 mod runner;
+mod sockets;
 mod status;
 mod step;
 mod worker;

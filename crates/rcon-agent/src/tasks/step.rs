@@ -11,9 +11,13 @@ use rcon_proto::v1::{self, TaskState, TaskStatus};
 use super::{
     markers::Started,
     restart::{EndedRun, local_restart_delay},
+    sockets::Sockets,
     status,
 };
-use crate::operations::{TaskContainer, TaskRun};
+use crate::{
+    limits::{SOCKET_POLL, TASK_LISTEN},
+    operations::{TaskContainer, TaskRun},
+};
 
 /// What the ledger says of a task.
 #[derive(Debug, Clone, PartialEq)]
@@ -37,6 +41,13 @@ pub struct Assigned {
     pub confirmed: bool,
 }
 
+impl Assigned {
+    /// Whether the task is to stop, and no node sends it new traffic any more.
+    pub fn is_released(&self) -> bool {
+        self.confirmed && self.task.is_meant_to_stop() && self.task.withdrawn_revision == 0
+    }
+}
+
 /// What the node knows of a task.
 #[derive(Debug, Clone)]
 pub struct Observed {
@@ -46,8 +57,12 @@ pub struct Observed {
     pub started: Started,
     /// A final status that the container does not show: preparing or starting has failed, or the container was removed after its exit.
     pub outcome: Option<TaskStatus>,
-    /// Whether the wait for its connections is over.
-    pub drained: bool,
+    /// Its sockets, where [`Action::ReadSockets`] has read them.
+    pub sockets: Option<Sockets>,
+    /// How long ago it was first seen running.
+    pub since_start: Duration,
+    /// How long ago it was first due to stop.
+    pub since_release: Duration,
     /// How long ago its exit was noticed.
     pub since_exit: Duration,
 }
@@ -65,12 +80,12 @@ pub enum Action {
     Start,
     /// Start the container again, in place of a replacement by the managers.
     Restart,
-    /// Wait until the process has no clients, for at most `limit`.
-    Drain {
+    /// Read the sockets of this process, after a pause unless it is the first time.
+    ReadSockets {
         /// The container's first process.
         pid: u32,
-        /// The service's `stop_drain_ms`.
-        limit: Duration,
+        /// Grows with the time that the task has taken so far.
+        pause: Duration,
     },
     /// Send the stop signal, and SIGKILL after the grace period.
     Stop,
@@ -119,16 +134,25 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
     if status::unhealthy(container).is_some() {
         return Step { status: None, action: Action::Stop };
     }
-    let task = &assigned.task;
-    let limit = Duration::from_millis(assigned.template.task.as_ref().map_or(0, |spec| spec.stop_drain_ms));
-    let action = if !assigned.confirmed || !task.is_meant_to_stop() || task.withdrawn_revision != 0 {
-        Action::Wait
-    } else if observed.drained || limit.is_zero() {
-        Action::Stop
+    let read_sockets = |waited: Duration| Action::ReadSockets { pid, pause: (waited / 4).clamp(SOCKET_POLL.0, SOCKET_POLL.1) };
+    let status = status::running(container);
+    if assigned.is_released() {
+        let limit = Duration::from_millis(assigned.template.task.as_ref().map_or(0, |spec| spec.stop_drain_ms));
+        let is_drained = observed.since_release >= limit || observed.sockets.as_ref().is_some_and(|sockets| sockets.clients == 0);
+        Step { status: Some(status), action: if is_drained { Action::Stop } else { read_sockets(observed.since_release) } }
+    } else if container.health.is_none() && awaits_listener(assigned, observed) {
+        Step { status: Some(TaskStatus { state: TaskState::Starting.into(), ..status }), action: read_sockets(observed.since_start) }
     } else {
-        Action::Drain { pid, limit }
-    };
-    Step { status: Some(status::running(container)), action }
+        Step { status: Some(status), action: Action::Wait }
+    }
+}
+
+/// Whether a new task does not listen on any TCP port of its service yet: clients that were sent to it now would be refused.
+fn awaits_listener(assigned: &Assigned, observed: &Observed) -> bool {
+    let ports = assigned.template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let mut targets = ports.filter(|port| port.protocol == "tcp").filter_map(|port| u16::try_from(port.target).ok()).peekable();
+    let is_open = |port| observed.sockets.as_ref().is_some_and(|sockets| sockets.listening.contains(&port));
+    assigned.task.state() < TaskState::Running && observed.since_start < TASK_LISTEN && targets.peek().is_some() && !targets.any(is_open)
 }
 
 struct Ended<'a> {

@@ -11,10 +11,10 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    connections,
     executor::Executor,
     markers::Started,
     request::container_request,
+    sockets::Sockets,
     status,
     step::{Action, Assignment, Observed, Step, step},
 };
@@ -28,6 +28,8 @@ pub struct Worker {
     assignment: watch::Receiver<Assignment>,
     statuses: watch::Sender<Statuses>,
     observed: Observed,
+    start_noticed: Option<Instant>,
+    release_noticed: Option<Instant>,
     exit_noticed: Option<Instant>,
 }
 
@@ -35,15 +37,23 @@ impl Worker {
     /// A worker that continues with whatever is on the host.
     pub fn new(id: TaskId, executor: Arc<Executor>, assignment: watch::Receiver<Assignment>, statuses: watch::Sender<Statuses>) -> Self {
         let started = executor.markers.get(id);
-        let observed = Observed { container: None, started, outcome: None, drained: false, since_exit: Duration::ZERO };
-        Self { id, executor, assignment, statuses, observed, exit_noticed: None }
+        let observed = Observed {
+            container: None,
+            started,
+            outcome: None,
+            sockets: None,
+            since_start: Duration::ZERO,
+            since_release: Duration::ZERO,
+            since_exit: Duration::ZERO,
+        };
+        Self { id, executor, assignment, statuses, observed, start_noticed: None, release_noticed: None, exit_noticed: None }
     }
 
     /// Returns when nothing of the task is left on this host.
     pub async fn run(mut self) {
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
-            self.observe();
+            self.observe(&assignment);
             let Step { status, action } = step(&assignment, &self.observed);
             self.publish(status);
             match self.execute(action).await {
@@ -57,11 +67,19 @@ impl Worker {
         }
     }
 
-    fn observe(&mut self) {
-        self.observed.container = self.executor.operations.containers.task_container(self.id);
-        let has_exited = self.observed.container.as_ref().is_some_and(|container| matches!(container.run, TaskRun::Exited { .. }));
-        self.exit_noticed = has_exited.then(|| self.exit_noticed.unwrap_or_else(Instant::now));
-        self.observed.since_exit = self.exit_noticed.map_or(Duration::ZERO, |noticed| noticed.elapsed());
+    fn observe(&mut self, assignment: &Assignment) {
+        let observed = &mut self.observed;
+        observed.container = self.executor.operations.containers.task_container(self.id);
+        let run = observed.container.as_ref().map(|container| &container.run);
+        let is_running = matches!(run, Some(TaskRun::Running { .. }));
+        let is_released = is_running && matches!(assignment, Assignment::Assigned(assigned) if assigned.is_released());
+        if is_released && self.release_noticed.is_none() {
+            info!("draining and stopping the task");
+            observed.sockets = None;
+        }
+        observed.since_start = held_for(&mut self.start_noticed, is_running);
+        observed.since_release = held_for(&mut self.release_noticed, is_released);
+        observed.since_exit = held_for(&mut self.exit_noticed, matches!(run, Some(TaskRun::Exited { .. })));
     }
 
     fn publish(&mut self, status: Option<TaskStatus>) {
@@ -93,11 +111,11 @@ impl Worker {
                 (self.exit_noticed, self.observed.outcome) = (None, None);
                 self.executor.start(self.id).await?;
             }
-            Action::Drain { pid, limit } => {
-                info!(?limit, "waiting for the task's connections to close");
-                // Connections that outlast the limit are left to the grace period.
-                let _ = timeout(limit, drain(pid)).await;
-                self.observed.drained = true;
+            Action::ReadSockets { pid, pause } => {
+                if self.observed.sockets.is_some() {
+                    sleep(pause).await;
+                }
+                self.observed.sockets = Some(tokio::task::spawn_blocking(move || Sockets::of_process(pid)).await.unwrap_or_default());
             }
             Action::Stop => self.executor.operations.containers.stop_task(self.id).await?,
             Action::Remove => self.executor.remove(self.id).await?,
@@ -138,8 +156,8 @@ fn is_wanted(assignment: &Assignment) -> bool {
     matches!(assignment, Assignment::Assigned(assigned) if assigned.task.is_active() && !assigned.task.is_meant_to_stop())
 }
 
-async fn drain(pid: u32) {
-    while tokio::task::spawn_blocking(move || connections::inbound(pid)).await.is_ok_and(|open| open > 0) {
-        sleep(limits::DRAIN_POLL).await;
-    }
+/// How long a condition has held without interruption; `since` keeps when it was first seen.
+fn held_for(since: &mut Option<Instant>, holds: bool) -> Duration {
+    *since = holds.then(|| since.unwrap_or_else(Instant::now));
+    since.map_or(Duration::ZERO, |since| since.elapsed())
 }

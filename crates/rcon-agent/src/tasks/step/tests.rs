@@ -4,12 +4,14 @@ use super::*;
 use crate::limits::LOCAL_RESTART_AFTER;
 
 const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
+const READ_SOCKETS: Action = Action::ReadSockets { pid: 7, pause: SOCKET_POLL.0 };
 
 /// A task of a service that restarts without delay and drains for a second.
 #[derive(Clone)]
 struct Case {
     task: v1::Task,
     confirmed: bool,
+    ports: Vec<v1::ServicePort>,
     observed: Observed,
 }
 
@@ -18,9 +20,17 @@ impl Case {
         let starts = u32::from(!matches!(run, None | Some(TaskRun::Created)));
         let started = if starts == 0 { Started::Never } else { Started::ThisBoot };
         let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new() });
-        let observed = Observed { container, started, outcome: None, drained: false, since_exit: Duration::ZERO };
+        let observed = Observed {
+            container,
+            started,
+            outcome: None,
+            sockets: None,
+            since_start: Duration::ZERO,
+            since_release: Duration::ZERO,
+            since_exit: Duration::ZERO,
+        };
         let task = v1::Task { desired_state: desired.into(), status: Some(status::plain(logged)), ..Default::default() };
-        Self { task, confirmed: true, observed }
+        Self { task, confirmed: true, ports: Vec::new(), observed }
     }
 
     fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -32,10 +42,15 @@ impl Case {
         self.with(|case| case.observed.container.as_mut().unwrap().health = Some(Health { status, ..Health::default() }))
     }
 
+    fn sockets(self, port: u16, clients: usize) -> Self {
+        self.with(|case| case.observed.sockets = Some(Sockets { listening: [port].into(), clients }))
+    }
+
     fn step(&self) -> Step {
         let restart = Some(v1::TaskRestartPolicy { delay_ms: Some(0), ..Default::default() });
         let template =
             v1::Template { task: Some(v1::TaskSpec { restart, stop_drain_ms: 1000, ..Default::default() }), ..Default::default() };
+        let template = v1::Template { endpoint: Some(v1::EndpointSpec { ports: self.ports.clone(), ..Default::default() }), ..template };
         let assigned = Assigned { task: Arc::new(self.task.clone()), template: Arc::new(template), confirmed: self.confirmed };
         step(&Assignment::Assigned(assigned), &self.observed)
     }
@@ -80,11 +95,28 @@ fn health_gates_running_and_an_unhealthy_task_is_stopped_and_fails() {
 }
 
 #[test]
+fn without_a_health_check_a_task_is_starting_until_it_listens_or_its_time_is_over() {
+    let publish = |protocol: &str| {
+        let port = v1::ServicePort { protocol: protocol.into(), target: 80, ..Default::default() };
+        assigned(Some(RUNNING)).with(|case| case.ports = vec![port])
+    };
+    let (starting, running) = ((Some(TaskState::Starting), READ_SOCKETS), (Some(TaskState::Running), Action::Wait));
+    assert_eq!(publish("tcp").next(), starting);
+    assert_eq!(publish("tcp").sockets(81, 0).next(), starting);
+    assert_eq!(publish("tcp").sockets(80, 0).next(), running);
+    assert_eq!(publish("tcp").with(|case| case.observed.since_start = TASK_LISTEN).next(), running);
+    assert_eq!(publish("tcp").health(HealthStatus::Healthy).next(), running);
+    assert_eq!(publish("udp").next(), running);
+}
+
+#[test]
 fn a_task_stops_after_its_withdrawal_and_its_drain() {
     let case = stopping(Some(RUNNING));
     assert_eq!(case.clone().with(|case| case.task.withdrawn_revision = 9).next().1, Action::Wait);
-    assert_eq!(case.next().1, Action::Drain { pid: 7, limit: Duration::from_secs(1) });
-    assert_eq!(case.with(|case| case.observed.drained = true).next().1, Action::Stop);
+    assert_eq!(case.next().1, READ_SOCKETS);
+    assert_eq!(case.clone().sockets(80, 1).next().1, READ_SOCKETS);
+    assert_eq!(case.clone().sockets(80, 0).next().1, Action::Stop);
+    assert_eq!(case.sockets(80, 1).with(|case| case.observed.since_release = Duration::from_secs(1)).next().1, Action::Stop);
     assert_eq!(stopping(Some(exited(143, true))).next(), (Some(TaskState::Shutdown), Action::Wait));
 }
 
