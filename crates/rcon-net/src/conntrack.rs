@@ -113,7 +113,8 @@ fn tuple(bytes: &[u8]) -> Option<Tuple> {
     Some(Tuple { source: of(1, 3)?, destination: of(2, 4)?, protocol: number, ports })
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+/// An address of either family, by its length.
+pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(|b| Ipv4Addr::from(b).into()),
         _ => <[u8; 16]>::try_from(bytes).ok().map(|b| Ipv6Addr::from(b).into()),

@@ -12,8 +12,8 @@ use std::{
 use nix::poll::poll;
 
 use rcon_netplan::{
-    Action, Entrance, Namespace, Scope, Step, Wanted, forwarding,
-    kernel::{Link, LinkKind, NamespaceState},
+    Action, Balancer, Entrance, Namespace, Scope, Step, Wanted, forwarding,
+    kernel::{Link, LinkKind, NamespaceState, Route},
     names,
 };
 use rcon_types::ContainerId;
@@ -23,7 +23,7 @@ use crate::{
     firewall::Firewall,
     flows::{self, Settling, Sockets},
     handle::Handle,
-    members,
+    marked_routes, members,
     message::{self, Elsewhere},
     namespace::{self, Purpose},
     publish, reading,
@@ -45,6 +45,8 @@ pub(crate) struct Hands {
     pub(crate) firewall: Firewall,
     /// Generation of the ruleset after our rule, by container.
     pub(crate) redirected: HashMap<ContainerId, u32>,
+    /// The load balancers that were installed, while nobody else has changed the rules of their namespaces.
+    pub(crate) balancers: HashMap<Namespace, Balancer>,
     /// Addresses whose connections are about to be forgotten.
     pub(crate) settling: Settling,
     /// Indexes of interfaces, as far as this pass asked for them.
@@ -69,6 +71,7 @@ impl Hands {
             containers: HashMap::new(),
             firewall: Firewall::default(),
             redirected: HashMap::new(),
+            balancers: HashMap::new(),
             settling: Settling::default(),
             indexes: HashMap::new(),
         })
@@ -129,6 +132,7 @@ impl Hands {
                 namespace::create(overlay_path, Purpose::Overlay)?;
                 self.overlay = Some(Handle::open(overlay_path)?);
                 self.firewall.forget(Namespace::Overlay);
+                self.balancers.remove(&Namespace::Overlay);
                 Ok(())
             }
             Action::Firewall { script } => {
@@ -155,6 +159,7 @@ impl Hands {
             Action::SetSysctl { key, value } => self.open(step.namespace).and_then(|handle| handle.run(|| set(key, value))).map_err(failed),
             Action::CreateLink { name, link, peer } => self.create_link(step.namespace, name, link, peer.as_deref()).map_err(failed),
             Action::RedirectDns => self.redirect_dns(step.namespace).map_err(failed),
+            Action::Balance(balancer) => self.balance(step.namespace, balancer, target).map_err(failed),
             Action::ForgetFlows { addresses } => self.forget_flows(step.namespace, &addresses.iter().copied().collect()).map_err(failed),
             Action::ForgetMisled { entrances } => self.forget_misled(step.namespace, &entrances.iter().copied().collect()).map_err(failed),
             action => self.send(step.namespace, action).map_err(failed),
@@ -253,6 +258,8 @@ impl Hands {
             }
             Action::AddRoute(route) => (vec![message::add_route(index(&route.link)?, route)], THERE),
             Action::DeleteRoute(route) => (vec![message::delete_route(index(&route.link)?, route)], GONE),
+            Action::AddMarkedRoute(Route { gateway: Some(gateway), link, .. }) => (marked_routes::add(index(link)?, *gateway), THERE),
+            Action::DeleteMarkedRoute(Route { gateway: Some(gateway), .. }) => (marked_routes::delete(*gateway), GONE),
             _ => return Err(io::Error::from_raw_os_error(libc::EINVAL)),
         })
     }
@@ -352,6 +359,6 @@ fn tracked(handle: &Handle) -> u64 {
     count.and_then(|count| count.parse().ok()).unwrap_or(u64::MAX)
 }
 
-fn not_there() -> io::Error {
+pub(crate) fn not_there() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "the namespace is not there")
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rcon_netplan::{
-    HostNetwork, OverlayNetwork,
+    HostNetwork, MESH_NETWORK,
     foreign::{Dropped, Obstacle, obstacles, older_obstacles},
     names::HOST_LINK,
 };
@@ -36,7 +36,7 @@ struct Question {
 
 impl Question {
     fn new(generation: u32, desired: &HostNetwork) -> Self {
-        let overlays = desired.networks.values().any(OverlayNetwork::has_egress).then(|| HOST_LINK.to_owned());
+        let overlays = desired.needs_link().then(|| HOST_LINK.to_owned());
         let bridges = desired.bridges.values().filter(|bridge| bridge.has_egress()).map(|bridge| bridge.device.clone());
         let of = |encrypted: bool, port| desired.networks.values().any(|network| network.encrypted == encrypted).then_some(port);
         let ports: Vec<u16> = of(false, desired.node.data_port).into_iter().chain(of(true, desired.node.encrypted_port)).collect();
@@ -105,8 +105,8 @@ fn older(host: &Handle, question: &Question) -> Vec<Obstacle> {
 }
 
 fn suffering<'a>(desired: &'a HostNetwork, dropped: &'a Dropped) -> impl Iterator<Item = NetworkId> + 'a {
-    let overlays = desired.networks.iter().filter(|(_, network)| match dropped {
-        Dropped::Forwarded { link } => link == HOST_LINK && network.has_egress(),
+    let overlays = desired.networks.iter().filter(|(id, network)| match dropped {
+        Dropped::Forwarded { link } => link == HOST_LINK && (network.has_egress() || **id == MESH_NETWORK),
         Dropped::Incoming { port } => *port == if network.encrypted { desired.node.encrypted_port } else { desired.node.data_port },
     });
     let bridges = desired.bridges.iter().filter(|(_, bridge)| matches!(dropped, Dropped::Forwarded { link } if *link == bridge.device));

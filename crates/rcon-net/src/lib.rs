@@ -6,6 +6,7 @@
 
 mod announce;
 mod attribute;
+mod balancer;
 mod capability;
 mod conntrack;
 mod dns_redirect;
@@ -18,6 +19,7 @@ mod handle;
 mod host_net;
 mod link_up;
 mod listing;
+mod marked_routes;
 mod members;
 mod message;
 mod monitor;

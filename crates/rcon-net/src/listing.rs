@@ -23,8 +23,8 @@ impl Listing {
             let word = line.trim_start();
             if word.ends_with('{') || word == "}" {
                 let is_ours = |set: &str| Member::has_set(set.trim_end_matches(" {"));
-                in_map =
-                    word.starts_with("map published") || word.starts_with("set relayed") || word.strip_prefix("set ").is_some_and(is_ours);
+                let name = word.strip_prefix("set ").or_else(|| word.strip_prefix("map "));
+                in_map = word.starts_with("map published") || word.starts_with("set relayed") || name.is_some_and(is_ours);
             }
             let Some(first) = word.strip_prefix("elements = {").filter(|_| in_map) else {
                 listing.rest.push_str(line);

@@ -43,13 +43,24 @@ pub(crate) fn elements(
     flags: libc::c_int,
     elements: impl Iterator<Item = (&'static str, Attributes)>,
 ) -> Vec<Message> {
+    elements_of(TABLE, family, kind, flags, elements)
+}
+
+/// The same for another table.
+pub(crate) fn elements_of(
+    table: &str,
+    family: u8,
+    kind: u16,
+    flags: libc::c_int,
+    elements: impl Iterator<Item = (&'static str, Attributes)>,
+) -> Vec<Message> {
     let mut sets: BTreeMap<&str, Vec<Attributes>> = BTreeMap::new();
     elements.for_each(|(set, element)| sets.entry(set).or_default().push(element));
     let mut messages = Vec::new();
     for (set, elements) in sets {
         for chunk in elements.chunks(ELEMENTS_A_MESSAGE) {
             let list = chunk.iter().fold(Attributes::default(), |list, element| list.nest(1, element.clone()));
-            messages.push(request(kind, flags, Attributes::after(&header(family, 0)).text(1, TABLE).text(2, set).nest(3, list)));
+            messages.push(request(kind, flags, Attributes::after(&header(family, 0)).text(1, table).text(2, set).nest(3, list)));
         }
     }
     messages

@@ -16,6 +16,7 @@ use rtnetlink::packet_route::AddressFamily;
 use crate::{
     NetError,
     handle::Handle,
+    marked_routes,
     message::OUR_ALIAS,
     news::is_link_local,
     reading::{self, RawKind, RawLink},
@@ -27,6 +28,7 @@ pub(crate) struct Seen {
     links: Vec<RawLink>,
     addresses: Vec<(u32, IpNet)>,
     routes: Vec<Route>,
+    marked_routes: BTreeSet<Route>,
     neighbours: Vec<reading::RawNeighbour>,
     stations: Vec<reading::RawNeighbour>,
 }
@@ -104,10 +106,15 @@ pub(crate) fn look(handle: &mut Handle, namespace: Namespace) -> Result<Seen, Ne
             neighbours.extend(reading::neighbours(socket, family).map_err(read("the neighbours"))?);
         }
     }
+    let mut marked_routes = BTreeSet::new();
     if namespace == Namespace::Overlay {
+        for route in marked_routes::read(socket).map_err(read("the policy routes"))? {
+            let link = names.get(&route.index).copied().unwrap_or_default().to_owned();
+            marked_routes.insert(Route { destination: route.destination, gateway: route.gateway, link });
+        }
         stations = reading::neighbours(socket, AddressFamily::Bridge).map_err(read("the forwarding entries"))?;
     }
-    Ok(Seen { links, addresses, routes, neighbours, stations })
+    Ok(Seen { links, addresses, routes, marked_routes, neighbours, stations })
 }
 
 /// All namespaces together, and of their settings those that `wanted` names. Ports whose other end was not looked at are what they were `before`.
@@ -122,6 +129,7 @@ pub(crate) fn state(
     for (&namespace, found) in seen {
         let target = wanted.state.namespaces.get(&namespace);
         let mut observed = NamespaceState { routes: found.routes.iter().cloned().collect(), ..NamespaceState::default() };
+        observed.marked_routes.clone_from(&found.marked_routes);
         for raw in found.links.iter().filter(|raw| concerns_us(namespace, raw, target)) {
             let mut link = link(found, raw, namespace, &pairs);
             if let Some(kind) =

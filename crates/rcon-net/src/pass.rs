@@ -188,6 +188,7 @@ impl Network {
     fn forget(&mut self, container: ContainerId) {
         self.hands.containers.remove(&container);
         self.hands.redirected.remove(&container);
+        self.hands.balancers.remove(&Namespace::Container(container));
         if let Some(belief) = &mut self.belief {
             belief.state.namespaces.remove(&Namespace::Container(container));
         }
@@ -453,6 +454,9 @@ impl Network {
         let none = NamespaceState::default();
         let target = wanted.state.namespaces.get(&namespace).unwrap_or(&none);
         let hands = &mut self.hands;
+        if namespace != Namespace::Host {
+            state.balancer = hands.observe_balancer(namespace).map_err(|source| NetError::Observe { what: "the load balancer", source })?;
+        }
         match namespace {
             Namespace::Host => state.tables = hands.firewall.observe(namespace, &mut hands.host, target)?,
             Namespace::Overlay => {

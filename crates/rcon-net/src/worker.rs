@@ -199,7 +199,10 @@ impl Worker {
 
     fn obey(&mut self, command: Command) {
         match command {
-            Command::Apply { desired, reply } => {
+            Command::Apply { mut desired, reply } => {
+                if let Some(previous) = &self.desired {
+                    desired.keep_backend_positions(previous);
+                }
                 let result = self.pass(&desired, Look::Unknown, Cause::Asked);
                 self.desired = Some(*desired);
                 let _ = reply.send(result);

@@ -4,15 +4,18 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
 };
 
 use ipnet::{IpNet, Ipv4Net};
 use rcon_types::{ClusterId, ContainerId, EndpointId, MacAddr, Mtu, NetworkId, NodeId, Vni};
 
 use crate::{
+    balancer::{Pools, keep_positions},
     bridge::BridgeNetwork,
     constants::{DEFAULT_DATA_PORT, DEFAULT_ENCRYPTED_PORT},
     macvlan::MacvlanNetwork,
+    mesh::Mesh,
     published::PublishedPort,
 };
 
@@ -37,6 +40,10 @@ pub struct HostNetwork {
     pub ports: BTreeMap<ContainerId, Vec<PublishedPort>>,
     /// Whether it takes encrypted packets though it has no encrypted network: one is about to come, or has just gone.
     pub listens: bool,
+    /// The VIPs of each overlay, for all containers on it.
+    pub vips: BTreeMap<NetworkId, Arc<Pools>>,
+    /// The routing mesh, while a service publishes a port. Its overlay is in `networks`, under [`MESH_NETWORK`](crate::MESH_NETWORK).
+    pub mesh: Option<Mesh>,
 }
 
 /// What holds for the host as a whole.
@@ -208,6 +215,28 @@ impl HostNetwork {
         }
         self.askers.retain(|container| keep(*container));
         self
+    }
+
+    /// Reorders the backends of each VIP to match `previous` where possible, which keeps the update of each container small.
+    pub fn keep_backend_positions(&mut self, previous: &Self) {
+        for (network, pools) in &mut self.vips {
+            let Some(old_pools) = previous.vips.get(network) else { continue };
+            for (vip, backends) in Arc::make_mut(pools) {
+                if let Some(old) = old_pools.get(vip).filter(|old| *old != backends) {
+                    *backends = keep_positions(old, backends);
+                }
+            }
+            if pools == old_pools {
+                // Comparing it for each container is then a comparison of pointers.
+                *pools = Arc::clone(old_pools);
+            }
+        }
+    }
+
+    /// Whether packets pass between the host and `rcon-overlay`.
+    #[must_use]
+    pub fn needs_link(&self) -> bool {
+        self.mesh.is_some() || self.networks.values().any(OverlayNetwork::has_egress)
     }
 
     /// Whether any network of this host is encrypted.

@@ -19,7 +19,7 @@ use crate::{
     guard,
     kernel::Table,
     link_address::LinkAddresses,
-    members,
+    members, mesh,
     names::{ANY_TAP, ANY_VXLAN, HOST_LINK, OVERLAY_LINK, WIREGUARD},
     published::{MAPS, RELAYED, Redirects},
 };
@@ -33,9 +33,9 @@ pub const STRANGERS_COUNTER: &str = "strangers";
 
 pub(crate) const SENDERS_V4: &str = "plain_senders_v4";
 pub(crate) const SENDERS_V6: &str = "plain_senders_v6";
-const EGRESS: &str = "egress";
-const INSIDE_V4: &str = "inside_v4";
-const INSIDE_V6: &str = "inside_v6";
+pub(crate) const EGRESS: &str = "egress";
+pub(crate) const INSIDE_V4: &str = "inside_v4";
+pub(crate) const INSIDE_V6: &str = "inside_v6";
 
 /// What the host's own table depends on.
 #[derive(Debug, Clone, Default)]
@@ -73,6 +73,8 @@ pub struct OverlayRules {
     pub link: Option<LinkAddresses>,
     /// Whether the kernel's WireGuard brings VXLAN in.
     pub wireguard: bool,
+    /// Whether this node is in the routing mesh.
+    pub mesh: bool,
 }
 
 /// The host's table; `None` where no rule is needed.
@@ -92,9 +94,7 @@ pub fn host_table(rules: &HostRules<'_>) -> Option<Table> {
         table.structure.push_str(&plain_rules(rules.data_port, has_containers));
     }
     if let Some(link) = &rules.link {
-        let (v4, v6): (BTreeSet<&IpNet>, BTreeSet<&IpNet>) = rules.inside.iter().partition(|prefix| prefix.addr().is_ipv4());
-        table.sets.insert(INSIDE_V4, v4.into_iter().map(ToString::to_string).collect());
-        table.sets.insert(INSIDE_V6, v6.into_iter().map(ToString::to_string).collect());
+        set_inside(&mut table, &rules.inside);
         table.structure.push_str(&host_link_rules(link));
     }
     bridge_rules::add(&mut table, rules.bridges.iter().copied());
@@ -104,6 +104,13 @@ pub fn host_table(rules: &HostRules<'_>) -> Option<Table> {
         guard::add(&mut table, rules);
     }
     Some(table)
+}
+
+/// Fills the sets of source prefixes that are masqueraded because replies to them would take another route.
+pub(crate) fn set_inside(table: &mut Table, prefixes: &BTreeSet<IpNet>) {
+    let (v4, v6): (BTreeSet<&IpNet>, BTreeSet<&IpNet>) = prefixes.iter().partition(|prefix| prefix.addr().is_ipv4());
+    table.sets.insert(INSIDE_V4, v4.into_iter().map(ToString::to_string).collect());
+    table.sets.insert(INSIDE_V6, v6.into_iter().map(ToString::to_string).collect());
 }
 
 /// A VXLAN socket takes frames from anyone: only nodes that share a plain overlay may reach it, and no container that calls itself one.
@@ -201,7 +208,10 @@ fn host_link_rules(link: &LinkAddresses) -> String {
 /// The tables inside, by name.
 #[must_use]
 pub fn overlay_tables(rules: &OverlayRules) -> [(&'static str, Table); 2] {
-    [(INET, overlay_inet(rules)), (BRIDGE, Table { structure: members::SPEAKERS.to_owned() + &bridge_rules(), ..Table::default() })]
+    [
+        (INET, overlay_inet(rules)),
+        (BRIDGE, Table { structure: members::SPEAKERS.to_owned() + &bridge_rules(rules.mesh), ..Table::default() }),
+    ]
 }
 
 /// From a network only to the link, and only with an address of that network; never from one overlay to another.
@@ -214,8 +224,10 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
     } else {
         ("", String::new())
     };
+    let [mesh_chains, mesh_forward, mesh_postrouting] =
+        if rules.mesh { [mesh::rules::inet_chains(), mesh::rules::forward(), mesh::rules::postrouting()] } else { Default::default() };
     let mut structure = format!(
-        "{residents}\tset {EGRESS} {{
+        "{residents}{mesh_chains}\tset {EGRESS} {{
 \t\ttype ifname;
 \t}}
 \tchain input {{
@@ -226,7 +238,7 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
 \t}}
 \tchain forward {{
 \t\ttype filter hook forward priority 0; policy drop;
-\t\tiifname \"{OVERLAY_LINK}\" oifname @{EGRESS} ct state established,related accept
+{mesh_forward}\t\tiifname \"{OVERLAY_LINK}\" oifname @{EGRESS} ct state established,related accept
 \t\tiifname \"{OVERLAY_LINK}\" oifname @{EGRESS} ct status dnat accept
 \t\tiifname @{EGRESS} oifname \"{OVERLAY_LINK}\" fib saddr . iif oif exists accept
 \t}}
@@ -248,7 +260,7 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
 \t\ttype nat hook postrouting priority 100; policy accept;
 \t\toifname \"{OVERLAY_LINK}\" meta nfproto ipv4 snat ip to {v4}
 \t\toifname \"{OVERLAY_LINK}\" meta nfproto ipv6 snat ip6 to {v6}
-\t}}
+{mesh_postrouting}\t}}
 "
         );
     }
@@ -257,9 +269,11 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
 }
 
 /// The gateway is on every host with one address: its frames must not leave for other hosts, nor come from them.
-fn bridge_rules() -> String {
+fn bridge_rules(in_mesh: bool) -> String {
+    let [mesh_chains, mesh_prerouting] =
+        if in_mesh { [mesh::rules::bridge_chains(), mesh::rules::bridge_prerouting()] } else { Default::default() };
     format!(
-        "\tchain output {{
+        "{mesh_chains}\tchain output {{
 \t\ttype filter hook output priority 0; policy accept;
 \t\toifname \"{ANY_VXLAN}\" ether saddr {GATEWAY_MAC} drop
 \t\toifname \"{ANY_TAP}\" ether saddr {GATEWAY_MAC} drop
@@ -272,7 +286,7 @@ fn bridge_rules() -> String {
 \t\ttype filter hook prerouting priority -300; policy accept;
 \t\tether saddr {GATEWAY_MAC} jump of_this_host
 \t\tether daddr {GATEWAY_MAC} jump of_this_host
-\t\tgoto speakers
+{mesh_prerouting}\t\tgoto speakers
 \t}}
 "
     )

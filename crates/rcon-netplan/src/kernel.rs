@@ -9,7 +9,7 @@ use std::{
 use ipnet::IpNet;
 use rcon_types::{ContainerId, MacAddr, Vni};
 
-use crate::{macvlan::MacvlanMode, members::Members, names::WIREGUARD, published::Redirects};
+use crate::{balancer::Balancer, macvlan::MacvlanMode, members::Members, names::WIREGUARD, published::Redirects};
 
 /// One of the network namespaces that rcon looks after.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,6 +43,10 @@ pub struct NamespaceState {
     pub tables: BTreeMap<&'static str, Table>,
     /// Whether port 53 of the containers' resolver is redirected to where `rcond dns` listens.
     pub redirects_dns: bool,
+    /// The load balancer's table.
+    pub balancer: Balancer,
+    /// Routes for packets with a mark, each with the policy rule of its address family.
+    pub marked_routes: BTreeSet<Route>,
 }
 
 /// An interface.

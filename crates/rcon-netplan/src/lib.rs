@@ -8,6 +8,7 @@
 //! steps, removals first. The same pass mends a host after a crash, after damage by hand, and after a change of the cluster.
 
 pub mod announce;
+pub mod balancer;
 pub mod bridge;
 pub mod bridge_rules;
 pub mod constants;
@@ -23,6 +24,7 @@ pub mod kernel;
 pub mod link_address;
 pub mod macvlan;
 pub mod members;
+pub mod mesh;
 pub mod names;
 pub mod plan;
 pub mod published;
@@ -31,6 +33,7 @@ pub mod step;
 pub mod wanted;
 
 pub use announce::{Announcement, announcements};
+pub use balancer::{Backend, Balancer, Frontend, Pools};
 pub use bridge::{BridgeNetwork, BridgeSubnet, Inbound};
 pub use constants::{DNS_ADDRESS, DNS_PORT, GATEWAY_MAC};
 pub use desired::{EncryptedBackend, HostNetwork, LocalEndpoint, NodeSettings, OverlayNetwork, OverlaySubnet, RemoteEndpoint, RemoteHost};
@@ -39,6 +42,7 @@ pub use kernel::{KernelState, Namespace};
 pub use link_address::LinkAddresses;
 pub use macvlan::{MacvlanMode, MacvlanNetwork};
 pub use members::{Member, Members};
+pub use mesh::{MESH_NETWORK, Mesh, MeshAddress, MeshPort};
 pub use plan::plan;
 pub use published::{Entrance, PublishedPort, Redirects};
 pub use step::{Action, Scope, Step};

@@ -18,6 +18,7 @@ use crate::{
     constants::{GATEWAY_MAC, REPLICATION_MAC},
     firewall::{SENDERS_V4, SENDERS_V6},
     kernel::{LinkKind, NamespaceState},
+    mesh::MeshAddress,
 };
 
 /// An element of one of the sets.
@@ -31,7 +32,16 @@ pub enum Member {
     Resident(IpAddr, MacAddr),
     /// The host at this address shares a plain overlay with this one.
     Sender(IpAddr),
+    /// Connections from this node of the routing mesh get its mark.
+    NodeMark(MeshAddress),
+    /// Replies with this node's mark are sent to its MAC address.
+    NodeMac(MeshAddress),
 }
+
+/// The map from the MAC addresses of the routing mesh's nodes to their marks.
+pub(crate) const NODE_MARKS: &str = "node_marks";
+/// The inverse map.
+pub(crate) const NODE_MACS: &str = "node_macs";
 
 /// Elements of all sets of a table.
 pub type Members = BTreeSet<Member>;
@@ -111,6 +121,8 @@ impl Member {
             Self::Resident(IpAddr::V6(_), _) => SETS[5],
             Self::Sender(IpAddr::V4(_)) => SETS[6],
             Self::Sender(IpAddr::V6(_)) => SETS[7],
+            Self::NodeMark(_) => NODE_MARKS,
+            Self::NodeMac(_) => NODE_MACS,
         }
     }
 
@@ -124,6 +136,8 @@ impl Member {
         match self {
             Self::Taken(address) => plain(address),
             Self::Sender(host) => host.to_string(),
+            Self::NodeMark(node) => format!("{} : {:#010x}", node.mac(), node.mark()),
+            Self::NodeMac(node) => format!("{:#010x} : {}", node.mark(), node.mac()),
             Self::Speaker(mac, address) => format!("{mac} . {}", plain(address)),
             Self::Resident(host, mac) => {
                 let number = mac.0.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
@@ -144,13 +158,25 @@ impl Member {
             Self::Taken(address) | Self::Sender(address) => octets(address),
             Self::Speaker(mac, address) => [padded(mac), octets(address)].concat(),
             Self::Resident(host, mac) => [octets(host), padded(mac)].concat(),
+            Self::NodeMark(node) => node.mac().0.to_vec(),
+            Self::NodeMac(node) => node.mark().to_ne_bytes().to_vec(),
+        }
+    }
+
+    /// The value that the key is mapped to, for an element of a map.
+    #[must_use]
+    pub fn data(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::NodeMark(node) => Some(Self::NodeMac(*node).key()),
+            Self::NodeMac(node) => Some(Self::NodeMark(*node).key()),
+            _ => None,
         }
     }
 
     /// Whether a set has such elements.
     #[must_use]
     pub fn has_set(name: &str) -> bool {
-        SETS.contains(&name)
+        SETS.contains(&name) || [NODE_MARKS, NODE_MACS].contains(&name)
     }
 }
 
@@ -185,6 +211,7 @@ impl fmt::Display for Member {
             Self::Taken(address) | Self::Sender(address) => write!(f, "{address}"),
             Self::Speaker(mac, address) => write!(f, "{address}@{mac}"),
             Self::Resident(host, mac) => write!(f, "{mac}@{host}"),
+            Self::NodeMark(node) | Self::NodeMac(node) => write!(f, "node {}", node.v4()),
         }
     }
 }

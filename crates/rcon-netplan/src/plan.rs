@@ -6,9 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use rcon_types::Protocol;
 
 use crate::{
+    balancer::Balancer,
     firewall,
     forwarding::{FOR_CONTAINERS, OFF, SWITCH_V4, SWITCH_V6},
     kernel::{KernelState, Link, LinkKind, Namespace, NamespaceState, Port, Table},
+    mesh::MESH_NETWORK,
     names,
     published::{Entrance, RELAY, Redirects},
     step::{Action, Scope, Step},
@@ -150,6 +152,10 @@ impl<'a> Planner<'a> {
             if ours && !self.gone.contains(&(namespace, route.link.as_str())) {
                 self.push(self.scope(namespace, &route.link), namespace, Action::DeleteRoute(route.clone()));
             }
+        }
+        // Also where the route went with its interface: the policy rule is still there.
+        for route in observed.marked_routes.difference(&wanted.marked_routes) {
+            self.push(self.scope(namespace, &route.link), namespace, Action::DeleteMarkedRoute(route.clone()));
         }
     }
 
@@ -362,6 +368,19 @@ impl<'a> Planner<'a> {
         self.push_all(scope, namespace, missing.map(|mac| Action::AddStation { name: name.to_owned(), mac: *mac }));
     }
 
+    /// Backends get connections only once their interfaces and the route for their replies exist.
+    fn balance(&mut self, namespace: Namespace, wanted: &NamespaceState, observed: &NamespaceState) {
+        for route in &wanted.marked_routes {
+            if self.gone.contains(&(namespace, route.link.as_str())) || !observed.marked_routes.contains(route) {
+                self.push(self.scope(namespace, &route.link), namespace, Action::AddMarkedRoute(route.clone()));
+            }
+        }
+        if wanted.balancer != observed.balancer {
+            let scope = if matches!(wanted.balancer, Balancer::Mesh(_)) { Scope::Network(MESH_NETWORK) } else { whole(namespace) };
+            self.push(scope, namespace, Action::Balance(wanted.balancer.clone()));
+        }
+    }
+
     /// What rests on interfaces that are up, and what was needed until now.
     fn finish(&mut self) {
         let empty = NamespaceState::default();
@@ -382,8 +401,12 @@ impl<'a> Planner<'a> {
             if wanted.redirects_dns && !observed.redirects_dns {
                 self.push(whole(namespace), namespace, Action::RedirectDns);
             }
+            self.balance(namespace, wanted, observed);
         }
         for (namespace, observed) in self.found.clone() {
+            if !self.wanted.state.namespaces.contains_key(&namespace) {
+                self.balance(namespace, &empty, observed);
+            }
             let wanted = self.wanted.state.namespaces.get(&namespace).unwrap_or(&empty);
             let script: String = observed
                 .tables

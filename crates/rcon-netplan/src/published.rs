@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     desired::{HostNetwork, LocalEndpoint},
     link_address::LinkAddresses,
+    mesh::MeshPort,
 };
 
 /// Where `rcond relay` finds containers: what it sends to a port's own number at this address of the loopback, nftables redirects.
@@ -171,6 +172,9 @@ impl Ways {
     #[must_use]
     pub fn of<'a>(desired: &'a HostNetwork, link: &'a LinkAddresses) -> Self {
         let mut ways = Self::default();
+        for port in desired.mesh.iter().flat_map(|mesh| &mesh.ports) {
+            ways.add_mesh_port(port, link);
+        }
         if desired.ports.is_empty() {
             return ways;
         }
@@ -186,6 +190,21 @@ impl Ways {
             }
         }
         ways
+    }
+
+    /// A port of the routing mesh leads to the inner end of the link, where the load balancer takes over.
+    fn add_mesh_port(&mut self, port: &MeshPort, link: &LinkAddresses) {
+        let Some(host) = &port.host else { return };
+        let addresses = host.addresses().into_iter().map(|address| SocketAddr::new(address, host.port));
+        for at in addresses.chain(host.needs_relay().then(|| host.door())) {
+            let target = match at {
+                SocketAddr::V4(_) => (link.overlay_v4.addr(), host.own_number).into(),
+                SocketAddr::V6(_) if port.ipv6 => (link.overlay_v6.addr(), host.own_number).into(),
+                SocketAddr::V6(_) if host.needs_relay() => RELAY,
+                SocketAddr::V6(_) => continue,
+            };
+            self.host.insert(Entrance { protocol: host.protocol, at }, target);
+        }
     }
 
     /// A container on a bridge of the host is reached at once, one on an overlay through `link`.

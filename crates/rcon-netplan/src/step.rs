@@ -10,6 +10,7 @@ use ipnet::IpNet;
 use rcon_types::{ContainerId, MacAddr, NetworkId};
 
 use crate::{
+    balancer::Balancer,
     kernel::{Link, Namespace, Port, Route},
     members::Member,
     published::Entrance,
@@ -180,6 +181,12 @@ pub enum Action {
     AddRoute(Route),
     /// Remove a route.
     DeleteRoute(Route),
+    /// Add a route for packets with a mark, and its policy rule.
+    AddMarkedRoute(Route),
+    /// Remove both.
+    DeleteMarkedRoute(Route),
+    /// Bring the load balancer to this state in one transaction, then delete the UDP flows to backends that have left.
+    Balance(Balancer),
     /// One transaction of nft's language for all tables of the namespace.
     Firewall {
         /// The script.
@@ -258,6 +265,9 @@ impl fmt::Display for Action {
             Self::DeleteTunnelStation { name, mac, host, .. } => write!(f, "stop sending {mac} from {name} to {host}"),
             Self::AddRoute(route) => write!(f, "add route {route}"),
             Self::DeleteRoute(route) => write!(f, "delete route {route}"),
+            Self::AddMarkedRoute(route) => write!(f, "add route {route} for marked packets"),
+            Self::DeleteMarkedRoute(route) => write!(f, "delete route {route} for marked packets"),
+            Self::Balance(balancer) => balancer.fmt(f),
             Self::Firewall { script } => write!(f, "load {} lines of firewall", script.lines().count()),
             Self::Publish { closed, opened } => {
                 f.write_str("publish")?;

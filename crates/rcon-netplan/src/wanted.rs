@@ -2,6 +2,7 @@
 
 mod bridges;
 mod macvlans;
+mod services;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +19,9 @@ use crate::{
     forwarding::{FOR_CONTAINERS, Forwarding, SWITCH_V4, SWITCH_V6},
     kernel::{KernelState, Link, LinkKind, Namespace, Port, Route},
     link_address::LinkAddresses,
-    members, names,
+    members,
+    mesh::Mesh,
+    names,
     published::Ways,
     step::Scope,
 };
@@ -104,7 +107,10 @@ impl Wanted {
         for (id, network) in &desired.networks {
             self.add_network(*id, network, desired);
         }
-        let egress = desired.networks.values().any(OverlayNetwork::has_egress);
+        if let Some(mesh) = &desired.mesh {
+            self.add_mesh_interface(mesh);
+        }
+        let egress = desired.needs_link();
         if egress {
             self.add_link(desired, facts);
         }
@@ -113,12 +119,16 @@ impl Wanted {
         }
         let link = egress.then_some(facts.link);
         let bridges = desired.networks.values().filter(|network| network.has_egress()).map(|network| names::bridge(network.vni));
-        let rules = OverlayRules { egress: bridges.collect(), link, wireguard: wireguard_needed(desired) };
+        let rules = OverlayRules { egress: bridges.collect(), link, wireguard: wireguard_needed(desired), mesh: desired.mesh.is_some() };
         let overlay = self.state.namespace_mut(Namespace::Overlay);
         overlay.tables.extend(firewall::overlay_tables(&rules));
         let members = [(firewall::BRIDGE, members::speakers(overlay)), (firewall::INET, members::residents(overlay, false))];
         for (name, members) in members {
             overlay.tables.entry(name).or_default().members = members;
+        }
+        self.add_vips(desired);
+        if let Some(mesh) = &desired.mesh {
+            self.add_mesh_elements(mesh, desired, facts);
         }
         link
     }
@@ -179,7 +189,8 @@ impl Wanted {
 
     /// The pair of links between host and overlays.
     fn add_link(&mut self, desired: &HostNetwork, facts: &HostFacts) {
-        let has_ipv6 = desired.networks.values().any(|network| network.has_egress() && network.has_ipv6());
+        let has_ipv6 = desired.networks.values().any(|network| network.has_egress() && network.has_ipv6())
+            || desired.mesh.as_ref().is_some_and(Mesh::has_ipv6);
         let ends = [
             (Namespace::Host, names::HOST_LINK, Namespace::Overlay, names::OVERLAY_LINK, facts.link.host_v4, facts.link.host_v6),
             (Namespace::Overlay, names::OVERLAY_LINK, Namespace::Host, names::HOST_LINK, facts.link.overlay_v4, facts.link.overlay_v6),
@@ -197,7 +208,7 @@ impl Wanted {
         let mut gateways: Vec<IpAddr> = vec![facts.link.host_v4.addr().into()];
         if let Some(link) = self.state.namespace_mut(Namespace::Host).links.get_mut(names::HOST_LINK) {
             // So that the loopback's own addresses may speak to published ports, and IPv6 comes through as soon as the link is up.
-            let opened = u8::from(!desired.ports.is_empty()).to_string();
+            let opened = u8::from(!desired.ports.is_empty() || desired.mesh.is_some()).to_string();
             link.sysctls.insert(format!("net/ipv4/conf/{}/route_localnet", names::HOST_LINK), opened);
             link.sysctls.insert(format!("net/ipv6/conf/{}/accept_dad", names::HOST_LINK), "0".into());
         }
@@ -223,7 +234,8 @@ impl Wanted {
     fn add_host_rules(&mut self, desired: &HostNetwork, link: Option<LinkAddresses>, facts: &HostFacts) {
         let plain = desired.networks.values().any(|network| !network.encrypted).then(|| desired.plain_senders());
         let open = desired.networks.values().filter(|network| network.has_egress());
-        let inside = open.flat_map(|network| network.subnets.iter().map(|subnet| subnet.prefix.trunc())).collect();
+        let inside = open.flat_map(|network| network.subnets.iter().map(|subnet| subnet.prefix.trunc()));
+        let inside = services::outermost(inside.chain(desired.mesh.iter().flat_map(Mesh::prefixes)).collect());
         let members = self.state.namespaces.get(&Namespace::Overlay).map(|overlay| members::residents(overlay, true)).unwrap_or_default();
         let host = self.state.namespace_mut(Namespace::Host);
         let closed = |switch: &str| host.sysctls.get(switch).is_some_and(|value| value == FOR_CONTAINERS);

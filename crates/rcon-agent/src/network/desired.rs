@@ -3,10 +3,17 @@
 //! Nothing here trusts the other side of the wire: a part of the assignments that makes no sense is left out and reported, and the
 //! rest stands.
 
+mod mesh;
+#[cfg(test)]
+mod service_tests;
+mod vips;
+
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use ipnet::IpNet;
-use rcon_netplan::{EncryptedBackend, HostNetwork, LocalEndpoint, NodeSettings, OverlayNetwork, OverlaySubnet, RemoteEndpoint, RemoteHost};
+use rcon_netplan::{
+    EncryptedBackend, HostNetwork, LocalEndpoint, NodeSettings, OverlayNetwork, OverlaySubnet, PublishedPort, RemoteEndpoint, RemoteHost,
+};
 use rcon_proto::{
     convert::{self, Malformed},
     v1,
@@ -16,6 +23,7 @@ use rcon_types::{ClusterId, ContainerId, EndpointId, Mtu, NetworkId, NodeId, Vni
 use crate::network::{
     attachments::{Attached, Lease, Table},
     local::{Driver, LocalTable},
+    ports::MeshRequest,
 };
 
 /// The host's network, and what of the assignments could not be understood.
@@ -25,6 +33,18 @@ pub struct Desired {
     pub network: HostNetwork,
     /// Names of networks or nodes, with what is wrong with them.
     pub malformed: Vec<(String, Malformed)>,
+    /// The host's ports that the routing mesh needs. They lead nowhere until [`Desired::grant`].
+    pub mesh_requests: Vec<MeshRequest>,
+}
+
+impl Desired {
+    /// Publishes the ports of the routing mesh that could be reserved.
+    pub fn grant(&mut self, granted: &[PublishedPort]) {
+        let granted: BTreeMap<_, _> = granted.iter().map(|port| ((port.protocol, port.port), port)).collect();
+        for port in self.network.mesh.iter_mut().flat_map(|mesh| &mut mesh.ports) {
+            port.host = granted.get(&(port.protocol, port.port)).copied().cloned();
+        }
+    }
 }
 
 /// Computes the host's network.
@@ -40,6 +60,8 @@ pub fn desired(set: &v1::Assignments, attachments: &Table, locals: &LocalTable, 
     default_routes(&mut out.network, attachments);
     let publishing = attachments.iter().filter(|(_, held)| !held.ports.is_empty());
     out.network.ports = publishing.map(|(container, held)| (*container, held.ports.clone())).collect();
+    vips::add(&mut out, set);
+    mesh::add(&mut out, set);
     out
 }
 

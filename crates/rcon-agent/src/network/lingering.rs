@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rcon_netplan::{HostNetwork, OverlayNetwork};
+use rcon_netplan::{HostNetwork, MESH_NETWORK, OverlayNetwork};
 use rcon_types::NetworkId;
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ struct Empty {
 impl Lingering {
     /// Adds to `wanted` the networks that were left a moment ago and are in nobody's way; how long the first of them has still to stay.
     pub fn add_to(&mut self, wanted: &mut HostNetwork, now: Instant) -> Option<Duration> {
-        for (id, network) in &wanted.networks {
+        for (id, network) in wanted.networks.iter().filter(|(id, _)| **id != MESH_NETWORK) {
             let network = OverlayNetwork { local: BTreeMap::new(), remote: BTreeMap::new(), ..network.clone() };
             self.networks.insert(*id, Empty { network, left: None });
         }

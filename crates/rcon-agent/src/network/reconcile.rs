@@ -14,7 +14,7 @@ use std::{
 };
 
 use rcon_net::{Capabilities, HostNet, Problem, Report, TunnelTables, tunnel_client, tunnel_tables};
-use rcon_netplan::{EncryptedBackend, HostNetwork};
+use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK};
 use rcon_proto::v1::Assignments;
 use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
@@ -221,7 +221,11 @@ impl Reconciler {
 
     /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
     async fn pass(&mut self, set: &Assignments, table: &Table, locals: &LocalTable) -> (bool, Option<Duration>) {
-        let Desired { network: mut wanted, malformed } = desired(set, table, locals, self.capabilities.backend);
+        let mut desired = desired(set, table, locals, self.capabilities.backend);
+        // Reserved first: a port that a process of the host has must not be redirected.
+        let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests).await;
+        desired.grant(&mesh_ports.granted);
+        let Desired { network: mut wanted, malformed, .. } = desired;
         if set.node.is_none() {
             // In no cluster any more.
             self.lingering = Lingering::default();
@@ -244,7 +248,8 @@ impl Reconciler {
         let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         self.obstacles(&wanted, &mut problems);
 
-        let mut whole = true;
+        let mut whole = mesh_ports.refused.is_empty();
+        problems.extend(mesh_ports.refused.into_values().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));
         let mut kernel = true;
         let mut incomplete: BTreeSet<NetworkId> = wanted.ids().collect();
         let (mut unruly, mut tunnel_listens) = (BTreeSet::new(), false);

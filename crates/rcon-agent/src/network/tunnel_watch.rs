@@ -120,7 +120,8 @@ impl TunnelWatch {
                 let now = now_ms();
                 let known = self.net.wireguard_peers().await.unwrap_or_default();
                 let named = known.into_iter().filter_map(|peer| {
-                    let described = set.peers.iter().find(|described| described.wireguard_public_key[..] == peer.public_key[..])?;
+                    let mut described = set.peers.iter().chain(&set.mesh_peers);
+                    let described = described.find(|described| described.wireguard_public_key[..] == peer.public_key[..])?;
                     Some(Peer {
                         node: NodeId::from_slice(&described.node_id).ok()?,
                         connected: now.saturating_sub(peer.last_handshake_unix_ms) < SESSION_MS,

@@ -4,6 +4,8 @@
 
 pub mod bridges;
 pub mod frames;
+pub mod servers;
+pub mod switch;
 
 use std::{
     collections::BTreeMap,

@@ -16,13 +16,15 @@ use crate::network::attachments::Table;
 
 /// What is known of the host's ports.
 #[derive(Debug)]
-pub struct Host {
+pub struct Host<'a> {
     /// Where a port is published for which no address is asked.
     pub address: Option<IpAddr>,
     /// Where to look for a port that nobody chose.
     pub free: PortRange,
     /// With which of them to begin: one that was given back a moment ago may still have clients.
     pub begin: u16,
+    /// The ports of the routing mesh.
+    pub mesh: &'a [PublishedPort],
 }
 
 /// A port that cannot be had.
@@ -39,7 +41,7 @@ type Taken = BTreeMap<(Protocol, u16), Vec<(Option<IpAddr>, Option<ContainerId>)
 
 /// The ports for `wishes`, in their order, beside those that the containers in `table` have and those that the host's processes were found
 /// to have. Who has no choice chooses first.
-pub fn choose(host: &Host, wishes: &[Publication], table: &Table, busy: &[Refused]) -> Result<Vec<PublishedPort>, Unavailable> {
+pub fn choose(host: &Host<'_>, wishes: &[Publication], table: &Table, busy: &[Refused]) -> Result<Vec<PublishedPort>, Unavailable> {
     let mut taken = Taken::new();
     let mut numbers = BTreeSet::new();
     for (container, networks) in table {
@@ -47,6 +49,10 @@ pub fn choose(host: &Host, wishes: &[Publication], table: &Table, busy: &[Refuse
             taken.entry((port.protocol, port.port)).or_default().push((port.address, Some(*container)));
             numbers.insert((port.protocol, port.own_number));
         }
+    }
+    for port in host.mesh {
+        taken.entry((port.protocol, port.port)).or_default().push((port.address, None));
+        numbers.insert((port.protocol, port.own_number));
     }
     for Refused { port: HeldPort { protocol, address, port, .. }, .. } in busy {
         taken.entry((*protocol, *port)).or_default().push((*address, None));
@@ -70,7 +76,7 @@ pub fn choose(host: &Host, wishes: &[Publication], table: &Table, busy: &[Refuse
 }
 
 /// The first port that suits a wish, or who has the last one that would.
-fn free_port(host: &Host, wish: &Publication, address: Option<IpAddr>, taken: &Taken) -> Result<u16, Option<ContainerId>> {
+fn free_port(host: &Host<'_>, wish: &Publication, address: Option<IpAddr>, taken: &Taken) -> Result<u16, Option<ContainerId>> {
     let whose = |port: u16| {
         let there = taken.get(&(wish.container.protocol, port));
         there.and_then(|there| there.iter().find(|(other, _)| overlap(*other, address))).map(|(_, by)| *by)
@@ -98,7 +104,7 @@ mod tests {
     use super::*;
     use crate::network::attachments::ContainerNetworks;
 
-    const HOST: Host = Host { address: None, free: range(40000, 40002), begin: 40001 };
+    const HOST: Host<'_> = Host { address: None, free: range(40000, 40002), begin: 40001, mesh: &[] };
 
     const fn range(first: u16, last: u16) -> PortRange {
         match PortRange::new(first, last) {
@@ -170,6 +176,14 @@ mod tests {
         assert_eq!(get(&["192.0.2.1:8080:80"], others, &[]), "192.0.2.1:8080/tcp=65535");
         assert_eq!(get(&["8080:80"], others, &[]), "80/tcp is taken by container 01");
         assert_eq!(get(&["192.0.2.1:8080:80"], &[], &[(8080, Some("127.0.0.1"))]), "192.0.2.1:8080/tcp=8080");
+    }
+
+    #[test]
+    fn ports_and_numbers_of_the_routing_mesh_are_avoided() {
+        let mesh = choose(&HOST, &wishes(&["127.0.0.1:8080:80"]), &Table::new(), &[]).unwrap();
+        let beside_mesh = |flag| choose(&Host { mesh: &mesh, ..HOST }, &wishes(&[flag]), &Table::new(), &[]);
+        assert!(beside_mesh("8080:80").is_err());
+        assert_eq!(beside_mesh("192.0.2.1:8080:80").unwrap()[0].own_number, 65535);
     }
 
     #[test]

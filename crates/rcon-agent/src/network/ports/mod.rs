@@ -6,12 +6,22 @@
 
 mod choose;
 mod holder;
+mod mesh;
 
-use std::{collections::BTreeSet, io, net::IpAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    io,
+    net::IpAddr,
+    path::Path,
+    sync::{Arc, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use choose::{Host, Unavailable, choose};
+pub use mesh::{MeshPorts, MeshRequest};
 use rcon_netplan::{
     PublishedPort,
+    published::overlap,
     relay::{HeldPort, Refused, RelayReply, RelayRequest, SOCKET_FILE},
 };
 use rcon_types::{Failure, FailureKind, PortRange, Protocol, Publication};
@@ -51,6 +61,8 @@ pub struct Ports {
     address: Option<IpAddr>,
     /// Whoever adds ports to the table, or tells the relay, has this lock.
     held: Mutex<Held>,
+    /// The routing mesh's ports. Adding one needs the lock above as well.
+    mesh: std::sync::Mutex<MeshPorts>,
 }
 
 /// What the relay holds; `None` while that is not known.
@@ -62,7 +74,12 @@ impl Ports {
     pub fn new(run_dir: &Path, attachments: Arc<Attachments>, address: Option<IpAddr>) -> Self {
         let socket = run_dir.join(SOCKET_FILE);
         let arguments = vec!["--socket".to_owned(), socket.display().to_string()];
-        Self { relay: Helper::new("relay", arguments, socket, run_dir), attachments, address, held: Mutex::new(None) }
+        let relay = Helper::new("relay", arguments, socket, run_dir);
+        Self { relay, attachments, address, held: Mutex::new(None), mesh: std::sync::Mutex::default() }
+    }
+
+    fn mesh(&self) -> MutexGuard<'_, MeshPorts> {
+        self.mesh.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Chooses a container's ports, holds them, and has them written down in its entry of the table: they are its own until that is gone.
@@ -89,7 +106,8 @@ impl Ports {
         };
         if outcome.is_err() {
             // What was held for it is given back. Where that fails, the next pass does it.
-            let _ = self.tell(&mut held, held_by(&table)).await;
+            let wanted = held_by(&table, &self.mesh().granted);
+            let _ = self.tell(&mut held, wanted).await;
         }
         outcome
     }
@@ -103,11 +121,12 @@ impl Ports {
         table: &Table,
     ) -> Result<Vec<PublishedPort>, Failure> {
         let free = free_ports();
-        let host = Host { address, free, begin: free.first() + random() % (free.last() - free.first()).max(1) };
+        let mesh = self.mesh().granted.clone();
+        let host = Host { address, free, mesh: &mesh, begin: free.first() + random() % (free.last() - free.first()).max(1) };
         let mut busy: Vec<Refused> = Vec::new();
         for _ in 0..CHOICES {
-            let chosen = choose(&host, wishes, table, &busy).map_err(|unavailable| explain(&unavailable, table, &busy))?;
-            let mut wanted = held_by(table);
+            let chosen = choose(&host, wishes, table, &busy).map_err(|unavailable| explain(&unavailable, table, &mesh, &busy))?;
+            let mut wanted = held_by(table, &mesh);
             wanted.extend(chosen.iter().map(HeldPort::from));
             let refused = self.tell(held, wanted).await?;
             // Another container's port may be refused as well, long after it was given: that is the next pass's business.
@@ -129,7 +148,7 @@ impl Ports {
     /// When it cannot be told, or does not get a port back that it lost.
     pub async fn hold(&self) -> Result<(), Failure> {
         let mut held = self.held.lock().await;
-        let wanted = held_by(&self.attachments.table());
+        let wanted = held_by(&self.attachments.table(), &self.mesh().granted);
         let known = held.as_ref() == Some(&wanted);
         if wanted.is_empty() && (known || !self.relay.answers().await) {
             *held = Some(wanted);
@@ -183,9 +202,9 @@ async fn ask(stream: UnixStream, request: &RelayRequest) -> io::Result<RelayRepl
     Ok(serde_json::from_slice(&line)?)
 }
 
-/// What is to be held for the containers in `table`.
-fn held_by(table: &Table) -> BTreeSet<HeldPort> {
-    table.values().flat_map(|networks| &networks.ports).map(HeldPort::from).collect()
+/// What is to be held for the containers in `table`, and for the routing mesh.
+fn held_by(table: &Table, mesh: &[PublishedPort]) -> BTreeSet<HeldPort> {
+    table.values().flat_map(|networks| &networks.ports).chain(mesh).map(HeldPort::from).collect()
 }
 
 fn is_among(held: &HeldPort, ports: &[PublishedPort]) -> bool {
@@ -193,7 +212,7 @@ fn is_among(held: &HeldPort, ports: &[PublishedPort]) -> bool {
 }
 
 /// Whose the port is that somebody wants.
-fn explain(unavailable: &Unavailable, table: &Table, busy: &[Refused]) -> Failure {
+fn explain(unavailable: &Unavailable, table: &Table, mesh: &[PublishedPort], busy: &[Refused]) -> Failure {
     let Unavailable { wish, by } = unavailable;
     let protocol = wish.container.protocol;
     let asked = match (wish.host, wish.address) {
@@ -202,8 +221,14 @@ fn explain(unavailable: &Unavailable, table: &Table, busy: &[Refused]) -> Failur
         (Some(range), None) => format!("port {range}/{protocol}"),
         (None, _) => format!("every port for {protocol}"),
     };
+    let is_asked = |port: &PublishedPort| {
+        port.protocol == protocol
+            && overlap(port.address, wish.address)
+            && wish.host.is_some_and(|range| range.ports().contains(&port.port))
+    };
     let by = match by.and_then(|container| table.get(&container)) {
         Some(networks) => format!("is published by container `{}`", networks.name),
+        None if mesh.iter().any(is_asked) => "is published by a service (see `rconctl service ls`)".to_owned(),
         None => {
             let refused = busy.iter().find(|refused| wish.host.is_some_and(|range| range.ports().contains(&refused.port.port)));
             match refused.map(|refused| holder::find(&refused.port)) {
