@@ -29,6 +29,7 @@ mod lists;
 mod live_restore;
 mod locking;
 mod lost_records;
+mod mesh;
 mod names;
 mod one_host;
 mod overlay_options;

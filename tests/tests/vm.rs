@@ -66,6 +66,40 @@ fn the_kernels_wireguard_and_our_own_carry_one_encrypted_network() {
 
 #[test]
 #[ignore = "boots a virtual machine in software; `./dev test --only vm` runs it"]
+fn the_routing_mesh_and_vips_work_between_kernel_and_userspace_wireguard() {
+    let Some(_turn) = turn() else { return };
+    let machine = HostOptions { machine: Machine::Virtual(VirtualMachine::default()), ..HostOptions::default() };
+    let cluster = Cluster::hosts_with(vec![HostOptions::default(), machine]);
+    cluster.init();
+    cluster.join("h2", "worker");
+    let h1 = cluster.rconctl("h1");
+    h1.run(&["network", "create", "--driver", "overlay", "--ipv6", "--opt", "encrypted", "sealed"]).unwrap();
+    for (host, port) in [("h1", 8081), ("h2", 8082)] {
+        cluster.import_image(host);
+        let flags = format!("service create -d --name on-{host} --network sealed --constraint node.hostname=={host} -p {port}:80");
+        h1.run(&flags.split(' ').chain([IMAGE, "httpd", "-f", "-h", "/www"]).collect::<Vec<_>>()).unwrap();
+    }
+    let capture = cluster.lab.capture().unwrap();
+    let reads = |host: &str, command: &str| {
+        eventually_within(PATIENCE, &format!("`{command}` on {host} reads the page"), || {
+            let page = cluster.lab.run(host, &["sh", "-c", command])?.success()?;
+            ensure!(page.contains("a page"), "{page}");
+            Ok(())
+        });
+    };
+    for (host, other, port, number) in [("h1", "h2", 8082, 11), ("h2", "h1", 8081, 12)] {
+        for address in [format!("10.99.0.{number}"), format!("[fd00:99::{number}]")] {
+            reads(host, &format!("rconctl run --rm --network host {IMAGE} timeout 20 wget -qO- http://{address}:{port}/"));
+        }
+        reads(host, &format!("rconctl exec $(rconctl ps --quiet) timeout 20 wget -qO- http://on-{other}/"));
+    }
+    let recording = capture.stop().unwrap();
+    let verdict = recording.judge(Ports::default());
+    assert!(verdict.is_clean() && recording.find(b"a page").is_none(), "{verdict}: {:?}", verdict.offences);
+}
+
+#[test]
+#[ignore = "boots a virtual machine in software; `./dev test --only vm` runs it"]
 fn a_network_on_a_vlan_sends_frames_with_its_tag() {
     let Some(_turn) = turn() else { return };
     let machine = HostOptions { machine: Machine::Virtual(VirtualMachine::default()), ..HostOptions::default() };

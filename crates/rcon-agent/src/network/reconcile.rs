@@ -35,7 +35,7 @@ use crate::{
         names::NameServer,
         ports::Ports,
     },
-    session::ledger::Ledger,
+    session::ledger::{Ledger, only_tasks_differ},
 };
 
 /// What the latest pass came to.
@@ -170,7 +170,7 @@ impl Reconciler {
                 pause = (pause * 2).min(limits::PASS_RETRY.1);
                 pause
             };
-            if !self.woken(&mut watches, wait, &stop).await {
+            if !self.woken(&mut watches, whole.then_some(&set), wait, &stop).await {
                 return;
             }
         }
@@ -193,12 +193,28 @@ impl Reconciler {
         let _ = timeout(limits::ARRIVAL, all_here).await;
     }
 
-    /// Waits for the next reason to look; `false` at the end.
-    async fn woken(&self, watches: &mut Watches, wait: Duration, stop: &CancellationToken) -> bool {
+    /// Waits for assignments that may need another network than `applied`; `false` at the end. Those that differ only in tasks, which only
+    /// the routing mesh reads, count as applied at once.
+    async fn assignments_changed(&self, sets: &mut watch::Receiver<Arc<Assignments>>, applied: Option<&Assignments>) -> bool {
+        while sets.changed().await.is_ok() {
+            let set = sets.borrow_and_update().clone();
+            if !applied
+                .is_some_and(|applied| set.mesh_services.is_empty() && set.tasks != applied.tasks && only_tasks_differ(applied, &set))
+            {
+                return true;
+            }
+            let pass = Pass { revision: Revision(set.revision), ..self.passes.borrow().clone() };
+            self.publish(pass);
+        }
+        false
+    }
+
+    /// Waits for the next reason to look; `false` at the end. `applied` is what the latest pass has applied in full.
+    async fn woken(&self, watches: &mut Watches, applied: Option<&Assignments>, wait: Duration, stop: &CancellationToken) -> bool {
         let Watches { sets, locals, tables, reports } = watches;
         tokio::select! {
             () = stop.cancelled() => false,
-            changed = sets.changed() => changed.is_ok(),
+            running = self.assignments_changed(sets, applied) => running,
             changed = tables.changed() => changed.is_ok(),
             changed = locals.changed() => changed.is_ok(),
             () = self.tunnel_wish.wake.notified() => true,

@@ -49,6 +49,10 @@ impl Model {
             Action::SetSysctl { key, value } => self.set_sysctl(namespace, key, value)?,
             Action::AddRoute(route) => self.add_route(namespace, route)?,
             Action::DeleteRoute(route) => drop(self.namespace(namespace)?.routes.remove(route)),
+            Action::AddMarkedRoute(route) if !self.link(namespace, &route.link)?.up => return Err("its interface is down".into()),
+            Action::AddMarkedRoute(route) => drop(self.namespace(namespace)?.marked_routes.insert(route.clone())),
+            Action::DeleteMarkedRoute(route) => drop(self.namespace(namespace)?.marked_routes.remove(route)),
+            Action::Balance(balancer) => self.namespace(namespace)?.balancer = balancer.clone(),
             Action::SetPort { name, port } => self.set_port(namespace, name, port)?,
             action => self.change_link(namespace, action)?,
         }
@@ -82,7 +86,7 @@ impl Model {
             table.members.take(member).ok_or_else(|| format!("{member} is not there"))?;
         }
         for member in come {
-            let declared = table.structure.contains(&format!("\tset {} {{", member.set()));
+            let declared = ["set", "map"].iter().any(|kind| table.structure.contains(&format!("\t{kind} {} {{", member.set())));
             if !declared || !table.members.insert(*member) {
                 return Err(format!("{member} cannot be added"));
             }
@@ -108,6 +112,7 @@ impl Model {
         let Some(state) = self.state.namespaces.get_mut(&namespace) else { return };
         let Some(link) = state.links.remove(name) else { return };
         state.routes.retain(|route| route.link != name);
+        state.marked_routes.retain(|route| route.link != name);
         for port in state.links.values_mut().filter(|link| link.port.as_ref().is_some_and(|port| port.bridge == name)) {
             port.port = None;
         }
@@ -224,6 +229,7 @@ impl Model {
         self.link(namespace, name)?.up = up;
         if !up {
             self.namespace(namespace)?.routes.retain(|route| route.link != name);
+            self.namespace(namespace)?.marked_routes.retain(|route| route.link != name);
         }
         Ok(())
     }
@@ -299,6 +305,10 @@ fn member(set: &str, element: &str) -> Option<Member> {
     let address = |text: &str| text.parse::<IpAddr>().ok().or_else(|| Some(std::net::Ipv6Addr::from(hex(text)?).into()));
     let member = match (set.split('_').next()?, element.split_once(" . ")) {
         ("plain", None) => Member::Sender(address(element)?),
+        ("node", None) => {
+            let nodes = (1..=u8::MAX).map(super::worlds::mesh_address);
+            nodes.flat_map(|node| [Member::NodeMark(node), Member::NodeMac(node)]).find(|member| member.element() == element)?
+        }
         ("taken", None) => Member::Taken(address(element)?),
         ("speakers", Some((mac, speaker))) => Member::Speaker(mac.parse().ok()?, address(speaker)?),
         ("residents", Some((host, mac))) => Member::Resident(address(host)?, MacAddr(hex(mac)?.to_be_bytes()[10..].try_into().ok()?)),

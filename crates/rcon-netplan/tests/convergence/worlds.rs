@@ -1,11 +1,14 @@
 //! What a cluster may want of a host: a few networks, containers and other hosts, drawn so small that the same come again and again.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::Arc,
+};
 
 use proptest::prelude::*;
 use rcon_netplan::{
-    BridgeNetwork, BridgeSubnet, EncryptedBackend, HostNetwork, Inbound, LocalEndpoint, MacvlanMode, MacvlanNetwork, OverlayNetwork,
-    OverlaySubnet, PublishedPort, RemoteEndpoint, RemoteHost,
+    BridgeNetwork, BridgeSubnet, EncryptedBackend, Frontend, HostNetwork, Inbound, LocalEndpoint, MESH_NETWORK, MacvlanMode,
+    MacvlanNetwork, Mesh, MeshAddress, MeshPort, OverlayNetwork, OverlaySubnet, PublishedPort, RemoteEndpoint, RemoteHost,
 };
 use rcon_types::{ContainerId, EndpointId, MacAddr, Mtu, NetworkId, NodeId, Protocol, Vni};
 
@@ -28,6 +31,10 @@ pub struct World {
     bridges: [Option<Bridge>; 2],
     /// Containers on the wire of an interface of the host, one bit each.
     wire: u8,
+    /// The backends of a VIP on the first network, one bit each.
+    vip: Option<u8>,
+    /// The peers in the routing mesh, one bit each, and whether it carries IPv6.
+    mesh: Option<(u8, bool)>,
 }
 
 /// A network of the host alone, which is there without containers, too.
@@ -69,9 +76,16 @@ prop_compose! {
         bridges in [prop::option::of(any_bridge()), prop::option::of(any_bridge())],
         wire in 0..1_u8 << CONTAINERS,
         ports in prop::array::uniform3(0..8_u8),
+        vip in prop::option::of(0..1_u8 << CONTAINERS),
+        mesh in prop::option::of((0..1_u8 << CONTAINERS, any::<bool>())),
     ) -> World {
-        World { has_address, has_vtep, kernel_wireguard, networks, bridges, wire, ports }
+        World { has_address, has_vtep, kernel_wireguard, networks, bridges, wire, ports, vip, mesh }
     }
+}
+
+/// The address in the routing mesh of the node with the VTEP address 100.96.0.`number`.
+pub fn mesh_address(number: u8) -> MeshAddress {
+    MeshAddress::of([100, 96, 0, number].into(), ipnet::Ipv4Net::new_assert(Ipv4Addr::new(100, 96, 0, 0), 12)).unwrap()
 }
 
 impl World {
@@ -97,7 +111,26 @@ impl World {
         }
         desired.macvlans.insert(NetworkId::from_bytes([WIRE; 16]), self.wire());
         desired.askers = desired.containers().into_iter().filter(|container| container.to_string().starts_with("00")).collect();
+        self.add_services(&mut desired);
         desired
+    }
+
+    fn add_services(&self, desired: &mut HostNetwork) {
+        let on = |bits: u8| (0..CONTAINERS).filter(move |number| bits >> number & 1 == 1);
+        if let Some(backends) = self.vip {
+            let pools = [(Frontend::vip(v4(0, 100)), on(backends).map(|container| v4(0, 2 + container).into()).collect())];
+            desired.vips.insert(NetworkId::from_bytes([0; 16]), Arc::new(pools.into()));
+        }
+        if let Some((peers, ipv6)) = self.mesh.filter(|_| self.has_vtep) {
+            let (protocol, port) = (Protocol::Udp, 30_000);
+            let host = Some(PublishedPort { protocol, address: None, port, container_port: 53, own_number: port });
+            let nodes = on(peers).map(|number| (mesh_address(2 + number), 1)).collect();
+            let port = MeshPort { protocol, port, host, ipv6, serving: Vec::new(), standby: Vec::new(), nodes };
+            let mesh = Mesh { address: mesh_address(1), ports: vec![port] };
+            let peers = on(peers).map(|number| (node(number), mesh_address(2 + number))).collect();
+            desired.networks.insert(MESH_NETWORK, mesh.network(&peers, Mtu(1370)));
+            desired.mesh = Some(mesh);
+        }
     }
 
     /// On a VLAN that is there for its sake while anybody is on it.
