@@ -87,7 +87,7 @@ impl Rule {
     }
 
     /// `KEY @SET`.
-    pub(super) fn is_in(self, set: &str) -> Self {
+    pub(super) fn in_set(self, set: &str) -> Self {
         self.consumes("lookup", lookup(set))
     }
 

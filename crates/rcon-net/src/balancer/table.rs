@@ -100,7 +100,7 @@ pub(super) fn replace(balancer: &Balancer) -> Vec<Message> {
         messages.extend(sets(family, with_ports));
         let (frontends, of_family) = (FRONTENDS[family as usize], || Rule::default().family_is(family));
         if !with_ports {
-            let to_vip = of_family().protocol_is(Protocol::Udp.number()).destination(family).is_in(frontends);
+            let to_vip = of_family().protocol_is(Protocol::Udp.number()).destination(family).in_set(frontends);
             dispatch.push(to_vip.destination(family).add_to(UDP_USED[family as usize]));
         }
         dispatch.push(load_frontend(family, with_ports).verdict_from(frontends));
