@@ -6,7 +6,7 @@ use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::{
         DNSClass, Name, RData, Record, RecordType,
-        rdata::{A, AAAA, PTR},
+        rdata::{A, AAAA, PTR, SRV},
     },
 };
 use rand::{Rng, seq::SliceRandom};
@@ -17,6 +17,8 @@ use crate::{limits, zone::View};
 const HEADER: usize = 12;
 /// The most bytes that one of our address records takes: a pointer to the name, the fixed part and an IPv6 address.
 const RECORD: usize = 28;
+/// The bytes of an SRV record besides the text of its target, which is never compressed (RFC 2782).
+const SRV_RECORD: usize = 20;
 
 /// How a query came, and so how large its answer may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,9 +84,12 @@ fn local(view: &View, query: &Query) -> Option<Vec<Record>> {
     let name = query.name();
     if query.query_type() == RecordType::PTR {
         let address = name.parse_arpa_name().ok().filter(|net| net.prefix_len() == net.max_prefix_len())?.addr();
-        let mut target = Name::from_labels(view.name(address)?.split('.').map(str::as_bytes)).ok()?;
-        target.set_fqdn(true);
+        let target = absolute(view.name(address)?)?;
         return Some(vec![Record::from_rdata(name.clone(), limits::TTL_S, RData::PTR(PTR(target)))]);
+    }
+    if query.query_type() == RecordType::SRV {
+        let records = view.targets(&text(name)?)?.iter().filter_map(|target| Some(SRV::new(0, 1, target.port, absolute(&target.host)?)));
+        return Some(records.map(|srv| Record::from_rdata(name.clone(), limits::TTL_S, RData::SRV(srv))).collect());
     }
     let found = view.addresses(&text(name)?)?;
     let wanted = |address: &&IpAddr| match query.query_type() {
@@ -93,6 +98,12 @@ fn local(view: &View, query: &Query) -> Option<Vec<Record>> {
         kind => kind == RecordType::ANY,
     };
     Some(found.iter().filter(wanted).map(|address| Record::from_rdata(name.clone(), limits::TTL_S, rdata(*address))).collect())
+}
+
+fn absolute(text: &str) -> Option<Name> {
+    let mut name = Name::from_labels(text.split('.').map(str::as_bytes)).ok()?;
+    name.set_fqdn(true);
+    Some(name)
 }
 
 /// The name as people write it; `None` for one that cannot be a name of ours, such as one with a dot inside a label.
@@ -207,7 +218,8 @@ fn reply(query: &Message, code: ResponseCode) -> Message {
 /// The bytes of a reply, with as many answers as fit.
 fn finish(mut response: Message, limit: usize) -> Vec<u8> {
     let encode = |response: &Message| response.to_vec().unwrap_or_default();
-    let most = limit / RECORD;
+    let record = response.answers.iter().map(record_bytes).max().unwrap_or(RECORD);
+    let most = limit / record;
     if response.answers.len() <= most {
         let bytes = encode(&response);
         if bytes.len() <= limit {
@@ -216,7 +228,7 @@ fn finish(mut response: Message, limit: usize) -> Vec<u8> {
     }
     let answers = std::mem::take(&mut response.answers);
     response.metadata.truncation = true;
-    let room = limit.saturating_sub(encode(&response).len()) / RECORD;
+    let room = limit.saturating_sub(encode(&response).len()) / record;
     response.answers = answers.into_iter().take(room).collect();
     let bytes = encode(&response);
     if bytes.len() <= limit {
@@ -224,6 +236,14 @@ fn finish(mut response: Message, limit: usize) -> Vec<u8> {
     }
     response.answers.clear();
     encode(&response)
+}
+
+/// The most bytes that one of our records takes.
+fn record_bytes(record: &Record) -> usize {
+    match &record.data {
+        RData::SRV(srv) => SRV_RECORD + srv.target.len(),
+        _ => RECORD,
+    }
 }
 
 /// A reply to a message whose question could not be read: its id, and the error.
@@ -236,5 +256,7 @@ fn bare_error(bytes: &[u8], code: ResponseCode) -> Vec<u8> {
     reply
 }
 
+#[cfg(test)]
+mod service_tests;
 #[cfg(test)]
 mod tests;

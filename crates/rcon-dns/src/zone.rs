@@ -6,14 +6,30 @@ use std::{
     sync::Arc,
 };
 
-use rcon_netplan::dns::{DnsContainer, DnsNetwork, DnsSnapshot};
+use rcon_netplan::dns::{DnsContainer, DnsNetwork, DnsSnapshot, parse_srv_name};
 
 /// A network's names, ready to be looked up; shared by all containers on it.
 #[derive(Debug)]
 pub struct Zone {
     name: String,
-    addresses: HashMap<String, Vec<IpAddr>>,
+    entries: HashMap<String, Entry>,
     names: HashMap<IpAddr, String>,
+}
+
+/// The records of one name, without duplicates.
+#[derive(Debug, Default)]
+struct Entry {
+    addresses: Vec<IpAddr>,
+    targets: Vec<SrvTarget>,
+}
+
+/// What an SRV record points at.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SrvTarget {
+    /// The task's name followed by the network's.
+    pub host: Arc<str>,
+    /// The port that the task listens on.
+    pub port: u16,
 }
 
 /// What one container may ask for.
@@ -29,20 +45,27 @@ impl Zone {
     /// Compiles a network.
     #[must_use]
     pub fn new(network: &DnsNetwork) -> Self {
-        let mut zone = Self { name: normal(&network.name), addresses: HashMap::new(), names: HashMap::new() };
+        let mut zone = Self { name: normal(&network.name), entries: HashMap::new(), names: HashMap::new() };
         for host in &network.hosts {
-            for name in &host.names {
-                let known = zone.addresses.entry(normal(name)).or_default();
-                for address in &host.addresses {
-                    if !known.contains(address) {
-                        known.push(*address);
+            let Some(first) = host.names.first() else { continue };
+            let full_name: Arc<str> = format!("{}.{}", normal(first), zone.name).into();
+            for name in host.names.iter().map(|name| normal(name)) {
+                if let Some((port, service)) = parse_srv_name(&name).filter(|_| !host.addresses.is_empty()) {
+                    for owner in [&name, service] {
+                        zone.entries.entry(owner.to_owned()).or_default().targets.push(SrvTarget { host: Arc::clone(&full_name), port });
                     }
                 }
+                zone.entries.entry(name).or_default().addresses.extend(&host.addresses);
             }
-            let Some(first) = host.names.first() else { continue };
             for address in &host.addresses {
-                zone.names.entry(*address).or_insert_with(|| format!("{}.{}", normal(first), zone.name));
+                zone.names.entry(*address).or_insert_with(|| full_name.to_string());
             }
+        }
+        for entry in zone.entries.values_mut() {
+            entry.addresses.sort_unstable();
+            entry.addresses.dedup();
+            entry.targets.sort_unstable();
+            entry.targets.dedup();
         }
         zone
     }
@@ -63,18 +86,23 @@ impl View {
     /// resolver in the container may have put behind it. `None` for a name that is none of ours; empty for one without addresses.
     #[must_use]
     pub fn addresses(&self, name: &str) -> Option<&[IpAddr]> {
+        self.entry(name).map(|entry| entry.addresses.as_slice())
+    }
+
+    /// The SRV records of a name, which is looked up as in [`View::addresses`].
+    #[must_use]
+    pub fn targets(&self, name: &str) -> Option<&[SrvTarget]> {
+        self.entry(name).map(|entry| entry.targets.as_slice())
+    }
+
+    fn entry(&self, name: &str) -> Option<&Entry> {
         let name = normal(name);
         self.plain(&name).or_else(|| self.search.iter().find_map(|domain| self.plain(below(&name, domain)?)))
     }
 
-    fn plain(&self, name: &str) -> Option<&[IpAddr]> {
-        let here = |zone: &Zone, name: &str| zone.addresses.contains_key(name);
-        self.zones
-            .iter()
-            .find(|zone| here(zone, name))
-            .map(|zone| &zone.addresses[name])
-            .or_else(|| self.zones.iter().find_map(|zone| zone.addresses.get(below(name, &zone.name)?)))
-            .map(Vec::as_slice)
+    fn plain(&self, name: &str) -> Option<&Entry> {
+        let exact = self.zones.iter().find_map(|zone| zone.entries.get(name));
+        exact.or_else(|| self.zones.iter().find_map(|zone| zone.entries.get(below(name, &zone.name)?)))
     }
 
     /// The name of an address, as `web.backend`. `None` for an address that is none of ours.

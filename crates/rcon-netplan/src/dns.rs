@@ -44,12 +44,12 @@ pub struct DnsNetwork {
     pub hosts: Vec<DnsHost>,
 }
 
-/// One endpoint: a container, or later a service.
+/// One endpoint: a container, a task or a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DnsHost {
     /// Its names, the one that a reverse lookup gives first, then aliases and the short id. A name of several hosts gives
-    /// the addresses of all. Case does not matter.
+    /// the addresses of all. Case does not matter. A name made by [`srv_name`] also gives an SRV record that points at the first name.
     pub names: Vec<String>,
     /// Its addresses on the network, of either family.
     pub addresses: Vec<IpAddr>,
@@ -103,6 +103,19 @@ impl DnsSnapshot {
     }
 }
 
+/// The name of the SRV records for one port of a service. Ports travel in names, since older servers refuse unknown fields.
+#[must_use]
+pub fn srv_name(port: u16, protocol: &str, service: &str) -> String {
+    format!("_{port}._{protocol}.{service}")
+}
+
+/// The port and the service of a name made by [`srv_name`].
+#[must_use]
+pub fn parse_srv_name(name: &str) -> Option<(u16, &str)> {
+    let (port, rest) = name.strip_prefix('_')?.split_once("._")?;
+    Some((port.parse().ok()?, rest.split_once('.')?.1))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,6 +157,14 @@ mod tests {
         snapshot.upstreams.clear();
         container.upstreams = Some(vec!["10.0.0.9:53".parse().unwrap()]);
         assert_eq!(snapshot.upstreams_of(&container), ["10.0.0.9:53".parse::<SocketAddr>().unwrap()]);
+    }
+
+    #[test]
+    fn an_srv_name_carries_its_port_and_service() {
+        assert_eq!(parse_srv_name(&srv_name(53, "udp", "dns.cache")), Some((53, "dns.cache")));
+        for other in ["web", "_http._tcp.web", "_80.tcp.web", "_80._tcp", "_65536._tcp.web"] {
+            assert_eq!(parse_srv_name(other), None, "{other}");
+        }
     }
 
     #[test]

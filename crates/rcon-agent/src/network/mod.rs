@@ -13,6 +13,7 @@ pub mod networking;
 pub mod ports;
 pub mod reconcile;
 pub mod requests;
+mod service_names;
 pub mod tunnel_watch;
 mod turns;
 pub mod underlay;

@@ -14,7 +14,7 @@ use std::{
 
 use rcon_net::HostNet;
 use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsReply, DnsRequest, DnsSnapshot, SNAPSHOT_FILE, SOCKET_FILE};
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_types::{ContainerId, Failure, FailureKind, NetworkId};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -31,6 +31,7 @@ use crate::{
         helpers::Helper,
         local::LocalTable,
         name_settings::{DNS, Link, Resolvers},
+        service_names::ServiceNames,
         view::Holder,
     },
 };
@@ -134,6 +135,7 @@ pub(crate) fn snapshot(
     let held: BTreeSet<_> =
         table.values().flat_map(|held| &held.attached).map(|attached| convert::id_bytes(attached.endpoint_id)).collect();
     let lives = |endpoint: &&v1::Endpoint| set.node.as_ref().is_none_or(|own| own.id != endpoint.node_id) || held.contains(&endpoint.id);
+    let services = ServiceNames::new(set, &held);
     for assignment in &set.networks {
         let Some(network) = &assignment.network else { continue };
         let Ok(id) = NetworkId::from_slice(&network.id) else { continue };
@@ -141,7 +143,12 @@ pub(crate) fn snapshot(
         if spec.internal {
             internal.insert(id);
         }
-        let hosts = assignment.endpoints.iter().filter(lives).map(host).collect();
+        let mut hosts = Vec::new();
+        // Unrelated services share the ingress network. It has no names, but its tasks still need the resolver.
+        if id != INGRESS_NETWORK {
+            hosts.extend(assignment.endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty()).filter(lives).map(host));
+            hosts.extend(services.hosts(&network.id, &assignment.endpoints));
+        }
         snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
     }
     // Containers do not find each other on the default network.
@@ -315,6 +322,17 @@ mod tests {
             let snapshot = snapshot(&set, &table(), &LocalTable::new(), &host_file(), |_| PathBuf::new());
             assert_eq!(snapshot.networks.values().next().unwrap().hosts.len(), names, "endpoint {endpoint} of node {node}");
         }
+    }
+
+    #[test]
+    fn a_task_on_the_ingress_network_has_a_resolver_but_no_neighbours() {
+        let mut set = set(false);
+        set.networks[0].network.as_mut().unwrap().id = convert::id_bytes(INGRESS_NETWORK);
+        let task = on("task", Attached { network_id: INGRESS_NETWORK, ..attached(1, None) });
+        let table = Table::from([(ContainerId::from_bytes([5; 32]), task)]);
+        let snapshot = snapshot(&set, &table, &LocalTable::new(), &host_file(), |_| PathBuf::new());
+        assert_eq!(snapshot.networks[&INGRESS_NETWORK.to_string()].hosts, []);
+        assert_eq!(snapshot.upstreams_of(snapshot.containers.values().next().unwrap()).len(), 1);
     }
 
     #[test]

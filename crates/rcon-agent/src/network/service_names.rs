@@ -1,0 +1,124 @@
+//! The DNS names of services and their tasks on one network. Pure.
+//!
+//! For a service's name and each of its aliases:
+//!
+//! | name | answer |
+//! |---|---|
+//! | `NAME` | the VIPs; in `dnsrr` mode the backends |
+//! | `tasks.NAME` | the backends |
+//! | `all.tasks.NAME` | every task, from its assignment on |
+//! | `SLOT.NAME` | the task of that slot, from its assignment on; in global modes SLOT is the node's id |
+//! | `_PORT._PROTOCOL.NAME` | SRV records of the backends |
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+use rcon_netplan::dns::{DnsHost, srv_name};
+use rcon_proto::{Bytes, convert, v1};
+use rcon_types::{ContainerId, NodeId};
+
+/// The services that a node was told of, and what it knows about their tasks' reachability.
+pub(super) struct ServiceNames<'set> {
+    services: &'set [v1::ServiceAddress],
+    own_node: Option<&'set Bytes>,
+    down_nodes: BTreeSet<&'set Bytes>,
+    /// The endpoints that containers of this node hold.
+    held: &'set BTreeSet<Bytes>,
+}
+
+impl<'set> ServiceNames<'set> {
+    pub(super) fn new(set: &'set v1::Assignments, held: &'set BTreeSet<Bytes>) -> Self {
+        let own_node = set.node.as_ref().map(|node| &node.id);
+        let down = set.peers.iter().filter(|peer| peer.state() == v1::NodeState::Down).map(|peer| &peer.node_id);
+        Self { services: &set.service_addresses, own_node, down_nodes: down.filter(|node| Some(*node) != own_node).collect(), held }
+    }
+
+    /// One host for each service and each task on a network.
+    pub(super) fn hosts(&self, network: &Bytes, endpoints: &[v1::Endpoint]) -> Vec<DnsHost> {
+        let mut tasks: BTreeMap<&Bytes, Vec<&v1::Endpoint>> = BTreeMap::new();
+        for endpoint in endpoints.iter().filter(|endpoint| !endpoint.task_id.is_empty()) {
+            tasks.entry(&endpoint.service_id).or_default().push(endpoint);
+        }
+        let mut hosts = Vec::new();
+        for service in self.services.iter().filter(|service| service.network_id == network) {
+            hosts.extend(self.service_hosts(service, &tasks.remove(&service.service_id).unwrap_or_default()));
+        }
+        // Tasks of a removed service keep their own names until they have stopped.
+        hosts.extend(tasks.into_values().flatten().map(task_host));
+        hosts
+    }
+
+    fn service_hosts(&self, service: &v1::ServiceAddress, tasks: &[&v1::Endpoint]) -> Vec<DnsHost> {
+        let names: Vec<&String> = [&service.name].into_iter().chain(&service.aliases).collect();
+        let prefixed = |prefix: &str| -> Vec<String> { names.iter().map(|name| format!("{prefix}.{name}")).collect() };
+        let vips = addresses(&service.ipv4, &service.ipv6);
+        let ports: BTreeSet<(u16, &str)> =
+            service.ports.iter().filter_map(|port| Some((port.target.try_into().ok()?, port.protocol.as_str()))).collect();
+        let mut backend_names = prefixed("tasks");
+        backend_names.extend(ports.iter().flat_map(|(port, protocol)| names.iter().map(|name| srv_name(*port, protocol, name))));
+        if vips.is_empty() {
+            backend_names.extend(names.iter().copied().cloned());
+        }
+        let all_names = prefixed("all.tasks");
+        // These names exist even without a task, so that queries for them are not forwarded.
+        let mut hosts = vec![DnsHost { names: [&backend_names[..], &all_names].concat(), addresses: Vec::new() }];
+        if !vips.is_empty() {
+            hosts.push(DnsHost { names: names.iter().copied().cloned().collect(), addresses: vips });
+        }
+        let backends = self.backends(tasks);
+        let mut best_in_slot: BTreeMap<String, (bool, bool)> = BTreeMap::new();
+        // A slot has two tasks while one replaces the other: its name goes to the one on a live node, then to the one that serves.
+        let rank = |task: &v1::Endpoint| (self.is_on_live_node(task), backends.contains(&task.id));
+        for task in tasks {
+            let best = best_in_slot.entry(slot(task)).or_default();
+            *best = rank(task).max(*best);
+        }
+        for task in tasks {
+            let (mut host, slot) = (task_host(task), slot(task));
+            host.names.extend(all_names.iter().cloned());
+            if best_in_slot.get(&slot) == Some(&rank(task)) {
+                host.names.extend(prefixed(&slot));
+            }
+            if backends.contains(&task.id) {
+                host.names.extend(backend_names.iter().cloned());
+            }
+            hosts.push(host);
+        }
+        hosts
+    }
+
+    /// The endpoints that get traffic. Those on down nodes count only if there is no other: the fault may be in the control plane.
+    fn backends<'task>(&self, tasks: &[&'task v1::Endpoint]) -> BTreeSet<&'task Bytes> {
+        let has_container = |task: &v1::Endpoint| Some(&task.node_id) != self.own_node || self.held.contains(&task.id);
+        let serving = || tasks.iter().copied().filter(|task| task.serving && has_container(task));
+        let any_live = serving().any(|task| self.is_on_live_node(task));
+        serving().filter(|task| !any_live || self.is_on_live_node(task)).map(|task| &task.id).collect()
+    }
+
+    fn is_on_live_node(&self, task: &v1::Endpoint) -> bool {
+        !self.down_nodes.contains(&task.node_id)
+    }
+}
+
+/// A task under its own name and its container's short id.
+fn task_host(task: &v1::Endpoint) -> DnsHost {
+    let mut names = vec![task.name.clone()];
+    names.extend(task.container_id.parse::<ContainerId>().map(|id| id.short()));
+    DnsHost { names, addresses: addresses(&task.ipv4, &task.ipv6) }
+}
+
+fn slot(task: &v1::Endpoint) -> String {
+    match NodeId::from_slice(&task.node_id) {
+        Ok(node) if task.slot == 0 => node.to_string(),
+        _ => task.slot.to_string(),
+    }
+}
+
+fn addresses(ipv4: &[u8], ipv6: &[u8]) -> Vec<IpAddr> {
+    [ipv4, ipv6].into_iter().filter_map(|bytes| convert::ip("address", bytes).ok().flatten()).collect()
+}
+
+#[cfg(test)]
+mod tests;

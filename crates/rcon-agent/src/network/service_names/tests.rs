@@ -1,0 +1,110 @@
+use super::*;
+
+const OWN: u8 = 1;
+const LIVE: u8 = 2;
+const DOWN: u8 = 3;
+const VIP: u8 = 100;
+
+fn id(number: u8) -> Bytes {
+    vec![number; 16].into()
+}
+
+/// A task with the address 10.0.0.NUMBER.
+fn task(number: u8, slot: u64, node: u8, serving: bool) -> v1::Endpoint {
+    v1::Endpoint {
+        id: id(number),
+        task_id: id(number),
+        service_id: id(9),
+        node_id: id(node),
+        name: format!("web.{slot}.task{number}"),
+        ipv4: vec![10, 0, 0, number].into(),
+        slot,
+        serving,
+        ..Default::default()
+    }
+}
+
+fn assignments(vip: bool) -> v1::Assignments {
+    let peer = |node, state: v1::NodeState| v1::Peer { node_id: id(node), state: state.into(), ..Default::default() };
+    v1::Assignments {
+        node: Some(v1::Node { id: id(OWN), ..Default::default() }),
+        peers: vec![peer(OWN, v1::NodeState::Down), peer(LIVE, v1::NodeState::Ready), peer(DOWN, v1::NodeState::Down)],
+        service_addresses: vec![v1::ServiceAddress {
+            service_id: id(9),
+            network_id: id(8),
+            name: "web".into(),
+            aliases: vec!["www".into()],
+            ipv4: if vip { vec![10, 0, 0, VIP].into() } else { Bytes::new() },
+            ports: vec![v1::ServicePort { protocol: "tcp".into(), target: 80, published: 8080, ..Default::default() }],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+/// The last bytes of the addresses of a name, while this node holds endpoint 11 alone; none if the name does not exist.
+fn lookup(set: &v1::Assignments, tasks: &[v1::Endpoint], name: &str) -> Option<Vec<u8>> {
+    let hosts = ServiceNames::new(set, &BTreeSet::from([id(11)])).hosts(&id(8), tasks);
+    let named: Vec<&DnsHost> = hosts.iter().filter(|host| host.names.iter().any(|known| known == name)).collect();
+    let last_bytes = named.iter().flat_map(|host| &host.addresses).map(|address| convert::ip_bytes(*address)[3]);
+    (!named.is_empty()).then(|| last_bytes.collect())
+}
+
+#[test]
+fn each_name_gives_its_set_of_addresses() {
+    let tasks =
+        [task(11, 1, OWN, true), task(12, 2, OWN, false), task(13, 3, LIVE, true), task(14, 4, LIVE, false), task(15, 5, DOWN, true)];
+    for (name, expected) in [
+        ("web", &[VIP][..]),
+        ("www", &[VIP]),
+        ("tasks.web", &[11, 13]),
+        ("tasks.www", &[11, 13]),
+        ("_80._tcp.web", &[11, 13]),
+        ("all.tasks.web", &[11, 12, 13, 14, 15]),
+        ("2.web", &[12]),
+        ("5.www", &[15]),
+        ("web.4.task14", &[14]),
+    ] {
+        assert_eq!(lookup(&assignments(true), &tasks, name).as_deref(), Some(expected), "{name}");
+    }
+    assert_eq!(lookup(&assignments(true), &tasks, "_8080._tcp.web"), None);
+    assert_eq!(lookup(&assignments(false), &tasks, "www"), Some(vec![11, 13]), "dnsrr");
+}
+
+#[test]
+fn backends_on_down_nodes_count_only_if_they_are_the_last() {
+    let tasks = [task(13, 1, LIVE, false), task(15, 2, DOWN, true)];
+    assert_eq!(lookup(&assignments(true), &tasks, "tasks.web"), Some(vec![15]));
+}
+
+#[test]
+fn a_local_task_whose_container_has_ended_is_no_backend() {
+    assert_eq!(lookup(&assignments(true), &[task(12, 1, OWN, true)], "tasks.web"), Some(vec![]));
+}
+
+#[test]
+fn the_name_of_a_slot_moves_to_the_replacement() {
+    let slot = |old, new| lookup(&assignments(true), &[old, new], "1.web");
+    assert_eq!(slot(task(13, 1, LIVE, true), task(14, 1, LIVE, false)), Some(vec![13]));
+    assert_eq!(slot(task(13, 1, LIVE, false), task(14, 1, LIVE, true)), Some(vec![14]));
+    assert_eq!(slot(task(13, 1, DOWN, true), task(14, 1, LIVE, false)), Some(vec![14]));
+}
+
+#[test]
+fn the_slot_of_a_global_task_is_its_node() {
+    let name = format!("{}.web", NodeId::from_bytes([LIVE; 16]));
+    assert_eq!(lookup(&assignments(true), &[task(13, 0, LIVE, false)], &name), Some(vec![13]));
+}
+
+#[test]
+fn a_service_without_tasks_has_names_without_addresses() {
+    for name in ["web", "tasks.web", "all.tasks.web", "_80._tcp.web"] {
+        assert_eq!(lookup(&assignments(false), &[], name), Some(vec![]), "{name}");
+    }
+}
+
+#[test]
+fn the_tasks_of_a_removed_service_keep_only_their_own_names() {
+    let (set, tasks) = (v1::Assignments::default(), [task(13, 1, LIVE, true)]);
+    assert_eq!((lookup(&set, &tasks, "web.1.task13"), lookup(&set, &tasks, "tasks.web")), (Some(vec![13]), None));
+}
