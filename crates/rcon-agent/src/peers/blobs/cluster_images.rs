@@ -27,6 +27,8 @@ const ANSWER: Duration = Duration::from_secs(2);
 const REST: Duration = Duration::from_secs(30);
 /// How often somebody who should bring a blob may turn out not to, before this node does it.
 const TURNS: usize = 4;
+/// How often nodes that did not answer are asked again for a pinned image, and the pause before each time.
+const RETRIES: (usize, Duration) = (5, Duration::from_secs(1));
 /// Of the nodes that report an image, how many are asked for its blobs.
 const SOURCES_PER_IMAGE: usize = 3;
 
@@ -38,6 +40,8 @@ pub struct ClusterImages {
     duties: Duties,
     silent: Mutex<HashMap<NodeId, Instant>>,
     sources: Mutex<Sources>,
+    /// The last list of members. It stands in while no manager answers.
+    members: Mutex<Arc<Vec<Member>>>,
     /// Names the managers.
     ledger: Option<Arc<Ledger>>,
 }
@@ -50,7 +54,7 @@ impl ClusterImages {
     /// The images of whatever cluster this host is in.
     #[must_use]
     pub fn new(peers: Peers, service: BlobsService, duties: Duties) -> Self {
-        Self { peers, service, duties, silent: Mutex::default(), sources: Mutex::default(), ledger: None }
+        Self { peers, service, duties, silent: Mutex::default(), sources: Mutex::default(), members: Mutex::default(), ledger: None }
     }
 
     /// Always asks the managers too: images are usually imported or loaded there.
@@ -70,11 +74,25 @@ impl ClusterImages {
 
     /// Those who may answer, and this node.
     async fn others(&self) -> Option<(Arc<Identity>, Vec<Member>)> {
-        let own = self.peers.members().own()?;
-        let all = self.peers.members().all().await;
-        let rests = |id: &NodeId| lock(&self.silent).get(id).is_some_and(|since| since.elapsed() < REST);
-        let others = all.iter().filter(|member| member.is_ready && member.id != own.node_id() && !rests(&member.id)).cloned().collect();
+        let (own, mut others) = self.ready().await?;
+        others.retain(|member| !self.is_silent(&member.id));
         Some((own, others))
+    }
+
+    /// This node, and the others that managers hear.
+    async fn ready(&self) -> Option<(Arc<Identity>, Vec<Member>)> {
+        let own = self.peers.members().own()?;
+        let told = self.peers.members().all().await;
+        let mut known = lock(&self.members);
+        if !told.is_empty() || known.iter().all(|member| member.id != own.node_id()) {
+            *known = told;
+        }
+        let others = known.iter().filter(|member| member.is_ready && member.id != own.node_id()).cloned().collect();
+        Some((own, others))
+    }
+
+    fn is_silent(&self, node: &NodeId) -> bool {
+        lock(&self.silent).get(node).is_some_and(|since| since.elapsed() < REST)
     }
 
     /// The answer of a node; one that gave none is not asked again for a while.
@@ -83,7 +101,9 @@ impl ClusterImages {
             debug!(node = %member.id, failure = failure.message, "a node was asked for an image in vain");
             lock(&self.silent).insert(member.id, Instant::now());
         };
-        result.map(Response::into_inner).map_err(unanswered).ok()
+        let answer = result.map(Response::into_inner).map_err(unanswered).ok()?;
+        lock(&self.silent).remove(&member.id);
+        Some(answer)
     }
 
     /// Those who have a blob, the fastest first.
@@ -168,6 +188,18 @@ impl ClusterImages {
         candidates::rank(&own.node_id().to_string(), &mut rest, |member| member.id);
         for batch in rest.chunks(PEER_FAN_OUT) {
             if let Some(found) = self.ask_for_image(batch.to_vec(), &wanted).await {
+                return Some(found);
+            }
+        }
+        // A pinned image existed, and may be on a node whose daemon is restarting. Giving up would fail a task, and pause its update.
+        for _ in 0..if name.digest.is_some() { RETRIES.0 } else { 0 } {
+            let silent = self.ready().await?.1.into_iter().filter(|member| self.is_silent(&member.id)).take(PEER_FAN_OUT);
+            let silent: Vec<Member> = silent.collect();
+            if silent.is_empty() {
+                break;
+            }
+            tokio::time::sleep(RETRIES.1).await;
+            if let Some(found) = self.ask_for_image(silent, &wanted).await {
                 return Some(found);
             }
         }
