@@ -14,6 +14,7 @@ mod rconctl;
 mod readme;
 pub mod registry;
 mod secrecy;
+mod services;
 mod terminal;
 
 pub use cluster::{Cluster, IMAGE, machine_can};
@@ -24,4 +25,5 @@ pub use older::older_build;
 pub use programs::Programs;
 pub use rconctl::{Node, Rconctl};
 pub use readme::commands;
+pub use services::Task;
 pub use terminal::Terminal;

@@ -26,6 +26,13 @@ impl Programs {
         Self::of(Binaries::find().unwrap().directory())
     }
 
+    /// Those that are tested, claiming another feature level.
+    pub fn at_level(level: u32) -> Self {
+        let programs = Self::tested();
+        programs.change_level(|_| level);
+        programs
+    }
+
     /// A host that runs them.
     pub fn host(&self) -> HostOptions {
         HostOptions { programs: Some(self.0.path().to_owned()), ..HostOptions::default() }
@@ -43,17 +50,7 @@ impl Programs {
     /// Upgrades a host to tomorrow's build, in which the cluster can do more: today's with another number.
     pub fn upgrade_to_next_level(&self, cluster: &Cluster, host: &str) {
         self.install(Binaries::find().unwrap().directory());
-        let path = self.0.path().join("rcond");
-        let mut program = fs::read(&path).unwrap();
-        let level = regex::bytes::Regex::new(LEVEL).unwrap();
-        let place = level.captures(&program).expect("rcond has its feature level as text").get(1).unwrap().range();
-        let digits = &mut program[place];
-        let next = std::str::from_utf8(digits).unwrap().parse::<u32>().unwrap() + 1;
-        digits.copy_from_slice(format!("{next:03}").as_bytes());
-        let new = self.0.path().join("rcond.new");
-        fs::write(&new, program).unwrap();
-        fs::set_permissions(&new, fs::metadata(&path).unwrap().permissions()).unwrap();
-        fs::rename(&new, &path).unwrap();
+        self.change_level(|level| level + 1);
         cluster.lab.kill(host, None).unwrap();
         cluster.lab.start(host).unwrap();
     }
@@ -63,5 +60,19 @@ impl Programs {
         self.install(Binaries::find().unwrap().directory());
         cluster.lab.kill(host, None).unwrap();
         cluster.lab.start(host).unwrap();
+    }
+
+    fn change_level(&self, change: impl FnOnce(u32) -> u32) {
+        let path = self.0.path().join("rcond");
+        let mut program = fs::read(&path).unwrap();
+        let level = regex::bytes::Regex::new(LEVEL).unwrap();
+        let place = level.captures(&program).expect("rcond has its feature level as text").get(1).unwrap().range();
+        let digits = &mut program[place];
+        let next = change(std::str::from_utf8(digits).unwrap().parse().unwrap());
+        digits.copy_from_slice(format!("{next:03}").as_bytes());
+        let new = self.0.path().join("rcond.new");
+        fs::write(&new, program).unwrap();
+        fs::set_permissions(&new, fs::metadata(&path).unwrap().permissions()).unwrap();
+        fs::rename(&new, &path).unwrap();
     }
 }

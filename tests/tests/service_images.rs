@@ -1,0 +1,109 @@
+//! How the image of a service reaches its nodes: from peers, or from a registry.
+
+use std::fs;
+
+use rcon_lab::{Daemon, HostOptions};
+use rcon_tests::{
+    Cluster, IMAGE, machine_can,
+    registry::{Layout, Registry, Security},
+};
+
+use crate::services::{SERVER, nodes};
+
+#[test]
+fn replicas_spread_over_three_hosts_without_a_registry_and_keep_their_image_when_its_tag_moves() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(3);
+    cluster.import_image("h2");
+    let h1 = cluster.rconctl("h1");
+    h1.line(&format!("service create -d --name web --replicas 0 {SERVER}")).unwrap();
+    fs::write(cluster.lab.directory().join("rootfs/www/index.html"), "another page\n").unwrap();
+    cluster.import_image("h2");
+
+    h1.line("service scale -d web=6").unwrap();
+    let tasks = h1.wait_for_tasks("web", 6);
+    assert_eq!(nodes(&tasks), ["h1", "h1", "h2", "h2", "h3", "h3"]);
+    for task in &tasks {
+        assert!(task.image.starts_with("busybox:latest@sha256:"), "{task:?}");
+        assert_eq!(h1.run(&["service", "exec", &task.name, "cat", "/www/index.html"]).unwrap(), "a page");
+    }
+    let events = cluster.rconctl("h3").line("events --since 10m --until 0s --filter event=pull").unwrap();
+    assert_eq!(events.lines().count(), 1, "two tasks share one transfer: {events}");
+}
+
+#[test]
+fn a_missing_image_shows_on_the_task_until_a_node_has_it() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    let (h1, image) = (cluster.rconctl("h1"), "127.0.0.1:1/late");
+    let flags = ["--name", "late", "--constraint", "node.hostname==h1", "--restart-delay", "500ms"];
+    let created = h1.finish(&[&["service", "create", "-d"], &flags[..], &[image, "sleep", "1000"]].concat()).unwrap();
+    assert!(created.status.success() && created.stderr.contains("not pinned"), "{created:?}");
+    let task = h1.wait_for_task_error("late", "no node has image `127.0.0.1:1/late:latest`");
+    assert_eq!(task.state, "Rejected");
+
+    cluster.import_image("h2");
+    cluster.rconctl("h2").run(&["tag", IMAGE, image]).unwrap();
+    h1.wait_for_tasks("late", 1);
+}
+
+/// Pushes an index for arm64 and amd64 under `name`, with the registry's account.
+fn push_index(cluster: &Cluster, name: &str) {
+    let (layout, storage) = (Layout::make(&cluster.lab), cluster.lab.directory().join("buildah"));
+    let buildah = format!("buildah --storage-driver vfs --root {0}/root --runroot {0}/run manifest", storage.display());
+    let script = format!(
+        "{buildah} create both
+         {buildah} add --os linux --arch arm64 both {image}
+         {buildah} add --os linux --arch amd64 both {changed}
+         {buildah} push --all --tls-verify=false --creds {user}:{password} both docker://{name}",
+        image = layout.image("base"),
+        changed = layout.image("changed"),
+        user = Registry::USER,
+        password = Registry::PASSWORD,
+    );
+    cluster.lab.run("h1", &["sh", "-ec", &script]).unwrap().success().unwrap();
+}
+
+#[test]
+fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let config = directory.path().join("rcond.toml");
+    fs::write(&config, "insecure_registries = [\"10.99.0.0/16\"]\n").unwrap();
+    let daemon = Daemon::Rcond { arguments: vec!["--config".to_owned(), config.display().to_string()] };
+    let cluster = Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }; 2]);
+    cluster.init();
+    cluster.join("h2", "worker");
+    let registry = Registry::start(&cluster.lab, "h1", "10.99.0.11:5000", Security::Password);
+    let (h1, name) = (cluster.rconctl("h1"), format!("{}/private:1", registry.address));
+    push_index(&cluster, &name);
+    let logged_in = |line: &str| {
+        let line = format!("DOCKER_CONFIG={} rconctl {line}", directory.path().display());
+        cluster.lab.run("h1", &["sh", "-c", &line]).unwrap().success().unwrap()
+    };
+    logged_in(&format!("login -u {} -p {} {}", Registry::USER, Registry::PASSWORD, registry.address));
+
+    logged_in(&format!(
+        "service create -d --name app --mode global --constraint node.hostname==h2 --restart-delay 500ms {name} sleep 1000"
+    ));
+    h1.wait_for_task_error("app", "access is denied");
+    logged_in("service update -d --with-registry-auth app");
+    let image = h1.wait_for_tasks("app", 1).remove(0).image;
+    assert!(image.starts_with(&format!("{name}@sha256:")), "{image}");
+    let spec = h1.object(&["service", "inspect", "app"]).unwrap()["Spec"].to_string();
+    assert!(spec.contains("arm64") && spec.contains("amd64") && !spec.contains(&format!("\"{}\"", Registry::PASSWORD)), "{spec}");
+
+    // The pinned digest is that of the index, which h1 can only get from h2 now.
+    drop(registry);
+    h1.line("service update -d --constraint-rm node.hostname==h2 app").unwrap();
+    assert_eq!(nodes(&h1.wait_for_tasks("app", 2)), ["h1", "h2"]);
+    let created = h1.finish(&["service", "create", "-d", "--name", "second", "--replicas", "0", &name]).unwrap();
+    assert!(created.stderr.contains("using the cluster's copy"), "{created:?}");
+    assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} second").unwrap(), image);
+}
