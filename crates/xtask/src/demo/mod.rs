@@ -8,6 +8,7 @@ mod containers;
 mod machines;
 mod network;
 mod proof;
+mod services;
 mod story;
 mod teller;
 mod trouble;
@@ -63,11 +64,13 @@ struct Cast {
     slowness: u32,
     /// Told of these hosts alone, once there is an encrypted network.
     more: &'static [Step],
+    /// The last chapter, which emulated machines are too slow for.
+    services: &'static [Step],
 }
 
 impl Cast {
     /// The chapters, in order.
-    fn chapters(&self) -> [&'static [Step]; 8] {
+    fn chapters(&self) -> [&'static [Step]; 9] {
         [
             cluster::FIRST_MANAGER,
             cluster::THREE_MANAGERS,
@@ -77,6 +80,7 @@ impl Cast {
             proof::NOTHING_IN_CLEAR,
             trouble::LEADER,
             trouble::POWER,
+            self.services,
         ]
     }
 }
@@ -84,7 +88,7 @@ impl Cast {
 /// Tells the story; the exit status is 0 only if each step held.
 pub fn run(arguments: &DemoArgs) -> anyhow::Result<ExitCode> {
     let hosts = LabOptions::new(LabName::new(&arguments.id)?, HOSTS);
-    tell_with(Cast { hosts, slowness: 1, more: &[] }, &arguments.manner)
+    tell_with(Cast { hosts, slowness: 1, more: &[], services: services::chapter() }, &arguments.manner)
 }
 
 fn tell_with(mut cast: Cast, manner: &Manner) -> anyhow::Result<ExitCode> {
