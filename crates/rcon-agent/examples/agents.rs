@@ -1,16 +1,23 @@
 //! Agents without hosts: each joins with a token, has an identity and a session of its own, beats, and follows its assignments at once, since
 //! it has no kernel to bring up to them. To managers they are workers like any other. The bench `attach` puts them beside real ones.
+//! They report each task in its desired state without running it, for the bench `services.scheduling`.
 //!
 //! `agents TOKEN MANAGER ADDRESS COUNT NETWORK…`: they are at ADDRESS and the addresses after it, each has an endpoint on the first network,
 //! and on one of the others by turns. A line is printed when all of them know their assignments; they end with the program's input.
 
 use std::{env::args, error::Error, io::Read, net::Ipv4Addr, path::Path, sync::Arc, time::Duration};
 
-use rcon_agent::{LocalManager, host::Facts, ledger::Ledger, link::ManagerLink, session::Session};
+use rcon_agent::{
+    LocalManager,
+    host::Facts,
+    ledger::Ledger,
+    link::ManagerLink,
+    session::{Session, reports::Statuses},
+};
 use rcon_identity::{CertificateChain, Identity, JoinToken, Membership, NodeKey, RootBundle, WireGuardKey};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{Channel, connect_joining, status_to_failure, tonic::Request, v1::certificate_authority_client::CertificateAuthorityClient};
-use rcon_types::{ContainerId, EndpointId, Mtu, Revision};
+use rcon_types::{ContainerId, EndpointId, Mtu, Revision, TaskId};
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -53,6 +60,17 @@ async fn join(cluster: &Cluster, description: v1::NodeDescription) -> Outcome<Ar
     Ok(Arc::new(Identity::new(Membership { key, certificate, roots })?))
 }
 
+/// The status of an unfinished task on a node that starts and stops tasks in no time.
+fn simulated_status(task: &v1::Task) -> Option<(TaskId, v1::TaskStatus)> {
+    let state = match task.desired_state() {
+        _ if !task.is_active() => return None,
+        _ if task.withdrawn_revision != 0 => v1::TaskState::Running,
+        v1::TaskState::Remove => v1::TaskState::Shutdown,
+        desired => desired,
+    };
+    Some((TaskId::from_slice(&task.id).ok()?, v1::TaskStatus { state: state.into(), ..Default::default() }))
+}
+
 /// Has a node join and keep its session; returns when it has its endpoints and knows of them.
 async fn begin(cluster: Arc<Cluster>, directory: Arc<Path>, number: usize, address: Ipv4Addr) -> Outcome<()> {
     let facts = Facts { hostname: format!("agent{number}"), ..Facts::read()? };
@@ -62,21 +80,23 @@ async fn begin(cluster: Arc<Cluster>, directory: Arc<Path>, number: usize, addre
     let ledger = Arc::new(Ledger::open(directory.join(number.to_string()))?);
     let link = Arc::new(ManagerLink::new(identity, ledger.clone(), Arc::new(Worker), vec![cluster.manager.clone()]));
     let applied = watch::Sender::new(Revision(0));
+    let statuses = watch::Sender::new(Statuses::new());
     let session = Session {
         link: link.clone(),
         ledger: ledger.clone(),
         applied: applied.subscribe(),
         description: watch::Sender::new(description).subscribe(),
         removed: watch::Sender::new(false),
-        statuses: watch::Sender::default().subscribe(),
+        statuses: statuses.subscribe(),
         translated: Default::default(),
     };
     tokio::spawn(session.run(CancellationToken::new()));
     let mut sets = ledger.watch();
     tokio::spawn(async move {
         while sets.changed().await.is_ok() {
-            let revision = Revision(sets.borrow_and_update().revision);
-            applied.send_replace(revision);
+            let set = sets.borrow_and_update().clone();
+            applied.send_replace(Revision(set.revision));
+            statuses.send_replace(set.tasks.iter().filter_map(simulated_status).collect());
         }
     });
 

@@ -33,6 +33,7 @@ const CROWDED: Network = Network("crowd", 78);
 const ADDRESSES: usize = 200;
 /// Nodes without hosts, and the first of their addresses on the fabric.
 const AGENTS: usize = 100;
+const AGENTS_HOST: &str = "h4";
 const FIRST_AGENT: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 100);
 /// Networks that ten of them share with each other alone.
 const CREWS: usize = 10;
@@ -87,25 +88,31 @@ impl Network {
 }
 
 /// The nodes without hosts; they go when this is dropped.
-struct Agents(Child);
+pub struct Agents(Child);
 
 impl Agents {
     /// Returns when all of them have joined, are on their networks and follow their assignments.
     fn start(site: &Site) -> anyhow::Result<Self> {
-        let program = Binaries::find()?.program("agents");
-        ensure!(program.is_file(), "`{}` is not built; `./dev bench` does that", program.display());
-        let place = "h4";
         let add =
             |number: u32| format!("ip address add {}/24 dev {}", Ipv4Addr::from_bits(FIRST_AGENT.to_bits() + number), network::INTERFACE);
         let script: Vec<String> = (0..AGENTS as u32).map(add).collect();
-        site.lab.run(place, &["sh", "-ec", &script.join("\n")])?.success()?;
+        site.lab.run(AGENTS_HOST, &["sh", "-ec", &script.join("\n")])?.success()?;
         let crews: Vec<String> = (0..CREWS).map(|number| format!("crew{number}")).collect();
         for crew in &crews {
             site.run("h1", &["network", "create", "--driver", "overlay", "--attachable", crew])?;
         }
+        Self::spawn(site, FIRST_AGENT, AGENTS, &[vec![CROWDED.0.to_owned()], crews].concat())
+    }
+
+    /// Starts `count` nodes on h4 that advertise `first` and the addresses after it, and returns when all have joined.
+    pub fn spawn(site: &Site, first: Ipv4Addr, count: usize, networks: &[String]) -> anyhow::Result<Self> {
+        let program = Binaries::find()?.program("agents");
+        ensure!(program.is_file(), "`{}` is not built; `./dev bench` does that", program.display());
         let token = site.run("h1", &["swarm", "join-token", "--quiet", "worker"])?;
-        let mut command = site.lab.command(place, &program.display().to_string())?;
-        command.args([&token, "10.99.0.11:2377", &FIRST_AGENT.to_string(), &AGENTS.to_string(), CROWDED.0]).args(&crews);
+        let mut command = site.lab.command(AGENTS_HOST, "sh")?;
+        // Each node has connections of its own.
+        command.args(["-c", "ulimit -n $(ulimit -Hn) && exec \"$0\" \"$@\""]).arg(&program);
+        command.args([&token, "10.99.0.11:2377", &first.to_string(), &count.to_string()]).args(networks);
         let mut agents = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("could not start the agents")?);
         let output = agents.0.stdout.take().context("the agents have no output")?;
         let mut line = String::new();
@@ -115,7 +122,7 @@ impl Agents {
     }
 
     /// Fails where they are gone: then nothing was measured.
-    fn check(&mut self) -> anyhow::Result<()> {
+    pub fn check(&mut self) -> anyhow::Result<()> {
         match self.0.try_wait()? {
             Some(status) => anyhow::bail!("the agents ended: {status}"),
             None => Ok(()),

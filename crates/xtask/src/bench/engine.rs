@@ -106,6 +106,11 @@ impl Engine {
     /// A container that does nothing, with these flags, and where it is on its first network.
     pub fn container(&self, site: &Site, name: &str, flags: &str) -> anyhow::Result<Endpoint> {
         self.run(site, &format!("run -d --name {name} {flags} {}", idler()))?;
+        self.endpoint(site, name)
+    }
+
+    /// Where a running container is on its first network.
+    pub fn endpoint(&self, site: &Site, name: &str) -> anyhow::Result<Endpoint> {
         let format = "{{.State.Pid}} {{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}";
         let told = self.run(site, &format!("inspect --format '{format}' {name}"))?;
         let (pid, addresses) = told.split_once(' ').with_context(|| format!("`{told}` is no place"))?;

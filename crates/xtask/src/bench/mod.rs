@@ -21,6 +21,7 @@ mod probe;
 mod raft;
 mod report;
 mod revoke;
+mod services;
 mod site;
 mod start;
 
@@ -85,19 +86,29 @@ const BENCHES: &[Bench] = &[
     Bench { name: "idle", run: idle::run },
     Bench { name: "images", run: images::run },
     Bench { name: "hostnet", run: hostnet::run },
+    Bench { name: "services.lifecycle", run: services::lifecycle },
+    Bench { name: "services.balancing", run: services::balancing },
+    Bench { name: "services.scheduling", run: services::scheduling },
 ];
+
+impl Bench {
+    /// Whether a name means this bench: its own, or the part of that before a dot.
+    fn is_called(&self, name: &str) -> bool {
+        self.name == name || self.name.split('.').next() == Some(name)
+    }
+}
 
 /// Runs the benches that were named.
 pub fn run(arguments: &BenchArgs) -> anyhow::Result<ExitCode> {
     let known: Vec<&str> = BENCHES.iter().map(|bench| bench.name).collect();
     for name in &arguments.name {
-        ensure!(known.contains(&name.as_str()), "there is no bench `{name}`; there are: {}", known.join(", "));
+        ensure!(BENCHES.iter().any(|bench| bench.is_called(name)), "there is no bench `{name}`; there are: {}", known.join(", "));
     }
     rcon_lab::wait::stop_on_signals()?;
     let effort = if arguments.short { Effort::Short } else { Effort::Full };
     let mut rows = Vec::new();
     let mut failed = false;
-    for bench in BENCHES.iter().filter(|bench| arguments.name.is_empty() || arguments.name.iter().any(|name| name == bench.name)) {
+    for bench in BENCHES.iter().filter(|bench| arguments.name.is_empty() || arguments.name.iter().any(|name| bench.is_called(name))) {
         eprintln!("== bench {}", bench.name);
         match (bench.run)(effort) {
             Ok(measured) => {

@@ -61,6 +61,11 @@ impl Site {
         Self::up(vec![HostOptions::default(), Another::Bare.options(), Another::Bare.options()], 0)
     }
 
+    /// That many hosts without a daemon, for another engine.
+    pub fn bare(count: usize) -> anyhow::Result<Self> {
+        Self::up(vec![Another::Bare.options(); count], 0)
+    }
+
     /// A cluster of that many managers, all of them ready.
     pub fn managers(count: usize) -> anyhow::Result<Self> {
         Self::managers_and(count, &[])
