@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::{container, event, image, network, node, prune};
+use rcon_compat::{container, event, image, network, node, prune, service};
 use rcon_proto::v1;
 
 fuzz_target!(|input: (&str, &str, u64)| {
@@ -15,6 +15,9 @@ fuzz_target!(|input: (&str, &str, u64)| {
     let _ = network::Filter::parse(&filters).map(|filter| filter.fits(&v1::HostNetwork { name: name.into(), ..Default::default() }));
     let _ = event::Filter::parse(&filters).map(|filter| filter.fits(&v1::HostEvent { action: name.into(), ..Default::default() }));
     let _ = node::Filter::parse(&filters);
+    let one = v1::TaskView { task: Some(v1::Task::default()), service_name: name.into(), ..Default::default() };
+    let _ = service::TaskFilter::parse(&filters).map(|filter| filter.matches(&one));
+    let _ = service::ServiceFilter::parse(&filters);
     if let Ok(request) = prune::networks(&filters, now_ms) {
         // 0 would select everything.
         assert_eq!(request.until_ms != 0, filters.iter().any(|filter| filter.starts_with("until=")));

@@ -50,3 +50,16 @@ pub fn age_text(ms: u64, now_ms: u64) -> String {
 pub fn map_json(map: &std::collections::BTreeMap<String, String>) -> Value {
     Value::Object(map.iter().map(|(k, v)| (k.clone(), Value::String(v.clone()))).collect())
 }
+
+/// Text with its control characters escaped, so that it can neither steer a terminal nor break a table.
+pub fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}

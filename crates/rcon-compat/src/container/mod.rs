@@ -7,4 +7,5 @@ pub mod ports;
 mod view;
 
 pub use filter::{Filter, Selection};
+pub(crate) use health::check_object;
 pub use view::{is_up, object, row};

@@ -4,4 +4,5 @@ mod filter;
 mod view;
 
 pub use filter::Filter;
+pub(crate) use view::capitalised;
 pub use view::{object, pretty, row};

@@ -1,10 +1,13 @@
 //! A node as it is printed.
 
-use rcon_proto::{convert, v1};
-use rcon_types::id::NodeKind;
+use rcon_proto::{convert, services::SERVICES_LEVEL, v1};
+use rcon_types::{ByteSize, id::NodeKind};
 use serde_json::{Value, json};
 
-use crate::text::{id_text, ip_text, map_json, shorten, time_text};
+use crate::{
+    service,
+    text::{id_text, ip_text, map_json, printable, shorten, time_text},
+};
 
 fn rank_text(rank: i32) -> &'static str {
     match v1::ManagerRank::try_from(rank) {
@@ -16,7 +19,7 @@ fn rank_text(rank: i32) -> &'static str {
     }
 }
 
-fn capitalised(word: &str) -> String {
+pub(crate) fn capitalised(word: &str) -> String {
     let mut letters = word.chars();
     letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
 }
@@ -44,6 +47,9 @@ pub fn object(view: &v1::NodeView) -> Value {
     let node = view.node.clone().unwrap_or_default();
     let description = node.description.unwrap_or_default();
     let address = if node.control_address_override.is_empty() { &description.control_address } else { &node.control_address_override };
+    let drivers = [("Log", &description.log_drivers), ("Volume", &description.volume_drivers)];
+    let plugins: Value =
+        drivers.iter().flat_map(|(kind, names)| names.iter().map(move |name| json!({"Type": kind, "Name": name}))).collect();
     json!({
         "ID": id_text::<NodeKind>(&node.id),
         "Version": {"Index": node.version},
@@ -56,7 +62,9 @@ pub fn object(view: &v1::NodeView) -> Value {
         "Description": {
             "Hostname": description.hostname,
             "Platform": {"Architecture": description.architecture, "OS": "linux"},
-            "Engine": {"EngineVersion": description.engine_version},
+            "Resources": service::resources(&description.resources.clone().unwrap_or_default()),
+            "Engine": {"EngineVersion": description.engine_version, "Labels": description.engine_labels, "Plugins": plugins},
+            "SupportsTasks": description.feature_level >= SERVICES_LEVEL,
             "Architecture": description.architecture,
             "Kernel": description.kernel,
             "EngineVersion": description.engine_version,
@@ -126,7 +134,27 @@ pub fn pretty(view: &v1::NodeView) -> String {
         format!(" Kernel:\t\t{}", text("/Description/Kernel")),
         format!("Engine Version:\t\t{}", text("/Description/EngineVersion")),
     ]);
+    lines.extend(view.node.iter().filter_map(|node| node.description.as_ref()).flat_map(scheduling_lines));
     lines.join("\n")
+}
+
+/// What the scheduler knows of a node.
+fn scheduling_lines(description: &v1::NodeDescription) -> Vec<String> {
+    if description.feature_level < SERVICES_LEVEL {
+        return vec!["Tasks:\t\t\tNot supported: upgrade rcond on this node".to_owned()];
+    }
+    let mut lines = Vec::new();
+    if !description.engine_labels.is_empty() {
+        lines.push("Engine Labels:".to_owned());
+        lines.extend(description.engine_labels.iter().map(|(key, value)| printable(&format!(" - {key}={value}"))));
+    }
+    if let Some(resources) = &description.resources {
+        lines.push("Resources:".to_owned());
+        lines.push(format!(" CPUs:\t\t\t{}", resources.nano_cpus as f64 / 1e9));
+        lines.push(format!(" Memory:\t\t{}", ByteSize(resources.memory_bytes)));
+        lines.extend(resources.generic.iter().map(|(kind, count)| format!(" {}:\t\t\t{count}", printable(kind))));
+    }
+    lines
 }
 
 #[cfg(test)]
@@ -153,5 +181,20 @@ mod tests {
         assert!(expected.iter().all(|part| text.contains(part)), "{text}");
         let worker = v1::NodeView { node: Some(v1::Node { manager: None, ..node }), ..Default::default() };
         assert!(!pretty(&worker).contains("Manager Status"));
+    }
+
+    #[test]
+    fn a_node_shows_its_resources_or_that_it_is_too_old_for_tasks() {
+        let view = |feature_level| {
+            let resources = v1::Resources { nano_cpus: 2_000_000_000, memory_bytes: 1 << 30, generic: [("gpu".to_owned(), 4)].into() };
+            let engine_labels = [("rack".to_owned(), "7".to_owned())].into();
+            let description = v1::NodeDescription { feature_level, resources: Some(resources), engine_labels, ..Default::default() };
+            v1::NodeView { node: Some(v1::Node { description: Some(description), ..Default::default() }), ..Default::default() }
+        };
+        let (new, old) = (view(SERVICES_LEVEL), view(SERVICES_LEVEL - 1));
+        assert!(pretty(&new).ends_with(" - rack=7\nResources:\n CPUs:\t\t\t2\n Memory:\t\t1GiB\n gpu:\t\t\t4"), "{}", pretty(&new));
+        assert_eq!(object(&new)["Description"]["Resources"]["NanoCPUs"], 2_000_000_000);
+        assert!(pretty(&old).ends_with("upgrade rcond on this node"));
+        assert_eq!(object(&old)["Description"]["SupportsTasks"], false);
     }
 }

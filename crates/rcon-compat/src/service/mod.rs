@@ -1,6 +1,19 @@
-//! Services and tasks: inspect documents, the rows of `service ls` and `service ps`, and their filters.
+//! Services and tasks: inspect documents, the rows of `service ls` and `service ps`, their filters, and the syntax of ports and mounts.
 
+mod container_spec;
+mod document;
 mod filter;
+pub mod mounts;
+pub mod ports;
+mod pretty;
+mod rows;
+mod spec;
+#[cfg(test)]
+mod tests;
 pub mod words;
 
+pub use document::{service_object, task_object};
 pub use filter::{ServiceFilter, TaskFilter};
+pub use pretty::pretty;
+pub use rows::{service_row, task_row};
+pub(crate) use spec::resources;

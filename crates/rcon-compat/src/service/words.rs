@@ -1,6 +1,6 @@
 //! Docker's names for the modes and states of services and tasks.
 
-use rcon_proto::v1::{ServiceMode, TaskState};
+use rcon_proto::v1::{EndpointMode, FailureAction, PublishMode, RestartCondition, ServiceMode, TaskState, UpdateOrder, UpdateState};
 
 /// A mode as `--mode` and `--filter mode=` name it.
 #[must_use]
@@ -31,5 +31,78 @@ pub const fn task_state(state: TaskState) -> &'static str {
         TaskState::Rejected => "rejected",
         TaskState::Remove => "remove",
         TaskState::Orphaned => "orphaned",
+    }
+}
+
+/// The value of `--restart-condition`.
+#[must_use]
+pub const fn restart_condition(condition: RestartCondition) -> &'static str {
+    match condition {
+        RestartCondition::Any => "any",
+        RestartCondition::OnFailure => "on-failure",
+        RestartCondition::None => "none",
+    }
+}
+
+/// The value of `--update-order`.
+#[must_use]
+pub const fn update_order(order: UpdateOrder) -> &'static str {
+    match order {
+        UpdateOrder::StopFirst => "stop-first",
+        UpdateOrder::StartFirst => "start-first",
+    }
+}
+
+/// The value of `--update-failure-action`.
+#[must_use]
+pub const fn failure_action(action: FailureAction) -> &'static str {
+    match action {
+        FailureAction::Pause => "pause",
+        FailureAction::Continue => "continue",
+        FailureAction::Rollback => "rollback",
+    }
+}
+
+/// The value of `--endpoint-mode`.
+#[must_use]
+pub const fn endpoint_mode(mode: EndpointMode) -> &'static str {
+    match mode {
+        EndpointMode::Vip => "vip",
+        EndpointMode::Dnsrr => "dnsrr",
+    }
+}
+
+/// The value of `mode=` in `--publish`.
+#[must_use]
+pub const fn publish_mode(mode: PublishMode) -> &'static str {
+    match mode {
+        PublishMode::Ingress => "ingress",
+        PublishMode::Host => "host",
+    }
+}
+
+/// `UpdateStatus.State` of the inspect document.
+#[must_use]
+pub const fn update_state(state: UpdateState) -> &'static str {
+    match state {
+        UpdateState::Unspecified => "",
+        UpdateState::Updating => "updating",
+        UpdateState::Paused => "paused",
+        UpdateState::Completed => "completed",
+        UpdateState::RollbackStarted => "rollback_started",
+        UpdateState::RollbackPaused => "rollback_paused",
+        UpdateState::RollbackCompleted => "rollback_completed",
+    }
+}
+
+/// A duration as Go prints it: `500ms`, `1.5s`, `1m30s`, `2h0m0s`.
+#[must_use]
+pub fn duration(ms: u64) -> String {
+    let seconds = (ms % 60_000) as f64 / 1000.0;
+    match (ms / 3_600_000, ms / 60_000 % 60) {
+        _ if (1..1000).contains(&ms) => format!("{ms}ms"),
+        (0, 0) => format!("{seconds}s"),
+        (0, minutes) => format!("{minutes}m{seconds}s"),
+        (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
     }
 }
