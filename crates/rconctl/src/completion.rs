@@ -17,7 +17,7 @@ use crate::{
     grammar, listing,
     output::print,
     report::{Outcome, Report, invalid, local},
-    verb::kind::Kind,
+    verb::{kind::Kind, service},
 };
 
 /// Who presses the tabulator waits no longer for names.
@@ -64,8 +64,9 @@ fn kinds_of(argument: &str) -> &'static [Kind] {
         "container" | "containers" | "volumes_from" => &[Kind::Container],
         "image" | "images" | "references" => &[Kind::Image],
         "volume" | "volumes" => &[Kind::Volume],
-        "network" | "networks" => &[Kind::Network],
+        "network" | "networks" | "network_add" | "network_rm" => &[Kind::Network],
         "node" | "nodes" => &[Kind::Node],
+        "service" | "services" => &[Kind::Service],
         "names" => Kind::value_variants(),
         _ => &[],
     }
@@ -119,5 +120,10 @@ async fn names_of(kind: Kind, agent: &Agent) -> Result<Vec<String>, Report> {
             let listed = listing::nodes(agent, v1::StreamNodesRequest { stale: true, filters: Vec::new() }).await?;
             listed.into_iter().filter_map(|view| Some(view.node?.description?.hostname)).collect()
         }
+        Kind::Service => {
+            let listed = service::client::list(agent, Vec::new()).await?;
+            listed.into_iter().filter_map(|view| Some(view.service?.spec?.name)).collect()
+        }
+        Kind::Task => Vec::new(),
     })
 }

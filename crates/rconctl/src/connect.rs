@@ -5,13 +5,15 @@ use std::{future::Future, path::Path};
 use crate::report::{Report, invalid};
 use rcon_rpc::{
     Channel,
-    tonic::{Response, Status},
+    tonic::{Request, Response, Status},
     v1::{
         containers_client::ContainersClient, control_client::ControlClient, disk_usage_client::DiskUsageClient,
         doctor_client::DoctorClient, files_client::FilesClient, host_networks_client::HostNetworksClient, images_client::ImagesClient,
-        networks_client::NetworksClient, swarm_client::SwarmClient, system_client::SystemClient, volumes_client::VolumesClient,
+        networks_client::NetworksClient, services_client::ServicesClient, swarm_client::SwarmClient, system_client::SystemClient,
+        volumes_client::VolumesClient,
     },
 };
+use rcon_types::NodeId;
 
 /// The agent of a host.
 pub struct Agent {
@@ -39,6 +41,10 @@ impl Agent {
     /// The cluster, where the agent's host is a manager.
     pub fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(self.channel.clone())
+    }
+    /// Services and tasks, where the agent's host is a manager.
+    pub fn services(&self) -> ServicesClient<Channel> {
+        ServicesClient::new(self.channel.clone())
     }
     /// Images of the host.
     pub fn images(&self) -> ImagesClient<Channel> {
@@ -77,4 +83,13 @@ impl Agent {
 /// Waits for an answer and unwraps it.
 pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Report> {
     Ok(call.await?.into_inner())
+}
+
+/// A request to `Containers` that a manager forwards to `node`, if there is one.
+pub fn request_to<T>(node: Option<NodeId>, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    if let Some(node) = node {
+        request.metadata_mut().insert("rcon-node", node.to_string().parse().expect("an id has only letters and digits"));
+    }
+    request
 }

@@ -49,6 +49,9 @@ enum Command {
     /// The hosts of the cluster
     #[command(subcommand)]
     Node(verb::node::Node),
+    /// Applications that the cluster keeps running
+    #[command(subcommand)]
+    Service(Box<verb::service::Service>),
     /// Networks
     #[command(subcommand)]
     Network(verb::network::Network),
@@ -117,6 +120,7 @@ async fn dispatch(cli: Cli) -> report::Outcome {
     match cli.command {
         Command::Swarm(verb) => verb.run(&agent).await,
         Command::Node(verb) => verb.run(&agent).await,
+        Command::Service(verb) => Box::pin(verb.run(&agent)).await,
         Command::Network(verb) => verb.run(&agent).await,
         Command::Volume(verb) => verb.run(&agent).await,
         Command::Image(verb) => verb.run(&agent).await,

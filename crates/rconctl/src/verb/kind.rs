@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use rcon_types::{Failure, FailureKind};
 use serde_json::Value;
 
-use super::{container, image, network, node, volume};
+use super::{container, image, network, node, service, volume};
 use crate::{connect::Agent, report::Report};
 
 /// A kind of things that have names, in the order in which a bare name is looked up.
@@ -20,6 +20,10 @@ pub enum Kind {
     Network,
     /// A node of the cluster
     Node,
+    /// A service of the cluster
+    Service,
+    /// A task of a service
+    Task,
 }
 
 impl Kind {
@@ -31,6 +35,8 @@ impl Kind {
             Self::Volume => volume::inspect::object(name, agent).await,
             Self::Network => network::inspect::object(name, agent).await,
             Self::Node => node::inspect::object(name, agent).await,
+            Self::Service => service::inspect::object(name, agent).await,
+            Self::Task => service::inspect::task_object(name, agent).await,
         }
     }
 
@@ -38,8 +44,8 @@ impl Kind {
     pub async fn any(name: String, agent: &Agent) -> Result<Value, Report> {
         for kind in Self::value_variants() {
             match kind.object(name.clone(), agent).await {
-                // Only managers know nodes; a host without a cluster has none.
-                Err(report) if report.kind() == FailureKind::NotFound || *kind == Self::Node => {}
+                // Only managers know nodes, services and tasks; a host without a cluster has none.
+                Err(report) if report.kind() == FailureKind::NotFound || matches!(kind, Self::Node | Self::Service | Self::Task) => {}
                 found => return found,
             }
         }

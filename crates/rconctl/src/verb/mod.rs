@@ -8,6 +8,7 @@ pub mod kind;
 pub mod login;
 pub mod network;
 pub mod node;
+pub mod service;
 pub mod swarm;
 pub mod system;
 pub mod volume;

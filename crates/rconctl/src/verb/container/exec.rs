@@ -2,6 +2,7 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
+use rcon_types::NodeId;
 
 use super::{
     spec::{variables, variables_in},
@@ -15,6 +16,18 @@ use crate::{
 /// Example: rconctl exec -it web sh
 #[derive(Debug, ClapArgs)]
 pub struct Args {
+    #[command(flatten)]
+    flags: ExecFlags,
+    /// Name or id of the container
+    container: String,
+    /// Command and its arguments
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+}
+
+/// The flags of `exec` and `service exec`.
+#[derive(Debug, ClapArgs)]
+pub struct ExecFlags {
     /// Leave the command running and return at once
     #[arg(short, long)]
     detach: bool,
@@ -41,25 +54,21 @@ pub struct Args {
     workdir: String,
     #[command(flatten)]
     terminal: TerminalFlags,
-    /// Name or id of the container
-    container: String,
-    /// Command and its arguments
-    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-    command: Vec<String>,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    take_part(args, agent).await.map_err(Report::of_run)
+    take_part(args.flags, args.container, args.command, None, agent).await.map_err(Report::of_run)
 }
 
-async fn take_part(args: Args, agent: &Agent) -> Outcome {
+/// Runs a command in a container of `node`, or of this host.
+pub async fn take_part(args: ExecFlags, container: String, command: Vec<String>, node: Option<NodeId>, agent: &Agent) -> Outcome {
     let part = Part::new(&args.terminal, args.interactive && !args.detach, args.tty)?;
     let mut env = variables_in(&args.env_file)?;
     env.extend(variables(&args.env));
     let head = v1::ExecHead {
-        container: args.container,
-        command: args.command,
+        container,
+        command,
         env,
         user: args.user,
         workdir: args.workdir,
@@ -68,7 +77,7 @@ async fn take_part(args: Args, agent: &Agent) -> Outcome {
         stdin: part.stdin,
         size: part.size(),
     };
-    let attached = stream::open(&mut agent.containers(), v1::stream_up::Up::Exec(head)).await?;
+    let attached = stream::open_on(&mut agent.containers(), node, v1::stream_up::Up::Exec(head)).await?;
     if args.detach {
         attached.leave().await?;
         return Ok(std::process::ExitCode::SUCCESS);

@@ -7,7 +7,7 @@ use rcon_proto::v1;
 use crate::report::{Report, invalid};
 
 /// How the container's health is probed. What is not given is the image's.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct HealthFlags {
     /// Command for the container's shell that succeeds while the container is healthy
     #[arg(long, value_name = "COMMAND")]

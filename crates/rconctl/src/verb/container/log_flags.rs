@@ -11,10 +11,10 @@ use crate::report::{Report, invalid};
 pub struct LogFlags {
     /// Where the output is kept: json-file (or local, which is the same here), journald or none
     #[arg(long, value_name = "DRIVER", default_value = "json-file")]
-    log_driver: String,
+    pub log_driver: String,
     /// max-size=10m, max-file=3, labels=KEY,…, env=KEY,…, tag={{.Name}}, mode=non-blocking, max-buffer-size=1m (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
-    log_opt: Vec<String>,
+    pub log_opt: Vec<String>,
 }
 
 /// How much waits for a log that is slow, unless it is said: Docker's default, bytes.

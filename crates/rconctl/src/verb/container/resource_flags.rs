@@ -64,7 +64,7 @@ impl ResourceFlags {
 }
 
 /// A decimal number of processors as billionths of one.
-fn nano_cpus(text: &str) -> Result<u64, String> {
+pub fn nano_cpus(text: &str) -> Result<u64, String> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     if text.is_empty() || text == "." || !is_number(whole) || !is_number(fraction) {

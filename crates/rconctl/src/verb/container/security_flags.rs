@@ -109,7 +109,8 @@ impl SecurityFlags {
     }
 }
 
-fn security_option(option: &str, security: &mut v1::Security) -> Result<(), Report> {
+/// Applies one `--security-opt`.
+pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), Report> {
     // A colon is how it was written of old.
     let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
     match (key, value) {
@@ -135,7 +136,7 @@ fn security_option(option: &str, security: &mut v1::Security) -> Result<(), Repo
 }
 
 /// `NAME=SOFT[:HARD]`; -1 is no limit.
-fn ulimit(text: &str) -> Result<v1::Ulimit, Report> {
+pub fn ulimit(text: &str) -> Result<v1::Ulimit, Report> {
     let refuse = || invalid(format!("--ulimit: `{text}` is not a limit such as nofile=1024:4096"));
     let (name, limits) = text.split_once('=').ok_or_else(refuse)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
@@ -144,7 +145,7 @@ fn ulimit(text: &str) -> Result<v1::Ulimit, Report> {
 }
 
 /// `HOST[:INSIDE][:rwm]`; two parts are a path and rights where the second is made of these letters.
-fn device(text: &str) -> Result<v1::DeviceMapping, Report> {
+pub fn device(text: &str) -> Result<v1::DeviceMapping, Report> {
     let is_access = |text: &str| !text.is_empty() && text.chars().all(|letter| "rwm".contains(letter));
     let parts: Vec<&str> = text.split(':').collect();
     let (host, inside, access) = match parts[..] {

@@ -221,7 +221,7 @@ pub fn pairs_in(files: &[PathBuf]) -> Result<Vec<String>, Report> {
 }
 
 /// `NAME`, `NAME:key=value,…` or `name=NAME,key=value,…`.
-fn attachment(text: &str) -> Result<v1::NetworkAttachment, Report> {
+pub fn attachment(text: &str) -> Result<v1::NetworkAttachment, Report> {
     if text.starts_with("container:") {
         return Ok(v1::NetworkAttachment { network: text.to_owned(), ..Default::default() });
     }

@@ -7,17 +7,14 @@ use rcon_proto::{
     Bytes,
     v1::{self, stream_down::Down, stream_up::Up},
 };
-use rcon_rpc::{
-    Channel,
-    tonic::{Request, Streaming},
-    v1::containers_client::ContainersClient,
-};
-use rcon_types::{Failure, FailureKind};
+use rcon_rpc::{Channel, tonic::Streaming, v1::containers_client::ContainersClient};
+use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::typing::{PIECES, feed};
 use crate::{
+    connect::request_to,
     detach_keys::{self, DetachKeys},
     report::{Report, invalid, local},
     signals::Signals,
@@ -96,11 +93,16 @@ pub struct Attached {
 
 /// Opens the streams of an attachment or an exec and waits until the agent says that they are complete.
 pub async fn open(containers: &mut ContainersClient<Channel>, head: Up) -> Result<Attached, Report> {
+    open_on(containers, None, head).await
+}
+
+/// [`open`] for a container of `node`, or of this host.
+pub async fn open_on(containers: &mut ContainersClient<Channel>, node: Option<NodeId>, head: Up) -> Result<Attached, Report> {
     let (up, receiver) = mpsc::channel(PIECES);
     let is_exec = matches!(head, Up::Exec(_));
     let first = v1::StreamUp { up: Some(head) };
     up.try_send(first).map_err(|_| Failure::new(FailureKind::Internal, "the stream closed before it was opened"))?;
-    let streams = Request::new(ReceiverStream::new(receiver));
+    let streams = request_to(node, ReceiverStream::new(receiver));
     let mut down = if is_exec { containers.exec(streams).await } else { containers.attach(streams).await }?.into_inner();
     let ready = tokio::time::timeout(READY, down.message())
         .await

@@ -1,5 +1,6 @@
 //! `rconctl node`: the hosts of the cluster.
 
+mod drain;
 pub mod inspect;
 mod ls;
 mod ps;
@@ -20,7 +21,7 @@ pub enum Node {
     Ls(ls::Args),
     /// Show all that is known of nodes
     Inspect(inspect::Args),
-    /// List the containers that nodes have on networks of the cluster
+    /// List the tasks of nodes, and their containers on networks of the cluster
     Ps(ps::Args),
     /// Change labels, availability, role or address of a node
     Update(update::Args),

@@ -4,11 +4,12 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 use rcon_types::{Availability, Role};
 
+use super::drain;
 use crate::{
     connect::{Agent, answer},
     output::line,
     reference::parse_pairs,
-    report::Outcome,
+    report::{Outcome, invalid},
 };
 
 /// Example: rconctl node update --availability drain h3
@@ -31,10 +32,16 @@ pub struct Args {
     /// Where the other nodes reach this one from now on
     #[arg(long, value_name = "HOST:PORT")]
     addr: Option<String>,
+    /// With --availability drain: wait until no task runs on the node
+    #[arg(long)]
+    wait: bool,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if args.wait && args.availability != Some(Availability::Drain) {
+        return Err(invalid("--wait waits for a drain to finish, and needs --availability drain"));
+    }
     let name = args.node.clone();
     let update = v1::UpdateNodeRequest {
         node: args.node,
@@ -45,5 +52,6 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         control_address: args.addr,
     };
     answer(agent.control().update_node(update)).await?;
-    line(name)
+    let printed = line(&name)?;
+    if args.wait { drain::wait(agent, name).await } else { Ok(printed) }
 }

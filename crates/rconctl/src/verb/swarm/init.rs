@@ -11,6 +11,7 @@ use crate::{
     output::line,
     reference::parse_prefix,
     report::Outcome,
+    verb::service,
 };
 
 /// Example: rconctl swarm init --advertise-addr 10.0.0.1
@@ -49,6 +50,9 @@ pub struct Args {
     /// Have managers lock what they keep on disk: after a restart somebody has to unlock them
     #[arg(long)]
     autolock: bool,
+    /// Finished tasks that each slot of a service keeps, with their containers and logs (default 5)
+    #[arg(long, value_name = "NUMBER")]
+    task_history_limit: Option<u32>,
     /// Go on with this manager alone, when too many others are lost for good; the same as `rconctl swarm recover --force`
     #[arg(long)]
     force_new_cluster: bool,
@@ -58,6 +62,9 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.force_new_cluster {
         return recover::force(agent).await;
+    }
+    if args.task_history_limit.is_some() {
+        service::client::require_support(agent).await?;
     }
     let pools = args.default_addr_pool.iter().map(|pool| parse_prefix("--default-addr-pool", pool)).collect::<Result<_, _>>()?;
     let made = v1::SwarmInitRequest {
@@ -73,6 +80,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         certificate_life_s: args.cert_expiry,
         autolock: args.autolock,
         unlock_key: String::new(),
+        task_history_limit: args.task_history_limit,
     };
     let made = answer(agent.swarm().init(made)).await?;
     let locked = if made.unlock_key.is_empty() { String::new() } else { format!("\n\n{}", explained(&made.unlock_key)) };

@@ -9,6 +9,7 @@ use crate::{
     output::{line, warnings},
     reference::parse_prefix,
     report::Outcome,
+    verb::service,
 };
 
 /// Example: rconctl swarm update --data-path-port 8472
@@ -21,6 +22,9 @@ pub struct Args {
     /// Life of the nodes' certificates that are made from now on: 720h, or a number of hours
     #[arg(long, value_name = "DURATION", value_parser = certificate_life)]
     cert_expiry: Option<u64>,
+    /// Finished tasks that each slot of a service keeps, with their containers and logs (default 5)
+    #[arg(long, value_name = "NUMBER")]
+    task_history_limit: Option<u32>,
     /// UDP port of plain overlay networks
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     data_path_port: Option<u16>,
@@ -34,6 +38,9 @@ pub struct Args {
 
 /// Runs the verb. Containers of different hosts lose each other for the moment in which the hosts change to another port.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if args.task_history_limit.is_some() {
+        service::client::require_support(agent).await?;
+    }
     let pools = args.add_addr_pool.iter().map(|pool| parse_prefix("--add-addr-pool", pool)).collect::<Result<_, _>>()?;
     let asked = v1::UpdateClusterRequest {
         data_path_port: args.data_path_port.map(u32::from),
@@ -41,6 +48,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         add_address_pools: pools,
         autolock: args.autolock,
         certificate_life_s: args.cert_expiry,
+        task_history_limit: args.task_history_limit,
     };
     let updated = answer(agent.control().update_cluster(asked)).await?;
     if !updated.behind.is_empty() {

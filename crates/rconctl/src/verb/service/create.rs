@@ -1,0 +1,75 @@
+//! `rconctl service create`
+
+use clap::{Arg, Args as ClapArgs};
+use rcon_proto::v1;
+
+use super::{
+    client,
+    image::ImageFlags,
+    spec::{Lists, Settings, check, values},
+    wait::WaitFlags,
+};
+use crate::{
+    connect::Agent,
+    output::line,
+    report::{Outcome, Report},
+};
+
+/// Example: rconctl service create --name web --replicas 3 -p 8080:80 nginx
+#[derive(Debug, ClapArgs)]
+#[command(mut_args = without_long_socket_flag)]
+pub struct Args {
+    /// Name of the image
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    image: String,
+    /// Command and its arguments
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+    /// Name: at most 63 letters, digits, `-` and `_`; made from its id if none is given
+    #[arg(long, value_parser = values::service_name)]
+    name: Option<String>,
+    /// replicated, global, replicated-job or global-job
+    #[arg(long, value_parser = values::mode, default_value = "replicated")]
+    mode: v1::ServiceMode,
+    #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
+    resolution: ImageFlags,
+    #[command(flatten)]
+    lists: Lists,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Runs the verb.
+pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let mut spec = args.spec()?;
+    client::require_support(agent).await?;
+    args.resolution.resolve(agent, &args.image).await?.apply(&mut spec);
+    let request = v1::CreateServiceRequest { spec: Some(spec), login: args.resolution.login(&args.image).await? };
+    let created = client::call(agent.services().create(request)).await?;
+    line(client::id(&created))?;
+    args.wait.until_converged(agent, vec![created]).await
+}
+
+impl Args {
+    /// The specification that the flags describe, with the image as it was typed.
+    pub(super) fn spec(&self) -> Result<v1::ServiceSpec, Report> {
+        let container = v1::CreateContainerRequest { image: self.image.clone(), command: self.command.clone(), ..Default::default() };
+        let mut spec = v1::ServiceSpec {
+            name: self.name.clone().unwrap_or_default(),
+            mode: self.mode.into(),
+            task: Some(v1::TaskSpec { container: Some(container), ..Default::default() }),
+            ..Default::default()
+        };
+        self.settings.apply(&mut spec)?;
+        self.lists.add_to(&mut spec, &Default::default())?;
+        check(&spec)?;
+        Ok(spec)
+    }
+}
+
+/// Here `--host` adds a line to `/etc/hosts`, as in Docker, so the daemon's socket has only `-H`.
+fn without_long_socket_flag(argument: Arg) -> Arg {
+    if argument.get_id() == "host" { argument.long(None) } else { argument }
+}

@@ -1,0 +1,26 @@
+//! `rconctl service rm`
+
+use clap::Args as ClapArgs;
+use rcon_proto::v1;
+
+use super::client;
+use crate::{
+    connect::Agent,
+    report::Outcome,
+    verb::each::{MANY, each},
+};
+
+/// Example: rconctl service rm web
+///
+/// Its tasks stop in the background. Named volumes stay.
+#[derive(Debug, ClapArgs)]
+pub struct Args {
+    /// Names or ids
+    #[arg(required = true)]
+    services: Vec<String>,
+}
+
+/// Runs the verb.
+pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    each(args.services, MANY, async |service| client::call(agent.services().remove(v1::ServiceReference { service })).await.map(drop)).await
+}

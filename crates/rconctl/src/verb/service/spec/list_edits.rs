@@ -1,0 +1,227 @@
+//! The `-add` and `-rm` flags of `update`. Removals come first, so that one command can replace an entry.
+
+use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
+
+use clap::Args;
+use rcon_proto::{convert, v1};
+
+use super::{
+    capabilities::CapabilityFlags,
+    edit,
+    lists::{Lists, find_network, key_of, without_spaces},
+    values,
+};
+use crate::report::{Report, invalid};
+
+/// Changes to the lists of a specification.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Lists (repeatable)")]
+pub struct ListEdits {
+    /// Label of the service
+    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    label_add: Vec<String>,
+    /// Remove a label of the service
+    #[arg(long, value_name = "KEY")]
+    label_rm: Vec<String>,
+    /// Label of each container
+    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    container_label_add: Vec<String>,
+    /// Remove a label of the containers
+    #[arg(long, value_name = "KEY")]
+    container_label_rm: Vec<String>,
+    /// Environment variable; KEY alone takes this shell's value
+    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    env_add: Vec<String>,
+    /// Remove an environment variable
+    #[arg(long, value_name = "KEY")]
+    env_rm: Vec<String>,
+    /// Overlay network to join: NAME or name=NAME,alias=ALIAS; or host
+    #[arg(long, value_name = "NETWORK")]
+    network_add: Vec<String>,
+    /// Leave a network
+    #[arg(long, value_name = "NETWORK")]
+    network_rm: Vec<String>,
+    /// [[ADDRESS:]PUBLISHED:]TARGET[/udp], or published=…,target=…,protocol=…,mode=ingress|host
+    #[arg(long, value_name = "PORTS", value_parser = values::publish)]
+    publish_add: Vec<values::Ports>,
+    /// Stop publishing a target port: 80, 53/udp
+    #[arg(long, value_name = "TARGET", value_parser = values::publish)]
+    publish_rm: Vec<values::Ports>,
+    /// type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
+    #[arg(long, value_name = "FIELDS", value_parser = values::mount)]
+    mount_add: Vec<v1::Mount>,
+    /// Remove the mount at a path
+    #[arg(long, value_name = "TARGET")]
+    mount_rm: Vec<PathBuf>,
+    /// Condition for nodes, e.g. node.labels.zone==east
+    #[arg(long, value_name = "EXPRESSION", value_parser = values::constraint)]
+    constraint_add: Vec<String>,
+    /// Remove a condition for nodes
+    #[arg(long, value_name = "EXPRESSION")]
+    constraint_rm: Vec<String>,
+    /// Spread tasks over the values of a label, e.g. spread=node.labels.zone
+    #[arg(long, value_name = "spread=LABEL", value_parser = values::placement_preference)]
+    placement_pref_add: Vec<String>,
+    /// Stop spreading over a label
+    #[arg(long, value_name = "spread=LABEL", value_parser = values::placement_preference)]
+    placement_pref_rm: Vec<String>,
+    /// Countable resource that each task reserves, e.g. gpu=1
+    #[arg(long, value_name = "KIND=COUNT", value_parser = values::generic_resource)]
+    generic_resource_add: Vec<(String, u64)>,
+    /// Stop reserving a resource
+    #[arg(long, value_name = "KIND")]
+    generic_resource_rm: Vec<String>,
+    /// Line of /etc/hosts
+    #[arg(long, value_name = "NAME:ADDRESS", value_parser = values::host)]
+    host_add: Vec<String>,
+    /// Remove lines of /etc/hosts
+    #[arg(long, value_name = "NAME[:ADDRESS]")]
+    host_rm: Vec<String>,
+    /// DNS server instead of the node's
+    #[arg(long, value_name = "ADDRESS")]
+    dns_add: Vec<IpAddr>,
+    /// Remove a DNS server
+    #[arg(long, value_name = "ADDRESS")]
+    dns_rm: Vec<IpAddr>,
+    /// DNS search domain
+    #[arg(long, value_name = "DOMAIN")]
+    dns_search_add: Vec<String>,
+    /// Remove a DNS search domain
+    #[arg(long, value_name = "DOMAIN")]
+    dns_search_rm: Vec<String>,
+    /// Option of /etc/resolv.conf
+    #[arg(long, value_name = "OPTION")]
+    dns_option_add: Vec<String>,
+    /// Remove an option of /etc/resolv.conf
+    #[arg(long, value_name = "OPTION")]
+    dns_option_rm: Vec<String>,
+    /// Supplementary group, by name or number
+    #[arg(long, value_name = "GROUP")]
+    group_add: Vec<String>,
+    /// Remove a supplementary group
+    #[arg(long, value_name = "GROUP")]
+    group_rm: Vec<String>,
+    /// Kernel parameter, e.g. net.core.somaxconn=1024
+    #[arg(long, value_name = "NAME=VALUE", value_parser = values::pair)]
+    sysctl_add: Vec<String>,
+    /// Remove a kernel parameter
+    #[arg(long, value_name = "NAME")]
+    sysctl_rm: Vec<String>,
+    /// Limit of processes, e.g. nofile=1024:4096
+    #[arg(long, value_name = "NAME=SOFT[:HARD]")]
+    ulimit_add: Vec<String>,
+    /// Remove a limit of processes
+    #[arg(long, value_name = "NAME")]
+    ulimit_rm: Vec<String>,
+    /// Device of the node, e.g. /dev/fuse
+    #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
+    device_add: Vec<String>,
+    /// Remove a device, by its path on the node or inside
+    #[arg(long, value_name = "PATH")]
+    device_rm: Vec<String>,
+    /// no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
+    #[arg(long, value_name = "OPTION")]
+    security_opt_add: Vec<String>,
+    /// Reset no-new-privileges, seccomp, apparmor or systempaths
+    #[arg(long, value_name = "NAME")]
+    security_opt_rm: Vec<String>,
+    #[command(flatten)]
+    capabilities: CapabilityFlags,
+}
+
+impl ListEdits {
+    /// Removes and adds entries. `network_names` has the names of the networks that `spec` names by id.
+    pub fn apply(&self, spec: &mut v1::ServiceSpec, network_names: &BTreeMap<String, String>) -> Result<(), Report> {
+        self.remove(spec, network_names)?;
+        let additions = Lists {
+            label: self.label_add.clone(),
+            container_label: self.container_label_add.clone(),
+            env: self.env_add.clone(),
+            network: self.network_add.clone(),
+            publish: self.publish_add.clone(),
+            mount: self.mount_add.clone(),
+            constraint: self.constraint_add.clone(),
+            placement_pref: self.placement_pref_add.clone(),
+            generic_resource: self.generic_resource_add.clone(),
+            extra_host: self.host_add.clone(),
+            dns: self.dns_add.clone(),
+            dns_search: self.dns_search_add.clone(),
+            dns_option: self.dns_option_add.clone(),
+            group: self.group_add.clone(),
+            sysctl: self.sysctl_add.clone(),
+            ulimit: self.ulimit_add.clone(),
+            device: self.device_add.clone(),
+            security_opt: self.security_opt_add.clone(),
+            env_file: Vec::new(),
+            capabilities: self.capabilities.clone(),
+        };
+        additions.add_to(spec, network_names)
+    }
+
+    fn remove(&self, spec: &mut v1::ServiceSpec, network_names: &BTreeMap<String, String>) -> Result<(), Report> {
+        spec.labels.retain(|key, _| !has_key(&self.label_rm, key));
+        edit(&mut spec.endpoint, |endpoint| {
+            endpoint.ports.retain(|port| !self.publish_rm.iter().flatten().any(|removed| removes_port(removed, port)));
+        });
+        let task = spec.task.get_or_insert_default();
+        edit(&mut task.reservations, |reservations| reservations.generic.retain(|kind, _| !has_key(&self.generic_resource_rm, kind)));
+        edit(&mut task.placement, |placement| {
+            placement.constraints.retain(|kept| !self.constraint_rm.iter().any(|removed| without_spaces(removed) == without_spaces(kept)));
+            placement.spread.retain(|label| !self.placement_pref_rm.contains(label));
+        });
+        let container = task.container.get_or_insert_default();
+        container.labels.retain(|key, _| !has_key(&self.container_label_rm, key));
+        container.env.retain(|variable| !has_key(&self.env_rm, key_of(variable)));
+        container.mounts.retain(|mount| !self.mount_rm.contains(&PathBuf::from(&mount.target)));
+        for network in &self.network_rm {
+            let position = find_network(&container.networks, network_names, network);
+            container
+                .networks
+                .remove(position.ok_or_else(|| invalid(format!("--network-rm: the service is not attached to `{network}`")))?);
+        }
+        edit(&mut container.names, |names| {
+            names.extra_hosts.retain(|host| !self.host_rm.iter().any(|removed| removes_host(removed, host)));
+            names.servers.retain(|server| !self.dns_rm.iter().any(|removed| convert::ip_bytes(*removed) == server));
+            names.search.retain(|domain| !self.dns_search_rm.contains(domain));
+            names.options.retain(|option| !self.dns_option_rm.contains(option));
+        });
+        edit(&mut container.security, |security| self.remove_security(security))
+    }
+
+    fn remove_security(&self, security: &mut v1::Security) -> Result<(), Report> {
+        security.group_add.retain(|group| !self.group_rm.contains(group));
+        security.sysctls.retain(|name, _| !has_key(&self.sysctl_rm, name));
+        security.ulimits.retain(|limit| !has_key(&self.ulimit_rm, &limit.name));
+        security
+            .devices
+            .retain(|device| !self.device_rm.iter().any(|path| !path.is_empty() && [&device.host, &device.inside].contains(&path)));
+        for option in &self.security_opt_rm {
+            match key_of(option) {
+                "no-new-privileges" => security.no_new_privileges = false,
+                "seccomp" => security.seccomp.clear(),
+                "apparmor" => security.apparmor.clear(),
+                "systempaths" => security.system_paths_unconfined = false,
+                _ => {
+                    let known = "no-new-privileges, seccomp, apparmor and systempaths";
+                    return Err(invalid(format!("--security-opt-rm: `{option}` is not known; there are {known}")));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether one of the flags, each `KEY` or `KEY=VALUE`, names the key.
+fn has_key(flags: &[String], key: &str) -> bool {
+    flags.iter().any(|flag| key_of(flag) == key)
+}
+
+/// Ports are removed by target and protocol; `mode=host` spares those of the routing mesh.
+fn removes_port(flag: &v1::ServicePort, port: &v1::ServicePort) -> bool {
+    (flag.target, &flag.protocol) == (port.target, &port.protocol) && (flag.mode() == v1::PublishMode::Ingress || flag.mode == port.mode)
+}
+
+/// A name alone removes all its addresses.
+fn removes_host(flag: &str, host: &str) -> bool {
+    host.split(['=', ':']).next() == Some(flag) || values::host(flag).is_ok_and(|flag| values::host(host) == Ok(flag))
+}

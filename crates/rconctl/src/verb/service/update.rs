@@ -1,0 +1,87 @@
+//! `rconctl service update`
+
+use clap::Args as ClapArgs;
+use rcon_proto::v1;
+
+use super::{
+    client,
+    image::ImageFlags,
+    rollback,
+    spec::{ListEdits, Settings, check, values},
+    wait::WaitFlags,
+};
+use crate::{
+    connect::Agent,
+    output::line,
+    report::{Outcome, Report, invalid},
+};
+
+/// Example: rconctl service update --image nginx:1.27 --update-order start-first web
+#[derive(Debug, ClapArgs)]
+pub struct Args {
+    /// Name or id
+    service: String,
+    /// New image
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    image: Option<String>,
+    /// New command and arguments, quoted as in a shell
+    #[arg(long = "args", value_name = "WORDS", value_parser = values::words, allow_hyphen_values = true)]
+    arguments: Option<values::Words>,
+    /// Replace all tasks, even if nothing has changed
+    #[arg(long)]
+    force: bool,
+    /// Restore the previous specification, as `service rollback` does
+    #[arg(long, conflicts_with_all = ["image", "with_registry_auth"])]
+    rollback: bool,
+    #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
+    resolution: ImageFlags,
+    #[command(flatten)]
+    lists: ListEdits,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Runs the verb.
+pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let current = client::inspect(agent, &args.service).await?;
+    // Before the registry is asked, so that a mistake is reported at once.
+    let edited = args.edit(&current)?;
+    if args.rollback {
+        if edited != client::spec(&current) {
+            return Err(invalid("--rollback restores the previous specification, and cannot be combined with flags that change it"));
+        }
+        return rollback::roll_back(agent, args.service, &args.wait).await;
+    }
+    let image = match &args.image {
+        Some(image) => Some(args.resolution.resolve(agent, image).await?),
+        None => None,
+    };
+    let current_image = edited.task.and_then(|task| task.container).unwrap_or_default().image;
+    let login = args.resolution.login(args.image.as_ref().unwrap_or(&current_image)).await?;
+    let edit = |view: &v1::ServiceView| {
+        let mut spec = args.edit(view)?;
+        image.iter().for_each(|image| image.apply(&mut spec));
+        Ok(spec)
+    };
+    let updated = Box::pin(client::update(agent, current, login, edit)).await?;
+    line(&args.service)?;
+    args.wait.until_converged(agent, vec![updated]).await
+}
+
+impl Args {
+    /// The service's specification with the changes of all flags but `--image`.
+    pub(super) fn edit(&self, view: &v1::ServiceView) -> Result<v1::ServiceSpec, Report> {
+        let mut spec = client::spec(view);
+        self.settings.apply(&mut spec)?;
+        self.lists.apply(&mut spec, &view.network_names)?;
+        let task = spec.task.get_or_insert_default();
+        if let Some(arguments) = &self.arguments {
+            task.container.get_or_insert_default().command.clone_from(arguments);
+        }
+        task.force_update = task.force_update.wrapping_add(self.force.into());
+        check(&spec)?;
+        Ok(spec)
+    }
+}

@@ -1,0 +1,131 @@
+//! Waiting until services have converged, with progress on standard output.
+//!
+//! This file polls the managers; [`convergence`] decides when the wait is over, and [`frame`] what is shown.
+
+mod convergence;
+mod frame;
+mod poller;
+mod screen;
+
+use std::{process::ExitCode, time::Instant};
+
+use clap::Args;
+use convergence::{Convergence, Verdict};
+pub use frame::{Frame, problems};
+pub use poller::Poller;
+use rcon_proto::v1;
+pub use screen::Screen;
+
+use super::client;
+use crate::{
+    connect::Agent,
+    output::warnings,
+    report::{Outcome, Report},
+};
+
+/// The most slots of a service that each poll examines for errors.
+const SLOTS_EXAMINED: u32 = 200;
+/// The most slots whose history each poll reads, to learn why their tasks were replaced.
+const HISTORIES_EXAMINED: usize = 8;
+/// The exit code of a process that SIGINT ends.
+const INTERRUPTED: u8 = 130;
+
+/// The flags of every verb that changes a service.
+#[derive(Debug, Args)]
+pub struct WaitFlags {
+    /// Return at once instead of waiting for the service to converge
+    #[arg(short, long)]
+    detach: bool,
+    /// Do not show progress
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+impl WaitFlags {
+    /// Waits for services as the managers returned them after a change, unless the flags say not to.
+    pub async fn until_converged(&self, agent: &Agent, changed: Vec<v1::ServiceView>) -> Outcome {
+        if self.detach || changed.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        let names: Vec<&str> = changed.iter().map(client::name).collect();
+        let notice = format!("Use `rconctl service ps {}` to check progress.", names.join(" "));
+        interruptible(&notice, Box::pin(watch(agent, &changed, Screen::new(self.quiet)))).await
+    }
+}
+
+/// Runs a wait until it ends or the user presses Ctrl-C, which leaves the cluster to carry on.
+pub async fn interruptible(notice: &str, wait: impl Future<Output = Outcome>) -> Outcome {
+    tokio::select! {
+        // The handler is installed before the first progress is shown.
+        biased;
+        Ok(()) = tokio::signal::ctrl_c() => {
+            eprintln!("Operation continuing in background.\n{notice}");
+            Ok(INTERRUPTED.into())
+        }
+        outcome = wait => outcome,
+    }
+}
+
+struct Watched {
+    id: String,
+    name: String,
+    convergence: Convergence,
+    verdict: Verdict,
+    frame: Frame,
+}
+
+async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -> Outcome {
+    let new = |view| Watched {
+        id: client::id(view),
+        name: client::name(view).to_owned(),
+        convergence: Convergence::new(view),
+        verdict: Verdict::Converging,
+        frame: Frame::default(),
+    };
+    let mut services: Vec<Watched> = changed.iter().map(new).collect();
+    let (started, mut poller) = (Instant::now(), Poller::new());
+    loop {
+        for service in services.iter_mut().filter(|service| !service.verdict.is_final()) {
+            if let Some((view, tasks)) = poller.tolerate(observe(agent, &service.id).await)? {
+                service.verdict = service.convergence.observe(&view, &tasks, started.elapsed());
+                service.frame = Frame::of_service(&view, &tasks, &service.verdict);
+            }
+        }
+        screen.show(Frame::join(services.iter().map(|service| (service.name.as_str(), &service.frame))))?;
+        if services.iter().all(|service| service.verdict.is_final()) {
+            break;
+        }
+        poller.pause().await;
+    }
+    let mut code = ExitCode::SUCCESS;
+    for service in services {
+        match service.verdict {
+            Verdict::Failed(failure) => {
+                Report::from(failure).print();
+                code = ExitCode::FAILURE;
+            }
+            Verdict::Degraded(warning) => warnings(&[warning]),
+            _ => {}
+        }
+    }
+    Ok(code)
+}
+
+/// A service and the newest task of its slots. Where that replaces another and is not running, it is followed by its predecessors.
+async fn observe(agent: &Agent, id: &str) -> Result<(v1::ServiceView, Vec<v1::TaskView>), Report> {
+    let view = client::inspect(agent, id).await?;
+    let request = v1::ListTasksRequest { services: vec![id.to_owned()], ..Default::default() };
+    let mut tasks = client::tasks(agent, v1::ListTasksRequest { newest_only: SLOTS_EXAMINED, ..request.clone() }).await?;
+    let is_replacing = |task: &v1::Task| task.sequence > 1 && task.state() < v1::TaskState::Running;
+    let replacing = tasks.iter().filter(|view| view.task.as_ref().is_some_and(is_replacing));
+    let filters: Vec<String> = replacing.take(HISTORIES_EXAMINED).map(|view| format!("name={}.", view.name)).collect();
+    if !filters.is_empty() {
+        let histories = client::tasks(agent, v1::ListTasksRequest { filters, ..request }).await?;
+        let with_history = |newest: v1::TaskView| {
+            let history: Vec<_> = histories.iter().filter(|task| task.name == newest.name).cloned().collect();
+            if history.is_empty() { vec![newest] } else { history }
+        };
+        tasks = tasks.into_iter().flat_map(with_history).collect();
+    }
+    Ok((view, tasks))
+}

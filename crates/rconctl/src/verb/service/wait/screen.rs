@@ -1,0 +1,89 @@
+//! Progress on standard output: redrawn in place on a terminal, and a line for each change elsewhere.
+
+use std::{
+    collections::BTreeSet,
+    io::{IsTerminal, stdout},
+};
+
+use rcon_proto::v1::WindowSize;
+
+use super::Frame;
+use crate::{output::print, report::Report, terminal};
+
+/// The most distinct problems that one command prints.
+const MAX_PROBLEMS: usize = 64;
+
+/// What has been shown so far.
+#[derive(Default)]
+pub struct Screen {
+    is_quiet: bool,
+    lines: Vec<(String, String)>,
+    /// Rows of the terminal that the next frame overwrites.
+    rows_drawn: usize,
+    problems: BTreeSet<String>,
+}
+
+impl Screen {
+    /// A quiet screen shows nothing.
+    pub fn new(is_quiet: bool) -> Self {
+        Self { is_quiet, ..Self::default() }
+    }
+
+    /// Shows what is new in a frame.
+    pub fn show(&mut self, frame: Frame) -> Result<(), Report> {
+        if !self.is_quiet {
+            print(&self.render(frame, terminal::size().filter(|_| stdout().is_terminal())))?;
+        }
+        Ok(())
+    }
+
+    fn render(&mut self, frame: Frame, terminal: Option<WindowSize>) -> String {
+        // Each problem is printed once and whole, and stays above the progress.
+        let mut problems = String::new();
+        for problem in frame.problems {
+            if self.problems.len() < MAX_PROBLEMS && self.problems.insert(problem.error.clone()) {
+                problems += &format!("{problem}\n");
+            }
+        }
+        let previous = std::mem::replace(&mut self.lines, frame.lines);
+        let Some(size) = terminal else {
+            let changed = self.lines.iter().filter(|line| !previous.contains(line));
+            return changed.fold(problems, |text, (label, state)| text + &format!("{label}: {state}\n"));
+        };
+        if problems.is_empty() && previous == self.lines {
+            return String::new();
+        }
+        let mut text = if self.rows_drawn == 0 { problems } else { format!("\x1b[{}F\x1b[J{problems}", self.rows_drawn) };
+        // The cursor cannot return over lines that wrapped or scrolled away.
+        self.rows_drawn = self.lines.len().min(size.rows.saturating_sub(1) as usize);
+        for (label, state) in &self.lines[self.lines.len() - self.rows_drawn..] {
+            text.extend(format!("{label}: {state}").chars().take(size.columns.saturating_sub(1) as usize).chain(['\n']));
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::frame::Problem, *};
+
+    fn frame(second: &str, error: Option<&str>) -> Frame {
+        let problems = error.map(|error| Problem { task: "web.2".into(), error: error.into(), hint: "add a node".into() });
+        Frame { lines: vec![("1/2".into(), "running".into()), ("2/2".into(), second.into())], problems: problems.into_iter().collect() }
+    }
+
+    #[test]
+    fn without_a_terminal_each_change_and_each_problem_is_printed_once() {
+        let mut screen = Screen::new(false);
+        assert_eq!(screen.render(frame("pending", Some("full")), None), "web.2: full\n  hint: add a node\n1/2: running\n2/2: pending\n");
+        assert_eq!(screen.render(frame("pending", Some("full")), None), "");
+        assert_eq!(screen.render(frame("running", None), None), "2/2: running\n");
+    }
+
+    #[test]
+    fn a_terminal_is_redrawn_within_its_size() {
+        let mut screen = Screen::new(false);
+        assert_eq!(screen.render(frame("pending", None), Some(WindowSize { rows: 24, columns: 80 })), "1/2: running\n2/2: pending\n");
+        assert_eq!(screen.render(frame("running", None), Some(WindowSize { rows: 2, columns: 9 })), "\x1b[2F\x1b[J2/2: run\n");
+    }
+}
