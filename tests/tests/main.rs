@@ -40,6 +40,7 @@ mod ports;
 mod readme;
 mod resources;
 mod returning;
+mod service_commands;
 mod service_images;
 mod service_names;
 mod service_updates;
