@@ -141,21 +141,8 @@ impl HostNetworks {
     fn overlays(&self) -> Vec<(v1::HostNetwork, v1::NetworkAssignment)> {
         let set = self.networking.ledger.current();
         let overlays = set.networks.iter().filter_map(|assignment| {
-            let network = assignment.network.as_ref()?;
-            let spec = network.spec.clone().unwrap_or_default();
-            let shown = v1::HostNetwork {
-                id: NetworkId::from_slice(&network.id).ok()?.to_string(),
-                name: spec.name,
-                driver: spec.driver,
-                scope: "swarm".into(),
-                encrypted: spec.encrypted,
-                labels: spec.labels,
-                internal: spec.internal,
-                ipv6: spec.ipv6,
-                created_ms: network.created_ms,
-                in_use: false,
-            };
-            Some((shown, assignment.clone()))
+            let network = assignment.network.clone().filter(|network| NetworkId::from_slice(&network.id).is_ok())?;
+            Some((rcon_compat::network::of_cluster(network), assignment.clone()))
         });
         overlays.collect()
     }

@@ -33,11 +33,12 @@ impl Containers {
 
     /// Removes the stopped containers that match the filters, and keeps their volumes. One that fails does not stop the rest.
     pub async fn prune(&self, filters: &[String]) -> Result<v1::PruneContainersResponse, Failure> {
+        let all = self.list(&v1::StreamContainersRequest { all: true, ..Default::default() })?.containers;
+        let selected = prune::containers(all, filters, now_ms())?;
         let measured = self.engine.disk_usage(false).await?.containers;
         let sizes: BTreeMap<String, u64> = measured.iter().map(|(record, bytes)| (record.id.to_string(), *bytes)).collect();
-        let all = self.list(&v1::StreamContainersRequest { all: true, ..Default::default() })?.containers;
         let mut report = v1::PruneContainersResponse::default();
-        for container in prune::containers(all, filters, now_ms())? {
+        for container in selected {
             // Without `force`, so that one that has just been started stays.
             let outcome = self.remove(v1::RemoveContainerRequest { container: container.id.clone(), force: false, volumes: false }).await;
             let size_bytes = sizes.get(&container.id).copied().unwrap_or(0);
