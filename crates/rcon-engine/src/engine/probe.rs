@@ -82,7 +82,9 @@ impl Inner {
     async fn judge(&self, container: &Container, check: &HealthCheck, run: u32, probe: Probe) {
         let mut before = HealthStatus::Starting;
         let changed = container.change(|record| {
-            if record.run != run || !record.is_alive() {
+            // The verdict on a task stands once it is being stopped: it decides how the task has ended.
+            let is_stopping_task = record.kill_at_ms.is_some() && record.id.task().is_some();
+            if record.run != run || !record.is_alive() || is_stopping_task {
                 return Err(record.refusal("probe"));
             }
             before = record.health.status;
