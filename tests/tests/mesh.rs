@@ -225,3 +225,22 @@ fn a_host_that_loses_power_gets_no_more_clients() {
     cluster.lab.off("h3").unwrap();
     paths.iter().for_each(|(namespace, address)| wait_for_answers(namespace, address, "h2<own"));
 }
+
+#[test]
+fn the_doctor_follows_a_vip_to_the_tasks_and_says_when_none_is_serving() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = cluster.rconctl("h1");
+    create_web(&cluster, "--network app");
+    let (client, [vip, _]) = start_client(&cluster);
+    wait_for_answers(&client, &vip, "h2<own");
+    let report = h1.run(&["network", "doctor", "client", "web"]).unwrap();
+    assert!(report.contains("`client` reaches service `web`") && report.contains("web."), "{report}");
+
+    let unhealthy = "service create -d --name sick --network app --health-cmd false --health-interval 1h --stop-grace-period 1ms";
+    h1.run(&unhealthy.split(' ').chain([IMAGE, "sleep", "1000"]).collect::<Vec<_>>()).unwrap();
+    eventually("the doctor finds no serving task", || {
+        let report = h1.finish(&["network", "doctor", "client", "sick"])?;
+        ensure!(!report.status.success() && report.stdout.contains("reaches no task through the name of service `sick`"), "{report:?}");
+        Ok(())
+    });
+}

@@ -19,6 +19,7 @@ use super::{
     judge::{Case, Common, Side, Way, judge},
     party::{self, Pair, Party, Seat},
     service::since,
+    tasks::{self, Lookup},
     way::{End, probe},
 };
 use crate::{network::view::addresses, observe::figures::Figures, peers::client::Peers};
@@ -57,6 +58,9 @@ impl DoctorService {
                 let address = resolved(&found, &a, &to).await?;
                 return Ok(vec![way_out(&found, &a, &to, (address, None)).await?]);
             }
+            Err(failure) if failure.kind == FailureKind::NotFound => {
+                return to_service(&found, &a, &tasks::running(&to, &found.answers).ok_or(failure)?).await;
+            }
             b => b?,
         };
         let mut examined = Vec::new();
@@ -73,6 +77,24 @@ impl DoctorService {
 async fn look(found: &Found, seat: Seat<'_>, asked: v1::LookRequest) -> Result<NodeFacts, String> {
     let mut client = found.nodes[seat.node].clone()?;
     client.look(asked).await.map(Response::into_inner).map_err(|status| status_to_failure(status).message)
+}
+
+/// The path from a container to a service: through its name and VIP, then to its tasks.
+async fn to_service(found: &Found, client: &Party<'_>, service: &Party<'_>) -> Result<Vec<v1::ExaminedPair>, Failure> {
+    let paths = tasks::paths(client, service);
+    let Some(seat) = paths.first().map(|path| path.from.0) else { return Ok(vec![strangers(found, client, service)]) };
+    let client = Party { name: client.name, is_node: false, seats: vec![seat] };
+    let lookup = match resolved(found, &client, service.name).await {
+        Ok(address) => {
+            let request = v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(address), port: 0 };
+            Lookup::Pinged(address, caller(found, &client)?.1.reach(request).await.map_err(status_to_failure)?.into_inner())
+        }
+        Err(failure) => Lookup::Failed(failure.message),
+    };
+    let paths: Vec<_> = paths.into_iter().map(|pair| examine(found, pair, false).boxed()).collect();
+    let mut examined = vec![tasks::judge_lookup(&seat.container.name, service.name, &lookup)];
+    examined.extend(stream::iter(paths).buffered(AT_ONCE).collect::<Vec<_>>().await);
+    Ok(examined)
 }
 
 /// The way between two containers.

@@ -8,6 +8,7 @@ mod examine;
 mod judge;
 mod party;
 mod service;
+mod tasks;
 mod visible;
 mod way;
 

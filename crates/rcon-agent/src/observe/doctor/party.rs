@@ -60,7 +60,8 @@ pub fn outside(text: &str) -> Option<(IpAddr, Option<u16>)> {
     with_port.ok().or_else(|| Some((text.parse().ok()?, None)))
 }
 
-fn seats(found: &[FindResponse]) -> impl Iterator<Item = Seat<'_>> {
+/// All containers that were found.
+pub fn seats(found: &[FindResponse]) -> impl Iterator<Item = Seat<'_>> {
     found.iter().enumerate().flat_map(|(node, answer)| answer.containers.iter().map(move |container| Seat { node, container }))
 }
 

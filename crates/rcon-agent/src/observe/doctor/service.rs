@@ -26,6 +26,7 @@ use tokio_stream::{Stream, wrappers::ReceiverStream};
 
 use super::{
     party::{is_called, is_on},
+    tasks::is_task_of,
     visible::Asker,
 };
 use crate::{
@@ -152,7 +153,9 @@ impl DiagnosisParts {
             let running = record.is_alive();
             let container =
                 v1::FoundContainer { id: record.id.to_string(), name: record.name.to_string(), running, places, ..Default::default() };
-            let is_meant = |name: &String| is_called(&container, name) || container.places.iter().any(|place| is_on(place, name));
+            let is_meant = |name: &String| {
+                is_called(&container, name) || is_task_of(&container, name) || container.places.iter().any(|place| is_on(place, name))
+            };
             let known = asker == Asker::Administrator || !container.places.is_empty();
             (known && (is_here || names.iter().any(is_meant))).then_some(container)
         });
@@ -186,7 +189,10 @@ impl DiagnosisParts {
         let is_host = |container: &v1::FoundContainer| {
             set.peers.iter().any(|peer| peer.node_id == container.node_id && names.contains(&peer.hostname))
         };
-        others.filter(|found| is_host(found) || names.iter().any(|name| is_called(found, name))).take(CONTAINERS).collect()
+        others
+            .filter(|found| is_host(found) || names.iter().any(|name| is_called(found, name) || is_task_of(found, name)))
+            .take(CONTAINERS)
+            .collect()
     }
 
     /// What is wrong with a network now: the kernel is looked at and mended once more, for what it said last may be half a minute old.
