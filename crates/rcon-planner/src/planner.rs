@@ -60,6 +60,8 @@ impl Planner {
 struct Cache {
     tables: Tables,
     services: BTreeMap<ServiceId, Orchestrator>,
+    /// The version of each service that its orchestrator was built for.
+    versions: BTreeMap<ServiceId, u64>,
     /// The services to visit in the next plan.
     dirty: BTreeSet<ServiceId>,
     service_timers: Timers<ServiceId>,
@@ -107,9 +109,16 @@ impl Cache {
     }
 
     fn service_changed(&mut self, state: &State, id: ServiceId) {
+        // The key of a published service also changes with its backends, while the service itself stays the same.
+        let version = state.service(id).map(|service| service.version);
+        if version == self.versions.get(&id).copied() {
+            return;
+        }
         self.services.remove(&id);
+        self.versions.remove(&id);
         self.service_timers.set(id, None);
-        if state.service(id).is_some() {
+        if let Some(version) = version {
+            self.versions.insert(id, version);
             self.services.insert(id, Orchestrator::default());
             self.dirty.insert(id);
         }

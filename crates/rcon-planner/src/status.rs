@@ -30,7 +30,7 @@ fn may_replace_tasks(before: &v1::Service, spec: &v1::ServiceSpec) -> bool {
     !was_finished || before.spec.as_ref().is_none_or(|old| old.task != spec.task || old.endpoint != spec.endpoint)
 }
 
-/// An update runs a job again, unless it has a schedule: then it applies to the tasks that start from now on.
+/// An update runs a job again, unless it has a schedule: then a run in progress continues with the new specification.
 fn job_after(before: Option<&v1::Service>, spec: &v1::ServiceSpec, change: ServiceChange, now_ms: u64) -> v1::JobStatus {
     let job = before.and_then(|before| before.status.as_ref()?.job).unwrap_or_default();
     let old_schedule = before.and_then(|before| before.spec.as_ref()).map_or("", |old| &old.schedule);

@@ -19,11 +19,14 @@ impl SlotPlanner<'_> {
         let iteration = context.job().iteration;
         let in_this_run = |task: &v1::Task| origin(task).job_iteration >= iteration;
         self.acknowledge_ended_tasks();
-        for (id, _) in self.live.clone().into_iter().filter(|(_, task)| !in_this_run(task)) {
+        // An update leaves the run of a scheduled job in progress, so it must replace tasks: it is the only way to end one that hangs.
+        for (id, _) in self.live.clone().into_iter().filter(|(_, task)| !in_this_run(task) || !context.is_current(task)) {
             self.stop(id);
         }
         self.evict();
-        let newest = self.newest().filter(|task| in_this_run(task));
+        // A slot that failed before an update starts afresh, and needs a permit again.
+        let counts = |task: &v1::Task| task.state() == TaskState::Complete || !restart::ended_before_update(context, task);
+        let newest = self.newest().filter(|task| in_this_run(task) && counts(task));
         let may_create = self.is_open() && context.job_is_running();
         match (self.live.last().copied(), newest) {
             (Some(live), _) => {

@@ -31,23 +31,29 @@ pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
         RestartCondition::OnFailure => task.state() != TaskState::Complete,
         RestartCondition::None => false,
     };
-    let updated_since = task.spec_version != context.service.spec_version && ended_ms <= context.service.updated_ms;
-    if !updated_since && (!condition_holds || (policy.max_attempts > 0 && attempts >= policy.max_attempts)) {
-        return None;
-    }
-    if policy.window_ms > 0 && policy.max_attempts > 0 {
-        origin.restart_times_ms.push(ended_ms);
+    // The first task after an update is no restart: the policy neither forbids nor counts it.
+    if !ended_before_update(context, task) {
+        if !condition_holds || (policy.max_attempts > 0 && attempts >= policy.max_attempts) {
+            return None;
+        }
+        origin.restarts += 1;
+        if policy.window_ms > 0 && policy.max_attempts > 0 {
+            origin.restart_times_ms.push(ended_ms);
+        }
     }
     let was_stable = task.running_ms != 0 && ended_ms.saturating_sub(task.running_ms) >= MAX_DEFAULT_DELAY_MS;
     let crashes = if was_stable { 0 } else { origin.crashes };
     let doubled_ms = DEFAULT_RESTART_DELAY_MS.saturating_mul(2_u64.saturating_pow(crashes)).min(MAX_DEFAULT_DELAY_MS);
     let held_until_ms = task::origin(task).start_after_ms;
     origin.set_cause(TaskCause::Restart);
-    origin.restarts += 1;
     origin.crashes = crashes.saturating_add(1);
     origin.start_after_ms = ended_ms.max(held_until_ms).saturating_add(policy.delay_ms.unwrap_or(doubled_ms));
     let create_at_ms = if task.running_ms == 0 { held_until_ms.max(task.created_ms.saturating_add(MIN_RETRY_INTERVAL_MS)) } else { 0 };
     Some(Restart { create_at_ms, origin })
+}
+
+pub(super) fn ended_before_update(context: &Context<'_>, task: &v1::Task) -> bool {
+    task.spec_version != context.service.spec_version && task::end(task).is_some_and(|end| end.time_ms <= context.service.updated_ms)
 }
 
 /// The restart accounting that a task passes on. It starts afresh with each change of the service.
