@@ -1,1 +1,12 @@
-//! Tests of the planner against the real state machine.
+//! Tests of the planner against the real state machine and model agents, as one program.
+
+mod harness;
+mod jobs;
+mod nodes;
+mod parsing;
+mod restarts;
+mod scaling;
+mod scheduling;
+mod simulation;
+mod updates;
+mod volumes;

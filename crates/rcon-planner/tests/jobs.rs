@@ -1,0 +1,107 @@
+//! Replicated, global and scheduled jobs.
+
+use rcon_proto::v1::{self, Availability, TaskState, op::Op};
+
+use crate::harness::{Cluster, specs::*};
+
+fn starts(events: Vec<String>) -> Vec<String> {
+    events.into_iter().filter(|event| event.contains("up")).collect()
+}
+
+fn counts(cluster: &Cluster) -> (u64, u64, u64, bool) {
+    let view = cluster.view();
+    (view.desired_tasks, view.completed_tasks, view.total_completions, view.converged)
+}
+
+fn every_minute(spec: Spec) -> Spec {
+    spec.with(|spec| spec.schedule = "* * * * *".into())
+}
+
+#[test]
+fn a_job_runs_to_its_completions_within_its_concurrency_also_without_history() {
+    let mut cluster = Cluster::new(2);
+    let without_history = v1::Cluster { task_history_limit: Some(0), ..cluster.log.state.cluster().unwrap().clone() };
+    cluster.log.apply(vec![Op::PutCluster(without_history)]);
+    cluster.create(job(5).with(|spec| spec.max_concurrent = Some(2)));
+    assert_eq!(counts(&cluster), (2, 0, 5, false));
+    assert_eq!(starts(cluster.run(60)), ["1 up 1 batch", "1 up 2 batch", "4 up 3 batch", "4 up 4 batch", "7 up 5 batch"]);
+    assert_eq!(counts(&cluster), (0, 5, 5, true));
+    assert!(cluster.tasks().iter().all(|task| task.desired_state() == TaskState::Complete));
+    cluster.log.change_leader();
+    assert!(cluster.run(10).is_empty());
+}
+
+#[test]
+fn a_failed_job_task_restarts_until_its_attempts_are_used_up() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(job(2).image("crash").with(|spec| spec.max_concurrent = Some(1)).restart(|policy| policy.max_attempts = 1));
+    assert_eq!(starts(cluster.run(60)), ["1 up 1 crash", "9 up 1 crash", "12 up 2 crash", "20 up 2 crash"]);
+    assert_eq!((counts(&cluster), cluster.view().exhausted_slots), ((0, 0, 2, false), 2));
+}
+
+#[test]
+fn every_update_runs_a_job_again_and_stops_the_last_run() {
+    let mut cluster = Cluster::running(1, job(2).image("v1"));
+    cluster.update(job(1));
+    assert_eq!(cluster.run(10), ["1 down 1 v1", "1 down 2 v1", "2 up 1 batch", "4 down 1 batch"]);
+    cluster.update(job(1));
+    assert_eq!(counts(&cluster), (1, 0, 1, false));
+    assert_eq!(starts(cluster.run(10)), ["1 up 1 batch"]);
+}
+
+#[test]
+fn a_job_task_leaves_a_drained_node() {
+    let mut cluster = Cluster::running(2, job(1).image("v1"));
+    cluster.set_availability(1, Availability::Drain);
+    cluster.run(5);
+    assert_eq!(cluster.placement(), "1:h2");
+}
+
+#[test]
+fn a_global_job_completes_once_on_each_eligible_node_also_on_later_ones() {
+    let mut cluster = Cluster::running(3, global_job().constraint("node.hostname!=h2"));
+    assert_eq!(counts(&cluster), (0, 2, 2, true));
+    cluster.add_node(4);
+    assert_eq!(starts(cluster.run(10)), ["1 up h4 batch"]);
+    assert_eq!(counts(&cluster), (0, 3, 3, true));
+}
+
+#[test]
+fn a_scheduled_job_runs_at_its_times_and_not_on_creation_or_update() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(every_minute(global_job()));
+    assert!(cluster.view().converged);
+    assert_eq!(starts(cluster.run(130)), ["61 up h1 batch", "121 up h1 batch"]);
+    cluster.update(every_minute(global_job()).task(|task| task.force_update = 1));
+    cluster.add_node(2);
+    assert_eq!(starts(cluster.run(60)), ["51 up h1 batch", "51 up h2 batch"]);
+}
+
+#[test]
+fn scheduled_runs_do_not_overlap_and_one_run_makes_up_for_all_missed() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(every_minute(job(1).image("v1")));
+    assert_eq!(cluster.run(250), ["61 up 1 v1"]);
+    cluster.exit(1, 0);
+    assert_eq!(cluster.run(5), ["1 up 1 v1"]);
+    cluster.exit(1, 0);
+    assert_eq!(cluster.run(50), ["46 up 1 v1"]);
+}
+
+#[test]
+fn an_update_replaces_the_outdated_tasks_of_a_scheduled_run() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(every_minute(job(1).image("v1")));
+    cluster.run(70);
+    cluster.update(every_minute(job(1)));
+    assert_eq!(cluster.run(10), ["1 down 1 v1", "2 up 1 batch", "4 down 1 batch"]);
+    assert_eq!(counts(&cluster), (0, 1, 1, true));
+}
+
+#[test]
+fn a_new_leader_makes_up_one_missed_run() {
+    let mut cluster = Cluster::running(1, every_minute(job(1)));
+    cluster.skip(3_600);
+    cluster.log.change_leader();
+    assert_eq!(starts(cluster.run(55)), ["1 up 1 batch", "51 up 1 batch"]);
+}

@@ -1,0 +1,61 @@
+//! Cron expressions, and what `validate` refuses.
+
+use rcon_planner::{Schedule, validate};
+use time::{OffsetDateTime, macros::datetime};
+
+use crate::harness::specs::*;
+
+#[test]
+fn a_schedule_finds_its_next_time() {
+    let milliseconds = |time: OffsetDateTime| u64::try_from(time.unix_timestamp()).unwrap() * 1_000;
+    let monday = milliseconds(datetime!(2024-01-01 10:30 UTC));
+    for (text, expected) in [
+        ("* * * * *", datetime!(2024-01-01 10:31 UTC)),
+        ("30 10 * * *", datetime!(2024-01-02 10:30 UTC)),
+        ("*/20 * * * *", datetime!(2024-01-01 10:40 UTC)),
+        ("5/20 * * * *", datetime!(2024-01-01 10:45 UTC)),
+        ("0 1,9-17/4 * * *", datetime!(2024-01-01 13:00 UTC)),
+        ("0 0 * * 7", datetime!(2024-01-07 0:00 UTC)),
+        ("0 0 * FEB wed-fri", datetime!(2024-02-01 0:00 UTC)),
+        ("0 0 13 * fri", datetime!(2024-01-05 0:00 UTC)),
+        ("0 0 */10 * fri", datetime!(2024-03-01 0:00 UTC)),
+        ("0 0 29 2 *", datetime!(2024-02-29 0:00 UTC)),
+        ("@hourly", datetime!(2024-01-01 11:00 UTC)),
+        ("@weekly", datetime!(2024-01-07 0:00 UTC)),
+        ("@yearly", datetime!(2025-01-01 0:00 UTC)),
+    ] {
+        assert_eq!(text.parse::<Schedule>().unwrap().next_after(monday), Some(milliseconds(expected)), "{text}");
+    }
+    assert_eq!("* * * * *".parse::<Schedule>().unwrap().next_after(u64::MAX), None);
+}
+
+#[test]
+fn a_bad_specification_is_refused_with_its_flag_a_reason_and_a_hint() {
+    let scheduled = |text: &str| job(1).with(|spec| spec.schedule = text.into());
+    for (spec, expected) in [
+        (web(1).constraint("node.role=manager"), "invalid --constraint `node.role=manager`: it has neither == nor !="),
+        (web(1).constraint("node.role==boss"), "a role is manager or worker"),
+        (web(1).constraint("zone==east"), "nodes have no such attribute"),
+        (web(1).constraint("node.labels.==east"), "nodes have no such attribute"),
+        (web(1).constraint("node.labels.zone=="), "its value is empty"),
+        (web(1).constraint("node.ip==h1"), "neither an IP address nor a subnet"),
+        (web(1).constraint("node.hostname==\x1b[2J"), "`node.hostname==\\u{1b}[2J`"),
+        (web(1).constraint(&"x".repeat(2_000)), "a value of --constraint has at most 1024 bytes"),
+        (web(1).placement(|placement| placement.constraints = vec!["node.id!=x".into(); 129]), "at most 128 values of --constraint"),
+        (web(1).spread("node.hostname"), "invalid --placement-pref `node.hostname`"),
+        (web(1).placement(|placement| placement.platforms = vec!["amd64".into()]), "invalid image platform `amd64`"),
+        (web(1).restart(|policy| (policy.max_attempts, policy.window_ms) = (1_001, 1)), "--restart-max-attempts is at most 1000"),
+        (web(1).with(|spec| spec.schedule = "@daily".into()), "--schedule applies only to jobs"),
+        (scheduled("* * * *"), "invalid --schedule `* * * *`: it has neither five fields"),
+        (scheduled("@reboot"), "known shorthand"),
+        (scheduled("60 * * * *"), "the minute is not a list of values, ranges and steps from 0 to 59"),
+        (scheduled("*/0 * * * *"), "the minute is not"),
+        (scheduled("* 5-2 * * *"), "the hour is not"),
+        (scheduled("* * 0 * *"), "the day of the month is not"),
+        (scheduled("* * * * mon,"), "the day of the week is not"),
+        (scheduled("0 0 30 2 *"), "no date matches it"),
+    ] {
+        let failure = validate(&spec.0).unwrap_err();
+        assert!(failure.message.contains(expected) && failure.hint.is_some(), "{failure:?}");
+    }
+}

@@ -1,0 +1,159 @@
+//! What must hold in the simulation. The checks read the state and the agents' containers, never the planner's memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_planner::{is_current, view};
+use rcon_proto::v1::{self, ServiceMode, TaskCause, TaskState, UpdateState, op::Op};
+use rcon_state::{Slot, State};
+use rcon_types::TaskId;
+
+use super::world;
+use crate::harness::{
+    agent::Agent,
+    log::{Log, NODE_MEMORY},
+};
+
+pub const ONE_TASK_A_SLOT: &str = "a slot has one task that is meant to run, or two in a start-first update";
+pub const RESERVATIONS: &str = "reservations never exceed a node's resources";
+pub const PARALLELISM: &str = "updates never exceed their parallelism, nor jobs their concurrency";
+pub const ADDRESSES: &str = "no address is given twice";
+pub const PLACEMENT: &str = "an assignment is accepted, and respects host ports and replicas per node";
+pub const VOLUMES: &str = "a slot with a local volume never runs twice, and never on another node";
+pub const CONVERGENCE: &str = "without faults, every service converges";
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Violation {
+    pub invariant: &'static str,
+    details: String,
+}
+
+fn require(holds: bool, invariant: &'static str, details: impl FnOnce() -> String) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation { invariant, details: details() }) }
+}
+
+#[derive(Default)]
+pub struct Checker {
+    /// The services, each with the most replicas that always fit.
+    pub most_replicas: BTreeMap<String, u64>,
+    /// The node on which each slot of `db` has run.
+    pub volumes: BTreeMap<u64, u16>,
+    /// The tasks that were created to displace a running one, and do not run yet.
+    displacing: BTreeSet<TaskId>,
+}
+
+fn is_live(task: &v1::Task) -> bool {
+    !task.state().is_finished() && !task.is_meant_to_stop()
+}
+
+fn spec_of<'a>(state: &'a State, task: &v1::Task) -> &'a v1::TaskSpec {
+    state.template_of(task).unwrap().task.as_ref().unwrap()
+}
+
+impl Checker {
+    pub fn check_state(&self, state: &State) -> Result<(), Violation> {
+        for (id, service) in state.services() {
+            let spec = service.spec.as_ref().unwrap();
+            let limit = if spec.update.unwrap().order() == v1::UpdateOrder::StartFirst && spec.name != "db" { 2 } else { 1 };
+            let mut slots: BTreeMap<Slot, usize> = BTreeMap::new();
+            for (_, task) in state.tasks_of_service(id).filter(|(_, task)| is_live(task) && task.desired_state() > TaskState::Ready) {
+                *slots.entry(Slot::of(task)).or_default() += 1;
+            }
+            require(slots.values().all(|tasks| *tasks <= limit), ONE_TASK_A_SLOT, || format!("{}: {slots:?}", spec.name))?;
+        }
+        for (id, _) in state.nodes() {
+            let active = state.tasks_of_node(id).filter(|(_, task)| task.is_active());
+            let reserved: u64 = active.filter_map(|(_, task)| Some(spec_of(state, task).reservations.as_ref()?.memory_bytes)).sum();
+            require(reserved <= NODE_MEMORY, RESERVATIONS, || format!("{reserved} bytes on node {id}"))?;
+        }
+        let vips = state.services().flat_map(|(_, service)| &service.addresses).map(|address| &address.ipv4);
+        let addresses: Vec<_> = state.endpoints().map(|(_, endpoint)| &endpoint.ipv4).chain(vips).collect();
+        require(addresses.iter().collect::<BTreeSet<_>>().len() == addresses.len(), ADDRESSES, || format!("{addresses:?}"))
+    }
+
+    pub fn check_containers(&mut self, state: &State, agents: &BTreeMap<u16, Agent>) -> Result<(), Violation> {
+        let service = &state.service(state.service_by_name("db").unwrap()).unwrap().id;
+        let mut alive = BTreeSet::new();
+        for (node, agent) in agents {
+            for container in agent.containers.values().filter(|container| container.is_alive() && container.task.service_id == service) {
+                let slot = container.task.slot;
+                require(alive.insert(slot), VOLUMES, || format!("slot {slot} runs twice"))?;
+                require(self.volumes.entry(slot).or_insert(*node) == node, VOLUMES, || format!("slot {slot} has moved to h{node}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the operations that the leader planned from `before` and that were applied at once.
+    pub fn check_plan(&mut self, before: &State, log: &Log, ops: &[Op]) -> Result<(), Violation> {
+        let state = &log.state;
+        self.displacing.retain(|id| state.task(*id).is_some_and(|task| is_displacing(log, task)));
+        for op in ops {
+            match op {
+                Op::CreateTask(task) => self.check_creation(before, state, TaskId::from_slice(&task.id).unwrap())?,
+                Op::AssignTask(assign) if log.compares_plans => check_assignment(state, assign)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn check_creation(&mut self, before: &State, state: &State, id: TaskId) -> Result<(), Violation> {
+        let Some(task) = state.task(id) else { return Ok(()) };
+        let template = state.template_of(task).unwrap();
+        let service = state.service_by_name(&template.service_name).unwrap();
+        let origin = task.origin.as_ref().unwrap();
+        let in_flight = if template.mode() == ServiceMode::ReplicatedJob && origin.cause() == TaskCause::New {
+            let in_this_run = |task: &v1::Task| task.origin.as_ref().unwrap().job_iteration == origin.job_iteration;
+            state.tasks_of_service(service).filter(|(_, task)| is_live(task) && in_this_run(task)).count()
+        } else if before.tasks_of_slot(service, Slot::of(task)).any(|(old, _)| state.task(old).is_some_and(v1::Task::is_serving)) {
+            self.displacing.insert(id);
+            state.tasks_of_service(service).filter(|(id, _)| self.displacing.contains(id)).count()
+        } else {
+            0
+        };
+        require(in_flight as u64 <= world::PARALLELISM, PARALLELISM, || format!("{in_flight} slots of {}", template.service_name))
+    }
+}
+
+/// A replacement stops counting when it runs, ends, is superseded or overdue, or is drained and has nowhere to go.
+fn is_displacing(log: &Log, task: &v1::Task) -> bool {
+    let service = log.service(&log.state.template_of(task).unwrap().service_name);
+    let deadline_ms = task.created_ms + service.spec.as_ref().unwrap().update.unwrap().deadline_ms();
+    let is_stranded = task.origin.as_ref().unwrap().cause() == TaskCause::Drain && task.state() == TaskState::Pending;
+    is_live(task) && task.running_ms == 0 && log.now_ms < deadline_ms && is_current(&log.state, service, task) && !is_stranded
+}
+
+fn check_assignment(state: &State, assign: &v1::AssignTask) -> Result<(), Violation> {
+    let task = state.task(TaskId::from_slice(&assign.task_id).unwrap()).unwrap();
+    if !task.status.as_ref().unwrap().error.is_empty() {
+        return Ok(());
+    }
+    require(task.is_active(), PLACEMENT, || format!("skipped: {task:?}"))?;
+    let name = &state.template_of(task).unwrap().service_name;
+    let mut rivals = state.tasks_of_node(task.node().unwrap()).map(|(_, other)| other).filter(|other| other.service_id == task.service_id);
+    let has_rival = match name.as_str() {
+        "api" => rivals.any(|other| other.slot != task.slot && is_live(other)),
+        "proxy" => rivals.any(|other| other.slot != task.slot && other.is_active()),
+        _ => false,
+    };
+    require(!has_rival, PLACEMENT, || format!("{name}: {task:?}"))
+}
+
+/// Every service has the containers that it asks for and no others, and its update has ended.
+pub fn converged(state: &State, agents: &BTreeMap<u16, Agent>) -> Result<(), Violation> {
+    for (id, service) in state.services() {
+        let spec = service.spec.as_ref().unwrap();
+        let wanted = if spec.mode().is_job() { 0 } else { spec.replicas.unwrap_or(world::NODES.into()) };
+        let containers = agents.values().flat_map(|agent| agent.containers.values());
+        let images: Vec<&String> =
+            containers.filter(|one| one.is_alive() && one.task.service_id == service.id).map(|one| &one.image).collect();
+        let image = &spec.task.as_ref().unwrap().container.as_ref().unwrap().image;
+        let update = service.status.as_ref().unwrap().update.as_ref().map(v1::UpdateStatus::state);
+        let has_ended = matches!(update, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted));
+        require(images == vec![image; wanted as usize] && has_ended && view(state, service).converged, CONVERGENCE, || {
+            let tasks = state.tasks_of_service(id).map(|(_, task)| (task.slot, task.sequence, task.desired_state(), task.state()));
+            format!("{}: {wanted} of {image}, {images:?}, {:?}, {:?}", spec.name, service.status, tasks.collect::<Vec<_>>())
+        })?;
+    }
+    Ok(())
+}
