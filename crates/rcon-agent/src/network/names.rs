@@ -100,7 +100,8 @@ impl NameServer {
         }
         debug!(revision = reply.revision, containers = reply.containers, "names served");
         *served = Some(snapshot);
-        match reply.failed.into_iter().next() {
+        // A container that has ended since the table was read has no namespace to be served in.
+        match reply.failed.into_iter().find(|(container, _)| net.container_namespace(*container).exists()) {
             Some((container, why)) => {
                 Err(Failure::new(FailureKind::Internal, why).during(format!("names are not served to container {}", container.short())))
             }
