@@ -103,6 +103,8 @@ fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
     drop(registry);
     h1.line("service update -d --constraint-rm node.hostname==h2 app").unwrap();
     assert_eq!(nodes(&h1.wait_for_tasks("app", 2)), ["h1", "h2"]);
+    // Tasks fetch by digest and set no tag.
+    cluster.rconctl("h2").run(&["tag", &image, &name]).unwrap();
     let created = h1.finish(&["service", "create", "-d", "--name", "second", "--replicas", "0", &name]).unwrap();
     assert!(created.stderr.contains("using the cluster's copy"), "{created:?}");
     assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} second").unwrap(), image);

@@ -7,13 +7,13 @@ use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
 use crate::services::SERVER;
 
-/// Two hosts with the network `backend`, and the container `client` on it on h1.
+/// Two hosts with the network `backend`, and the container `client` on it on h1. Its upstream resolver refuses every query at once.
 fn cluster_with_client() -> Option<Cluster> {
     let cluster = machine_can().then(|| Cluster::one_manager(2))?;
     cluster.import_image("h1");
     let h1 = cluster.rconctl("h1");
     h1.line("network create --driver overlay --attachable --subnet 10.77.0.0/24 backend").unwrap();
-    h1.line(&format!("run -d --name client --network backend {IMAGE} sleep 1000")).unwrap();
+    h1.line(&format!("run -d --name client --network backend --dns 127.0.0.1 {IMAGE} sleep 1000")).unwrap();
     Some(cluster)
 }
 

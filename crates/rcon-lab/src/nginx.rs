@@ -58,8 +58,9 @@ impl Nginx {
             self.make_root(&root)?;
         }
         let command = format!(r#"CMD ["nginx", "-e", "stderr", "-c", "/etc/{tag}.conf"]"#);
-        // As in the official image: SIGQUIT lets requests finish.
-        Ok(format!("tar -C {} -c . | {client} import -c '{command}' -c 'STOPSIGNAL SIGQUIT' - nginx:{tag}", root.display()))
+        // As in the official image: SIGQUIT lets requests finish. Docker's import refuses that instruction.
+        let signal = if client == "rconctl" { "-c 'STOPSIGNAL SIGQUIT'" } else { "" };
+        Ok(format!("tar -C {} -c . | {client} import -c '{command}' {signal} - nginx:{tag}", root.display()))
     }
 
     /// Imports all of [`Nginx::TAGS`] on a host with `client`.

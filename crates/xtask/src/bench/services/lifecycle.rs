@@ -116,7 +116,7 @@ fn measure_docker(nginx: &Nginx, replicas: usize) -> anyhow::Result<Run> {
 impl Service<'_> {
     fn create(&self, flags: &str) -> anyhow::Result<f64> {
         self.manager.run(self.site, "network create --driver overlay backend")?;
-        let common = format!("--name web --replicas {} --network backend --update-parallelism 5", self.replicas);
+        let common = format!("--name web --replicas {} --network backend --update-parallelism 5 --stop-signal SIGQUIT", self.replicas);
         let begin = Instant::now();
         self.manager.run(self.site, &format!("service create -d --no-resolve-image {common} {flags} nginx:latest"))?;
         self.seconds_until_all(begin, |_, _| true)
