@@ -61,6 +61,9 @@ fn changes_return_when_the_service_has_converged() {
     let (code, errors) = outcome(&h1, &words("service scale nothing=1 web=3 job=1"));
     assert!(code == 1 && errors.contains("nothing"), "{errors}");
     assert_eq!(replicas(), "job=0/0 (1/1 completed)\nweb=3/3");
+    run(&h1, "service scale -q web=1");
+    assert_eq!(outcome(&h1, &words("service rollback web")), (0, String::new()));
+    assert_eq!(run(&h1, "service ls -f name=web --format {{.Replicas}}"), "3/3");
 }
 
 #[test]

@@ -12,6 +12,9 @@ use rcon_types::{Failure, FailureKind};
 
 use super::frame::problems;
 
+/// How long a completed update may show no activity before it counts as degraded.
+const SETTLING_TIME: Duration = Duration::from_secs(5);
+
 /// The state of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -39,12 +42,14 @@ pub struct Convergence {
     spec_version: u64,
     /// Since when the service has been converged, and with which tasks.
     stable: Option<(Duration, Vec<Bytes>)>,
+    /// When tasks were last seen starting or stopping, and how many ran then.
+    activity: Option<(Duration, u64)>,
 }
 
 impl Convergence {
     /// Starts from the service as it was right after the change.
     pub fn new(changed: &v1::ServiceView) -> Self {
-        Self { spec_version: changed.service.as_ref().map_or(0, |service| service.spec_version), stable: None }
+        Self { spec_version: changed.service.as_ref().map_or(0, |service| service.spec_version), stable: None, activity: None }
     }
 
     /// The verdict after one more view, taken at `now`.
@@ -58,7 +63,10 @@ impl Convergence {
         let update = service.status.as_ref().and_then(|status| status.update.as_ref());
         // Each change resets the status, so this is not the outcome of an earlier update.
         if let Some(update) = update {
-            return of_update(view, update, service.change(), &spec.name);
+            return match of_update(view, update, service.change(), &spec.name) {
+                Verdict::Degraded(_) if self.is_settling(view, tasks, now) => Verdict::Converging,
+                verdict => verdict,
+            };
         }
         if !spec.schedule.is_empty() {
             return Verdict::Converged;
@@ -84,6 +92,14 @@ impl Convergence {
             Duration::ZERO => Verdict::Converged,
             left => Verdict::Verifying(Some(left)),
         }
+    }
+
+    /// Whether tasks are still coming or going without errors. An update completes without waiting for added or removed replicas.
+    fn is_settling(&mut self, view: &v1::ServiceView, tasks: &[v1::TaskView], now: Duration) -> bool {
+        let is_changing = tasks.iter().flat_map(|view| &view.task).any(|task| task.is_active() && !task.is_serving());
+        self.activity.take_if(|(_, running)| is_changing || *running != view.running_tasks);
+        let (since, _) = self.activity.get_or_insert((now, view.running_tasks));
+        problems(tasks).is_empty() && now.saturating_sub(*since) < SETTLING_TIME
     }
 }
 
@@ -161,7 +177,20 @@ mod tests {
         assert_eq!(verdict(false, UpdateState::RollbackStarted), Verdict::Converging);
         assert_eq!(verdict(true, UpdateState::Completed), Verdict::Converged);
         assert_eq!(verdict(true, UpdateState::RollbackCompleted), Verdict::Converged);
-        assert!(matches!(verdict(false, UpdateState::Completed), Verdict::Degraded(warning) if warning.contains("exit 3")));
+    }
+
+    #[test]
+    fn a_completed_update_is_awaited_while_tasks_start_and_is_degraded_when_they_do_not() {
+        let seen = view(false, Some(UpdateState::Completed), |_| {});
+        let task = |state: v1::TaskState, error: &str| {
+            let status = Some(v1::TaskStatus { state: state.into(), error: error.into(), ..Default::default() });
+            [v1::TaskView { task: Some(v1::Task { status, ..Default::default() }), current: true, ..Default::default() }]
+        };
+        let mut convergence = Convergence::new(&seen);
+        let mut is_degraded =
+            |tasks: &[_], second| matches!(convergence.observe(&seen, tasks, Duration::from_secs(second)), Verdict::Degraded(_));
+        assert!(!is_degraded(&[], 0) && !is_degraded(&task(v1::TaskState::Preparing, ""), 60) && !is_degraded(&[], 64));
+        assert!(is_degraded(&task(v1::TaskState::Failed, "exit 3"), 64) && is_degraded(&[], 65));
     }
 
     #[test]

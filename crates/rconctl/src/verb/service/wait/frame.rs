@@ -58,8 +58,8 @@ impl Frame {
                 .is_some_and(|service| matches!(service.change(), v1::ServiceChange::Rollback | v1::ServiceChange::AutomaticRollback));
             let prefix = if is_rollback { "rolling back update: " } else { "" };
             add("overall progress", format!("{prefix}{} out of {} tasks", view.up_to_date_tasks, view.desired_tasks));
-            let newest = slots(tasks).filter_map(|slot| Some((&slot[0], slot[0].task.as_ref()?)));
-            let shown = newest.filter(|(_, task)| view.desired_tasks <= MAX_TASK_LINES && task.desired_state() != v1::TaskState::Remove);
+            let occupants = slots(tasks).map(occupant).filter_map(|view| Some((view, view.task.as_ref()?)));
+            let shown = occupants.filter(|(_, task)| view.desired_tasks <= MAX_TASK_LINES && task.desired_state() != v1::TaskState::Remove);
             for (task_view, task) in shown.take(MAX_TASK_LINES as usize) {
                 let label = if task.slot == 0 { task_view.node_hostname.clone() } else { task_view.name.clone() };
                 let state = words::task_state(task.state());
@@ -101,6 +101,11 @@ pub fn problems(tasks: &[v1::TaskView]) -> Vec<Problem> {
         .filter(|slot| !slot[0].task.as_ref().is_some_and(is_well))
         .filter_map(|slot| slot.iter().take(2).find_map(problem))
         .collect()
+}
+
+/// The newest task of a slot that is meant to run. After a failed start-first update, that is not the newest of all.
+fn occupant(slot: &[v1::TaskView]) -> &v1::TaskView {
+    slot.iter().find(|view| view.task.as_ref().is_some_and(|task| !task.is_meant_to_stop())).unwrap_or(&slot[0])
 }
 
 fn slots(tasks: &[v1::TaskView]) -> impl Iterator<Item = &[v1::TaskView]> {

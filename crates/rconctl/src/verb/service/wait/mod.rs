@@ -116,7 +116,7 @@ async fn observe(agent: &Agent, id: &str) -> Result<(v1::ServiceView, Vec<v1::Ta
     let view = client::inspect(agent, id).await?;
     let request = v1::ListTasksRequest { services: vec![id.to_owned()], ..Default::default() };
     let mut tasks = client::tasks(agent, v1::ListTasksRequest { newest_only: SLOTS_EXAMINED, ..request.clone() }).await?;
-    let is_replacing = |task: &v1::Task| task.sequence > 1 && task.state() < v1::TaskState::Running;
+    let is_replacing = |task: &v1::Task| task.sequence > 1 && !matches!(task.state(), v1::TaskState::Running | v1::TaskState::Complete);
     let replacing = tasks.iter().filter(|view| view.task.as_ref().is_some_and(is_replacing));
     let filters: Vec<String> = replacing.take(HISTORIES_EXAMINED).map(|view| format!("name={}.", view.name)).collect();
     if !filters.is_empty() {
