@@ -19,6 +19,7 @@ pub use explain::pending_reasons;
 pub(crate) use filter::takes_tasks;
 pub(crate) use placer::Placer;
 use queue::Class;
+pub(crate) use queue::lacks_address;
 use rcon_proto::v1::{self, TaskCause, TaskState};
 use rcon_types::{NodeId, ServiceId, TaskId, TemplateId};
 pub(crate) use tables::Tables;

@@ -28,6 +28,13 @@ fn a_drain_follows_the_update_order_and_parallelism() {
 }
 
 #[test]
+fn a_drain_on_a_full_network_keeps_its_parallelism() {
+    let mut cluster = on_first_of_two(web(12).on_small_network());
+    cluster.set_availability(1, Availability::Drain);
+    assert_eq!(cluster.run(4), ["1 down 1 v1", "2 up 1 v1", "3 down 2 v1", "4 up 2 v1"]);
+}
+
+#[test]
 fn a_drain_without_another_node_stops_tasks_but_start_first_waits_for_its_deadline() {
     for (spec, expected) in [
         (web(2), vec!["1 down 1 v1", "1 down 2 v1"]),

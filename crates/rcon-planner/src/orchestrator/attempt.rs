@@ -7,6 +7,7 @@ use super::{
     slot::SlotPlanner,
     task::{self, is_rolling, origin},
 };
+use crate::scheduler::lacks_address;
 
 /// How much longer than the update delay the last monitor period lasts at least.
 const MONITOR_MARGIN_MS: u64 = 1_000;
@@ -70,8 +71,9 @@ impl SlotPlanner<'_> {
     pub fn summarize_progress(&mut self) {
         let (context, rollout) = (self.context, self.context.rollout);
         let Some(newest) = self.newest() else { return };
-        // A drained task that has nowhere to go must not hold up the others.
-        let is_stranded = origin(newest).cause() == TaskCause::Drain && newest.state() == TaskState::Pending && self.live.len() == 1;
+        // A drained task that has nowhere to go must not hold up the others. One that waits for its predecessor's address does.
+        let has_no_node = newest.state() == TaskState::Pending && !lacks_address(newest);
+        let is_stranded = origin(newest).cause() == TaskCause::Drain && has_no_node && self.live.len() == 1;
         let is_live = self.live.last().is_some_and(|(_, task)| task.id == newest.id);
         let is_starting = is_live && newest.running_ms == 0 && is_rolling(origin(newest).cause()) && context.is_current(newest);
         let mut busy = self.live.len() > 1 || (is_starting && !is_stranded && !self.is_overdue(newest));

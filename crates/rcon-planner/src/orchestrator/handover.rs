@@ -9,7 +9,10 @@ use super::{
     slot::{SlotPlanner, TaskRef},
     task,
 };
-use crate::spec::{has_local_volumes, host_ports, ports_conflict};
+use crate::{
+    scheduler::lacks_address,
+    spec::{has_local_volumes, host_ports, ports_conflict},
+};
 
 /// How long a new task waits for one that was told to stop, unless the two cannot coexist.
 const STOP_TIMEOUT_MS: u64 = 60_000;
@@ -76,7 +79,7 @@ impl<'a> SlotPlanner<'a> {
 
     /// Whether the new task found no free address, and the old one holds an address on each of its networks.
     fn needs_address_of(&self, new: &v1::Task, old: &v1::Task) -> bool {
-        let found_none = new.state() == TaskState::Pending && new.status.as_ref().is_some_and(|status| !status.error.is_empty());
+        let found_none = new.state() == TaskState::Pending && lacks_address(new);
         let templates = self.context.state.template_of(new).zip(self.context.state.template_of(old));
         found_none && templates.is_some_and(|(new, old)| new.network_ids.iter().all(|network| old.network_ids.contains(network)))
     }

@@ -128,7 +128,7 @@ impl Queue {
 }
 
 /// The state machine sets the error of a pending task when its assignment finds no free address.
-pub(super) fn lacks_address(task: &v1::Task) -> bool {
+pub(crate) fn lacks_address(task: &v1::Task) -> bool {
     task.status.as_ref().is_some_and(|status| !status.error.is_empty())
 }
 

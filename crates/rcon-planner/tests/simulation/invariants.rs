@@ -94,6 +94,8 @@ impl Checker {
                 _ => {}
             }
         }
+        // A new task that is stranded counts for the plan that created it, and no longer.
+        self.displacing.retain(|id| state.task(*id).is_some_and(|task| is_displacing(log, task)));
         Ok(())
     }
 
@@ -119,7 +121,8 @@ impl Checker {
 fn is_displacing(log: &Log, task: &v1::Task) -> bool {
     let service = log.service(&log.state.template_of(task).unwrap().service_name);
     let deadline_ms = task.created_ms + service.spec.as_ref().unwrap().update.unwrap().deadline_ms();
-    let is_stranded = task.origin.as_ref().unwrap().cause() == TaskCause::Drain && task.state() == TaskState::Pending;
+    let has_no_node = task.state() == TaskState::Pending && task.status.as_ref().unwrap().error.is_empty();
+    let is_stranded = task.origin.as_ref().unwrap().cause() == TaskCause::Drain && has_no_node;
     is_live(task) && task.running_ms == 0 && log.now_ms < deadline_ms && is_current(&log.state, service, task) && !is_stranded
 }
 
