@@ -227,6 +227,22 @@ fn a_host_that_loses_power_gets_no_more_clients() {
 }
 
 #[test]
+fn a_node_whose_daemon_is_down_gets_no_new_clients_and_keeps_its_connections() {
+    let Some(cluster) = cluster(3) else { return };
+    create_web(&cluster, "--network app -p 8080:80");
+    let (client, [vip, _]) = start_client(&cluster);
+    let paths = [(outside(&cluster), H1), (client, &vip)];
+    paths.iter().for_each(|(namespace, address)| wait_for_answers(namespace, address, "h2<own h3<own"));
+    let open = paths.each_ref().map(|(namespace, address)| Vec::from_iter((0..REQUESTS).map(|_| connect(namespace, address).unwrap())));
+    cluster.lab.kill("h3", None).unwrap();
+    paths.iter().for_each(|(namespace, address)| wait_for_answers(namespace, address, "h2<own"));
+    for connections in open {
+        let found: BTreeSet<String> = connections.into_iter().map(|stream| request(stream).unwrap()).collect();
+        assert_eq!(Vec::from_iter(found), ["h2<own", "h3<own"]);
+    }
+}
+
+#[test]
 fn the_doctor_follows_a_vip_to_the_tasks_and_says_when_none_is_serving() {
     let Some(cluster) = cluster(2) else { return };
     let h1 = cluster.rconctl("h1");
