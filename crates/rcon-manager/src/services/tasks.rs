@@ -60,15 +60,22 @@ fn select<'a>(state: &'a State, request: &v1::ListTasksRequest, nodes: &BTreeSet
     };
     tasks.retain(|(id, task)| {
         let Ok(service) = ServiceId::from_slice(&task.service_id) else { return false };
-        let is_newest = || state.tasks_of_slot(service, Slot::of(task)).next_back().is_some_and(|(newest, _)| newest == *id);
         (services.is_empty() || services.contains(&service))
             && (nodes.is_empty() || task.node().is_some_and(|node| nodes.contains(&node)))
-            && (request.newest_only == 0 || is_newest())
+            && (request.newest_only == 0 || newest_of_slot(state, service, Slot::of(task)) == Some(*id))
     });
     tasks.sort_by_cached_key(|(_, task)| {
         (state.template_of(task).map(|template| &template.service_name), Slot::of(task), Reverse(task.sequence))
     });
     Ok(tasks)
+}
+
+/// A replacement that was rolled back is passed over where the task that it was to replace still runs.
+fn newest_of_slot(state: &State, service: ServiceId, slot: Slot) -> Option<TaskId> {
+    let tasks = || state.tasks_of_slot(service, slot).rev();
+    let is_current = |task: &v1::Task| state.service(service).is_some_and(|service| rcon_planner::is_current(state, service, task));
+    let relevant = tasks().find(|(_, task)| !task.is_meant_to_stop() || is_current(task));
+    relevant.or_else(|| tasks().next()).map(|(id, _)| id)
 }
 
 fn view(state: &State, id: TaskId, task: &v1::Task) -> v1::TaskView {
