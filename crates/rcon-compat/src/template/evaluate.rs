@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::{
+    budget::Budget,
     functions,
     parse::{Node, Operand, Pipeline, Start},
 };
@@ -35,14 +36,15 @@ impl From<String> for Problem {
 }
 
 /// What the nodes make of `value`.
-pub fn render(nodes: &[Node], value: &Value) -> Result<String, Problem> {
-    let mut walk = Walk { out: String::new(), variables: vec![(String::new(), value.clone())] };
+pub fn render(nodes: &[Node], value: &Value, budget: Budget) -> Result<String, Problem> {
+    let mut walk = Walk { out: String::new(), budget, variables: vec![(String::new(), value.clone())] };
     walk.nodes(nodes, value)?;
     Ok(walk.out)
 }
 
 struct Walk {
     out: String,
+    budget: Budget,
     /// In order of their declaration; the first is the whole value.
     variables: Vec<(String, Value)>,
 }
@@ -60,7 +62,10 @@ impl Walk {
 
     fn node(&mut self, node: &Node, dot: &Value) -> Result<(), Problem> {
         match node {
-            Node::Text(text) => self.out.push_str(text),
+            Node::Text(text) => {
+                self.budget.spend(text.len())?;
+                self.out.push_str(text);
+            }
             Node::Print(pipeline) => {
                 let value = self.pipeline(pipeline, dot)?;
                 if pipeline.variables.is_empty() {
@@ -134,7 +139,9 @@ impl Walk {
             if let (Operand::Path(start, way), [Operand::Constant(Value::String(key))], None) = (first, rest, &last)
                 && let Some(("Label", way)) = way.split_last().map(|(name, way)| (name.as_str(), way))
             {
-                return Ok(functions::label(below(&self.down(start, way, dot)?, "Labels")?, key).into());
+                let row = self.down(start, way, dot)?;
+                self.budget.spend_on(&row)?;
+                return Ok(functions::label(below(&row, "Labels")?, key).into());
             }
             if !rest.is_empty() || last.is_some() {
                 return Err(Problem::Other("a value takes no arguments; a function must come first".into()));
@@ -143,7 +150,10 @@ impl Walk {
         };
         let mut arguments = rest.iter().map(|operand| self.argument(name, operand, dot)).collect::<Result<Vec<_>, _>>()?;
         arguments.extend(last);
-        Ok(functions::call(name, &arguments)?)
+        self.budget.spend_on_call(name, &arguments)?;
+        let result = functions::call(name, &arguments)?;
+        self.budget.spend_on(&result)?;
+        Ok(result)
     }
 
     /// What is asked whether it is there may be absent.
@@ -155,11 +165,17 @@ impl Walk {
     }
 
     fn operand(&self, operand: &Operand, dot: &Value) -> Result<Value, Problem> {
-        match operand {
+        let result = match operand {
             Operand::Constant(value) => Ok(value.clone()),
             Operand::Function(name) => Ok(functions::call(name, &[])?),
             Operand::Path(start, way) => self.down(start, way, dot),
+        };
+        match &result {
+            Ok(value) => self.budget.spend_on(value)?,
+            Err(Problem::NoField { known, .. }) => self.budget.spend(size_of::<String>() * (known.len() + 1))?,
+            Err(Problem::Other(_)) => {}
         }
+        result
     }
 
     fn down(&self, start: &Start, way: &[String], dot: &Value) -> Result<Value, Problem> {

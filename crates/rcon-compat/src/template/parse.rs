@@ -4,6 +4,9 @@ use serde_json::Value;
 
 use super::lex::{Piece, Token};
 
+/// The deepest nesting of blocks and parentheses. Parsing and evaluation recurse.
+const MAX_DEPTH: usize = 64;
+
 /// A part of a template, understood.
 #[derive(Debug)]
 pub enum Node {
@@ -61,14 +64,14 @@ enum Stop {
 /// The tree of all pieces.
 pub fn nodes(pieces: Vec<Piece>) -> Result<Vec<Node>, String> {
     let mut pieces = pieces.into_iter();
-    match list(&mut pieces)? {
+    match list(&mut pieces, 0)? {
         (nodes, Stop::Nothing) => Ok(nodes),
         (_, Stop::End) => Err("there is an `end` too many".into()),
         (_, Stop::Else(_)) => Err("an `else` belongs to no `if`, `with` or `range`".into()),
     }
 }
 
-fn list(pieces: &mut impl Iterator<Item = Piece>) -> Result<(Vec<Node>, Stop), String> {
+fn list(pieces: &mut impl Iterator<Item = Piece>, depth: usize) -> Result<(Vec<Node>, Stop), String> {
     let mut nodes = Vec::new();
     while let Some(piece) = pieces.next() {
         let tokens = match piece {
@@ -85,27 +88,28 @@ fn list(pieces: &mut impl Iterator<Item = Piece>) -> Result<(Vec<Node>, Stop), S
         match keyword {
             "end" => return Ok((nodes, Stop::End)),
             "else" => return Ok((nodes, Stop::Else(tokens[1..].to_vec()))),
-            "if" | "with" | "range" => nodes.push(block(keyword, &tokens[1..], pieces)?),
+            "if" | "with" | "range" => nodes.push(block(keyword, &tokens[1..], pieces, depth)?),
             "define" | "template" | "block" | "break" | "continue" => return Err(format!("there is no `{keyword}`")),
-            _ => nodes.push(Node::Print(pipeline(&tokens)?)),
+            _ => nodes.push(Node::Print(pipeline(&tokens, depth)?)),
         }
     }
     Ok((nodes, Stop::Nothing))
 }
 
-fn block(keyword: &str, head: &[Token], pieces: &mut impl Iterator<Item = Piece>) -> Result<Node, String> {
-    let head = pipeline(head)?;
-    let (then, stop) = list(pieces)?;
+fn block(keyword: &str, head: &[Token], pieces: &mut impl Iterator<Item = Piece>, depth: usize) -> Result<Node, String> {
+    let depth = deeper(depth)?;
+    let head = pipeline(head, depth)?;
+    let (then, stop) = list(pieces, depth)?;
     let otherwise = match stop {
         Stop::End => Vec::new(),
         Stop::Nothing => return Err(format!("`{keyword}` has no `end`")),
         Stop::Else(next) => match next.split_first() {
-            None => match list(pieces)? {
+            None => match list(pieces, depth)? {
                 (nodes, Stop::End) => nodes,
                 _ => return Err(format!("the `else` of `{keyword}` has no `end`")),
             },
             // `else if` shares its `end` with the `if` before.
-            Some((Token::Word(word), rest)) if matches!(word.as_str(), "if" | "with") => vec![block(word, rest, pieces)?],
+            Some((Token::Word(word), rest)) if matches!(word.as_str(), "if" | "with") => vec![block(word, rest, pieces, depth)?],
             Some(_) => return Err("after `else` there may be `if` or nothing".into()),
         },
     };
@@ -115,13 +119,17 @@ fn block(keyword: &str, head: &[Token], pieces: &mut impl Iterator<Item = Piece>
     })
 }
 
-fn pipeline(tokens: &[Token]) -> Result<Pipeline, String> {
+fn deeper(depth: usize) -> Result<usize, String> {
+    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(format!("it is nested more than {MAX_DEPTH} levels deep")) }
+}
+
+fn pipeline(tokens: &[Token], depth: usize) -> Result<Pipeline, String> {
     let mut rest = tokens;
-    let pipeline = pipeline_at(&mut rest)?;
+    let pipeline = pipeline_at(&mut rest, depth)?;
     if rest.is_empty() { Ok(pipeline) } else { Err("there is a `)` too many".into()) }
 }
 
-fn pipeline_at(rest: &mut &[Token]) -> Result<Pipeline, String> {
+fn pipeline_at(rest: &mut &[Token], depth: usize) -> Result<Pipeline, String> {
     let mut pipeline = declaration(rest);
     let mut command = Vec::new();
     loop {
@@ -132,7 +140,7 @@ fn pipeline_at(rest: &mut &[Token]) -> Result<Pipeline, String> {
                 pipeline.commands.push(filled(std::mem::take(&mut command))?);
             }
             Some(Token::Mark(" ")) => *rest = &rest[1..],
-            Some(_) => command.push(operand(rest)?),
+            Some(_) => command.push(operand(rest, depth)?),
         }
     }
     pipeline.commands.push(filled(command)?);
@@ -154,7 +162,7 @@ fn declaration(rest: &mut &[Token]) -> Pipeline {
     Pipeline { variables, assigns: mark == "=", commands: Vec::new() }
 }
 
-fn operand(rest: &mut &[Token]) -> Result<Operand, String> {
+fn operand(rest: &mut &[Token], depth: usize) -> Result<Operand, String> {
     let (first, after) = rest.split_first().ok_or("something is missing in an action")?;
     *rest = after;
     let start = match first {
@@ -171,7 +179,7 @@ fn operand(rest: &mut &[Token]) -> Result<Operand, String> {
         Token::Field(name) => return Ok(Operand::Path(Start::Dot, way(Some(name), rest))),
         Token::Variable(name) => Start::Variable(name.clone()),
         Token::Mark("(") => {
-            let group = pipeline_at(rest)?;
+            let group = pipeline_at(rest, deeper(depth)?)?;
             let Some((Token::Mark(")"), after)) = rest.split_first() else { return Err("a `(` is not closed".into()) };
             *rest = after;
             Start::Group(group)

@@ -77,3 +77,19 @@ fn task_templates_keep_backslashes_and_join_their_arguments() {
     let template = Template::parse_verbatim(r#"C:\temp\{{join "-" .Name .State.Pid}}"#).unwrap();
     assert_eq!(template.render(&container()).unwrap(), r"C:\temp\web-7");
 }
+
+#[test]
+fn nesting_and_the_work_of_a_task_template_are_limited() {
+    let long = "x".repeat(20_000);
+    for (text, reason) in [
+        (["{{", &"(".repeat(100_000), "}}"].concat(), "nested"),
+        ("{{if 1}}".repeat(10_000), "nested"),
+        ("{{if 0}}".to_owned() + &"{{else if 0}}".repeat(10_000), "nested"),
+        (r#"{{$a := "x"}}"#.to_owned() + &"{{$a = print $a $a}}".repeat(60), "too much"),
+        ("{{range $.Names}}".repeat(60) + &"{{end}}".repeat(60), "too much"),
+        (format!(r#"{{{{join (split "{long}" "") "{long}"}}}}"#), "too much"),
+    ] {
+        let failure = Template::parse_verbatim(&text).and_then(|template| template.render(&container())).unwrap_err();
+        assert!(failure.message.contains(reason), "{}", &text[..40]);
+    }
+}

@@ -58,7 +58,7 @@ impl ImageFlags {
             Err(report) if report.kind() == FailureKind::InvalidArgument => Err(report),
             Err(report) => {
                 warnings(&[format!(
-                    "image {} could not be pinned to a digest; each node looks it up itself, so nodes may run different versions\n  caused by: {report}",
+                    "image {} could not be pinned to a digest, so nodes may run different versions of it\n  caused by: {report}",
                     printable(image)
                 )]);
                 Ok(unpinned)
