@@ -16,7 +16,7 @@ pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]
     let security = container.security.clone().unwrap_or_default();
     let names = container.names.clone().unwrap_or_default();
     let ulimit = |limit: &v1::Ulimit| json!({"Name": limit.name, "Soft": limit.soft, "Hard": limit.hard});
-    let device = |device: &v1::DeviceMapping| json!({"PathOnHost": device.host, "PathInContainer": device.inside, "CgroupPermissions": device.access});
+    let device = |one: &v1::DeviceMapping| json!({"PathOnHost": one.host, "PathInContainer": one.inside, "CgroupPermissions": one.access});
     let mut object = json!({
         "Image": container.image,
         "Labels": container.labels,
