@@ -29,8 +29,8 @@ fn cluster(hosts: usize) -> Option<Cluster> {
 
 /// Creates the service `web` with one task on each worker, named after its node.
 fn create_web(cluster: &Cluster, flags: &str) {
-    let fixed =
-        "service create -d --name web --mode global --constraint node.role==worker --hostname {{.Node.Hostname}} --stop-grace-period 1ms";
+    let fixed = "service create -d --no-resolve-image --name web --mode global --constraint node.role==worker \
+                 --hostname {{.Node.Hostname}} --stop-grace-period 1ms";
     let words: Vec<&str> = fixed.split(' ').chain(flags.split(' ')).chain([IMAGE, "sh", "-c", WHO]).collect();
     cluster.rconctl("h1").run(&words).unwrap();
 }
@@ -252,7 +252,8 @@ fn the_doctor_follows_a_vip_to_the_tasks_and_says_when_none_is_serving() {
     let report = h1.run(&["network", "doctor", "client", "web"]).unwrap();
     assert!(report.contains("`client` reaches service `web`") && report.contains("web."), "{report}");
 
-    let unhealthy = "service create -d --name sick --network app --health-cmd false --health-interval 1h --stop-grace-period 1ms";
+    let unhealthy = "service create -d --no-resolve-image --name sick --network app --health-cmd false --health-interval 1h \
+                     --stop-grace-period 1ms";
     h1.run(&unhealthy.split(' ').chain([IMAGE, "sleep", "1000"]).collect::<Vec<_>>()).unwrap();
     eventually("the doctor finds no serving task", || {
         let report = h1.finish(&["network", "doctor", "client", "sick"])?;

@@ -76,7 +76,8 @@ fn the_routing_mesh_and_vips_work_between_kernel_and_userspace_wireguard() {
     h1.run(&["network", "create", "--driver", "overlay", "--ipv6", "--opt", "encrypted", "sealed"]).unwrap();
     for (host, port) in [("h1", 8081), ("h2", 8082)] {
         cluster.import_image(host);
-        let flags = format!("service create -d --name on-{host} --network sealed --constraint node.hostname=={host} -p {port}:80");
+        let flags = format!("service create -d --no-resolve-image --name on-{host} --network sealed");
+        let flags = format!("{flags} --constraint node.hostname=={host} -p {port}:80");
         h1.run(&flags.split(' ').chain([IMAGE, "httpd", "-f", "-h", "/www"]).collect::<Vec<_>>()).unwrap();
     }
     let capture = cluster.lab.capture().unwrap();
