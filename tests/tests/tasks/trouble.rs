@@ -1,6 +1,6 @@
 //! Tasks while their daemon restarts, their host reboots, or no manager answers.
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use anyhow::{Context, ensure};
 use rcon_lab::Direction;
@@ -90,6 +90,57 @@ fn without_managers_a_crashed_task_is_restarted_in_place_and_reported_later() {
         Ok(())
     });
     assert_eq!(task_in(&cluster, "once", 1, TaskState::Failed).status.exit_code, Some(7));
+}
+
+#[test]
+fn a_manager_without_a_quorum_restarts_its_crashed_task_in_place() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::up(3);
+    cluster.import_image("h1");
+    create(&cluster, "web", "--constraint node.hostname==h1 --restart-delay 0s", SERVER);
+    let task = task_in(&cluster, "web", 1, TaskState::Running);
+    ["h2", "h3"].into_iter().for_each(|host| drop(cluster.lab.kill(host, None).unwrap()));
+    crash(&cluster, &task);
+    eventually("the task runs again", || {
+        ensure!(starts(&cluster, &task)? == 2);
+        Ok(())
+    });
+
+    // The log may get the crash or the restart first; one container is left either way.
+    cluster.lab.start("h2").unwrap();
+    eventually("the log and the node agree", || {
+        let (newest, running) = (tasks(&cluster, "web")?.remove(0), cluster.rconctl("h1").run(&["ps", "-q", "--no-trunc"])?);
+        let restarts = newest.sequence - 1 + u64::from(newest.status.local_restarts);
+        ensure!(newest.status.state() == TaskState::Running && restarts == 1 && running == newest.container, "{newest:?}: {running}");
+        Ok(())
+    });
+}
+
+#[test]
+fn no_task_runs_twice_though_its_daemon_is_killed_during_a_job() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster(2);
+    let directory = cluster.lab.directory().join("runs");
+    fs::create_dir(&directory).unwrap();
+    let flags = format!("{ON_H2} --mode replicated-job --replicas 24 --max-concurrent 6 --env TASK={{{{.Task.ID}}}}");
+    create(&cluster, "job", &format!("{flags} --mount type=bind,source={},target=/runs", directory.display()), "echo $TASK >>/runs/log");
+    let runs = || fs::read_to_string(directory.join("log")).unwrap_or_default();
+    for progress in [1, 8, 16] {
+        eventually("the job goes on", || (runs().lines().count() >= progress).then_some(()).context(runs()));
+        cluster.lab.kill("h2", None).unwrap();
+        cluster.lab.start("h2").unwrap();
+    }
+    eventually("the job is complete", || {
+        let tasks = tasks(&cluster, "job")?;
+        ensure!(tasks.iter().filter(|task| task.status.state() == TaskState::Complete).count() == 24, "{tasks:?}");
+        Ok(())
+    });
+    let runs = runs();
+    assert_eq!((runs.lines().count(), runs.lines().collect::<BTreeSet<_>>().len()), (24, 24), "{runs}");
 }
 
 #[test]
