@@ -92,8 +92,14 @@ fn measure_ours(nginx: &Nginx, replicas: usize) -> anyhow::Result<Run> {
 
     let client = site.lab.status()?.fabric.netns;
     let survivors: Vec<SocketAddr> = ENTRIES[..2].iter().map(|entry| entry.parse()).collect::<Result<_, _>>()?;
-    let ((off, heal_tasks), last_failed) = requests::during(&client, &survivors, || service.heal())?;
-    let heal_traffic = last_failed.map_or(0.0, |sent| sent.saturating_duration_since(off).as_secs_f64());
+    let ((off, heal_tasks), failures) = requests::during(&client, &survivors, || service.heal())?;
+    let failures: Vec<_> = failures.iter().map(|(sent, why)| (sent.saturating_duration_since(off).as_secs_f64(), why)).collect();
+    eprintln!(
+        "ours after the power loss: {} failed requests, the last {:?}",
+        failures.len(),
+        &failures[failures.len().saturating_sub(3)..]
+    );
+    let heal_traffic = failures.last().map_or(0.0, |(seconds, _)| *seconds);
     Ok(Run { up, update, heal_tasks, failed_requests: report.failed as f64, heal_traffic })
 }
 

@@ -1,4 +1,4 @@
-//! HTTP requests at a fixed rate, for the time of the last one that fails. Load generators count failures but do not time them.
+//! HTTP requests at a fixed rate, for the times of those that fail. Load generators count failures but do not time them.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, ensure};
 
 use super::inside;
 
@@ -16,14 +16,17 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// For connecting, and again for the answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Requests a page from each address in turn while `act` runs. Gives its result, and when the last request that failed was sent.
-pub fn during<T>(client: &Path, addresses: &[SocketAddr], act: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, Option<Instant>)> {
-    let (stop, last_failed) = (AtomicBool::new(false), Mutex::new(None));
+/// Requests a page from each address in turn while `act` runs. Gives its result, and the failed requests by the time that they were sent.
+pub fn during<T>(
+    client: &Path,
+    addresses: &[SocketAddr],
+    act: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<(T, Vec<(Instant, String)>)> {
+    let (stop, failures) = (AtomicBool::new(false), Mutex::new(Vec::new()));
     let request = |address: SocketAddr| {
         let sent = Instant::now();
-        if !get(address).is_ok_and(|answer| answer.starts_with("HTTP/1.1 200")) {
-            let mut last = last_failed.lock().unwrap_or_else(PoisonError::into_inner);
-            *last = Some(sent).max(*last);
+        if let Err(error) = get(address) {
+            failures.lock().unwrap_or_else(PoisonError::into_inner).push((sent, format!("{address}: {error}")));
         }
     };
     let send = || {
@@ -41,14 +44,17 @@ pub fn during<T>(client: &Path, addresses: &[SocketAddr], act: impl FnOnce() -> 
         stop.store(true, Ordering::Relaxed);
         sender.join().map_err(|_| anyhow!("the client's thread panicked"))?.and(result)
     })?;
-    Ok((result, last_failed.into_inner().unwrap_or_else(PoisonError::into_inner)))
+    let mut failures = failures.into_inner().unwrap_or_else(PoisonError::into_inner);
+    failures.sort();
+    Ok((result, failures))
 }
 
-fn get(address: SocketAddr) -> std::io::Result<String> {
+fn get(address: SocketAddr) -> anyhow::Result<()> {
     let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    ensure!(answer.starts_with("HTTP/1.1 200"), "the answer was {answer:?}");
+    Ok(())
 }
