@@ -42,6 +42,7 @@ mod resources;
 mod returning;
 mod service_commands;
 mod service_images;
+mod service_monitoring;
 mod service_names;
 mod service_updates;
 mod services;
