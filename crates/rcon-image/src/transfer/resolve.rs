@@ -1,6 +1,6 @@
 //! Pins an image name to a digest, so that every task of a service runs the same content. No layer is transferred.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use oci_spec::image::{ImageConfiguration, ImageIndex, ImageManifest};
@@ -49,22 +49,17 @@ impl Transfers {
     /// registry decides, and the cluster's copy is used if the registry fails or is slow. This node's image wins over those of peers.
     pub async fn resolve(&self, name: &ImageName, credentials: Option<&Credentials>) -> Resolved {
         let inner = &self.inner;
-        let mut from_registry = pin!(futures::future::maybe_done(inner.resolve_at_registry(name, credentials)));
+        // The cluster is asked first, so that no registry learns the name of an image that is the cluster's own.
         let known = match inner.store.resolve(&name.canonical()) {
             Ok(image) => Some(ClusterImage::new(name, image.manifest, &image.digests)),
-            // The registry is asked meanwhile, so that the two waits do not add up.
-            Err(_) => tokio::select! {
-                biased;
-                known = inner.resolve_on_peers(name) => known,
-                never = async { from_registry.as_mut().await; std::future::pending().await } => never,
-            },
+            Err(_) => inner.resolve_on_peers(name).await,
         };
         if let Some(image) = known.as_ref().filter(|image| image.registry_digests.is_empty()) {
             return inner.resolve_in_cluster(name, image, None).await;
         }
         let patience = if known.is_some() { RESOLVE_KNOWN } else { RESOLVE_UNKNOWN };
-        let answer = timeout(patience, from_registry.as_mut()).await.ok().and_then(|()| from_registry.take_output());
-        match (answer.unwrap_or_else(|| Err(too_slow(name, patience))), known) {
+        let answer = timeout(patience, inner.resolve_at_registry(name, credentials)).await;
+        match (answer.unwrap_or_else(|_| Err(too_slow(name, patience))), known) {
             (Ok(resolved), _) => resolved,
             (Err(error), Some(image)) => inner.resolve_in_cluster(name, &image, Some(error)).await,
             (Err(error), None) => Resolved { digest: None, platforms: Vec::new(), registry_error: Some(error) },
