@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{
     Cluster, IMAGE, machine_can,
     registry::{Layout, Registry, Security},
@@ -31,6 +30,27 @@ fn replicas_spread_over_three_hosts_without_a_registry_and_keep_their_image_when
     }
     let events = cluster.rconctl("h3").line("events --since 10m --until 0s --filter event=pull").unwrap();
     assert_eq!(events.lines().count(), 1, "two tasks share one transfer: {events}");
+}
+
+#[test]
+#[ignore = "fourteen hosts"]
+fn an_image_that_one_of_many_nodes_has_is_found() {
+    if !machine_can() {
+        return;
+    }
+    // More nodes than a pull asks first, and several images, so that the hash misses the source for some.
+    let cluster = Cluster::one_manager(14);
+    let h1 = cluster.rconctl("h1");
+    cluster.import_image("h14");
+    for number in 2..8 {
+        fs::write(cluster.lab.directory().join("rootfs/www/index.html"), format!("page {number}")).unwrap();
+        cluster.import_image("h14");
+        let name = format!("web{number}");
+        h1.line(&format!("service create -d --name {name} --constraint node.hostname==h{number} {SERVER}")).unwrap();
+        h1.wait_for_tasks(&name, 1);
+        assert_eq!(h1.tasks(&name).unwrap().len(), 1, "a task was rejected");
+        assert_eq!(h1.line(&format!("service exec {name}.1 cat /www/index.html")).unwrap(), format!("page {number}"));
+    }
 }
 
 #[test]
@@ -74,13 +94,8 @@ fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let config = directory.path().join("rcond.toml");
-    fs::write(&config, "insecure_registries = [\"10.99.0.0/16\"]\n").unwrap();
-    let daemon = Daemon::Rcond { arguments: vec!["--config".to_owned(), config.display().to_string()] };
-    let cluster = Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }; 2]);
-    cluster.init();
-    cluster.join("h2", "worker");
-    let registry = Registry::start(&cluster.lab, "h1", "10.99.0.11:5000", Security::Password);
+    let cluster = Cluster::one_manager(2);
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::Password);
     let (h1, name) = (cluster.rconctl("h1"), format!("{}/private:1", registry.address));
     push_index(&cluster, &name);
     let logged_in = |line: &str| {
@@ -90,7 +105,7 @@ fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
     logged_in(&format!("login -u {} -p {} {}", Registry::USER, Registry::PASSWORD, registry.address));
 
     logged_in(&format!(
-        "service create -d --name app --mode global --constraint node.hostname==h2 --restart-delay 500ms {name} sleep 1000"
+        "service create -d --name app --mode global --constraint node.hostname==h1 --restart-delay 500ms {name} sleep 1000"
     ));
     h1.wait_for_task_error("app", "access is denied");
     logged_in("service update -d --with-registry-auth app");
@@ -99,9 +114,9 @@ fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
     let spec = h1.object(&["service", "inspect", "app"]).unwrap()["Spec"].to_string();
     assert!(spec.contains("arm64") && spec.contains("amd64") && !spec.contains(&format!("\"{}\"", Registry::PASSWORD)), "{spec}");
 
-    // The pinned digest is that of the index, which h1 can only get from h2 now.
+    // The pinned digest is that of the index, which h2 can only get from h1 now.
     drop(registry);
-    h1.line("service update -d --constraint-rm node.hostname==h2 app").unwrap();
+    h1.line("service update -d --constraint-rm node.hostname==h1 app").unwrap();
     assert_eq!(nodes(&h1.wait_for_tasks("app", 2)), ["h1", "h2"]);
     // Tasks fetch by digest and set no tag.
     cluster.rconctl("h2").run(&["tag", &image, &name]).unwrap();
