@@ -86,11 +86,6 @@ impl Rule {
         self.loads(1, "numgen", data)
     }
 
-    /// `KEY @SET`.
-    pub(super) fn in_set(self, set: &str) -> Self {
-        self.consumes("lookup", lookup(set))
-    }
-
     /// `KEY vmap @MAP`.
     pub(super) fn verdict_from(self, map: &str) -> Self {
         self.consumes("lookup", lookup(map).be32(3, VERDICT_REGISTER))

@@ -7,12 +7,13 @@
 //!     set udp_used_v4 { type ipv4_addr; flags dynamic; }
 //!     chain output { type nat hook output priority -100; goto frontends; }
 //!     chain prerouting { type nat hook prerouting priority -100; goto frontends; }
-//!     chain frontends {
-//!         meta l4proto udp ip daddr @frontends_v4 add @udp_used_v4 { ip daddr }
-//!         ip daddr vmap @frontends_v4
+//!     chain frontends { ip daddr vmap @frontends_v4; }
+//!     chain pick_3 {
+//!         meta l4proto udp add @udp_used_v4 { ip daddr }
+//!         dnat ip to ip daddr . numgen random mod 3 map @backends_v4
+//!         goto pick_1
 //!     }
-//!     chain pick_3 { dnat ip to ip daddr . numgen random mod 3 map @backends_v4; goto pick_1; }
-//!     chain pick_1 { dnat ip to ip daddr . numgen random mod 1 map @backends_v4; goto pick_0; }
+//!     chain pick_1 { …; goto pick_0; }
 //!     chain pick_0 { meta l4proto tcp reject with tcp reset; reject; }
 //! }
 //! ```
@@ -98,12 +99,7 @@ pub(super) fn replace(balancer: &Balancer) -> Vec<Message> {
     let mut dispatch = Vec::new();
     for family in Family::BOTH {
         messages.extend(sets(family, with_ports));
-        let (frontends, of_family) = (FRONTENDS[family as usize], || Rule::default().family_is(family));
-        if !with_ports {
-            let to_vip = of_family().protocol_is(Protocol::Udp.number()).destination(family).in_set(frontends);
-            dispatch.push(to_vip.destination(family).add_to(UDP_USED[family as usize]));
-        }
-        dispatch.push(load_frontend(family, with_ports).verdict_from(frontends));
+        dispatch.push(load_frontend(family, with_ports).verdict_from(FRONTENDS[family as usize]));
     }
     let refusals = [Rule::default().protocol_is(Protocol::Tcp.number()).reset(), Rule::default().reject()];
     messages.extend(chain(&pick(0), None, refusals));
@@ -187,7 +183,12 @@ fn pick(size: usize) -> String {
 fn pick_chain(size: usize, with_ports: bool) -> Vec<Message> {
     let dnat = |family| load_frontend(family, with_ports).random(word(size)).dnat_from(BACKENDS[family as usize], family, with_ports);
     let fallback = Rule::default().goto(&pick(usize::from(size > 1)));
-    chain(&pick(size), None, Family::BOTH.map(dnat).into_iter().chain([fallback]))
+    // Here and not in the dispatch chain, which would have to use a map as a set: Linux before 6.5 refuses that.
+    let record_udp = |family: Family| {
+        Rule::default().family_is(family).protocol_is(Protocol::Udp.number()).destination(family).add_to(UDP_USED[family as usize])
+    };
+    let records = Family::BOTH.into_iter().filter(|_| !with_ports).map(record_udp);
+    chain(&pick(size), None, records.chain(Family::BOTH.map(dnat)).chain([fallback]))
 }
 
 fn load_frontend(family: Family, with_ports: bool) -> Rule {
