@@ -70,6 +70,7 @@ fn the_routing_mesh_and_vips_work_between_kernel_and_userspace_wireguard() {
     let Some(_turn) = turn() else { return };
     let machine = HostOptions { machine: Machine::Virtual(VirtualMachine::default()), ..HostOptions::default() };
     let cluster = Cluster::hosts_with(vec![HostOptions::default(), machine]);
+    let capture = cluster.lab.capture().unwrap();
     cluster.init();
     cluster.join("h2", "worker");
     let h1 = cluster.rconctl("h1");
@@ -80,7 +81,6 @@ fn the_routing_mesh_and_vips_work_between_kernel_and_userspace_wireguard() {
         let flags = format!("{flags} --constraint node.hostname=={host} -p {port}:80");
         h1.run(&flags.split(' ').chain([IMAGE, "httpd", "-f", "-h", "/www"]).collect::<Vec<_>>()).unwrap();
     }
-    let capture = cluster.lab.capture().unwrap();
     let reads = |host: &str, command: &str| {
         eventually_within(PATIENCE, &format!("`{command}` on {host} reads the page"), || {
             let page = cluster.lab.run(host, &["sh", "-c", command])?.success()?;
