@@ -175,6 +175,10 @@ impl Manager {
         let raft = self.raft().ok_or(RaftError::NoLeader { missing: Vec::new() })?;
         let since = Instant::now();
         while self.leader() != Some(heir) && since.elapsed() < PATIENCE {
+            if self.leader().is_some_and(|leader| leader != self.context.me.raft_id && leader != heir) {
+                // A third manager has won the election. Only it can hand over now, so the caller asks it.
+                return Err(RaftError::NoLeader { missing: Vec::new() });
+            }
             raft.trigger().transfer_leader(heir).await.map_err(|e| RaftError::Stopped { why: e.to_string() })?;
             let half_an_election = Duration::from_millis(self.context.options.timing.election_min_ms);
             drop(until(half_an_election, "the transfer", || self.leader() == Some(heir)).await);
