@@ -33,7 +33,7 @@ fn replicas_spread_over_three_hosts_without_a_registry_and_keep_their_image_when
 }
 
 #[test]
-#[ignore = "fourteen hosts"]
+#[ignore = "starts fourteen hosts; `./dev test --all` runs it"]
 fn an_image_that_one_of_many_nodes_has_is_found() {
     if !machine_can() {
         return;

@@ -9,7 +9,7 @@ use rcon_netplan::{DNS_ADDRESS, DNS_PORT};
 use crate::{
     attribute::Attributes,
     firewall::generation,
-    nf_tables::{SUBSYSTEM, commit, header, request, value},
+    nf_tables::{DELETE_TABLE, NEW_CHAIN, NEW_RULE, NEW_TABLE, commit, header, request, value},
     socket::Netlink,
 };
 
@@ -17,11 +17,6 @@ const TABLE: &str = "rcon";
 const CHAIN: &str = "dns";
 /// What containers ask (RFC 1035 §4.2).
 const PORT_ASKED: u16 = 53;
-
-const NEW_TABLE: u16 = SUBSYSTEM;
-const DELETE_TABLE: u16 = SUBSYSTEM | 2;
-const NEW_CHAIN: u16 = SUBSYSTEM | 3;
-const NEW_RULE: u16 = SUBSYSTEM | 6;
 
 const FAMILY_IPV4: u8 = 2;
 const HOOK_LOCAL_OUT: u32 = 3;

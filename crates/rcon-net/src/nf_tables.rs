@@ -12,6 +12,10 @@ use crate::{
 pub(crate) const SUBSYSTEM: u16 = 10 << 8;
 /// `NFNL_SUBSYS_NFTABLES`, to which a batch belongs.
 const RESOURCE: u16 = 10;
+pub(crate) const NEW_TABLE: u16 = SUBSYSTEM;
+pub(crate) const DELETE_TABLE: u16 = SUBSYSTEM | 2;
+pub(crate) const NEW_CHAIN: u16 = SUBSYSTEM | 3;
+pub(crate) const NEW_RULE: u16 = SUBSYSTEM | 6;
 pub(crate) const NEW_ELEMENTS: u16 = SUBSYSTEM | 12;
 pub(crate) const DELETE_ELEMENTS: u16 = SUBSYSTEM | 14;
 /// `NFPROTO_INET`.

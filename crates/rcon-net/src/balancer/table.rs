@@ -29,7 +29,9 @@ use rcon_types::Protocol;
 use super::expression::{Family, Rule, goto};
 use crate::{
     attribute::Attributes,
-    nf_tables::{self, DELETE_ELEMENTS, FAMILY_INET, NEW_ELEMENTS, SUBSYSTEM, header, request, value},
+    nf_tables::{
+        self, DELETE_ELEMENTS, DELETE_TABLE, FAMILY_INET, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE, NEW_TABLE, SUBSYSTEM, header, request, value,
+    },
     socket::{Message, Netlink},
 };
 
@@ -40,12 +42,8 @@ const FRONTENDS: [&str; 2] = ["frontends_v4", "frontends_v6"];
 const BACKENDS: [&str; 2] = ["backends_v4", "backends_v6"];
 pub(super) const UDP_USED: [&str; 2] = ["udp_used_v4", "udp_used_v6"];
 
-const NEW_TABLE: u16 = SUBSYSTEM;
 const GET_TABLE: u16 = SUBSYSTEM | 1;
-const DELETE_TABLE: u16 = SUBSYSTEM | 2;
-const NEW_CHAIN: u16 = SUBSYSTEM | 3;
 const DELETE_CHAIN: u16 = SUBSYSTEM | 5;
-const NEW_RULE: u16 = SUBSYSTEM | 6;
 const NEW_SET: u16 = SUBSYSTEM | 9;
 const HOOK_PREROUTING: u32 = 0;
 const HOOK_OUTPUT: u32 = 3;
