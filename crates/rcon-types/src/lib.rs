@@ -12,6 +12,7 @@ pub mod name;
 pub mod net;
 pub mod port;
 pub mod size;
+pub mod text;
 
 pub use cluster::{Availability, NodeState, Role};
 pub use failure::{Failure, FailureKind};
