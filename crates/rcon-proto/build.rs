@@ -14,7 +14,7 @@ use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 const REPLICATED: [&str; 2] = ["Txn", "StateSnapshot"];
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 12] = [
+const SECRET: [&str; 14] = [
     "Cluster",
     "JoinToken",
     "GetJoinTokenResponse",
@@ -27,6 +27,8 @@ const SECRET: [&str; 12] = [
     "SwarmJoinRequest",
     "JoinRequest",
     "RegistryLogin",
+    "SecretData",
+    "PutSecretRequest",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -38,6 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "state",
         "control",
         "services",
+        "secrets",
         "session",
         "recall",
         "ca",

@@ -12,6 +12,7 @@ pub mod mounts;
 pub mod pieces;
 pub mod ports;
 mod redacted;
+pub mod secrets;
 pub mod services;
 
 /// The generated messages.

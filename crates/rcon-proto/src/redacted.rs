@@ -85,6 +85,16 @@ impl fmt::Debug for v1::RegistryLogin {
         f.debug_struct("RegistryLogin").field("host", &self.host).finish_non_exhaustive()
     }
 }
+impl fmt::Debug for v1::SecretData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SecretData").field("secret_id", &self.secret_id).field("data_version", &self.data_version).finish_non_exhaustive()
+    }
+}
+impl fmt::Debug for v1::PutSecretRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PutSecretRequest").field("kind", &self.kind).field("name", &self.name).finish_non_exhaustive()
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -112,6 +122,9 @@ mod tests {
                 v1::RegistryLogin { secret: text(), ..Default::default() },
             )
         );
+        assert!(!shown.contains(secret), "{shown}");
+        let stored = v1::SecretData { data: bytes(), ..Default::default() };
+        let shown = format!("{stored:?} {:?}", v1::PutSecretRequest { data: Some(bytes()), ..Default::default() });
         assert!(!shown.contains(secret), "{shown}");
     }
 }

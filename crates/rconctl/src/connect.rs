@@ -9,8 +9,8 @@ use rcon_rpc::{
     v1::{
         containers_client::ContainersClient, control_client::ControlClient, disk_usage_client::DiskUsageClient,
         doctor_client::DoctorClient, files_client::FilesClient, host_networks_client::HostNetworksClient, images_client::ImagesClient,
-        networks_client::NetworksClient, services_client::ServicesClient, swarm_client::SwarmClient, system_client::SystemClient,
-        volumes_client::VolumesClient,
+        networks_client::NetworksClient, secrets_client::SecretsClient, services_client::ServicesClient, swarm_client::SwarmClient,
+        system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
 use rcon_types::NodeId;
@@ -45,6 +45,10 @@ impl Agent {
     /// Services and tasks, where the agent's host is a manager.
     pub fn services(&self) -> ServicesClient<Channel> {
         ServicesClient::new(self.channel.clone())
+    }
+    /// Secrets and configs, where the agent's host is a manager.
+    pub fn secrets(&self) -> SecretsClient<Channel> {
+        SecretsClient::new(self.channel.clone())
     }
     /// Images of the host.
     pub fn images(&self) -> ImagesClient<Channel> {
