@@ -35,6 +35,7 @@ pub mod role;
 pub mod rootfs;
 mod vm;
 pub mod wait;
+mod workload;
 
 pub use binaries::Binaries;
 pub use docker::DockerEngine;
@@ -46,3 +47,4 @@ pub use load::{Load, LoadReport};
 pub use nginx::Nginx;
 pub use options::{DIRECTORY_VARIABLE, Daemon, DataDisk, HostOptions, ID_VARIABLE, LabName, LabOptions, Machine};
 pub use vm::{FileSystem, VirtualMachine};
+pub use workload::{Workload, WorkloadImage};

@@ -2,9 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::{Binaries, Lab, LabError, command, rootfs};
+use crate::{Binaries, Lab, LabError, rootfs};
 
 /// Names the program, where it is neither beside the programs of the build nor installed.
 pub const VARIABLE: &str = "RCON_NGINX";
@@ -71,17 +70,14 @@ impl Nginx {
         Self::TAGS.iter().try_for_each(|tag| lab.run(host, &["sh", "-c", &self.import_command(lab, client, tag)?])?.success().map(drop))
     }
 
+    pub(crate) fn into_program(self) -> PathBuf {
+        self.0
+    }
+
     fn make_root(&self, root: &Path) -> Result<(), LabError> {
         rootfs::make(root, "")?;
-        let linked = command::run(Command::new("ldd").arg(&self.0))?;
-        let libraries = linked.split_whitespace().filter_map(|word| word.strip_prefix('/'));
+        rootfs::add_program(root, &self.0, Path::new("bin/nginx"))?;
         let fill = || -> std::io::Result<()> {
-            fs::copy(&self.0, root.join("bin/nginx"))?;
-            for library in libraries {
-                let copy = root.join(library);
-                fs::create_dir_all(copy.parent().unwrap_or(root))?;
-                fs::copy(Path::new("/").join(library), copy)?;
-            }
             // Debian's build keeps its temporary files there.
             fs::create_dir_all(root.join("var/lib/nginx"))?;
             Self::TAGS.iter().try_for_each(|tag| fs::write(root.join(format!("etc/{tag}.conf")), CONFIGURATION.replace("TAG", tag)))

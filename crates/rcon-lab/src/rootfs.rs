@@ -21,6 +21,18 @@ pub fn make(root: &Path, page: &str) -> Result<(), LabError> {
     write(root, &applets, page).map_err(|error| LabError::file("fill", root, error))
 }
 
+/// Copies a program to the relative path `to` below `root`, with the shared libraries that it needs.
+pub(crate) fn add_program(root: &Path, program: &Path, to: &Path) -> Result<(), LabError> {
+    let linked = command::run(Command::new("ldd").arg(program))?;
+    let libraries = linked.split_whitespace().filter_map(|word| Some((Path::new(word), Path::new(word.strip_prefix('/')?))));
+    for (source, destination) in libraries.chain([(program, to)]) {
+        let copy = root.join(destination);
+        let copied = fs::create_dir_all(copy.parent().unwrap_or(root)).and_then(|()| fs::copy(source, &copy));
+        copied.map_err(|error| LabError::file("copy", source, error))?;
+    }
+    Ok(())
+}
+
 fn write(root: &Path, applets: &str, page: &str) -> std::io::Result<()> {
     for directory in DIRECTORIES {
         fs::create_dir_all(root.join(directory))?;
