@@ -5,6 +5,7 @@
 
 pub mod cluster;
 pub mod failure;
+pub mod filter;
 pub mod id;
 pub mod id_map;
 pub mod mount;

@@ -1,14 +1,14 @@
 //! `--filter` of volumes.
 
-use rcon_types::VolumeName;
+use rcon_types::filter::{self, Pattern, matches_any};
 
 use crate::{error::EngineError, volume::VolumeRecord};
 
 /// What a volume must be to be listed or removed: all kinds together, any one value of a kind.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Filters {
-    names: Vec<String>,
-    drivers: Vec<String>,
+    names: Vec<Pattern>,
+    drivers: Vec<Pattern>,
     /// Key, value where one was given, and whether it is to be there.
     labels: Vec<(String, Option<String>, bool)>,
     dangling: Option<bool>,
@@ -18,17 +18,17 @@ impl Filters {
     /// Parses `KEY=VALUE` filters; `known` names the keys that the verb takes.
     pub(crate) fn parse(filters: &[String], known: &[&str]) -> Result<Self, EngineError> {
         let mut parsed = Self::default();
-        for filter in filters {
+        for filter in filters.iter().filter(|filter| !filter.is_empty()) {
             let invalid = |reason: String| EngineError::Invalid { what: "filter", reason };
-            let (key, value) = filter.split_once('=').ok_or_else(|| invalid(format!("`{filter}` is not KEY=VALUE")))?;
+            let (key, value) = filter::split(filter).ok_or_else(|| invalid(format!("`{filter}` is not KEY=VALUE")))?;
             // `label!=x` is split before the `=`.
-            let (key, wanted) = key.strip_suffix('!').map_or((key, true), |key| (key, false));
+            let (key, wanted) = key.strip_suffix('!').map_or((key.as_str(), true), |key| (key, false));
             if !known.contains(&key) || (!wanted && key != "label") {
                 return Err(invalid(format!("`{key}` is not known; there are {}", known.join(", "))));
             }
             match key {
-                "name" => parsed.names.push(value.to_owned()),
-                "driver" => parsed.drivers.push(value.to_owned()),
+                "name" => parsed.names.push(Pattern::regex(value).map_err(|error| invalid(error.to_string()))?),
+                "driver" => parsed.drivers.push(Pattern::regex(value).map_err(|error| invalid(error.to_string()))?),
                 "dangling" => {
                     let truth = match value {
                         "true" | "1" => true,
@@ -48,12 +48,11 @@ impl Filters {
 
     /// Whether a volume passes.
     pub(crate) fn accept(&self, volume: &VolumeRecord, is_used: bool) -> bool {
-        let any = |wanted: &[String], matches: &dyn Fn(&String) -> bool| wanted.is_empty() || wanted.iter().any(matches);
         let has = |label: &String, value: &Option<String>| {
             volume.labels.get(label).is_some_and(|found| value.as_ref().is_none_or(|value| value == found))
         };
-        any(&self.names, &|part| VolumeName::as_str(&volume.name).contains(part.as_str()))
-            && any(&self.drivers, &|driver| *driver == volume.driver)
+        matches_any(&self.names, volume.name.as_str())
+            && matches_any(&self.drivers, &volume.driver)
             && self.labels.iter().all(|(label, value, wanted)| has(label, value) == *wanted)
             && self.dangling.is_none_or(|dangling| dangling != is_used)
     }
@@ -74,6 +73,8 @@ mod tests {
             (&[][..], true, true),
             (&["name=data"], true, true),
             (&["name=logs", "name=data"], true, true),
+            (&["name=^web-.*a$"], true, true),
+            (&["name=^data"], true, false),
             (&["name=data", "driver=rclone"], true, false),
             (&["label=tier"], true, true),
             (&["label=tier=web"], true, false),
