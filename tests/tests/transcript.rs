@@ -60,7 +60,8 @@ fn no_verb_is_missing_from_the_transcript() {
     let verbs = |group: &[&str]| -> Vec<String> {
         let help = Command::new(Binaries::find().unwrap().program("rconctl")).args(group).arg("--help").output().unwrap().stdout;
         let help = String::from_utf8(help).unwrap();
-        let listed = help.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty());
+        let listed =
+            help.split("\n\n").filter(|group| group.lines().next().is_some_and(|line| line.ends_with("Commands:"))).flat_map(str::lines);
         listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).filter(|verb| !verb.is_empty()).map(str::to_owned).collect()
     };
     let typed: String = include_str!("transcript.txt").lines().filter(|line| line.starts_with("$ ")).flat_map(|line| [line, " "]).collect();

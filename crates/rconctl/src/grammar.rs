@@ -7,14 +7,20 @@ use clap::{
     builder::{Resettable, StyledStr},
     error::ErrorKind,
 };
+use rcon_types::text::escape_controls_multiline;
 
-use crate::{Cli, passthrough};
+use crate::{Cli, help, passthrough};
 
 /// What was typed. Help, or what is wrong, is printed here; the code to end with is the error.
 pub fn read() -> Result<Cli, ExitCode> {
     parse(std::env::args_os().collect()).map_err(|error| {
-        // A terminal that has gone reads no help.
-        let _ = error.print();
+        if error.use_stderr() && std::env::args_os().any(|word| word.to_string_lossy().contains(char::is_control)) {
+            // The message quotes what was typed.
+            eprint!("{}", escape_controls_multiline(&error.to_string()));
+        } else {
+            // A terminal that has gone reads no help.
+            let _ = error.print();
+        }
         match error.kind() {
             ErrorKind::DisplayHelp | ErrorKind::DisplayVersion | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => ExitCode::SUCCESS,
             // Docker's: no container's own code.
@@ -61,9 +67,13 @@ pub fn described() -> Command {
 
 /// Parses a command line, including the program's name.
 pub fn parse(mut words: Vec<OsString>) -> Result<Cli, Error> {
-    passthrough::end_flags(&Cli::command(), &mut words);
+    let root = Cli::command();
+    translate_top_level(&root, &mut words)?;
+    passthrough::end_flags(&root, &mut words);
     match Cli::try_parse_from(&words) {
-        Err(error) if error.kind() == ErrorKind::DisplayHelp => Err(described().try_get_matches_from(words).err().unwrap_or(error)),
+        Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) => {
+            Err(help::grouped(described()).try_get_matches_from(words).err().unwrap_or(error))
+        }
         // Tried only now, so that help shows switches as they are usually written.
         Err(error) if matches!(error.kind(), ErrorKind::TooManyValues | ErrorKind::UnknownArgument) => {
             let matches = with_values(whole()).try_get_matches_from(words);
@@ -75,7 +85,25 @@ pub fn parse(mut words: Vec<OsString>) -> Result<Cli, Error> {
     }
 }
 
-/// The same grammar, whose switches may be given a value: `--rm=true`.
+/// Rewrites `-v` and `help VERB…` into flags that clap knows, and answers Docker's unsupported verbs with an alternative.
+fn translate_top_level(root: &Command, words: &mut Vec<OsString>) -> Result<(), Error> {
+    let (position, flags) = passthrough::find_verb(root, words);
+    for flag in flags {
+        if words[flag] == "-v" {
+            words[flag] = "--version".into();
+        }
+    }
+    if words.get(position).is_some_and(|word| word == "help") {
+        words.remove(position);
+        words.push("--help".into());
+    }
+    let word = |offset: usize| words.get(position + offset).and_then(|word| word.to_str()).unwrap_or_default();
+    let Some((verb, advice)) = help::alternative(word(0), word(1)) else { return Ok(()) };
+    let kind = if words.iter().any(|word| word == "--help") { ErrorKind::DisplayHelp } else { ErrorKind::InvalidSubcommand };
+    Err(Error::raw(kind, format!("`{verb}` is not supported\n  hint: {advice}\n")))
+}
+
+/// The same grammar, whose switches may be given a value (`--rm=true`), and whose other values may start with a hyphen (`-e -x`).
 fn with_values(command: Command) -> Command {
     let valued = |argument: Arg| match argument.get_action() {
         ArgAction::SetTrue => argument
@@ -85,6 +113,9 @@ fn with_values(command: Command) -> Command {
             .default_value("false")
             .default_missing_value("true")
             .value_parser(truth),
+        ArgAction::Set | ArgAction::Append if !argument.is_positional() && !argument.is_require_equals_set() => {
+            argument.allow_hyphen_values(true)
+        }
         _ => argument,
     };
     command.mut_args(valued).mut_subcommands(with_values)
@@ -132,6 +163,51 @@ mod tests {
     fn help_shows_no_default_that_is_nothing() {
         let help = typed("rconctl run --help").unwrap_err().to_string();
         assert!(help.contains("[default: missing]") && !help.contains("[default: \"\"]"), "{help}");
+    }
+
+    #[test]
+    fn the_last_of_a_repeated_flag_wins_and_lists_keep_all_values() {
+        for (line, plain) in [
+            ("rconctl run --rm --rm -u 0 -u 1000 -m 64m --memory 128m web", "rconctl run --rm -u 1000 -m 128m web"),
+            ("rconctl run --rm --rm=false web", "rconctl run web"),
+            ("rconctl -H /a -H /b container ls -aa --format a --format b", "rconctl -H /b container ls -a --format b"),
+            ("rconctl service create --replicas 1 --replicas 2 web", "rconctl service create --replicas 2 web"),
+        ] {
+            assert_eq!(typed(line).unwrap(), typed(plain).unwrap(), "{line}");
+        }
+        assert!(typed("rconctl run -e A -e B web").unwrap().contains(r#"["A", "B"]"#));
+    }
+
+    #[test]
+    fn the_value_of_a_flag_may_start_with_a_hyphen() {
+        assert_eq!(typed("rconctl run --entrypoint -zsh web").unwrap(), typed("rconctl run --entrypoint=-zsh web").unwrap());
+        assert_eq!(typed("rconctl ps --format --{{.ID}}").unwrap(), typed("rconctl ps --format=--{{.ID}}").unwrap());
+    }
+
+    #[test]
+    fn help_and_version_are_asked_for_as_in_docker() {
+        let printed = |line: &str| typed(line).unwrap_err().to_string();
+        for (line, plain) in [
+            ("rconctl -v", "rconctl --version"),
+            ("rconctl help", "rconctl --help"),
+            ("rconctl -D help network create", "rconctl network create --help"),
+        ] {
+            assert_eq!(printed(line), printed(plain), "{line}");
+        }
+        assert!(typed("rconctl --config help run -v /a web help").is_ok());
+    }
+
+    #[test]
+    fn unsupported_verbs_say_what_to_use_instead() {
+        for (line, advice) in [
+            ("rconctl build -t web .", "buildah"),
+            ("rconctl -H /a image build .", "buildah"),
+            ("rconctl compose version", "stack deploy"),
+            ("rconctl plugin ls", "/run/docker/plugins"),
+        ] {
+            let error = typed(line).unwrap_err();
+            assert!(error.use_stderr() && error.to_string().contains(advice), "{line}: {error}");
+        }
     }
 
     #[test]

@@ -1,13 +1,16 @@
 //! `rconctl`: what people type. One file a verb in [`verb`]; everything it knows it asks of the agent behind the local socket.
 
 mod archive;
+mod client_config;
 mod clock;
 mod completion;
 mod confirm;
 mod connect;
 mod credentials;
 mod detach_keys;
+mod global_flags;
 mod grammar;
+mod help;
 mod listing;
 mod manual;
 mod older_daemon;
@@ -28,13 +31,17 @@ use clap::{Parser, Subcommand};
 /// Where the agent listens unless it was told otherwise.
 const DEFAULT_HOST: &str = "/run/rcond/rcond.sock";
 
-/// Drives the rcon agent of this host and, through it, the cluster.
+/// Manage the containers of a host and of its cluster
 #[derive(Debug, Parser)]
 #[command(name = "rconctl", version, about, propagate_version = true, arg_required_else_help = true, disable_help_subcommand = true)]
+#[command(args_override_self = true)]
 struct Cli {
     /// Socket of the agent to talk to: a path, or unix:///path
     #[arg(short = 'H', long, env = "RCON_HOST", default_value = DEFAULT_HOST, global = true)]
     host: String,
+
+    #[command(flatten)]
+    global: global_flags::GlobalFlags,
 
     #[command(subcommand)]
     command: Command,
@@ -46,27 +53,27 @@ enum Command {
     /// Create, join and leave a cluster
     #[command(subcommand)]
     Swarm(verb::swarm::Swarm),
-    /// The hosts of the cluster
+    /// Manage the nodes of the cluster
     #[command(subcommand)]
     Node(verb::node::Node),
-    /// Applications that the cluster keeps running
+    /// Manage services
     #[command(subcommand)]
     Service(Box<verb::service::Service>),
-    /// Networks
+    /// Manage networks
     #[command(subcommand)]
     Network(verb::network::Network),
-    /// Volumes
+    /// Manage volumes
     #[command(subcommand)]
     Volume(verb::volume::Volume),
-    /// Images
+    /// Manage images
     #[command(subcommand)]
     Image(verb::image::Image),
-    /// Containers
+    /// Manage containers
     #[command(subcommand)]
     Container(Box<verb::container::Container>),
     #[command(flatten)]
     Short(Box<verb::container::Container>),
-    /// The agent, and everything on its host
+    /// Manage the daemon and its disk usage
     #[command(subcommand)]
     System(verb::system::System),
     #[command(flatten)]
@@ -75,15 +82,15 @@ enum Command {
     Login(verb::login::Args),
     /// Log out from a registry
     Logout(verb::login::LogoutArgs),
-    /// The agent, its host and its place in the cluster
+    /// Show information on the daemon, its host and its cluster
     Info(verb::system::info::Args),
-    /// What happens on the host, as it happens
+    /// Stream events from the daemon
     Events(verb::system::events::Args),
-    /// Versions of this command and of the agent
+    /// Show the versions of the client and the daemon
     Version(verb::system::version::Args),
-    /// Whether this host is fit for an agent, what is not, and how to mend it
+    /// Check this host for problems, and show how to fix them
     Doctor(verb::doctor::Args),
-    /// Print what makes a shell complete verbs, flags and names
+    /// Print a shell completion script
     Completion(completion::Args),
     /// Write manual pages, for packages
     #[command(hide = true)]
@@ -109,6 +116,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(code) => code,
         Err(failure) => {
+            global_flags::debug(&format!("failed as {:?}, with exit code {}", failure.kind(), failure.exit_code));
             failure.print();
             ExitCode::from(failure.exit_code)
         }
@@ -116,6 +124,7 @@ fn main() -> ExitCode {
 }
 
 async fn dispatch(cli: Cli) -> report::Outcome {
+    cli.global.apply()?;
     let agent = connect::Agent::new(&cli.host)?;
     match cli.command {
         Command::Swarm(verb) => verb.run(&agent).await,

@@ -4,9 +4,13 @@ use std::io::{self, Write};
 
 use clap::Args;
 use rcon_compat::template::Template;
+use rcon_types::text::escape_controls_multiline;
 use serde_json::Value;
 
-use crate::report::{Outcome, Report, local};
+use crate::{
+    global_flags::{self, LogLevel},
+    report::{Outcome, Report, local},
+};
 
 /// The flags every listing verb has.
 #[derive(Debug, Args, Clone, Default)]
@@ -107,8 +111,8 @@ pub fn line(text: impl std::fmt::Display) -> Outcome {
 
 /// Prints warnings of the agent to standard error.
 pub fn warnings(warnings: &[String]) {
-    for warning in warnings {
-        eprintln!("warning: {warning}");
+    for warning in warnings.iter().filter(|_| global_flags::shows(LogLevel::Warn)) {
+        eprintln!("warning: {}", escape_controls_multiline(warning));
     }
 }
 

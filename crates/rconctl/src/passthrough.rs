@@ -15,6 +15,17 @@ pub fn end_flags(root: &Command, words: &mut Vec<OsString>) {
     }
 }
 
+/// The position of the first word after the program's name that is neither a flag nor a flag's value, and those of the flags before it.
+pub fn find_verb(root: &Command, words: &[OsString]) -> (usize, Vec<usize>) {
+    let flags: Vec<&Arg> = root.get_arguments().collect();
+    let (mut position, mut before) = (1, Vec::new());
+    while let Some(word) = words.get(position).map(|word| word.to_string_lossy()).filter(|word| word.starts_with('-')) {
+        before.push(position);
+        position += if takes_next_word(&word, &flags) { 2 } else { 1 };
+    }
+    (position, before)
+}
+
 fn first_positional(root: &Command, words: &[OsString]) -> Option<usize> {
     let mut verb = Cow::Borrowed(root);
     let mut position = 1;

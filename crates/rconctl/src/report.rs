@@ -3,7 +3,7 @@
 use std::{fmt, process::ExitCode};
 
 use rcon_rpc::tonic::Status;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, text::escape_controls_multiline};
 
 /// What every verb returns.
 pub type Outcome = Result<ExitCode, Report>;
@@ -25,7 +25,7 @@ impl Report {
 
     /// Says it on standard error.
     pub fn print(&self) {
-        eprintln!("error: {self}");
+        eprintln!("error: {}", escape_controls_multiline(&self.to_string()));
     }
 
     /// The kind of the failure.

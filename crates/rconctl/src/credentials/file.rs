@@ -12,7 +12,10 @@ use rcon_proto::v1::RegistryCredentials;
 use serde_json::{Map, Value, json};
 
 use super::{TOKEN_USER, same};
-use crate::report::{Report, invalid, local};
+use crate::{
+    client_config,
+    report::{Report, invalid, local},
+};
 
 /// The file, as it is.
 pub struct DockerConfig {
@@ -23,21 +26,11 @@ pub struct DockerConfig {
 impl DockerConfig {
     /// Reads `$DOCKER_CONFIG/config.json` or `~/.docker/config.json`; one that is not there is empty.
     pub fn load() -> Result<Self, Report> {
-        let directory = std::env::var_os("DOCKER_CONFIG").map(PathBuf::from);
-        let home = || std::env::home_dir().unwrap_or_else(|| "/root".into()).join(".docker");
-        Self::read(directory.unwrap_or_else(home).join("config.json"))
+        Self::read(client_config::directory().join("config.json"))
     }
 
     fn read(path: PathBuf) -> Result<Self, Report> {
-        let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => b"{}".to_vec(),
-            other => other.map_err(|e| local(format!("could not read `{}`", path.display()), &e))?,
-        };
-        match serde_json::from_slice(&bytes) {
-            Ok(value @ Value::Object(_)) => Ok(Self { path, value }),
-            Ok(_) => Err(invalid(format!("`{}` is no JSON object", path.display()))),
-            Err(error) => Err(invalid(format!("`{}` is malformed: {error}", path.display()))),
-        }
+        Ok(Self { value: client_config::read(&path)?, path })
     }
 
     /// Where it is.

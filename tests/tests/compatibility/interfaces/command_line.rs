@@ -85,7 +85,7 @@ fn describe(verb: &str, help: &str, facts: &mut Facts) -> Vec<String> {
     for (section, entry) in entries(help) {
         let head = entry.lines().next().unwrap().split("  ").next().unwrap();
         match section {
-            "Commands" => verbs.push(format!("{verb} {head}")),
+            _ if section.ends_with("Commands") => verbs.push(format!("{verb} {head}")),
             "Arguments" => arguments.extend(head.split(' ').map(str::to_owned)),
             _ if head.starts_with('-') => describe_flag(verb, &entry, facts),
             _ => {}
