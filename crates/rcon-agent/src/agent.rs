@@ -94,6 +94,8 @@ pub struct AgentOptions {
     pub batch_cipher: bool,
     /// The host's labels and generic resources.
     pub attributes: Attributes,
+    /// What `info` shows of the host's kernel and of the daemon's configuration.
+    pub details: rcon_proto::v1::HostDetails,
     /// Changes what this process logs.
     pub set_log_filter: SetLogFilter,
 }
@@ -231,6 +233,7 @@ impl Wiring {
                 ledger: self.ledger.clone(),
                 passes: networking.passes.clone(),
                 cgroup_version: options.cgroup_version.clone(),
+                details: options.details.clone(),
                 events: events.clone(),
                 set_log_filter: options.set_log_filter.clone(),
             },

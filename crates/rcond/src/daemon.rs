@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
+    host_details,
     local_services::LocalServices,
     node::{ForMembers, Node},
     remap, supervisor,
@@ -90,6 +91,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         metrics_address: config.metrics_address,
         batch_cipher: config.batch_cipher,
         attributes: config.attributes.clone(),
+        details: host_details::describe(&config, &engine),
     })
     .await?;
     let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };

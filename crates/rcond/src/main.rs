@@ -14,6 +14,7 @@ mod config;
 mod control;
 mod daemon;
 mod doctor;
+mod host_details;
 mod local_services;
 mod locking;
 mod logging;

@@ -83,6 +83,9 @@ pub struct Notes {
     pub publish_all: bool,
     /// Ports that it exposes beside those of its image.
     pub exposed: Vec<ContainerPort>,
+    /// Flags as the user gave them, for `inspect`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub declared_options: Vec<String>,
 }
 
 impl Notes {

@@ -55,6 +55,7 @@ impl Containers {
         (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
         notes.names.hostname.clone_from(&asked.hostname);
         notes.publish_all = asked.publish_all;
+        notes.declared_options = asked.declared_options;
         places::refuse_ports(&notes)?;
         places::refuse_settings(&notes, &security.sysctls)?;
         let mounts = asked.mounts.into_iter().map(mounts::from_wire).collect::<Result<_, _>>();

@@ -37,6 +37,8 @@ pub struct System {
     pub(crate) passes: watch::Receiver<Pass>,
     /// `1`, `2` or `hybrid`.
     pub(crate) cgroup_version: String,
+    /// The details that do not change while the daemon runs.
+    pub(crate) details: v1::HostDetails,
     /// What has happened here.
     pub(crate) events: Arc<EventLog>,
     /// Changes what is logged.
@@ -53,6 +55,7 @@ impl System {
         let images = self.engine.images();
         let images = tokio::task::spawn_blocking(move || images.list().len()).await;
         let images = images.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
+        let ipv4_forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() != "0");
         let pass = self.passes.borrow().clone();
         let mut info = v1::InfoResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -65,6 +68,7 @@ impl System {
             images: u32::try_from(images).unwrap_or(u32::MAX),
             storage_driver: self.engine.storage_driver().to_string(),
             cgroup_version: self.cgroup_version.clone(),
+            details: Some(v1::HostDetails { ipv4_forwarding, time_ms: now_ms(), ..self.details.clone() }),
             kernel: self.facts.kernel.clone(),
             operating_system: self.facts.operating_system.clone(),
             architecture: self.facts.architecture.clone(),

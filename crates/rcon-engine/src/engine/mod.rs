@@ -149,6 +149,12 @@ impl Engine {
         self.inner.options.storage
     }
 
+    /// What this host's kernel supports.
+    #[must_use]
+    pub fn host_facts(&self) -> &HostFacts {
+        &self.inner.host
+    }
+
     /// The container of a name, an id, or the start of an id; names win.
     ///
     /// # Errors

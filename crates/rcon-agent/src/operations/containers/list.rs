@@ -66,6 +66,7 @@ impl Containers {
         let mut view = view::container(&self.engine, record, endpoints);
         ports::show(&mut view, &notes, &of_image, &published);
         places::show(&mut view, &notes);
+        view.declared_options = notes.declared_options;
         if let (Some(files), Some(namespace)) = (&mut view.files, namespace) {
             files.network_namespace = namespace.display().to_string();
         }

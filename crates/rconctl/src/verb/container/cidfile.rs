@@ -19,6 +19,11 @@ pub struct IdFile {
 }
 
 impl IdFile {
+    /// The flag as it was given, for `inspect`.
+    pub fn declared(&self) -> Option<String> {
+        self.cidfile.as_ref().map(|path| format!("cidfile={}", path.display()))
+    }
+
     /// Makes the file before the container, so that neither comes alone.
     pub fn reserve(&self) -> Result<Reserved<'_>, Report> {
         let Some(path) = &self.cidfile else { return Ok(Reserved(None)) };

@@ -26,7 +26,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn create(args: Args, agent: &Agent) -> Outcome {
-    let asked = args.container.into_request()?;
+    let mut asked = args.container.into_request()?;
+    asked.declared_options.extend(args.id_file.declared());
     let id_file = args.id_file.reserve()?;
     let created = Box::pin(args.pull.create(agent, asked)).await?;
     id_file.write(&created.id)?;

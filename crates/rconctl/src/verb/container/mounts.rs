@@ -29,6 +29,13 @@ pub struct MountFlags {
 type Parse = fn(&str) -> Result<Mount, MountError>;
 
 impl MountFlags {
+    /// The flags as they were given, for `inspect`.
+    pub fn declared(&self) -> Vec<String> {
+        let lists = [("volume", &self.volume), ("mount", &self.mount), ("tmpfs", &self.tmpfs), ("volumes-from", &self.volumes_from)];
+        let listed = lists.into_iter().flat_map(|(flag, values)| values.iter().map(move |value| format!("{flag}={value}")));
+        listed.chain((!self.volume_driver.is_empty()).then(|| format!("volume-driver={}", self.volume_driver))).collect()
+    }
+
     /// The mounts that these flags ask for; paths of the host become absolute.
     pub fn into_mounts(self) -> Result<Vec<v1::Mount>, Report> {
         let kinds: [(&str, Vec<String>, Parse); 3] = [

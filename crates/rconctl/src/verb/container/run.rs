@@ -49,6 +49,9 @@ async fn start(args: Args, agent: &Agent) -> Outcome {
     part.hidden.extend(
         [(Target::Stdout, "stdout"), (Target::Stderr, "stderr")].into_iter().filter(|(_, name)| !takes(name)).map(|(target, _)| target),
     );
+    let attached_streams = ["stdin", "stdout", "stderr"].into_iter().filter(|stream| !args.detach && takes(stream));
+    asked.declared_options.push(format!("attach={}", attached_streams.collect::<Vec<_>>().join(",")));
+    asked.declared_options.extend(args.id_file.declared());
     let auto_remove = asked.auto_remove;
     let mut containers = agent.containers();
     let id_file = args.id_file.reserve()?;

@@ -141,6 +141,7 @@ impl ContainerFlags {
         labels.extend(self.label);
         let volumes_from = self.mounts.volumes_from.clone();
         let mut request = v1::CreateContainerRequest {
+            declared_options: self.mounts.declared(),
             mounts: self.mounts.into_mounts()?,
             volumes_from,
             name: self.name,
