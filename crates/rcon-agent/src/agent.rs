@@ -49,7 +49,7 @@ use crate::{
     peers::{
         blobs::{BlobsService, ClusterImages},
         client::Peers,
-        recall,
+        recall, reverse,
         volumes::ClusterVolumes,
     },
     session::{ledger::Ledger, reports::Statuses},
@@ -210,6 +210,7 @@ impl Wiring {
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
             until(stop, recall),
+            until(stop, reverse::offer_connections(self.membership.clone())),
             until(stop, self.peers.clone().close_idle()),
         ]
     }
@@ -254,7 +255,7 @@ impl Wiring {
             hostname: self.facts.hostname.clone(),
         });
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
-        options.containers.fill(operations.containers.clone(), members.clone(), self.ledger.clone());
+        options.containers.fill(operations, self.peers.clone(), self.ledger.clone());
         let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());
         options.transfers.ask_peers(Arc::new(images.with_managers(self.ledger.clone())));
     }

@@ -14,12 +14,15 @@ use tonic::{
     body::Body,
     codegen::{
         Service,
-        http::{Request, Response, Uri},
+        http::{HeaderValue, Request, Response, Uri},
     },
     transport::Endpoint,
 };
 
 use crate::{Address, deadline, dial, limits};
+
+/// The request metadata that asks a manager to forward a call: a node's host name, its id, or the start of its id.
+pub const NODE_HEADER: &str = "rcon-node";
 
 /// A connection to one server, shared by its clones. It connects when first used and again when it broke; a request on a
 /// server that cannot be reached fails within [`limits::CONNECT_TIMEOUT`]. Each request gets the deadline of its method.
@@ -31,6 +34,8 @@ pub struct Channel {
     inner: tonic::transport::Channel,
     /// Where the connection shows a certificate.
     line: Option<(Arc<Line>, u64)>,
+    /// The value of [`NODE_HEADER`] for each request.
+    node: Option<HeaderValue>,
 }
 
 /// A way to a node, and the connection that shows our certificate of now.
@@ -66,15 +71,19 @@ impl fmt::Debug for Line {
 pub fn connect(address: &Address, identity: &Arc<Identity>, expected: Option<NodeId>) -> Result<Channel, IdentityError> {
     let config = identity.client_config(expected)?;
     let address = address.clone();
-    let dial = move || {
+    Ok(with_certificate(identity, move || {
         let (address, config) = (address.clone(), Arc::clone(&config));
         transport(across_hosts(), move || dial::tls(address.clone(), Arc::clone(&config)))
-    };
+    }))
+}
+
+/// A channel that calls `dial` again whenever the certificate of `identity` has been replaced.
+pub(crate) fn with_certificate(identity: &Arc<Identity>, dial: impl Fn() -> tonic::transport::Channel + Send + Sync + 'static) -> Channel {
     let replaced = identity.replaced();
     let inner = dial();
     let newest = Mutex::new((replaced, inner.clone()));
     let line = Line { identity: Arc::clone(identity), dial: Box::new(dial), newest };
-    Ok(Channel { inner, line: Some((Arc::new(line), replaced)) })
+    Channel { inner, line: Some((Arc::new(line), replaced)), node: None }
 }
 
 /// A channel to a manager of the cluster that the token is of. Any other server is refused in the handshake, so the secret is
@@ -85,7 +94,7 @@ pub fn connect(address: &Address, identity: &Arc<Identity>, expected: Option<Nod
 pub fn connect_joining(address: &Address, token: &JoinToken) -> Result<Channel, IdentityError> {
     let config = rcon_identity::joining_config(token)?;
     let address = address.clone();
-    Ok(Channel { inner: transport(across_hosts(), move || dial::tls(address.clone(), Arc::clone(&config))), line: None })
+    Ok(Channel::plain(transport(across_hosts(), move || dial::tls(address.clone(), Arc::clone(&config)))))
 }
 
 /// A channel to the agent of this host. Must be called inside a tokio runtime.
@@ -103,13 +112,24 @@ impl Channel {
         Connecting: Future<Output = Result<S, dial::ConnectError>> + Send + 'static,
         S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
     {
-        Self { inner: transport(within_host(), connect), line: None }
+        Self::plain(transport(within_host(), connect))
+    }
+
+    /// A channel that shows no certificate.
+    pub(crate) const fn plain(inner: tonic::transport::Channel) -> Self {
+        Self { inner, line: None, node: None }
+    }
+
+    /// The same connection, with [`NODE_HEADER`] in each request. `None` if `node` cannot be the value of a header.
+    #[must_use]
+    pub fn forwarded_to(&self, node: &str) -> Option<Self> {
+        Some(Self { node: Some(node.parse().ok()?), ..self.clone() })
     }
 }
 
 /// Connections that the kernel ends with whoever is at their other end. Nobody asks whether that one lives: where much is started at once,
 /// an agent may well be silent for seconds.
-fn within_host() -> Endpoint {
+pub(crate) fn within_host() -> Endpoint {
     // The name is no address: it only fills the `:authority` of requests.
     Endpoint::from_static("http://rcon")
         .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
@@ -118,7 +138,7 @@ fn within_host() -> Endpoint {
 }
 
 /// Connections to hosts that may vanish without a word.
-fn across_hosts() -> Endpoint {
+pub(crate) fn across_hosts() -> Endpoint {
     within_host()
         .http2_keep_alive_interval(limits::CLIENT_KEEPALIVE)
         .keep_alive_timeout(limits::CLIENT_KEEPALIVE_TIMEOUT)
@@ -126,7 +146,7 @@ fn across_hosts() -> Endpoint {
 }
 
 /// HTTP/2 over whatever `connect` gives.
-fn transport<F, Connecting, S>(endpoint: Endpoint, connect: F) -> tonic::transport::Channel
+pub(crate) fn transport<F, Connecting, S>(endpoint: Endpoint, connect: F) -> tonic::transport::Channel
 where
     F: Fn() -> Connecting + Send + 'static,
     Connecting: Future<Output = Result<S, dial::ConnectError>> + Send + 'static,
@@ -156,6 +176,9 @@ impl Service<Request<Body>> for Channel {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let path = request.uri().path().to_owned();
         deadline::add(&path, request.headers_mut());
+        if let Some(node) = &self.node {
+            request.headers_mut().insert(NODE_HEADER, node.clone());
+        }
         self.inner.call(request)
     }
 }

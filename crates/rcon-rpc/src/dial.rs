@@ -10,6 +10,7 @@ use rcon_identity::{
 use rcon_types::{Failure, FailureKind};
 use thiserror::Error;
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     net::{TcpSocket, TcpStream, UnixStream},
     task::JoinSet,
     time::sleep,
@@ -75,6 +76,9 @@ pub enum ConnectError {
     /// The other part of this process has ended.
     #[error("this process is stopping")]
     Stopping,
+    /// The caller's own transport failed, and said why.
+    #[error(transparent)]
+    Transport(Failure),
 }
 
 impl ConnectError {
@@ -82,6 +86,7 @@ impl ConnectError {
     #[must_use]
     pub fn failure(&self) -> Failure {
         let kind = match self {
+            Self::Transport(failure) => return failure.clone(),
             Self::Refused { .. } => FailureKind::Unauthenticated,
             Self::Local { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => FailureKind::PermissionDenied,
             _ => FailureKind::Unavailable,
@@ -104,6 +109,7 @@ impl ConnectError {
                 _ => "start rcond, or name its socket in RCON_HOST".to_owned(),
             },
             Self::Stopping => "try again when rcond is up".to_owned(),
+            Self::Transport(failure) => failure.hint.clone().unwrap_or_default(),
         }
     }
 }
@@ -130,8 +136,17 @@ pub async fn first_to_answer(addresses: impl IntoIterator<Item = Address>, head_
 
 /// A TLS connection to a node.
 pub(crate) async fn tls(address: Address, config: Arc<ClientConfig>) -> Result<TlsStream<TcpStream>, ConnectError> {
+    handshake(address.clone(), config, tcp(&address)).await
+}
+
+/// A TLS connection to a node, over the stream that `transport` yields.
+pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    address: Address,
+    config: Arc<ClientConfig>,
+    transport: impl Future<Output = Result<S, ConnectError>>,
+) -> Result<TlsStream<S>, ConnectError> {
     let dialling = async {
-        let stream = tcp(&address).await?;
+        let stream = transport.await?;
         // Names play no part in the verification; the API wants one.
         let name = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         TlsConnector::from(config).connect(name, stream).await.map_err(|source| match peer_refused(&source) {
@@ -145,7 +160,7 @@ pub(crate) async fn tls(address: Address, config: Arc<ClientConfig>) -> Result<T
     }
 }
 
-async fn tcp(address: &Address) -> Result<TcpStream, ConnectError> {
+pub(crate) async fn tcp(address: &Address) -> Result<TcpStream, ConnectError> {
     let resolve_failed = |source| ConnectError::Resolve { address: address.clone(), source };
     let found: Vec<SocketAddr> = tokio::net::lookup_host((address.host(), address.port()))
         .await

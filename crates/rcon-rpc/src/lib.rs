@@ -20,6 +20,7 @@ mod places;
 pub mod server;
 mod service;
 pub mod status;
+mod transports;
 
 /// The generated clients and servers.
 #[allow(missing_docs, clippy::all)]
@@ -36,6 +37,7 @@ pub use local_server::{LocalSocket, serve_unix};
 pub use server::{ServeError, serve};
 pub use status::{failure_to_status, status_to_failure};
 pub use tonic::{self, service::Routes};
+pub use transports::{ByteStream, connect_reverse, connect_stream};
 
 /// The standard port of the cluster: all control, Raft, the authority and blobs.
 pub const DEFAULT_PORT: u16 = 2377;

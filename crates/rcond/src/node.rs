@@ -92,7 +92,7 @@ impl Gates {
     fn routes(&self, for_members: &ForMembers) -> Routes {
         let ForMembers { blobs, diagnosis, volumes, containers, recall } = for_members.clone();
         let routes = self.manager.routes(&self.raft).add_service(BlobsServer::new(blobs)).add_service(DiagnosisServer::new(diagnosis));
-        routes.add_service(NodeVolumesServer::new(volumes)).add_service(containers).add_service(RecallServer::new(recall))
+        containers.add_to(routes).add_service(NodeVolumesServer::new(volumes)).add_service(RecallServer::new(recall))
     }
 }
 

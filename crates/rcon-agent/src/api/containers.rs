@@ -16,10 +16,12 @@ pub struct ContainersService(pub operations::Containers);
 #[tonic::async_trait]
 impl Containers for ContainersService {
     async fn create(&self, request: Request<v1::CreateContainerRequest>) -> Reply<v1::CreateContainerResponse> {
-        reply(self.0.create(request.into_inner()).await)
+        let (_, extensions, request) = request.into_parts();
+        reply(self.0.create(request).await.inspect(|created| self.0.record_origin(extensions.get(), "create", Some(&created.id))))
     }
 
     async fn start(&self, request: Request<v1::ContainerReference>) -> Reply<v1::StartContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "start", Some(&request.get_ref().container));
         reply(self.0.start(&request.into_inner().container).await)
     }
 
@@ -40,6 +42,7 @@ impl Containers for ContainersService {
     type PruneStream = Replies<v1::PruneContainersResponse>;
 
     async fn prune(&self, request: Request<v1::PruneContainersRequest>) -> Reply<Self::PruneStream> {
+        self.0.record_origin(request.extensions().get(), "prune", None);
         batches::respond(self.0.prune(&request.into_inner().filters).await)
     }
 
@@ -48,26 +51,32 @@ impl Containers for ContainersService {
     }
 
     async fn stop(&self, request: Request<v1::StopContainerRequest>) -> Reply<v1::StopContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "stop", Some(&request.get_ref().container));
         reply(self.0.stop(request.into_inner()).await.map(|()| v1::StopContainerResponse {}))
     }
 
     async fn restart(&self, request: Request<v1::StopContainerRequest>) -> Reply<v1::StartContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "restart", Some(&request.get_ref().container));
         reply(self.0.restart(request.into_inner()).await)
     }
 
     async fn pause(&self, request: Request<v1::ContainerReference>) -> Reply<v1::PauseContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "pause", Some(&request.get_ref().container));
         reply(self.0.pause(&request.into_inner().container).await.map(|()| v1::PauseContainerResponse {}))
     }
 
     async fn unpause(&self, request: Request<v1::ContainerReference>) -> Reply<v1::PauseContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "unpause", Some(&request.get_ref().container));
         reply(self.0.unpause(&request.into_inner().container).await.map(|()| v1::PauseContainerResponse {}))
     }
 
     async fn rename(&self, request: Request<v1::RenameContainerRequest>) -> Reply<v1::RenameContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "rename", Some(&request.get_ref().container));
         reply(self.0.rename(request.into_inner()).await)
     }
 
     async fn update(&self, request: Request<v1::UpdateContainerRequest>) -> Reply<v1::UpdateContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "update", Some(&request.get_ref().container));
         reply(self.0.update(request.into_inner()).await)
     }
 
@@ -92,10 +101,12 @@ impl Containers for ContainersService {
     }
 
     async fn kill(&self, request: Request<v1::KillContainerRequest>) -> Reply<v1::KillContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "kill", Some(&request.get_ref().container));
         reply(self.0.kill(request.into_inner()).await.map(|()| v1::KillContainerResponse {}))
     }
 
     async fn remove(&self, request: Request<v1::RemoveContainerRequest>) -> Reply<v1::RemoveContainerResponse> {
+        self.0.record_origin(request.extensions().get(), "remove", Some(&request.get_ref().container));
         reply(self.0.remove(request.into_inner()).await.map(|()| v1::RemoveContainerResponse {}))
     }
 
@@ -112,28 +123,32 @@ impl Containers for ContainersService {
     type AttachStream = Replies<v1::StreamDown>;
 
     async fn attach(&self, request: Request<Streaming<v1::StreamUp>>) -> Reply<Self::AttachStream> {
-        let mut client = request.into_inner();
+        let (_, extensions, mut client) = request.into_parts();
         let Some(v1::StreamUp { up: Some(Up::Attach(head)) }) = client.message().await? else {
             return Err(missing_head("the first message of an attachment names the container"));
         };
+        self.0.record_origin(extensions.get(), "attach", Some(&head.container));
         reply_stream(self.0.attach(head, incoming(client)).await)
     }
 
     type ExecStream = Replies<v1::StreamDown>;
 
     async fn exec(&self, request: Request<Streaming<v1::StreamUp>>) -> Reply<Self::ExecStream> {
-        let mut client = request.into_inner();
+        let (_, extensions, mut client) = request.into_parts();
         let Some(v1::StreamUp { up: Some(Up::Exec(head)) }) = client.message().await? else {
             return Err(missing_head("the first message of an exec names the container"));
         };
+        self.0.record_origin(extensions.get(), &format!("exec {}", head.command.join(" ")), Some(&head.container));
         reply_stream(self.0.exec(head, incoming(client)).await)
     }
 
     async fn network_connect(&self, request: Request<v1::NetworkConnectRequest>) -> Reply<v1::NetworkConnectResponse> {
+        self.0.record_origin(request.extensions().get(), "connect", Some(&request.get_ref().container));
         reply(self.0.connect(request.into_inner()).await)
     }
 
     async fn network_disconnect(&self, request: Request<v1::NetworkDisconnectRequest>) -> Reply<v1::NetworkDisconnectResponse> {
+        self.0.record_origin(request.extensions().get(), "disconnect", Some(&request.get_ref().container));
         reply(self.0.disconnect(request.into_inner()).await.map(|()| v1::NetworkDisconnectResponse {}))
     }
 }

@@ -22,14 +22,17 @@ impl Files for FilesService {
     type ReadStream = Replies<v1::TarPiece>;
 
     async fn read(&self, request: Request<v1::ReadFilesRequest>) -> Reply<Self::ReadStream> {
+        let container = request.get_ref().from.as_ref().map_or("", |from| from.container.as_str());
+        self.0.record_origin(request.extensions().get(), "copy out", Some(container));
         reply_stream(self.0.read_files(request.into_inner()))
     }
 
     async fn write(&self, request: Request<Streaming<v1::WriteFilesRequest>>) -> Reply<v1::WriteFilesResponse> {
-        let mut messages = request.into_inner();
+        let (_, extensions, mut messages) = request.into_parts();
         let Some(v1::WriteFilesRequest { part: Some(Part::Head(head)) }) = messages.message().await? else {
             return Err(missing_head("the first message of an archive names where it goes"));
         };
+        self.0.record_origin(extensions.get(), "copy in", Some(head.into.as_ref().map_or("", |into| into.container.as_str())));
         let data = |message: v1::WriteFilesRequest| if let Some(Part::Data(data)) = message.part { Some(data) } else { None };
         reply(self.0.write_files(head, confirmed_upload(messages, data)).await.map(|()| v1::WriteFilesResponse {}))
     }
@@ -45,12 +48,14 @@ impl Files for FilesService {
     }
 
     async fn commit(&self, request: Request<v1::CommitRequest>) -> Reply<v1::CommitResponse> {
+        self.0.record_origin(request.extensions().get(), "commit", Some(&request.get_ref().container));
         reply(self.0.commit(request.into_inner()).await)
     }
 
     type ExportStream = Replies<v1::TarPiece>;
 
     async fn export(&self, request: Request<v1::ExportRequest>) -> Reply<Self::ExportStream> {
+        self.0.record_origin(request.extensions().get(), "export", Some(&request.get_ref().container));
         reply_stream(self.0.export(&request.into_inner().container))
     }
 }

@@ -6,6 +6,7 @@ mod forwarding;
 mod images;
 mod networks;
 mod node_volumes;
+mod remote;
 mod swarm;
 mod system;
 mod volumes;
@@ -22,21 +23,22 @@ use rcon_rpc::{
     },
 };
 
-pub use forwarding::NodeContainersService;
 pub use node_volumes::NodeVolumesService;
+pub use remote::NodeContainersService;
 
+use self::forwarding::Forwarding;
 use crate::{cluster::membership::Membership, operations::Operations, peers::client::Peers};
 
 /// The services of the local socket.
 pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
     let Operations { containers, images, volumes, networks, system } = operations.clone();
     Routes::new(SystemServer::new(system::SystemService(system.clone())))
-        .add_service(DiskUsageServer::new(system::SystemService(system)))
+        .add_service(Forwarding::new(DiskUsageServer::new(system::SystemService(system)), &peers))
         .add_service(SwarmServer::new(swarm::SwarmService::new(membership)))
-        .add_service(ImagesServer::new(images::ImagesService(images)))
+        .add_service(Forwarding::new(ImagesServer::new(images::ImagesService(images)), &peers))
         .add_service(VolumesServer::new(volumes::VolumesService(volumes)))
-        .add_service(FilesServer::new(files::FilesService(containers.clone())))
-        .add_service(forwarding::Forwarding::new(ContainersServer::new(containers::ContainersService(containers)), peers))
+        .add_service(Forwarding::new(FilesServer::new(files::FilesService(containers.clone())), &peers))
+        .add_service(Forwarding::new(ContainersServer::new(containers::ContainersService(containers)), &peers))
         .add_service(HostNetworksServer::new(networks::NetworksService(networks.clone())))
         .add_service(NetworksServer::new(networks::NetworksService(networks)))
 }

@@ -135,16 +135,18 @@ impl Members {
     async fn knows(&self, peer: &PeerIdentity) -> bool {
         let is_it = |member: &Member| member.id == peer.node_id && member.key_digest.is_none_or(|key| key == peer.public_key_digest);
         let is_there = |members: &[Member]| members.iter().any(is_it);
-        if is_there(&self.all().await) {
-            return true;
-        }
+        is_there(&self.all().await) || is_there(&self.refreshed().await)
+    }
+
+    /// [`Members::all`], without an answer that is older than a moment.
+    pub async fn refreshed(&self) -> Arc<Vec<Member>> {
         let mut known = self.known.lock().await;
         // Not for each stranger's every request.
         if known.as_ref().is_some_and(|(asked, _)| asked.elapsed() > ANSWER / 4) {
             *known = None;
         }
         drop(known);
-        is_there(&self.all().await)
+        self.all().await
     }
 }
 

@@ -4,6 +4,7 @@ mod connect;
 mod files;
 mod io;
 mod list;
+pub(super) mod origin;
 pub(crate) mod tasks;
 
 use std::sync::Arc;

@@ -27,8 +27,8 @@ use futures::stream::BoxStream;
 use rcon_types::Failure;
 
 pub use archive::Upload;
-pub use containers::Containers;
 pub(crate) use containers::tasks::{SERVICE_NAME_LABEL, TaskContainer, TaskRun};
+pub use containers::{Containers, origin::Origin};
 pub use host_networks::HostNetworks;
 pub use images::Images;
 pub use networks::Networks;

@@ -8,10 +8,10 @@ use std::{
 use futures::{StreamExt, stream};
 use rcon_identity::Identity;
 use rcon_rpc::{Address, Channel, status_to_failure, tonic::Status};
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tokio::time::{sleep, timeout};
 
-use super::cache::Cache;
+use super::{cache::Cache, reverse::Offers};
 use crate::{
     cluster::members::{Member, Members},
     limits,
@@ -22,6 +22,7 @@ use crate::{
 pub struct Peers {
     members: Members,
     connections: Arc<Mutex<Cache<NodeId, Connection>>>,
+    offers: Offers,
 }
 
 /// A channel, and what it was made for: it is stale once the node has moved, or this host has joined anew.
@@ -34,12 +35,17 @@ struct Connection {
 impl Peers {
     /// Peers without connections. Run [`Peers::close_idle`] beside them.
     pub fn new(members: Members) -> Self {
-        Self { members, connections: Arc::new(Mutex::new(Cache::new(limits::PEER_CONNECTIONS))) }
+        Self { members, connections: Arc::new(Mutex::new(Cache::new(limits::PEER_CONNECTIONS))), offers: Offers::default() }
     }
 
     /// The list of nodes.
     pub fn members(&self) -> &Members {
         &self.members
+    }
+
+    /// The streams that nodes behind NAT have offered to this manager.
+    pub fn offers(&self) -> &Offers {
+        &self.offers
     }
 
     /// A new connection that only this member's certificate can answer. Use it for a stream that may stall for long: on a shared
@@ -120,7 +126,14 @@ impl Peers {
             |why: String| Failure::new(FailureKind::Unavailable, why).during(format!("could not reach node `{}`", member.hostname));
         let identity = self.members.own().ok_or_else(|| failed("this host is in no cluster".to_owned()))?;
         let address: Address = member.address.parse().map_err(|_| failed(format!("`{}` is no address", member.address)))?;
-        let channel = rcon_rpc::connect(&address, &identity, Some(member.id)).map_err(|error| failed(error.to_string()))?;
+        let (offers, node, is_behind_nat) = (self.offers.clone(), member.id, member.translated.is_some());
+        // The way is chosen for each connection: a cached channel may be older than the node's first offer.
+        let channel = if identity.own().role == Role::Manager {
+            rcon_rpc::connect_reverse(&address, &identity, node, move || offers.clone().take(node, is_behind_nat))
+        } else {
+            rcon_rpc::connect(&address, &identity, Some(node))
+        };
+        let channel = channel.map_err(|error| failed(error.to_string()))?;
         Ok(Connection { address: member.address.clone(), identity, channel })
     }
 

@@ -4,4 +4,5 @@ pub mod blobs;
 mod cache;
 pub mod client;
 pub mod recall;
+pub mod reverse;
 pub mod volumes;

@@ -2,7 +2,14 @@
 //!
 //! A manager in the same process is spoken to first, over the same stubs and with the same identity as any other.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use arc_swap::ArcSwapOption;
 use rcon_identity::Identity;
@@ -43,13 +50,32 @@ pub struct ManagerLink {
     current: ArcSwapOption<(Candidate, Channel)>,
     /// Where a manager has said that it is, and the revision that the ledger had then: any later one knows better.
     moved: ArcSwapOption<(Candidate, u64)>,
+    behind_nat: AtomicBool,
 }
 
 impl ManagerLink {
     /// A link for a member of a cluster.
     #[must_use]
     pub fn new(identity: Arc<Identity>, ledger: Arc<Ledger>, local: Arc<dyn LocalManager>, seeds: Vec<String>) -> Self {
-        Self { identity, ledger, local, seeds, current: ArcSwapOption::empty(), moved: ArcSwapOption::empty() }
+        Self {
+            identity,
+            ledger,
+            local,
+            seeds,
+            current: ArcSwapOption::empty(),
+            moved: ArcSwapOption::empty(),
+            behind_nat: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether a manager last saw this node at an address that is none of its own.
+    #[must_use]
+    pub fn is_behind_nat(&self) -> bool {
+        self.behind_nat.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_behind_nat(&self, behind_nat: bool) {
+        self.behind_nat.store(behind_nat, Ordering::Relaxed);
     }
 
     /// Managers by the ledger, or those named at joining; never this node itself.

@@ -195,6 +195,7 @@ impl Session {
                 Some(Down::Delta(delta)) => self.ledger.take_delta(delta),
                 Some(Down::Alive(alive)) => {
                     let translated = address::translated(alive.seen_at);
+                    self.link.set_behind_nat(!translated.is_empty());
                     if std::mem::replace(&mut self.translated, translated.clone()) != translated {
                         // At once, as what this node may join depends on it; a full queue is no matter.
                         let _ = up.try_send(self.beat());

@@ -1,0 +1,156 @@
+//! What a node serves to managers on its control port: its containers, their files, and as much of its images as `run` needs.
+
+use std::{
+    convert::Infallible,
+    marker::PhantomData,
+    sync::{Arc, OnceLock},
+    task::{Context, Poll},
+};
+
+use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
+use rcon_proto::v1::ConnectionData;
+use rcon_rpc::{
+    Routes, failure_to_status,
+    tonic::{
+        self, Status, Streaming,
+        body::Body,
+        codegen::{
+            Service,
+            http::{Request, Response},
+        },
+        metadata::MetadataMap,
+        server::NamedService,
+    },
+    v1::{
+        containers_server::{self, ContainersServer},
+        disk_usage_server::DiskUsageServer,
+        files_server::FilesServer,
+        images_server::ImagesServer,
+        reverse_dial_server::{ReverseDial, ReverseDialServer},
+    },
+};
+use rcon_types::{Failure, FailureKind, Role};
+use tracing::info;
+
+use super::{containers::ContainersService, files::FilesService, images::ImagesService, system::SystemService};
+use crate::{
+    operations::{Operations, Origin},
+    peers::client::Peers,
+    session::ledger::Ledger,
+};
+
+/// What only managers may do, for error messages.
+pub const PRIVILEGE: &str = "reach the containers";
+
+/// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
+const FOR_MANAGERS: [&str; 5] =
+    ["/rcon.v1.Containers/", "/rcon.v1.Files/", "/rcon.v1.DiskUsage/", "/rcon.v1.Images/Inspect", "/rcon.v1.Images/Pull"];
+
+type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+/// The containers of this node, for the managers of the cluster. It answers once the agent has started, and never forwards.
+#[derive(Clone, Default)]
+pub struct NodeContainersService(Arc<OnceLock<Parts>>);
+
+struct Parts {
+    local: Routes,
+    peers: Peers,
+    ledger: Arc<Ledger>,
+}
+
+impl NodeContainersService {
+    /// Adds `Containers` and the services that go with it to the routes of the control port.
+    #[must_use]
+    pub fn add_to(self, routes: Routes) -> Routes {
+        routes
+            .add_service(Named::<FilesServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<ImagesServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<DiskUsageServer<()>>(self.clone(), PhantomData))
+            .add_service(ReverseDialServer::new(self.clone()))
+            .add_service(self)
+    }
+
+    pub(crate) fn fill(&self, operations: &Operations, peers: Peers, ledger: Arc<Ledger>) {
+        let local = Routes::new(ContainersServer::new(ContainersService(operations.containers.clone())))
+            .add_service(FilesServer::new(FilesService(operations.containers.clone())))
+            .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
+            .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
+        // There is one agent in a process.
+        let _ = self.0.set(Parts { local: local.prepare(), peers, ledger });
+    }
+
+    fn parts(&self) -> Result<&Parts, Status> {
+        self.0.get().ok_or_else(|| failure_to_status(Failure::new(FailureKind::Unavailable, "this node is starting")))
+    }
+
+    async fn serve(self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+        let Parts { local, peers, ledger } = self.parts()?;
+        let caller = tonic::Request::from_parts(MetadataMap::new(), request.extensions().clone(), ());
+        let manager = peers.members().admit_manager(&caller, ledger, PRIVILEGE).await?.node_id;
+        if !FOR_MANAGERS.iter().any(|allowed| request.uri().path().starts_with(allowed)) {
+            let failure = Failure::new(FailureKind::PermissionDenied, "a node serves this call only on its own socket");
+            return Err(failure_to_status(failure.hint("run the command on that node, for example with `-H ssh://NODE`")));
+        }
+        info!(%manager, call = request.uri().path(), "serving a container call from a manager");
+        let hostname = peers.members().all().await.iter().find(|member| member.id == manager).map(|member| member.hostname.clone());
+        request.extensions_mut().insert(Origin { node: manager, hostname: hostname.unwrap_or_default() });
+        let Ok(response) = local.clone().call(request).await;
+        Ok(response)
+    }
+}
+
+#[tonic::async_trait]
+impl ReverseDial for NodeContainersService {
+    type OfferStream = BoxStream<'static, Result<ConnectionData, Status>>;
+
+    async fn offer(&self, request: tonic::Request<Streaming<ConnectionData>>) -> Result<tonic::Response<Self::OfferStream>, Status> {
+        let peers = &self.parts()?.peers;
+        let (metadata, extensions, incoming) = request.into_parts();
+        let node = peers.members().admit(&tonic::Request::from_parts(metadata, extensions, ())).await?.node_id;
+        if peers.members().own().is_none_or(|own| own.own().role != Role::Manager) {
+            return Err(failure_to_status(Failure::new(FailureKind::FailedPrecondition, "this node is not a manager")));
+        }
+        Ok(tonic::Response::new(peers.offers().accept(node, incoming).map(Ok).boxed()))
+    }
+}
+
+impl NamedService for NodeContainersService {
+    const NAME: &'static str = containers_server::SERVICE_NAME;
+}
+
+impl Service<Request<Body>> for NodeContainersService {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Answer;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Answer {
+        let served = self.clone().serve(request);
+        Box::pin(async move { Ok(served.await.unwrap_or_else(Status::into_http)) })
+    }
+}
+
+/// [`NodeContainersService`] under the name of the service `S`.
+#[derive(Clone)]
+struct Named<S>(NodeContainersService, PhantomData<S>);
+
+impl<S: NamedService> NamedService for Named<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<Request<Body>> for Named<S> {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Answer;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Answer {
+        self.0.call(request)
+    }
+}
