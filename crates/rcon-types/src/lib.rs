@@ -13,6 +13,7 @@ pub mod name;
 pub mod net;
 pub mod port;
 pub mod size;
+pub mod ssh;
 pub mod text;
 
 pub use cluster::{Availability, NodeState, Role};

@@ -14,6 +14,7 @@ use rcon_proto::v1;
 
 use crate::{
     connect::Agent,
+    endpoint::EndpointFlags,
     grammar, listing,
     output::print,
     report::{Outcome, Report, invalid, local},
@@ -77,7 +78,7 @@ fn candidates(kinds: &[Kind], current: &OsStr) -> Vec<CompletionCandidate> {
     let Some(current) = current.to_str() else { return Vec::new() };
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
     let names = runtime.block_on(async {
-        let agent = Agent::new(&host())?;
+        let agent = Agent::new(&EndpointFlags::of_words(&env::args().collect::<Vec<_>>()).endpoint()?);
         let mut names = Vec::new();
         for kind in kinds {
             names.extend(in_time(names_of(*kind, &agent)).await);
@@ -85,13 +86,6 @@ fn candidates(kinds: &[Kind], current: &OsStr) -> Vec<CompletionCandidate> {
         Ok::<_, Report>(names)
     });
     names.unwrap_or_default().into_iter().filter(|name| name.starts_with(current)).map(CompletionCandidate::new).collect()
-}
-
-/// The agent that the command line or the environment names.
-fn host() -> String {
-    let words: Vec<String> = env::args().collect();
-    let flag = words.windows(2).find(|pair| matches!(pair[0].as_str(), "-H" | "--host")).map(|pair| pair[1].clone());
-    flag.or_else(|| env::var("RCON_HOST").ok()).unwrap_or_else(|| crate::DEFAULT_HOST.to_owned())
 }
 
 async fn in_time(names: impl Future<Output = Result<Vec<String>, Report>>) -> Vec<String> {

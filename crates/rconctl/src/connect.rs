@@ -1,11 +1,17 @@
-//! The way to the agent: one channel over its unix socket, opened when first used. Every request has the deadline of its method.
+//! The way to the agent: one channel over its unix socket or ssh, opened when first used. Every request has the deadline of its method.
 
-use std::{future::Future, path::Path};
+use std::{future::Future, sync::Arc};
 
-use crate::report::{Report, invalid};
+use crate::{
+    endpoint::{Endpoint, ssh},
+    report::{Report, invalid},
+};
+use rcon_proto::v1;
 use rcon_rpc::{
     Channel,
-    tonic::{Request, Response, Status},
+    channel::NODE_HEADER,
+    status::is_unknown_method,
+    tonic::{Code, Request, Response, Status},
     v1::{
         containers_client::ContainersClient, control_client::ControlClient, disk_usage_client::DiskUsageClient,
         doctor_client::DoctorClient, files_client::FilesClient, host_networks_client::HostNetworksClient, images_client::ImagesClient,
@@ -13,21 +19,50 @@ use rcon_rpc::{
         system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
-use rcon_types::NodeId;
+use rcon_types::{Failure, FailureKind, NodeId};
+use tokio::sync::OnceCell;
 
 /// The agent of a host.
+#[derive(Clone)]
 pub struct Agent {
     channel: Channel,
+    /// Whether calls about containers go to another node.
+    is_forwarded: bool,
+    /// Set once the daemon is known to forward calls.
+    can_forward: Arc<OnceCell<()>>,
 }
 
 impl Agent {
-    /// The agent behind `host`, a path or `unix://` and a path; nothing is opened yet.
-    pub fn new(host: &str) -> Result<Self, Report> {
-        let path = host.strip_prefix("unix://").unwrap_or(host);
-        if path.is_empty() || path.contains("://") {
-            return Err(invalid(format!("`{host}` is not the socket of an agent: give a path or unix:///path")));
-        }
-        Ok(Self { channel: rcon_rpc::connect_unix(Path::new(path)) })
+    /// The agent at `endpoint`; nothing is opened yet.
+    pub fn new(endpoint: &Endpoint) -> Self {
+        let channel = match endpoint {
+            Endpoint::Socket(path) => rcon_rpc::connect_unix(path),
+            Endpoint::Ssh(destination) => ssh::connect(destination.clone()),
+        };
+        Self { channel, is_forwarded: false, can_forward: Arc::default() }
+    }
+
+    /// This agent as a manager that forwards calls about containers, their files and their images to `node`.
+    pub async fn on(&self, node: &str) -> Result<Self, Report> {
+        let channel = self.channel.forwarded_to(node).filter(|_| !node.is_empty());
+        let channel = channel.ok_or_else(|| invalid(format!("`{node}` is not the name or id of a node")))?;
+        // A daemon of release 0.1.0 would ignore the node and act on its own containers. It is known by its lack of this service.
+        let probe = async || match self.networks().list(v1::StreamNetworksRequest { filters: vec!["probe".to_owned()] }).await {
+            Err(status) if is_unknown_method(&status) => {
+                let failure = Failure::new(FailureKind::Unimplemented, "this daemon cannot reach the containers of other nodes");
+                Err(failure.hint("upgrade rcond and restart it").into())
+            }
+            // The filter is refused before any work is done.
+            Err(status) if status.code() != Code::InvalidArgument => Err(Report::from(status)),
+            _ => Ok(()),
+        };
+        Box::pin(self.can_forward.get_or_try_init(probe)).await?;
+        Ok(Self { channel, is_forwarded: true, can_forward: self.can_forward.clone() })
+    }
+
+    /// Whether this came from [`Agent::on`].
+    pub const fn is_forwarded(&self) -> bool {
+        self.is_forwarded
     }
 
     /// What the agent says of itself.
@@ -93,7 +128,7 @@ pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) 
 pub fn request_to<T>(node: Option<NodeId>, message: T) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(node) = node {
-        request.metadata_mut().insert("rcon-node", node.to_string().parse().expect("an id has only letters and digits"));
+        request.metadata_mut().insert(NODE_HEADER, node.to_string().parse().expect("an id has only letters and digits"));
     }
     request
 }

@@ -8,6 +8,7 @@ mod confirm;
 mod connect;
 mod credentials;
 mod detach_keys;
+mod endpoint;
 mod global_flags;
 mod grammar;
 mod help;
@@ -17,6 +18,7 @@ mod older_daemon;
 mod output;
 mod passthrough;
 mod reference;
+mod remote;
 mod report;
 mod secret;
 mod signals;
@@ -36,9 +38,8 @@ const DEFAULT_HOST: &str = "/run/rcond/rcond.sock";
 #[command(name = "rconctl", version, about, propagate_version = true, arg_required_else_help = true, disable_help_subcommand = true)]
 #[command(args_override_self = true)]
 struct Cli {
-    /// Socket of the agent to talk to: a path, or unix:///path
-    #[arg(short = 'H', long, env = "RCON_HOST", default_value = DEFAULT_HOST, global = true)]
-    host: String,
+    #[command(flatten)]
+    endpoint: endpoint::EndpointFlags,
 
     #[command(flatten)]
     global: global_flags::GlobalFlags,
@@ -78,6 +79,9 @@ enum Command {
     System(verb::system::System),
     #[command(flatten)]
     ShortImage(verb::image::Short),
+    /// Names for daemons on other hosts
+    #[command(subcommand)]
+    Context(verb::context::ContextVerb),
     /// Log in to a registry
     Login(verb::login::Args),
     /// Log out from a registry
@@ -125,8 +129,21 @@ fn main() -> ExitCode {
 
 async fn dispatch(cli: Cli) -> report::Outcome {
     cli.global.apply()?;
-    let agent = connect::Agent::new(&cli.host)?;
     match cli.command {
+        Command::Context(verb) => verb.run(&cli.endpoint).await,
+        Command::System(verb::system::System::DialStdio) => verb::system::dial_stdio::run(cli.endpoint.host()),
+        Command::Completion(args) => completion::run(&args),
+        Command::Manual(args) => manual::run(&args),
+        command => Box::pin(with_daemon(command, &cli.endpoint.endpoint()?)).await,
+    }
+}
+
+async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report::Outcome {
+    let agent = connect::Agent::new(endpoint);
+    match command {
+        Command::Doctor(_) if matches!(endpoint, endpoint::Endpoint::Ssh(_)) => {
+            Err(report::invalid("`doctor` examines the host that it runs on: run it there, or here with `--context default`"))
+        }
         Command::Swarm(verb) => verb.run(&agent).await,
         Command::Node(verb) => verb.run(&agent).await,
         Command::Service(verb) => Box::pin(verb.run(&agent)).await,
@@ -136,7 +153,7 @@ async fn dispatch(cli: Cli) -> report::Outcome {
         Command::Container(verb) => Box::pin(verb.run(&agent)).await,
         Command::Short(verb) => match *verb {
             // Without `container` before it, this one looks for whatever has the name.
-            verb::container::Container::Inspect(args) => verb::container::inspect::any(args, &agent).await,
+            verb::container::Container::Inspect(args) => Box::pin(args.run(&agent, verb::container::inspect::any)).await,
             verb => Box::pin(verb.run(&agent)).await,
         },
         Command::System(verb) => verb.run(&agent).await,
@@ -147,7 +164,6 @@ async fn dispatch(cli: Cli) -> report::Outcome {
         Command::Events(args) => verb::system::events::run(args, &agent).await,
         Command::Version(args) => verb::system::version::run(args, &agent).await,
         Command::Doctor(args) => verb::doctor::run(&args),
-        Command::Completion(args) => completion::run(&args),
-        Command::Manual(args) => manual::run(&args),
+        Command::Context(_) | Command::Completion(_) | Command::Manual(_) => unreachable!("these need no daemon"),
     }
 }

@@ -28,6 +28,17 @@ impl Report {
         eprintln!("error: {}", escape_controls_multiline(&self.to_string()));
     }
 
+    /// The same failure with another hint.
+    pub fn with_hint(mut self, hint: String) -> Self {
+        self.failure.hint = Some(hint);
+        self
+    }
+
+    /// The deepest cause, for a warning of one line.
+    pub fn summary(&self) -> &str {
+        self.failure.causes.last().unwrap_or(&self.failure.message)
+    }
+
     /// The kind of the failure.
     pub fn kind(&self) -> FailureKind {
         self.failure.kind

@@ -2,7 +2,10 @@
 
 use oci_spec::{
     OciSpecError,
-    runtime::{Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompBuilder, LinuxSyscallBuilder},
+    runtime::{
+        Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompArgBuilder, LinuxSeccompBuilder, LinuxSeccompOperator,
+        LinuxSyscallBuilder,
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +45,27 @@ struct Rule {
     includes: Conditions,
     #[serde(default, skip_serializing_if = "Conditions::is_empty")]
     excludes: Conditions,
+}
+
+/// A comparison of one argument. Go's tools leave out the numbers that are 0.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Argument {
+    #[serde(default)]
+    index: usize,
+    #[serde(default)]
+    value: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    value_two: Option<u64>,
+    op: LinuxSeccompOperator,
+}
+
+impl Argument {
+    fn to_oci(&self) -> LinuxSeccompArg {
+        let builder = LinuxSeccompArgBuilder::default().index(self.index).value(self.value).op(self.op);
+        let builder = if let Some(value) = self.value_two { builder.value_two(value) } else { builder };
+        builder.build().expect("every field has a default")
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

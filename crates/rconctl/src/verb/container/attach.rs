@@ -19,7 +19,7 @@ pub struct Args {
     #[command(flatten)]
     terminal: TerminalFlags,
     /// Name or id
-    container: String,
+    pub(super) container: String,
 }
 
 /// Runs the verb.

@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name or id
-    container: String,
+    pub(super) container: String,
     /// NAME[:TAG] of the new image
     #[arg(default_value = "")]
     reference: String,

@@ -9,7 +9,7 @@ use crate::{connect::Agent, listing, output::line, report::Outcome};
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name or id
-    container: String,
+    pub(super) container: String,
 }
 
 /// Runs the verb: A is added, C changed, D deleted.

@@ -19,7 +19,7 @@ pub struct Args {
     #[command(flatten)]
     flags: ExecFlags,
     /// Name or id of the container
-    container: String,
+    pub(super) container: String,
     /// Command and its arguments
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,

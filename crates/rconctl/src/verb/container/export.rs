@@ -15,7 +15,7 @@ use crate::{
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name or id
-    container: String,
+    pub(super) container: String,
     /// File to write; standard output if none is given
     #[arg(short, long)]
     output: Option<PathBuf>,

@@ -3,13 +3,15 @@
 use clap::Args as ClapArgs;
 use rcon_compat::container;
 use rcon_proto::v1;
+use rcon_types::FailureKind;
 use serde_json::Value;
 
 use crate::{
     connect::{Agent, answer},
     listing,
     output::{InspectFormat, inspect_each},
-    report::{Outcome, Report},
+    remote::{split, with_container, with_whereabouts},
+    report::{Outcome, Report, invalid},
     verb::kind::Kind,
 };
 
@@ -30,16 +32,31 @@ pub struct Args {
 }
 
 /// `rconctl container inspect`: containers, unless another type is asked for.
-pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let kind = args.r#type.unwrap_or(Kind::Container);
-    inspect_each(&args.format, args.names, async |name| with_size(args.size, kind.object(name, agent).await?, agent).await).await
+pub async fn run(mut args: Args, agent: &Agent) -> Outcome {
+    args.r#type.get_or_insert(Kind::Container);
+    any(args, agent).await
 }
 
 /// `rconctl inspect`: whatever has the name.
 pub async fn any(args: Args, agent: &Agent) -> Outcome {
+    let container = async |agent: &Agent, name: String| with_size(args.size, object(name, agent).await?, agent).await;
     inspect_each(&args.format, args.names, async |name| match args.r#type {
-        Some(kind) => with_size(args.size, kind.object(name, agent).await?, agent).await,
-        None => with_size(args.size, Kind::any(name, agent).await?, agent).await,
+        Some(Kind::Container) => with_container(agent, &name, &container).await,
+        None if agent.is_forwarded() => with_container(agent, &name, &container).await,
+        Some(_) if agent.is_forwarded() => Err(invalid("--node is for containers, not for another --type")),
+        Some(kind) => kind.object(name, agent).await,
+        None => match Kind::any(name.clone(), agent).await {
+            Ok(object) => with_size(args.size, object, agent).await,
+            // The name of an image has slashes too, so NODE/NAME comes last, and only where there is such a node.
+            Err(missing) if split(&name).is_some() => with_container(agent, &name, &container).await.map_err(|report| {
+                if report.kind() == FailureKind::FailedPrecondition || report.summary().starts_with("there is no node") {
+                    missing
+                } else {
+                    report
+                }
+            }),
+            Err(missing) => Err(with_whereabouts(missing, agent, &name).await),
+        },
     })
     .await
 }

@@ -5,8 +5,9 @@ use rcon_proto::v1;
 
 use crate::{
     connect::{Agent, answer},
+    remote::each_container,
     report::Outcome,
-    verb::each::{MANY, each},
+    verb::each::MANY,
 };
 
 /// Example: rconctl kill --signal HUP web
@@ -22,7 +23,7 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    each(args.containers, MANY, async |container| {
+    each_container(agent, args.containers, MANY, async |agent, container| {
         answer(agent.containers().kill(v1::KillContainerRequest { container, signal: args.signal.clone() })).await.map(drop)
     })
     .await

@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name or id
-    container: String,
+    pub(super) container: String,
     /// Go on printing until the container ends
     #[arg(short, long)]
     follow: bool,

@@ -1,4 +1,4 @@
-//! `rconctl container` and its short forms: containers of this host.
+//! `rconctl container` and its short forms: containers of this host or, on a manager, of any node.
 
 mod attach;
 mod cidfile;
@@ -40,7 +40,11 @@ mod wait;
 
 use clap::Subcommand;
 
-use crate::{connect::Agent, report::Outcome};
+use crate::{
+    connect::Agent,
+    remote::OnNode,
+    report::{Outcome, Report},
+};
 
 /// The verbs of `rconctl container`.
 #[derive(Debug, Subcommand)]
@@ -48,90 +52,90 @@ use crate::{connect::Agent, report::Outcome};
 pub enum Container {
     /// Create a container without starting it
     #[command(disable_help_flag = true)]
-    Create(create::Args),
+    Create(OnNode<create::Args>),
     /// Run a command in a new container
     #[command(disable_help_flag = true)]
-    Run(run::Args),
+    Run(OnNode<run::Args>),
     /// Start stopped containers
-    Start(start::Args),
+    Start(OnNode<start::Args>),
     /// List containers
     #[command(aliases = ["ls", "list"])]
-    Ps(ps::Args),
+    Ps(OnNode<ps::Args>),
     /// Take part in the streams of a running container
-    Attach(attach::Args),
+    Attach(OnNode<attach::Args>),
     /// Run a command in a running container
-    Exec(exec::Args),
+    Exec(OnNode<exec::Args>),
     /// Print what a container has written
-    Logs(logs::Args),
+    Logs(OnNode<logs::Args>),
     /// Stop containers: their stop signal first, SIGKILL after the timeout
-    Stop(stop::Args),
+    Stop(OnNode<stop::Args>),
     /// Stop containers and start them again
-    Restart(restart::Args),
+    Restart(OnNode<restart::Args>),
     /// Freeze all processes of containers
-    Pause(pause::Args),
+    Pause(OnNode<pause::Args>),
     /// Let the processes of paused containers go on
     #[command(after_help = "Example: rconctl unpause web")]
-    Unpause(pause::Args),
+    Unpause(OnNode<pause::Args>),
     /// Give a container another name
-    Rename(rename::Args),
+    Rename(OnNode<rename::Args>),
     /// Change limits of containers, also while they run
-    Update(update::Args),
+    Update(OnNode<update::Args>),
     /// Show what containers use, again and again
-    Stats(stats::Args),
+    Stats(OnNode<stats::Args>),
     /// Show the processes of a container
-    Top(top::Args),
+    Top(OnNode<top::Args>),
     /// Show where a container's ports are reached
-    Port(port::Args),
+    Port(OnNode<port::Args>),
     /// Send a signal to containers
-    Kill(kill::Args),
+    Kill(OnNode<kill::Args>),
     /// Remove containers
     #[command(alias = "remove")]
-    Rm(rm::Args),
+    Rm(OnNode<rm::Args>),
     /// Remove all containers that do not run
-    Prune(prune::Args),
+    Prune(OnNode<prune::Args>),
     /// Show all that is known of containers
-    Inspect(inspect::Args),
+    Inspect(OnNode<inspect::Args>),
     /// Make an image of a container
-    Commit(commit::Args),
+    Commit(OnNode<commit::Args>),
     /// Copy files between a container and this host, or between containers
-    Cp(cp::Args),
+    Cp(OnNode<cp::Args>),
     /// Show what a container has changed in its file system
-    Diff(diff::Args),
+    Diff(OnNode<diff::Args>),
     /// Write a container's file system as a tar archive
-    Export(export::Args),
+    Export(OnNode<export::Args>),
     /// Wait until containers have ended and print their exit codes
-    Wait(wait::Args),
+    Wait(OnNode<wait::Args>),
 }
 
 impl Container {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
-            Self::Create(args) => Box::pin(create::run(args, agent)).await,
-            Self::Run(args) => Box::pin(run::run(args, agent)).await,
-            Self::Start(args) => start::run(args, agent).await,
-            Self::Ps(args) => ps::run(args, agent).await,
-            Self::Attach(args) => attach::run(args, agent).await,
-            Self::Exec(args) => exec::run(args, agent).await,
-            Self::Logs(args) => logs::run(args, agent).await,
-            Self::Stop(args) => stop::run(args, agent).await,
-            Self::Restart(args) => restart::run(args, agent).await,
-            Self::Pause(args) => pause::pause(args, agent).await,
-            Self::Unpause(args) => pause::unpause(args, agent).await,
-            Self::Rename(args) => rename::run(args, agent).await,
-            Self::Update(args) => update::run(args, agent).await,
-            Self::Stats(args) => stats::run(args, agent).await,
-            Self::Top(args) => top::run(args, agent).await,
-            Self::Port(args) => port::run(args, agent).await,
-            Self::Kill(args) => kill::run(args, agent).await,
-            Self::Rm(args) => rm::run(args, agent).await,
-            Self::Prune(args) => prune::run(args, agent).await,
-            Self::Inspect(args) => inspect::run(args, agent).await,
-            Self::Commit(args) => commit::run(args, agent).await,
-            Self::Cp(args) => cp::run(args, agent).await,
-            Self::Diff(args) => diff::run(args, agent).await,
-            Self::Export(args) => export::run(args, agent).await,
-            Self::Wait(args) => wait::run(args, agent).await,
+            Self::Create(args) => args.run(agent, create::run).await,
+            Self::Run(args) => args.run(agent, run::run).await.map_err(Report::of_run),
+            Self::Start(args) => args.run(agent, start::run).await,
+            Self::Ps(args) => args.run(agent, ps::run).await,
+            Self::Attach(args) => args.run_one(agent, |args| &mut args.container, attach::run).await.map_err(Report::of_run),
+            Self::Exec(args) => args.run_one(agent, |args| &mut args.container, exec::run).await.map_err(Report::of_run),
+            Self::Logs(args) => args.run_one(agent, |args| &mut args.container, logs::run).await,
+            Self::Stop(args) => args.run(agent, stop::run).await,
+            Self::Restart(args) => args.run(agent, restart::run).await,
+            Self::Pause(args) => args.run(agent, pause::pause).await,
+            Self::Unpause(args) => args.run(agent, pause::unpause).await,
+            Self::Rename(args) => args.run_one(agent, |args| &mut args.container, rename::run).await,
+            Self::Update(args) => args.run(agent, update::run).await,
+            Self::Stats(args) => args.run(agent, stats::run).await,
+            Self::Top(args) => args.run_one(agent, |args| &mut args.container, top::run).await,
+            Self::Port(args) => args.run_one(agent, |args| &mut args.container, port::run).await,
+            Self::Kill(args) => args.run(agent, kill::run).await,
+            Self::Rm(args) => args.run(agent, rm::run).await,
+            Self::Prune(args) => args.run(agent, prune::run).await,
+            Self::Inspect(args) => args.run(agent, inspect::run).await,
+            Self::Commit(args) => args.run_one(agent, |args| &mut args.container, commit::run).await,
+            Self::Cp(args) => args.run(agent, cp::run).await,
+            Self::Diff(args) => args.run_one(agent, |args| &mut args.container, diff::run).await,
+            Self::Export(args) => args.run_one(agent, |args| &mut args.container, export::run).await,
+            Self::Wait(args) => args.run(agent, wait::run).await,
         }
     }
 }

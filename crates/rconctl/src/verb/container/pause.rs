@@ -5,8 +5,9 @@ use rcon_proto::v1;
 
 use crate::{
     connect::{Agent, answer},
+    remote::each_container,
     report::Outcome,
-    verb::each::{MANY, each},
+    verb::each::MANY,
 };
 
 /// Example: rconctl pause web
@@ -19,12 +20,16 @@ pub struct Args {
 
 /// Freezes all processes.
 pub async fn pause(args: Args, agent: &Agent) -> Outcome {
-    each(args.containers, MANY, async |container| answer(agent.containers().pause(v1::ContainerReference { container })).await.map(drop))
-        .await
+    each_container(agent, args.containers, MANY, async |agent, container| {
+        answer(agent.containers().pause(v1::ContainerReference { container })).await.map(drop)
+    })
+    .await
 }
 
 /// Lets them go on.
 pub async fn unpause(args: Args, agent: &Agent) -> Outcome {
-    each(args.containers, MANY, async |container| answer(agent.containers().unpause(v1::ContainerReference { container })).await.map(drop))
-        .await
+    each_container(agent, args.containers, MANY, async |agent, container| {
+        answer(agent.containers().unpause(v1::ContainerReference { container })).await.map(drop)
+    })
+    .await
 }

@@ -1,18 +1,20 @@
 //! `rconctl ps`
 
-use std::collections::HashMap;
+use std::{cmp::Reverse, collections::HashMap};
 
 use clap::Args as ClapArgs;
 use rcon_compat::container;
 use rcon_proto::v1;
 use rcon_types::ByteSize;
+use serde_json::Value;
 
 use crate::{
     clock,
     connect::Agent,
     listing,
     output::{Column, ListFormat, list},
-    report::Outcome,
+    remote,
+    report::{Outcome, Report, invalid},
 };
 
 /// Example: rconctl ps -a --format '{{.Names}} {{.Status}}'
@@ -33,6 +35,9 @@ pub struct Args {
     /// Show how much room each takes
     #[arg(short, long)]
     size: bool,
+    /// The containers of all nodes (on a manager)
+    #[arg(long)]
+    cluster: bool,
     #[command(flatten)]
     format: ListFormat,
 }
@@ -41,6 +46,32 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let limit = args.last.or(args.latest.then_some(1));
     let request = v1::StreamContainersRequest { all: args.all, filters: clock::with_absolute_times(&args.filter)?, limit };
+    let rows = if args.cluster {
+        cluster_rows(&args, request, agent).await?
+    } else {
+        rows(&args, request, agent).await?.into_iter().map(|(_, row)| row).collect()
+    };
+    let mut columns = vec![
+        Column("CONTAINER ID", "ID"),
+        Column("IMAGE", "Image"),
+        Column("COMMAND", "Command"),
+        Column("CREATED", "RunningFor"),
+        Column("STATUS", "Status"),
+        Column("PORTS", "Ports"),
+        Column("NETWORKS", "Networks"),
+        Column("NAMES", "Names"),
+    ];
+    if args.size {
+        columns.push(Column("SIZE", "Size"));
+    }
+    if args.cluster {
+        columns.insert(1, Column("NODE", "Node"));
+    }
+    list(&args.format, &columns, &rows)
+}
+
+/// The rows of one host, each with the time when its container was created.
+async fn rows(args: &Args, request: v1::StreamContainersRequest, agent: &Agent) -> Result<Vec<(u64, Value)>, Report> {
     let containers = listing::containers(agent, request).await?;
     let now_ms = clock::now_ms();
     let mut rows: Vec<_> = containers.iter().map(|one| container::row(one, args.format.no_trunc, now_ms)).collect();
@@ -55,18 +86,28 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
             row["Size"] = format!("{} (virtual {})", ByteSize(size).decimal(), ByteSize(size + image).decimal()).into();
         }
     }
-    let mut columns = vec![
-        Column("CONTAINER ID", "ID"),
-        Column("IMAGE", "Image"),
-        Column("COMMAND", "Command"),
-        Column("CREATED", "RunningFor"),
-        Column("STATUS", "Status"),
-        Column("PORTS", "Ports"),
-        Column("NETWORKS", "Networks"),
-        Column("NAMES", "Names"),
-    ];
-    if args.size {
-        columns.push(Column("SIZE", "Size"));
+    Ok(containers.iter().map(|one| one.created_ms).zip(rows).collect())
+}
+
+/// The rows of all nodes, by node.
+async fn cluster_rows(args: &Args, request: v1::StreamContainersRequest, agent: &Agent) -> Result<Vec<Value>, Report> {
+    if agent.is_forwarded() {
+        return Err(invalid("--cluster lists all nodes and --node one: give one of them"));
     }
-    list(&args.format, &columns, &rows)
+    let mut all = Vec::new();
+    for (node, rows) in remote::ask_all(agent, async |agent| rows(args, request.clone(), agent).await).await? {
+        for (created_ms, mut row) in rows {
+            // What `-q` prints is meant for other verbs.
+            if args.format.quiet {
+                row["ID"] = format!("{node}/{}", row["ID"].as_str().unwrap_or_default()).into();
+            }
+            row["Node"] = node.as_str().into();
+            all.push((created_ms, row));
+        }
+    }
+    if let Some(limit) = request.limit.filter(|limit| *limit > 0) {
+        all.sort_by_key(|(created_ms, _)| Reverse(*created_ms));
+        all.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+    }
+    Ok(all.into_iter().map(|(_, row)| row).collect())
 }

@@ -15,7 +15,7 @@ use crate::{
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Name or id
-    container: String,
+    pub(super) container: String,
     /// What it is to be called
     name: String,
 }

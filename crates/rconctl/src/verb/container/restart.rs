@@ -7,8 +7,8 @@ use super::spec::patience;
 use crate::{
     connect::{Agent, answer},
     output::warnings,
+    remote::each_container,
     report::Outcome,
-    verb::each::each,
 };
 
 /// Example: rconctl restart -t 2 web
@@ -27,7 +27,7 @@ pub struct Args {
 
 /// Runs the verb. No deadline of its own: the container's timeout decides.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    each(args.containers, 1, async |container| {
+    each_container(agent, args.containers, 1, async |agent, container| {
         let asked = v1::StopContainerRequest { container, timeout_s: args.timeout.map(patience), signal: args.signal.clone() };
         let started = answer(agent.containers().restart(asked)).await?;
         warnings(&started.warnings);

@@ -5,6 +5,7 @@ use rcon_proto::v1;
 
 use crate::{
     connect::{Agent, answer},
+    remote::{locate, with_whereabouts},
     report::Outcome,
     verb::each::{MANY, each_said, unless_missing},
 };
@@ -25,9 +26,16 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    each_said(args.containers, MANY, async |container: String| {
-        let asked = v1::RemoveContainerRequest { container: container.clone(), force: args.force, volumes: args.volumes };
-        unless_missing(answer(agent.containers().remove(asked)).await.map(|_| container), args.force)
+    let remove = async |agent: &Agent, container: String| {
+        answer(agent.containers().remove(v1::RemoveContainerRequest { container, force: args.force, volumes: args.volumes })).await
+    };
+    each_said(args.containers, MANY, async |reference: String| {
+        let (agent, name) = locate(agent, &reference).await?;
+        match remove(&agent, name.clone()).await {
+            // Scripts clean up with `rm -f` all the time; the other nodes are not searched for that.
+            Err(report) if !args.force => Err(with_whereabouts(report, &agent, &name).await),
+            removed => unless_missing(removed.map(|_| reference), args.force),
+        }
     })
     .await
 }

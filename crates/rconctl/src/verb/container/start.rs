@@ -7,8 +7,8 @@ use super::stream::{self, Part, TerminalFlags, only_one};
 use crate::{
     connect::{Agent, answer},
     output::warnings,
+    remote::{each_container, locate},
     report::{Outcome, Report},
-    verb::each::each,
 };
 
 /// Example: rconctl start -a -i shell
@@ -32,7 +32,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.attach || args.interactive {
         return attached(args, agent).await.map_err(Report::of_run);
     }
-    each(args.containers, 1, async |container| {
+    each_container(agent, args.containers, 1, async |agent, container| {
         let started = answer(agent.containers().start(v1::ContainerReference { container })).await?;
         warnings(&started.warnings);
         Ok(())
@@ -41,7 +41,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn attached(args: Args, agent: &Agent) -> Outcome {
-    let container = v1::ContainerReference { container: only_one(&args.containers)?.to_owned() };
+    let (agent, container) = locate(agent, only_one(&args.containers)?).await?;
+    let container = v1::ContainerReference { container };
     let mut containers = agent.containers();
     let found = answer(containers.inspect(container.clone())).await?;
     let open_stdin = found.life.is_some_and(|life| life.open_stdin);

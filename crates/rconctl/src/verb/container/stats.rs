@@ -1,6 +1,10 @@
 //! `rconctl stats`
 
-use std::{collections::HashMap, io::IsTerminal, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::IsTerminal,
+    time::Duration,
+};
 
 use clap::Args as ClapArgs;
 use rcon_compat::text::shorten;
@@ -12,6 +16,7 @@ use crate::{
     connect::Agent,
     listing,
     output::{Column, ListFormat, over_the_last, print, rows_text},
+    remote::split,
     report::{Outcome, Report},
 };
 
@@ -41,23 +46,47 @@ pub struct Args {
 
 /// Runs the verb: a table that is drawn again each second.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let mut asked = v1::StatsRequest { containers: args.containers, all: args.all, skip_missing: false };
+    let has_names = !args.containers.is_empty();
+    let mut by_node = BTreeMap::<Option<&str>, Vec<String>>::new();
+    for reference in &args.containers {
+        let (node, name) = split(reference).map_or((None, reference.as_str()), |(node, name)| (Some(node), name));
+        by_node.entry(node).or_default().push(name.to_owned());
+    }
+    if !has_names {
+        by_node.insert(None, Vec::new());
+    }
     let format = ListFormat { format: args.format, quiet: false, no_trunc: args.no_trunc };
     let is_table = format.format.as_deref().is_none_or(|format| format == "table");
     let redraw = !args.no_stream && is_table && std::io::stdout().is_terminal();
-    let mut before = listing::stats(agent, asked.clone()).await?.containers;
-    // A name that was there may go meanwhile.
-    asked.skip_missing = true;
+    let mut before = sample(agent, &by_node, args.all, false).await?;
     loop {
         tokio::time::sleep(if args.no_stream { SHORT_INTERVAL } else { INTERVAL }).await;
-        let now = listing::stats(agent, asked.clone()).await?.containers;
+        // A name that was there may go meanwhile.
+        let now = sample(agent, &by_node, args.all, true).await?;
         let text = table(&format, &before, &now)?;
         let printed = print(&if redraw { over_the_last(&text) } else { text })?;
-        if args.no_stream || (now.is_empty() && !asked.containers.is_empty()) {
+        if args.no_stream || (now.is_empty() && has_names) {
             return Ok(printed);
         }
         before = now;
     }
+}
+
+/// The usage of containers, by their node. Those of a named node are called NODE/NAME.
+async fn sample(
+    agent: &Agent,
+    by_node: &BTreeMap<Option<&str>, Vec<String>>,
+    all: bool,
+    skip_missing: bool,
+) -> Result<Vec<v1::ContainerStats>, Report> {
+    let of_node = async |(node, containers): (&Option<&str>, &Vec<String>)| {
+        let request = v1::StatsRequest { containers: containers.clone(), all, skip_missing };
+        let Some(node) = node else { return Ok(listing::stats(agent, request).await?.containers) };
+        let mut usage = listing::stats(&agent.on(node).await?, request).await?.containers;
+        usage.iter_mut().for_each(|usage| usage.name = format!("{node}/{}", usage.name));
+        Ok::<_, Report>(usage)
+    };
+    Ok(futures::future::try_join_all(by_node.iter().map(of_node)).await?.concat())
 }
 
 fn table(format: &ListFormat, before: &[v1::ContainerStats], now: &[v1::ContainerStats]) -> Result<String, Report> {

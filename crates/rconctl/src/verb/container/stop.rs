@@ -6,8 +6,9 @@ use rcon_proto::v1;
 use super::spec::patience;
 use crate::{
     connect::{Agent, answer},
+    remote::each_container,
     report::Outcome,
-    verb::each::{MANY, each},
+    verb::each::MANY,
 };
 
 /// Example: rconctl stop -t 2 web
@@ -26,7 +27,7 @@ pub struct Args {
 
 /// Runs the verb. No deadline of its own: the container's timeout decides.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    each(args.containers, MANY, async |container| {
+    each_container(agent, args.containers, MANY, async |agent, container| {
         let asked = v1::StopContainerRequest { container, timeout_s: args.timeout.map(patience), signal: args.signal.clone() };
         answer(agent.containers().stop(asked)).await.map(drop)
     })

@@ -7,8 +7,8 @@ use super::{life::restart_policy, resource_flags::ResourceFlags};
 use crate::{
     connect::{Agent, answer},
     output::warnings,
+    remote::each_container,
     report::{Outcome, invalid},
-    verb::each::each,
 };
 
 /// Example: rconctl update --memory 1g --cpus 2 web
@@ -31,7 +31,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if resources == v1::ResourceLimits::default() && restart.is_none() {
         return Err(invalid("there is nothing to change: give one of the flags, e.g. --memory 1g"));
     }
-    each(args.containers, 1, async |container| {
+    each_container(agent, args.containers, 1, async |agent, container| {
         let asked = v1::UpdateContainerRequest { container, resources: Some(resources.clone()), restart };
         warnings(&answer(agent.containers().update(asked)).await?.warnings);
         Ok(())

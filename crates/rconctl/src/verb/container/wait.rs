@@ -6,6 +6,7 @@ use rcon_proto::v1;
 use crate::{
     connect::{Agent, answer},
     output::line,
+    remote::locate,
     report::Outcome,
 };
 
@@ -19,9 +20,12 @@ pub struct Args {
 
 /// Runs the verb. No deadline: it ends when the containers do. All are waited for at once, so that none can end and go unseen.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let wait = |container| {
-        let mut client = agent.containers();
-        tokio::spawn(async move { answer(client.wait(v1::ContainerReference { container })).await })
+    let wait = |reference: String| {
+        let agent = agent.clone();
+        tokio::spawn(async move {
+            let (agent, container) = locate(&agent, &reference).await?;
+            answer(agent.containers().wait(v1::ContainerReference { container })).await
+        })
     };
     let waits: Vec<_> = args.containers.into_iter().map(wait).collect();
     let mut failed = None;

@@ -1,15 +1,25 @@
 //! `rconctl info`
 
+use std::time::Duration;
+
 use clap::Args as ClapArgs;
-use rcon_compat::info::{object, text};
+use rcon_compat::{
+    cluster_summary::ClusterSummary,
+    info::{object, text},
+};
 use rcon_proto::{convert, v1};
 use rcon_types::Role;
 
 use crate::{
     connect::{Agent, answer},
+    listing,
     output::{InspectFormat, inspect, line, print},
     report::Outcome,
+    verb::service,
 };
+
+/// How long a quorum may take to confirm the list of services.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Example: rconctl info --format '{{.Swarm.NodeID}}'
 #[derive(Debug, ClapArgs)]
@@ -25,9 +35,25 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let is_manager = convert::role(info.role) == Some(Role::Manager) && !info.locked;
     let known = if is_manager { answer(agent.control().get_cluster(v1::GetClusterRequest { stale: true })).await.ok() } else { None };
     let known = known.unwrap_or_default();
-    match args.format.format.as_deref() {
-        None => print(&text(&info)),
-        Some("json") => line(object(&info, &known)),
-        Some(_) => inspect(&args.format, vec![object(&info, &known)]),
-    }
+    // A template that does not show the summary does not wait for it.
+    let shows_summary = args.format.format.as_deref().is_none_or(|format| format == "json" || format.contains("Summary"));
+    let summary = if is_manager && shows_summary { Box::pin(summary(agent)).await } else { None };
+    let Some(format) = args.format.format.as_deref() else {
+        let summary = summary.map(|summary| summary.text()).unwrap_or_default();
+        return print(&text(&info).replacen("\nKernel Version: ", &format!("\n{summary}Kernel Version: "), 1));
+    };
+    let mut object = object(&info, &known);
+    object["Swarm"]["Summary"] = summary.map(|summary| summary.object()).into();
+    if format == "json" { line(object) } else { inspect(&args.format, vec![object]) }
+}
+
+async fn summary(agent: &Agent) -> Option<ClusterSummary> {
+    let confirmed = async {
+        answer(agent.control().get_cluster(v1::GetClusterRequest { stale: false })).await.ok()?;
+        // A daemon or a cluster that predates services has none.
+        Some(service::client::list(agent, Vec::new()).await.unwrap_or_default())
+    };
+    let nodes = listing::nodes(agent, v1::StreamNodesRequest { stale: true, filters: Vec::new() });
+    let (nodes, services) = tokio::join!(nodes, tokio::time::timeout(QUORUM_TIMEOUT, confirmed));
+    Some(ClusterSummary::new(&nodes.ok()?, services.ok().flatten().as_deref()))
 }

@@ -1,6 +1,7 @@
 //! The agent itself, and what concerns everything on its host.
 
 mod df;
+pub mod dial_stdio;
 pub mod events;
 pub mod info;
 mod log_filter;
@@ -25,6 +26,9 @@ pub enum System {
     LogFilter(log_filter::Args),
     /// Remove what nobody uses
     Prune(prune::Args),
+    /// Connect standard input and output to the daemon's socket, for ssh
+    #[command(hide = true, after_help = "Example: ssh HOST rconctl system dial-stdio")]
+    DialStdio,
 }
 
 impl System {
@@ -36,6 +40,7 @@ impl System {
             Self::Info(args) => info::run(args, agent).await,
             Self::LogFilter(args) => log_filter::run(args, agent).await,
             Self::Prune(args) => prune::run(args, agent).await,
+            Self::DialStdio => unreachable!("it runs before an agent is chosen"),
         }
     }
 }

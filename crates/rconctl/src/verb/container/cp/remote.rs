@@ -12,6 +12,7 @@ use super::{
 use crate::{
     archive::Pieces,
     connect::{Agent, answer},
+    remote::{locate, with_container},
     report::{Report, invalid},
 };
 
@@ -19,9 +20,13 @@ fn path(container: &str, path: &str, follow: bool) -> v1::FilePath {
     v1::FilePath { container: container.to_owned(), path: path.to_owned(), follow }
 }
 
+async fn stat(agent: &Agent, container: &str, file: &str, follow: bool) -> Result<v1::FileView, Report> {
+    with_container(agent, container, async |agent, name| answer(agent.files().stat(path(&name, file, follow))).await).await
+}
+
 /// What is to be copied out.
 pub async fn source(agent: &Agent, container: &str, from: &str, follow: bool) -> Result<Source, Report> {
-    let found = answer(agent.files().stat(path(container, from, follow))).await?;
+    let found = stat(agent, container, from, follow).await?;
     if !found.exists {
         return Err(invalid(format!("there is no `{from}` in container `{container}`")));
     }
@@ -30,13 +35,14 @@ pub async fn source(agent: &Agent, container: &str, from: &str, follow: bool) ->
 
 /// What is where the copy is to go.
 pub async fn destination(agent: &Agent, container: &str, to: &str) -> Result<Destination, Report> {
-    let found = answer(agent.files().stat(path(container, to, true))).await?;
+    let found = stat(agent, container, to, true).await?;
     Ok(Destination { path: to.to_owned(), is_directory: found.exists.then(|| found.kind() == v1::FileKind::Directory) })
 }
 
 /// Files of a container as a tar stream.
 pub async fn archive(agent: &Agent, container: &str, from: &str, follow: bool, name: &str) -> Result<Streaming<v1::TarPiece>, Report> {
-    let asked = v1::ReadFilesRequest { from: Some(path(container, from, follow)), name: name.to_owned() };
+    let (agent, container) = locate(agent, container).await?;
+    let asked = v1::ReadFilesRequest { from: Some(path(&container, from, follow)), name: name.to_owned() };
     answer(agent.files().read(asked)).await
 }
 
@@ -61,7 +67,8 @@ pub fn pieces(mut archive: Streaming<v1::TarPiece>) -> Pieces {
 /// Unpacks a tar stream into a directory of a container.
 pub async fn unpack(agent: &Agent, container: &str, directory: &str, keep_owners: bool, mut pieces: Pieces) -> Result<(), Report> {
     let (sender, messages) = mpsc::channel(WAITING);
-    let head = v1::WriteFilesHead { into: Some(path(container, directory, true)), keep_owners };
+    let (agent, container) = locate(agent, container).await?;
+    let head = v1::WriteFilesHead { into: Some(path(&container, directory, true)), keep_owners };
     let feeding = tokio::spawn(async move {
         let mut part = Part::Head(head);
         // A closed channel means that the agent has answered already: its answer says why.

@@ -225,7 +225,7 @@ fn words_after_the_image_belong_to_the_container() {
 fn the_host_flag_of_create_does_not_name_the_socket() {
     for line in ["--host /a service create --host db:10.0.0.5 img", "service create -H /a --host db:10.0.0.5 img"] {
         let cli = parse(line).unwrap();
-        assert_eq!(cli.host, "/a");
+        assert_eq!(cli.endpoint.host(), "/a");
         assert!(format!("{:?}", cli.command).contains("db:10.0.0.5"));
     }
 }

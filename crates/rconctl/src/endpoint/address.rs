@@ -1,0 +1,31 @@
+//! The address of a daemon.
+
+use std::path::PathBuf;
+
+use rcon_types::{Failure, FailureKind, ssh::SshDestination};
+
+use crate::report::Report;
+
+/// Where a daemon listens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Endpoint {
+    /// On a socket of this host.
+    Socket(PathBuf),
+    /// On a socket of the host that ssh logs in to.
+    Ssh(SshDestination),
+}
+
+impl Endpoint {
+    /// Reads a path, `unix://PATH` or `ssh://…`.
+    pub fn parse(host: &str) -> Result<Self, Report> {
+        if host.starts_with("ssh://") {
+            return Ok(Self::Ssh(host.parse()?));
+        }
+        let path = host.strip_prefix("unix://").unwrap_or(host);
+        if path.is_empty() || path.contains("://") {
+            let message = format!("`{host}` is not the socket of an agent: give a path or unix:///path");
+            return Err(Failure::new(FailureKind::InvalidArgument, message).hint("another host is reached as ssh://[USER@]HOST").into());
+        }
+        Ok(Self::Socket(path.into()))
+    }
+}

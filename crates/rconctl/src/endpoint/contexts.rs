@@ -1,0 +1,106 @@
+//! Saved contexts: names for daemons, in `contexts.json` of the user's configuration directory.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::{self, DirBuilder, File},
+    io::{self, ErrorKind, Write},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use rcon_types::{
+    Failure, FailureKind,
+    text::{Comments, FILE_LIMIT_BYTES, read_text},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::report::{Report, invalid, local};
+
+/// The context that always exists: `RCON_HOST`, or the socket of this host.
+pub const DEFAULT_CONTEXT: &str = "default";
+const FILE: &str = "contexts.json";
+
+/// The contents of the file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contexts {
+    /// What `context use` has chosen.
+    pub current: Option<String>,
+    /// By name.
+    pub contexts: BTreeMap<String, Context>,
+}
+
+/// A daemon with a name.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Context {
+    /// As for `--host`.
+    pub host: String,
+    /// For people.
+    #[serde(default)]
+    pub description: String,
+}
+
+impl Contexts {
+    /// Reads the file. Without one there are no contexts.
+    pub fn load() -> Result<Self, Report> {
+        let Some(path) = directory().map(|directory| directory.join(FILE)) else { return Ok(Self::default()) };
+        // After `su` or `setpriv`, HOME may still be that of another user.
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        let unreadable = |why: String| {
+            let failure = Failure::new(FailureKind::InvalidArgument, why).during(format!("could not read `{}`", path.display()));
+            Report::from(failure.hint("correct or remove the file; --host works without it"))
+        };
+        let text = File::open(&path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::None));
+        match text.map_err(|error| unreadable(error.to_string()))?.trim() {
+            "" => Ok(Self::default()),
+            text => serde_json::from_str(text).map_err(|error| unreadable(error.to_string())),
+        }
+    }
+
+    /// Reads, changes and replaces the file while no other process does. Nothing is written if `change` fails.
+    pub fn edit<T>(change: impl FnOnce(&mut Self) -> Result<T, Report>) -> Result<T, Report> {
+        let directory = directory().ok_or_else(|| invalid("there is no home directory for contexts: set RCON_CONFIG to a directory"))?;
+        let unwritable = |error: io::Error| local(format!("could not write `{}`", directory.join(FILE).display()), &error);
+        DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(unwritable)?;
+        let lock = File::open(&directory).map_err(unwritable)?;
+        lock.lock().map_err(unwritable)?;
+        let mut contexts = Self::load()?;
+        let result = change(&mut contexts)?;
+        contexts.save(&directory).map_err(unwritable)?;
+        Ok(result)
+    }
+
+    /// The name that `context use` has chosen.
+    pub fn current(&self) -> Option<&str> {
+        self.current.as_deref()
+    }
+
+    /// A saved context.
+    pub fn get(&self, name: &str) -> Result<&Context, Report> {
+        let missing =
+            || Failure::new(FailureKind::NotFound, format!("there is no context `{name}`")).hint("`rconctl context ls` lists them");
+        Ok(self.contexts.get(name).ok_or_else(missing)?)
+    }
+
+    fn save(&self, directory: &Path) -> io::Result<()> {
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        if text.len() > FILE_LIMIT_BYTES {
+            return Err(io::Error::new(ErrorKind::FileTooLarge, format!("it would have more than {FILE_LIMIT_BYTES} bytes")));
+        }
+        let draft = directory.join(format!("{FILE}.new"));
+        let mut file = File::create(&draft)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(draft, directory.join(FILE))
+    }
+}
+
+/// `$RCON_CONFIG`, `$XDG_CONFIG_HOME/rcon` or `~/.config/rcon`.
+fn directory() -> Option<PathBuf> {
+    let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let of_all_programs = || variable("XDG_CONFIG_HOME").or_else(|| Some(env::home_dir()?.join(".config")));
+    variable("RCON_CONFIG").or_else(|| Some(of_all_programs()?.join("rcon")))
+}

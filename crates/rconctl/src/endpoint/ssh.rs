@@ -1,0 +1,159 @@
+//! A daemon on another host, through the system's `ssh` and `rconctl system dial-stdio` at its far end.
+
+use std::{
+    io,
+    process::Stdio,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use nix::sys::{
+    prctl::set_pdeathsig,
+    signal::{SigHandler, Signal, signal},
+};
+use rcon_rpc::{ByteStream, Channel};
+use rcon_types::{Failure, FailureKind, ssh::SshDestination};
+use tokio::{
+    io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader},
+    process::{Child, ChildStderr, Command},
+    time::timeout,
+};
+
+/// What `dial-stdio` prints before the daemon's first byte. Whatever a login script has printed ends there.
+pub const READY: &str = "rcon-dial-stdio 1\n";
+/// How long logging in may take, a password and a second factor included.
+const LOGIN: Duration = Duration::from_secs(120);
+/// How long the last messages of a failed `ssh` are waited for.
+const LAST_WORDS: Duration = Duration::from_secs(2);
+/// The most that is read of a login script's output, and kept of the errors of `ssh`.
+const MAX_OUTPUT_BYTES: u64 = 64 * 1024;
+/// The last lines of those errors that are shown.
+const SHOWN_LINES: usize = 20;
+
+/// A channel to the daemon there. `ssh` starts with the first call.
+pub fn connect(destination: SshDestination) -> Channel {
+    // A failed login is not tried again for the next call of the same command, which would ask for the password again.
+    let refusal = Arc::new(OnceLock::<Failure>::new());
+    rcon_rpc::connect_stream(move || {
+        let (destination, refusal) = (destination.clone(), refusal.clone());
+        async move {
+            match refusal.get() {
+                Some(failure) => Err(failure.clone()),
+                None => Box::pin(open(&destination)).await.map_err(|failure| refusal.get_or_init(|| failure).clone()),
+            }
+        }
+    })
+}
+
+fn arguments(destination: &SshDestination) -> Vec<String> {
+    let SshDestination { host, user, port, socket } = destination;
+    let mut words = vec!["-T".to_owned()];
+    // Settings for interactive logins to the same host must not break this one.
+    for option in ["ConnectTimeout=30", "RemoteCommand=none", "ClearAllForwardings=yes"] {
+        words.extend(["-o".to_owned(), option.to_owned()]);
+    }
+    words.extend(user.iter().flat_map(|user| ["-l".to_owned(), user.clone()]));
+    words.extend(port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]));
+    words.extend(["--", host, "rconctl"].map(str::to_owned));
+    words.extend(socket.iter().flat_map(|socket| ["-H".to_owned(), socket.clone()]));
+    words.extend(["system", "dial-stdio"].map(str::to_owned));
+    words
+}
+
+async fn open(destination: &SshDestination) -> Result<impl ByteStream + use<>, Failure> {
+    let during = format!("could not reach rcond on `{}` through ssh", destination.host);
+    let failed = |why: String| Failure::new(FailureKind::Unavailable, why).during(during.clone());
+    let mut ssh = spawn(destination).map_err(|error| failed(format!("could not run `ssh`: {error}")).hint("install OpenSSH's client"))?;
+    let (Some(input), Some(output), Some(errors)) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take()) else {
+        return Err(failed("`ssh` has no pipes".to_owned()));
+    };
+    let errors = tokio::spawn(collect(errors));
+    let mut output = BufReader::new(output);
+    match timeout(LOGIN, skip_to_ready(&mut output)).await {
+        Ok(true) => {
+            // It ends when its input does.
+            tokio::spawn(async move { ssh.wait().await });
+            Ok(tokio::io::join(output, input))
+        }
+        Ok(false) => {
+            let status = timeout(LAST_WORDS, ssh.wait()).await.ok().and_then(Result::ok);
+            let errors = timeout(LAST_WORDS, errors).await.ok().and_then(Result::ok).unwrap_or_default();
+            let mut failure = Failure::new(FailureKind::Unavailable, during);
+            failure.causes = last_lines(&errors);
+            Err(failure.hint(remedy(status.and_then(|status| status.code()))))
+        }
+        Err(_) => Err(failed(format!("no login within {} s", LOGIN.as_secs())).hint(remedy(None))),
+    }
+}
+
+/// Starts `ssh` in our process group, where it can ask for a password. Ctrl-C is meant for the container and must not end it.
+#[allow(unsafe_code)]
+fn spawn(destination: &SshDestination) -> io::Result<Child> {
+    let mut command = Command::new("ssh");
+    command.args(arguments(destination)).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    // SAFETY: between fork and exec the closure makes three async-signal-safe system calls, and installs no handler.
+    unsafe {
+        command.pre_exec(|| {
+            signal(Signal::SIGINT, SigHandler::SigIgn)?;
+            signal(Signal::SIGQUIT, SigHandler::SigIgn)?;
+            Ok(set_pdeathsig(Signal::SIGTERM)?)
+        });
+    }
+    command.spawn()
+}
+
+/// Reads up to and including [`READY`]. False if the output ends without it.
+async fn skip_to_ready(output: &mut (impl AsyncBufRead + Unpin)) -> bool {
+    let (mut limited, mut read) = (output.take(MAX_OUTPUT_BYTES), Vec::new());
+    while limited.read_until(b'\n', &mut read).await.is_ok_and(|length| length > 0) {
+        if read.ends_with(READY.as_bytes()) {
+            return true;
+        }
+    }
+    false
+}
+
+/// The start of the output; the rest is read too, so that `ssh` never blocks on it.
+async fn collect(mut errors: ChildStderr) -> String {
+    let mut text = Vec::new();
+    // What was read before a failure is all there is to show.
+    let _ = (&mut errors).take(MAX_OUTPUT_BYTES).read_to_end(&mut text).await;
+    let _ = tokio::io::copy(&mut errors, &mut tokio::io::sink()).await;
+    String::from_utf8_lossy(&text).into_owned()
+}
+
+fn last_lines(errors: &str) -> Vec<String> {
+    let line = |line: &str| line.trim().trim_start_matches("error: ").trim_start_matches("caused by: ").to_owned();
+    let lines: Vec<String> = errors.lines().map(line).filter(|line| !line.is_empty() && !line.starts_with("hint: ")).collect();
+    lines[lines.len().saturating_sub(SHOWN_LINES)..].to_vec()
+}
+
+/// By the exit code of `ssh`, which is the remote command's unless the login failed.
+const fn remedy(code: Option<i32>) -> &'static str {
+    match code {
+        Some(1) => "check that rcond runs there, and that the user is root or in the group that may use its socket",
+        Some(125) => "upgrade rconctl on that host",
+        Some(126 | 127) => "install rconctl on that host, in the PATH of a non-interactive login",
+        _ => "check that `ssh` alone logs in to that host and can run a command",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_follows_the_end_of_the_options() {
+        let words = arguments(&"ssh://admin@[fd00::1]:2222/run/r.sock".parse().unwrap()).join(" ");
+        assert!(words.ends_with(" -l admin -p 2222 -- fd00::1 rconctl -H /run/r.sock system dial-stdio"), "{words}");
+    }
+
+    #[tokio::test]
+    async fn the_output_of_a_login_script_is_skipped() {
+        let text = format!("Welcome\nno newline{READY}frames");
+        let mut output = text.as_bytes();
+        assert!(skip_to_ready(&mut output).await);
+        assert_eq!(output, b"frames");
+        assert!(!skip_to_ready(&mut &b"Welcome\n"[..]).await);
+    }
+}
