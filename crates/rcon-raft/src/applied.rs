@@ -10,7 +10,7 @@ use rcon_state::State;
 use rcon_types::Revision;
 use tokio::sync::watch;
 
-use crate::{RaftError, digest::Digests, mailbox::Mailboxes};
+use crate::{RaftError, digest::Digests, mailbox::Mailboxes, types::LogId};
 
 /// Published states that are remembered. They share all that did not change between them.
 const REMEMBERED: usize = 1_024;
@@ -24,6 +24,8 @@ pub(crate) struct Applied {
     revision: watch::Sender<Revision>,
     pub(crate) mailboxes: Mailboxes,
     pub(crate) digests: Mutex<Digests>,
+    /// The last entry of the snapshot file, locked while that file is written. It is here because a write may outlive its core.
+    pub(crate) snapshot_stored: Mutex<Option<LogId>>,
     /// Why nothing will be applied any more.
     halted: watch::Sender<Option<Arc<RaftError>>>,
 }
@@ -36,6 +38,7 @@ impl Applied {
             revision: watch::Sender::new(Revision(0)),
             mailboxes: Mailboxes::default(),
             digests: Mutex::default(),
+            snapshot_stored: Mutex::default(),
             halted: watch::Sender::new(None),
         })
     }

@@ -48,6 +48,7 @@ struct Files {
     path: PathBuf,
     sealer: Sealer,
     current: CurrentSnapshot,
+    applied: Arc<Applied>,
 }
 
 impl StateMachine {
@@ -61,7 +62,7 @@ impl StateMachine {
             applied.mailboxes.deliver_everything(&state);
         }
         let current = Arc::new(Mutex::new(found.map(|(meta, state)| (meta, Image(state)))));
-        let files = Files { path, sealer, current };
+        let files = Files { path, sealer, current, applied: Arc::clone(&applied) };
         Ok(Self {
             state,
             last_applied: meta.last_log_id,
@@ -178,13 +179,21 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
 impl Files {
     /// Writes the file on a thread of its own, then remembers the snapshot.
+    ///
+    /// openraft may install the leader's snapshot while it builds one. The log is then purged up to the newer of the two, so the older one
+    /// must not replace it.
     async fn store(&self, meta: SnapshotMeta, image: Image) -> io::Result<()> {
         let files = self.clone();
         let written = tokio::task::spawn_blocking(move || {
+            let mut stored = files.applied.snapshot_stored.lock().unwrap_or_else(PoisonError::into_inner);
+            if meta.last_log_id < *stored {
+                return Ok(());
+            }
             snapshot_file::write(&files.path, &files.sealer, &meta, &image.0).map_err(|error| match error {
                 RaftError::Io { source, .. } => source,
                 other => io::Error::other(other.to_string()),
             })?;
+            *stored = meta.last_log_id;
             *files.current.lock().unwrap_or_else(PoisonError::into_inner) = Some((meta, image));
             Ok(())
         });
@@ -205,5 +214,30 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot<crate::types::LeaderId, u64, crate::types::ManagerNode, Image>> {
         self.files.store(self.meta.clone(), self.image.clone()).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot: self.image.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_identity::Lock;
+    use rcon_types::NodeId;
+
+    use super::*;
+    use crate::types::LeaderId;
+
+    #[tokio::test]
+    async fn a_snapshot_that_was_built_slowly_does_not_replace_one_that_was_installed_meanwhile() {
+        let directory = tempfile::tempdir().unwrap();
+        let sealer = Sealer::open(&directory.path().join("seal.key"), NodeId::from_bytes([1; 16]), &Lock::none(), true).unwrap();
+        let open = || StateMachine::open(directory.path(), sealer.clone(), Applied::new(), Timing::default()).unwrap();
+        let mut machine = open();
+        let mut builder = machine.get_snapshot_builder().await;
+        let mut state = State::new();
+        state.advance(7).unwrap();
+        let last_log_id = Some(LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index: 7 });
+        machine.install_snapshot(&SnapshotMeta { last_log_id, ..SnapshotMeta::default() }, Image(state)).await.unwrap();
+        builder.build_snapshot().await.unwrap();
+        assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta.last_log_id, last_log_id);
+        assert_eq!(open().last_applied, last_log_id, "the file has the newer one");
     }
 }
