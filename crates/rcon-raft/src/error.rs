@@ -9,6 +9,9 @@ use thiserror::Error;
 /// The remedy for a log that cannot be trusted any more.
 const REJOIN: &str = "a voter whose log is damaged rejoins under a new id: on a healthy manager `rconctl node demote` it, `rconctl swarm leave --force` here, and join again";
 
+/// The remedy for a write whose outcome is unknown.
+const OUTCOME_UNKNOWN: &str = "it may still take effect: look whether it did before you repeat it";
+
 /// Why a manager's consensus does not start, or does not go on.
 #[derive(Debug, Error)]
 pub enum RaftError {
@@ -156,7 +159,7 @@ impl RaftError {
             Self::InitRejected(rejected) => rcon_state::rejected_failure(rejected).during("the cluster could not be initialised"),
             Self::JoinRefused { source } => source.clone().during(self.to_string()),
             Self::Remote { source } => source.clone(),
-            Self::Deadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self),
+            Self::Deadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self).hint(OUTCOME_UNKNOWN),
             Self::Membership { hint, .. } => Failure::from_error(FailureKind::FailedPrecondition, self).hint(*hint),
             Self::NoLeader { missing } => no_quorum(missing),
             Self::Io { .. } | Self::Stopped { .. } => Failure::from_error(FailureKind::Internal, self),
@@ -208,6 +211,9 @@ pub enum ProposeError {
         /// Its last word.
         why: String,
     },
+    /// It failed for this reason after an attempt that may have reached a log. It may still take effect.
+    #[error("it is not known whether the transaction took effect: {}", .0.message)]
+    Interrupted(Failure),
     /// The leader answered with a failure.
     #[error("the leader refused the transaction")]
     Remote(Failure),
@@ -223,9 +229,8 @@ impl ProposeError {
         match self {
             Self::Rejected(rejected) => rcon_state::rejected_failure(rejected),
             Self::NoQuorum { missing } => no_quorum(missing),
-            Self::Deadline { .. } => {
-                Failure::from_error(FailureKind::DeadlineExceeded, self).hint("look whether it took effect before you repeat it")
-            }
+            Self::Deadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self).hint(OUTCOME_UNKNOWN),
+            Self::Interrupted(cause) => cause.clone().during("it is not known whether the change took effect").hint(OUTCOME_UNKNOWN),
             Self::Full { .. } => {
                 Failure::from_error(FailureKind::ResourceExhausted, self).hint("free some space there, or transfer the leadership")
             }

@@ -239,6 +239,7 @@ impl Manager {
     /// Stops for good.
     pub(crate) async fn close(&self) {
         self.closing.send_replace(true);
+        self.down.store(Arc::new("it is stopping".to_owned()));
         self.stop_core().await;
     }
 }

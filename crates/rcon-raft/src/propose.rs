@@ -46,8 +46,10 @@ impl Manager {
     pub(crate) async fn propose(&self, txn: &v1::Txn) -> Result<v1::Applied, ProposeError> {
         let bytes = check(txn)?;
         let since = Instant::now();
+        let mut may_be_logged = false;
         loop {
-            let refusal = match self.attempt(&bytes, since).await {
+            let leader = self.leader();
+            let refusal = match self.attempt(leader, &bytes, since).await {
                 Ok((result, index)) => {
                     let left = PATIENCE.saturating_sub(since.elapsed()).max(LOOK_EVERY);
                     let reached = tokio::time::timeout(left, self.context.applied.reached(index)).await;
@@ -60,7 +62,9 @@ impl Manager {
                 }
                 Err(refusal) => refusal,
             };
-            self.go_on(refusal, since).await?;
+            // A leader that was lost, stopped or replaced may have written the entry first.
+            may_be_logged |= leader.is_some() && matches!(refusal, Refusal::NotLeader);
+            self.go_on(refusal, since).await.map_err(|error| if may_be_logged { uncertain(error) } else { error })?;
         }
     }
 
@@ -88,8 +92,8 @@ impl Manager {
         Ok(())
     }
 
-    async fn attempt(&self, bytes: &Bytes, since: Instant) -> Result<Outcome, Refusal> {
-        match self.leader() {
+    async fn attempt(&self, leader: Option<u64>, bytes: &Bytes, since: Instant) -> Result<Outcome, Refusal> {
+        match leader {
             Some(leader) if leader == self.context.me.raft_id => self.write(bytes.clone(), since).await,
             Some(leader) => self.forward(leader, bytes, since).await,
             None => {
@@ -257,6 +261,15 @@ impl Manager {
     }
 }
 
+/// An error after an attempt of unknown outcome. It must not read as a refusal.
+fn uncertain(error: ProposeError) -> ProposeError {
+    match error {
+        // These say so themselves.
+        ProposeError::NoQuorum { .. } | ProposeError::Deadline { .. } => error,
+        refusal => ProposeError::Interrupted(refusal.failure()),
+    }
+}
+
 /// What no state machine should ever see.
 pub(crate) fn check(txn: &v1::Txn) -> Result<Bytes, ProposeError> {
     let invalid = |why: String| Err(ProposeError::Invalid { why });
@@ -301,7 +314,7 @@ impl From<ProposeError> for RaftError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NoQuorum { missing } => Self::NoLeader { missing },
-            ProposeError::Deadline { seconds } => Self::Deadline { what: "it", seconds },
+            ProposeError::Deadline { seconds } => Self::Deadline { what: "the managers' agreement", seconds },
             ProposeError::Stopped { why } => Self::Stopped { why },
             other => Self::Remote { source: other.failure() },
         }

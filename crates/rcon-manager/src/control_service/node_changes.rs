@@ -115,10 +115,11 @@ async fn retire(shared: &Shared, id: NodeId) -> Result<(), Failure> {
         let worker = v1::Node { role: v1::Role::Worker.into(), ..node.clone() };
         Ok(Some(Change::new(vec![v1::op::Op::UpdateNodeSpec(worker)]).relying_on(ObjectKey::Node(id))))
     };
-    shared.replica.change(demote).await?;
+    let was_demoted = shared.replica.change(demote).await?.applied.is_some();
     out_of_raft(shared, id).await?;
     let remove = |state: &State| Ok(state.node(id).map(|_| Change::new(vec![v1::op::Op::RemoveNode(convert::id_bytes(id))])));
-    shared.replica.change(remove).await?;
+    let removed = shared.replica.change(remove).await;
+    removed.map_err(|failure| if was_demoted { failure.during("the node was demoted, but its removal failed") } else { failure })?;
     tracing::info!(node = %id, "a node was removed");
     Ok(())
 }
