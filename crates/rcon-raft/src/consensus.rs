@@ -135,6 +135,7 @@ impl Consensus {
             return Err(foreign("node"));
         }
         let consensus = Self::assemble(options, identity, gate, me);
+        consensus.manager.context.stop_if_marked();
         match consensus.manager.start().await {
             Ok(()) => Ok(consensus),
             Err(error) => {
@@ -154,7 +155,8 @@ impl Consensus {
         let applied = Applied::new();
         let peers = Peers::new(identity, Arc::clone(&applied));
         let disk = Disk::open(&options.directory, options.disk);
-        let context = Context { me, options, applied, peers, disk, believes_to_lead: AtomicBool::new(false), voters: Default::default() };
+        let (believes_to_lead, voters, highest_logged) = (AtomicBool::new(false), Default::default(), Arc::default());
+        let context = Context { me, options, applied, peers, disk, believes_to_lead, voters, highest_logged };
         let manager = Manager::new(Arc::new(context));
         gate.open_for(Some(Arc::clone(&manager)));
         Self { manager, gate: gate.clone() }

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, PoisonError, atomic::AtomicBool, atomic::Ordering},
+    sync::{
+        Arc, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 use arc_swap::ArcSwap;
@@ -21,8 +24,10 @@ pub(crate) struct Context {
     pub(crate) disk: Disk,
     /// Whether this manager leads, by its own belief: only for what goes with messages.
     pub(crate) believes_to_lead: AtomicBool,
-    /// Who votes, as of the latest membership: only for comparing digests.
+    /// Who votes, as of the latest membership: for comparing digests and histories.
     pub(crate) voters: ArcSwap<BTreeSet<u64>>,
+    /// The highest index that the log has had since this process opened it.
+    pub(crate) highest_logged: Arc<AtomicU64>,
 }
 
 impl Context {
@@ -42,6 +47,8 @@ impl Context {
                 agreed,
             }),
             full: self.disk.refuses().is_some(),
+            durable_index: self.peers.durable_index(to),
+            has_several_voters: self.voters.load().len() > 1,
         }
     }
 

@@ -97,6 +97,9 @@ pub enum RaftError {
         /// The epoch of the others.
         epoch: u64,
     },
+    /// Another manager knows of committed entries that this one once had and has no more.
+    #[error("this manager has lost committed entries of its Raft log: its disk was restored from an older snapshot or copy")]
+    RolledBack,
     /// The first transaction of a cluster was refused.
     #[error("the cluster could not be initialised: {}", .0.message)]
     InitRejected(v1::Rejected),
@@ -152,6 +155,10 @@ impl RaftError {
             }
             Self::LeftBehind { .. } => Failure::from_error(FailureKind::FailedPrecondition, self)
                 .hint("this node goes on as a worker; `rconctl node promote` on a manager makes it one again"),
+            Self::RolledBack => Failure::from_error(FailureKind::FailedPrecondition, self).hint(
+                "it rejoins by itself when managers that it knows have a quorum without it. If they have none, run `rconctl swarm recover` \
+                 on the manager whose state you want to keep. If it knows none of them, run `rconctl swarm leave --force` here and join again",
+            ),
             Self::TooOld { .. } => Failure::from_error(FailureKind::FailedPrecondition, self)
                 .hint("upgrade rcond on this node: it goes on where it stopped, and its containers go on meanwhile"),
             Self::NotMember { .. } | Self::Foreign { .. } => Failure::from_error(FailureKind::FailedPrecondition, self),

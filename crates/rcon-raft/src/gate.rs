@@ -71,7 +71,7 @@ impl RaftGate {
     fn open<T>(&self, request: &Request<T>) -> Result<Line, Status> {
         let manager = self.manager()?;
         let caller = calling_manager(&manager, request)?;
-        let raft = manager.raft().ok_or_else(|| unavailable("consensus does not run on this manager now"))?;
+        let raft = manager.raft().filter(|_| !manager.context.is_halted()).ok_or_else(not_running)?;
         Ok(Line { manager, raft, caller, speaker: Arc::default() })
     }
 }
@@ -90,6 +90,9 @@ fn refused(message: impl Into<String>) -> Status {
 }
 fn unavailable(message: impl Into<String>) -> Status {
     failure_to_status(Failure::new(FailureKind::Unavailable, message))
+}
+fn not_running() -> Status {
+    unavailable("consensus does not run on this manager now")
 }
 fn malformed(error: &convert::Malformed) -> Status {
     failure_to_status(Failure::from_error(FailureKind::InvalidArgument, error))
@@ -119,7 +122,14 @@ impl Line {
     fn read<M: Message + Default>(&self, message: &v1::RaftMessage) -> Result<M, Status> {
         let context = &self.manager.context;
         context.check_envelope(message).map_err(failure_to_status)?;
-        if !self.belongs(message.from) {
+        let belongs = self.belongs(message.from);
+        if belongs || self.may_have_joined_later(message.from) {
+            context.check_durable(message);
+        }
+        if context.is_halted() {
+            return Err(not_running());
+        }
+        if !belongs {
             return Err(refused(format!("Raft id {} does not belong to node {}", message.from, self.caller.node_id)));
         }
         context.peers.hear_message(message.from, message);
@@ -133,6 +143,20 @@ impl Line {
         let (participants, _) = self.manager.participants();
         let in_state = |state: &State| state.cluster().is_none() || state.node_by_raft_id(raft_id) == Some(node);
         participants.get(&raft_id).map_or_else(|| self.manager.context.applied.with(in_state), |known| known.node_id == node)
+    }
+
+    /// Whether the caller may be a manager that joined after the snapshot that this manager's disk was restored from. A Raft id is the
+    /// index of the entry that reserved it.
+    fn may_have_joined_later(&self, raft_id: u64) -> bool {
+        let context = &self.manager.context;
+        raft_id > context.highest_index() && !context.applied.with(|state| state.is_tombstoned(self.caller.node_id))
+    }
+
+    /// The entries of a message, unless they would replace committed ones.
+    fn read_entries(&self, message: &v1::RaftMessage) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        let request = wire::to_append_request(self.read(message)?).map_err(|e| malformed(&e))?;
+        self.manager.context.check_history(&self.raft, message, &request)?;
+        Ok(request)
     }
 
     fn reply(&self, to: u64, payload: &impl Message) -> Response<v1::RaftMessage> {
@@ -280,8 +304,7 @@ async fn read_requests(
     refuse: tokio::sync::oneshot::Sender<Status>,
 ) {
     while let Ok(Some(message)) = incoming.message().await {
-        let read = line.read::<v1::AppendRequest>(&message);
-        match read.and_then(|wire| wire::to_append_request(wire).map_err(|e| malformed(&e))) {
+        match line.read_entries(&message) {
             Ok(request) => {
                 line.speaker.store(message.from, Ordering::Relaxed);
                 if requests.send(request).await.is_err() {

@@ -25,6 +25,7 @@ mod options;
 mod peers;
 mod propose;
 mod recovery;
+mod rollback;
 mod seal;
 mod snapshot_file;
 mod types;

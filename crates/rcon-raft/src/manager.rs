@@ -123,7 +123,8 @@ impl Manager {
         let opened = tokio::task::spawn_blocking(move || {
             let directory = &context.options.directory;
             let sealer = Sealer::open(&key_file(directory), context.me.node_id, &context.options.lock, false)?;
-            let log = open_log(directory, &sealer, context.options.planted.acknowledge_before_fsync)?;
+            let mut log = open_log(directory, &sealer, context.options.planted.acknowledge_before_fsync)?;
+            log.report_highest_index(Arc::clone(&context.highest_logged));
             let machine = StateMachine::open(directory, sealer, Arc::clone(&context.applied), context.options.timing)?;
             Ok::<_, RaftError>((log, machine))
         });
@@ -182,6 +183,10 @@ impl Manager {
                 let membership = metrics.membership_config.membership();
                 let participants: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
                 let voters: BTreeSet<u64> = membership.voter_ids().collect();
+                if let (1, Some(only), Some(applied)) = (voters.len(), voters.first(), &metrics.last_applied) {
+                    // Nothing is committed before the only voter has it on its disk.
+                    self.context.peers.note_durable(*only, applied.index);
+                }
                 (metrics.running_state.as_ref().err().map(ToString::to_string), leads(&metrics), participants, voters)
             };
             if let Some(why) = failed {
@@ -281,6 +286,11 @@ fn config(timing: &Timing) -> Result<openraft::Config, RaftError> {
         election_timeout_min,
         election_timeout_max,
         enable_pre_vote: Some(true),
+        // A leader whose disk was rolled back would write other entries under log ids that its followers already have.
+        enable_leader_restore: Some(false),
+        // A follower that has lost committed entries stops before it answers (`rollback`). This is for one that has lost only others:
+        // without it the leader would go on counting the lost entries as replicated.
+        allow_log_reversion: Some(true),
         max_payload_entries: ENTRIES_A_MESSAGE,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timing.snapshot_every),
         max_in_snapshot_log_to_keep: timing.entries_kept,

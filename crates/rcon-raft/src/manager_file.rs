@@ -63,7 +63,7 @@ pub(crate) fn read(directory: &Path) -> Result<Option<ManagerIdentity>, RaftErro
 
 /// Removes what an attempt that never became a manager left, so that nothing of it can ever be taken for the log of one.
 pub(crate) fn clear(directory: &Path) -> Result<(), RaftError> {
-    for name in ["log", "synced", "snapshot", "snapshot.new", "seal.key", "manager.new", "ballast"] {
+    for name in ["log", "synced", "snapshot", "snapshot.new", "seal.key", "manager.new", "ballast", crate::rollback::MARKER] {
         let path = directory.join(name);
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
         match removed {

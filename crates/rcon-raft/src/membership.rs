@@ -119,6 +119,7 @@ impl Manager {
     /// As the leader: reserves a Raft id for a node and takes it in as a learner.
     pub(crate) async fn take_in(&self, node_id: NodeId, address: &str) -> Result<v1::JoinMembershipResponse, RaftError> {
         self.dial_back(node_id, address).await?;
+        self.check_no_duplicate(node_id, address).await?;
         let _one_at_a_time = self.changing.lock().await;
         let reserve = v1::op::Op::ReserveRaftId(v1::ReserveRaftId { node_id: convert::id_bytes(node_id), address: address.to_owned() });
         let applied = self.propose(&transaction(reserve)?).await.map_err(RaftError::from)?;
@@ -138,6 +139,21 @@ impl Manager {
             self.change(ChangeMembers::RemoveNodes(old), false).await?;
         }
         Ok(v1::JoinMembershipResponse { raft_id, epoch: self.context.me.epoch })
+    }
+
+    /// Refuses a second host with the identity of a manager that still answers at its own address: the two would displace each other.
+    async fn check_no_duplicate(&self, node_id: NodeId, address: &str) -> Result<(), RaftError> {
+        let recorded = self.context.applied.with(|state| {
+            let node = state.node(node_id).filter(|node| node.manager.is_some())?;
+            Some(node.description.as_ref()?.control_address.clone())
+        });
+        match recorded.filter(|recorded| recorded != address) {
+            Some(recorded) if self.dial_back(node_id, &recorded).await.is_ok() => Err(RaftError::Membership {
+                why: format!("another host, at {recorded}, is running as the same node"),
+                hint: "run `rconctl swarm leave --force` on the copy, and join it as a new node",
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Proves that the node answers at its address, and is the node.

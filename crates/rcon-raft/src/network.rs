@@ -22,6 +22,7 @@ use openraft::{
 };
 use rcon_proto::{Message, v1};
 use rcon_rpc::tonic::{Response, Status, Streaming};
+use rcon_state::State;
 use rcon_types::Failure;
 
 use crate::{
@@ -79,6 +80,10 @@ impl Link {
         if answer.epoch > self.context.me.epoch {
             self.context.applied.halt(RaftError::LeftBehind { epoch: answer.epoch });
             return Err(RPCError::Unreachable(Unreachable::from_string("the cluster was recovered without this manager")));
+        }
+        self.context.check_durable(answer);
+        if self.context.is_halted() {
+            return Err(RPCError::Unreachable(Unreachable::from_string("consensus has stopped on this manager")));
         }
         self.context.peers.hear_message(self.peer.raft_id, answer);
         wire::decode("payload", &answer.payload).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
@@ -139,14 +144,23 @@ impl Link {
                 Err(_) => return Some(Err(RPCError::Unreachable(Unreachable::from_string("the follower stopped answering")))),
             }
         };
-        Some(match answer {
+        let result = match answer {
             Ok(message) => {
                 self.context.check_digest(&message);
                 self.open::<v1::AppendReply>(&message)
                     .and_then(|reply| wire::to_append_reply(&reply).map_err(|e| RPCError::Unreachable(Unreachable::new(&e))))
             }
-            Err(status) => Err(RPCError::Unreachable(unreachable(&failure(status)))),
-        })
+            Err(status) => {
+                self.context.check_refusal(&status);
+                Err(RPCError::Unreachable(unreachable(&failure(status))))
+            }
+        };
+        if let Ok(Ok(Some(matched))) = &result {
+            // An entry that is not committed may still be truncated.
+            let committed = self.context.applied.with(State::revision).0;
+            self.context.peers.note_durable(self.peer.raft_id, matched.index.min(committed));
+        }
+        Some(result)
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct Peers {
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// When each manager last answered or called.
     heard: Mutex<BTreeMap<u64, Heard>>,
+    /// Up to which index each manager is known to have had committed entries on its disk.
+    durable: Mutex<BTreeMap<u64, u64>>,
 }
 
 /// The last sign of life of a manager.
@@ -66,7 +68,7 @@ pub(crate) fn name_of(state: &State, node: &ManagerNode) -> String {
 
 impl Peers {
     pub(crate) fn new(identity: Arc<Identity>, applied: Arc<Applied>) -> Arc<Self> {
-        Arc::new(Self { identity, applied, peers: Mutex::default(), heard: Mutex::default() })
+        Arc::new(Self { identity, applied, peers: Mutex::default(), heard: Mutex::default(), durable: Mutex::default() })
     }
 
     /// The manager of a Raft id.
@@ -128,10 +130,23 @@ impl Peers {
         lock(&self.heard).get(&raft_id).is_some_and(|heard| heard.full)
     }
 
+    /// Notes that a manager has the committed entries up to this index on its disk.
+    pub(crate) fn note_durable(&self, raft_id: u64, index: u64) {
+        let mut durable = lock(&self.durable);
+        let known = durable.entry(raft_id).or_default();
+        *known = index.max(*known);
+    }
+
+    /// The highest index that was noted for a manager; 0 if none was.
+    pub(crate) fn durable_index(&self, raft_id: u64) -> u64 {
+        lock(&self.durable).get(&raft_id).copied().unwrap_or(0)
+    }
+
     /// Forgets the managers that do not take part any more.
     pub(crate) fn keep(&self, takes_part: impl Fn(u64) -> bool) {
         lock(&self.peers).retain(|raft_id, _| takes_part(*raft_id));
         lock(&self.heard).retain(|raft_id, _| takes_part(*raft_id));
+        lock(&self.durable).retain(|raft_id, _| takes_part(*raft_id));
     }
 }
 

@@ -350,8 +350,7 @@ async fn nobody_speaks_for_another_cluster_epoch_or_manager() {
         cluster_id: rcon_proto::convert::id_bytes(speaker.identity.cluster_id()),
         epoch: 1,
         payload: rcon_proto::Message::encode_to_vec(&ask).into(),
-        digest: None,
-        full: false,
+        ..v1::RaftMessage::default()
     };
     client.vote(right.clone()).await.unwrap();
     let wrong = [

@@ -2,4 +2,6 @@
 
 mod cluster;
 mod full_disk;
+mod rollback;
 mod support;
+mod transfer;

@@ -5,7 +5,10 @@ use std::{
     io,
     ops::{Bound, RangeBounds},
     path::Path,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -41,6 +44,7 @@ const READ_BUFFER: usize = 1 << 20;
 pub(crate) struct LogStore {
     reader: LogReader,
     acknowledge_early: bool,
+    highest_index: Arc<AtomicU64>,
 }
 
 /// Reads entries; clones share the log.
@@ -93,7 +97,14 @@ impl LogStore {
             _ => RaftError::Io { what: "open", path: path.clone(), source },
         })?;
         let shared = Arc::new(RwLock::new(Some(OpenLog::new(log, Arc::new(mark), scanned.end))));
-        Ok(Self { reader: LogReader { owner: Arc::new(Owner { shared }), sealer }, acknowledge_early })
+        Ok(Self { reader: LogReader { owner: Arc::new(Owner { shared }), sealer }, acknowledge_early, highest_index: Arc::default() })
+    }
+
+    /// Keeps `highest` at the highest index that this log has had, from now on. It rises before an entry is acknowledged or replicated.
+    pub(crate) fn report_highest_index(&mut self, highest: Arc<AtomicU64>) {
+        let last = self.reader.read(|open| Ok(open.log.log_state().last().copied().map(LogId::from)));
+        highest.fetch_max(last.ok().flatten().map_or(0, |id| id.index), Ordering::SeqCst);
+        self.highest_index = highest;
     }
 
     pub(super) fn write<T>(&self, write: impl FnOnce(&mut OpenLog, &Arc<Shared>) -> io::Result<T>) -> io::Result<T> {
@@ -214,6 +225,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let sealed = entries.into_iter().map(|entry| {
+            self.highest_index.fetch_max(entry.log_id.index, Ordering::SeqCst);
             let id = RecordId::from(&entry.log_id);
             (id, SealedPayload::seal(&self.reader.sealer, id, entry.payload))
         });
