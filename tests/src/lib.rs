@@ -15,6 +15,7 @@ mod readme;
 pub mod registry;
 mod secrecy;
 mod services;
+mod sshd;
 mod terminal;
 
 pub use cluster::{Cluster, IMAGE, machine_can};
@@ -26,4 +27,5 @@ pub use programs::Programs;
 pub use rconctl::{Node, Rconctl};
 pub use readme::commands;
 pub use services::Task;
+pub use sshd::Laptop;
 pub use terminal::Terminal;

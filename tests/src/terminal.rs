@@ -29,11 +29,16 @@ pub struct Terminal {
 impl Terminal {
     /// Runs `rconctl` on a host at a terminal of 24 lines of 80 characters.
     pub fn rconctl(lab: &Lab, host: &str, arguments: &[&str]) -> Self {
+        Self::run(lab, host, &[&["rconctl"], arguments].concat())
+    }
+
+    /// The same for any program.
+    pub fn run(lab: &Lab, host: &str, words: &[&str]) -> Self {
         let size = Winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
         let OpenptyResult { master, slave } = openpty(&size, None).unwrap();
         // Of a session of its own, whose terminal this is, as after a login.
         let mut command = lab.command(host, "setsid").unwrap();
-        command.args(["--ctty", "--wait", "rconctl"]).args(arguments);
+        command.args(["--ctty", "--wait"]).args(words);
         let end = || Stdio::from(slave.try_clone().unwrap());
         let program = command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap();
         let shown = Arc::<Mutex<Vec<u8>>>::default();

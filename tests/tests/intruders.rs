@@ -18,7 +18,7 @@ use rcon_rpc::{
 };
 use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can};
 
-fn identity_of(cluster: &Cluster, host: &str) -> Arc<Identity> {
+pub fn identity_of(cluster: &Cluster, host: &str) -> Arc<Identity> {
     let store = IdentityStore::open(&cluster.lab.directory().join(host).join("data")).unwrap();
     Arc::new(Identity::new(store.load().unwrap().unwrap()).unwrap())
 }
@@ -47,7 +47,7 @@ fn recall(cluster: &Cluster, identity: &Arc<Identity>) -> Result<(), Status> {
     })
 }
 
-fn on_h2<T: Send>(cluster: &Cluster, ask: impl Future<Output = T> + Send) -> T {
+pub fn on_h2<T: Send>(cluster: &Cluster, ask: impl Future<Output = T> + Send) -> T {
     let h2 = cluster.lab.status().unwrap().hosts.remove(1).netns.unwrap();
     inside(&h2, || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(ask))
 }

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
 /// Moves a host to a network of its own behind a router, which has the address that the host had. The fabric is that router.
-fn put_behind_a_router(cluster: &Cluster, host: &str, outer: &str, number: u8) {
+pub fn put_behind_a_router(cluster: &Cluster, host: &str, outer: &str, number: u8) {
     let (inner, gateway) = (format!("192.168.{number}.2"), format!("192.168.{number}.1"));
     let rules = format!(
         "table ip router{number} {{
@@ -20,7 +20,7 @@ fn put_behind_a_router(cluster: &Cluster, host: &str, outer: &str, number: u8) {
     on("fabric", &format!("{forward}; ip addr add {gateway}/24 dev fabric0 && ip addr add {outer}/32 dev fabric0 && nft '{rules}'"));
 }
 
-fn join(cluster: &Cluster, host: &str) {
+pub fn join(cluster: &Cluster, host: &str) {
     let token = cluster.rconctl("h1").run(&["swarm", "join-token", "--quiet", "worker"]).unwrap();
     cluster.rconctl(host).run(&["swarm", "join", "--token", &token, "10.99.0.11:2377"]).unwrap();
 }

@@ -19,6 +19,7 @@ mod path;
 mod peer;
 mod probe;
 mod raft;
+mod remote;
 mod report;
 mod revoke;
 mod services;
@@ -89,6 +90,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "services.lifecycle", run: services::lifecycle },
     Bench { name: "services.balancing", run: services::balancing },
     Bench { name: "services.scheduling", run: services::scheduling },
+    Bench { name: "stacks.remote", run: remote::run },
 ];
 
 impl Bench {
