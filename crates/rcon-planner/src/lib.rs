@@ -7,6 +7,7 @@
 mod batch;
 mod constraint;
 mod cron;
+mod dependencies;
 mod orchestrator;
 mod planner;
 mod platform;

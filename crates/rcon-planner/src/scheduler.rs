@@ -36,6 +36,10 @@ pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_per_node: impl 
     for id in batch.tables.queue.take_awake() {
         let Some(template) = state.template(id) else { continue };
         let Ok(service) = ServiceId::from_slice(&template.service_id) else { continue };
+        if crate::dependencies::waiting_reason(state, template).is_some() {
+            batch.tables.queue.wake(id);
+            continue;
+        }
         let group = Group { id, template, now_ms, retry_addresses };
         group.place(batch, || tasks_per_node(service));
     }

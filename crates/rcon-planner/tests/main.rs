@@ -1,5 +1,6 @@
 //! Tests of the planner against the real state machine and model agents, as one program.
 
+mod dependencies;
 mod harness;
 mod jobs;
 mod nodes;

@@ -17,3 +17,4 @@ pub use filter::{ServiceFilter, TaskFilter};
 pub use pretty::pretty;
 pub use rows::{service_row, task_row};
 pub(crate) use spec::resources;
+pub use spec::service_spec;

@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 use super::{container_spec, words};
 use crate::{container::host_config::log_config, text::ip_text};
 
+/// The `Spec` of `service inspect`.
+#[must_use]
 pub fn service_spec(spec: &v1::ServiceSpec) -> Value {
     let replicas = spec.replicas.unwrap_or(1);
     let mode = match spec.mode() {
@@ -31,6 +33,10 @@ pub fn service_spec(spec: &v1::ServiceSpec) -> Value {
         "EndpointSpec": {"Mode": words::endpoint_mode(endpoint.mode()), "Ports": ports(&endpoint.ports)},
         "RescheduleAfter": nanos(spec.reschedule_after_ms.unwrap_or(DEFAULT_RESCHEDULE_AFTER_MS)),
     });
+    for dependency in &spec.depends_on {
+        let condition = dependency.condition().as_str_name().replace("DEPENDENCY_CONDITION", "service").to_lowercase();
+        object["DependsOn"][&dependency.service] = json!({"Condition": condition, "Required": !dependency.optional});
+    }
     if spec.mode().is_job() {
         object["Schedule"] = spec.schedule.as_str().into();
     } else {

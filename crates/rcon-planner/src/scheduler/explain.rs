@@ -22,9 +22,14 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
     let pending = tasks.iter().filter_map(|id| Some((*id, state.task(*id).filter(|task| task.state() == TaskState::Pending)?)));
     let mut tables = None;
     let mut by_template = BTreeMap::new();
+    let mut held = BTreeMap::new();
     let mut reasons = BTreeMap::new();
     for (id, task) in pending {
         let Some(template) = state.template_of(task) else { continue };
+        if let Some(reason) = held.entry(&task.template_id).or_insert_with(|| crate::dependencies::waiting_reason(state, template)) {
+            reasons.insert(id, reason.clone());
+            continue;
+        }
         let explainer = Explainer { state, tables: tables.get_or_insert_with(|| active_tasks(state)), template };
         let reason = match binding::of(state, template, task) {
             _ if lacks_address(task) => task.status.as_ref().map(|status| status.error.clone()),

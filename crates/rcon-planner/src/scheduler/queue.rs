@@ -58,6 +58,13 @@ impl Queue {
         self.all_awake = true;
     }
 
+    /// Has a group tried again in the next plan, if it still has tasks.
+    pub(super) fn wake(&mut self, template: TemplateId) {
+        if self.groups.contains_key(&template) {
+            self.awake.insert(template);
+        }
+    }
+
     pub const fn addresses_freed(&mut self) {
         self.address_retry_ms = Some(0);
     }

@@ -1,0 +1,82 @@
+//! `depends_on`: holds back the first start of a specification until other services are started, healthy or complete.
+//!
+//! Held tasks stay pending. Once one task of a specification has a node, nothing of it is held again: not a restart, not a further replica.
+
+use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskState};
+use rcon_state::State;
+use rcon_types::{ContainerName, Failure, FailureKind, ServiceId};
+
+use crate::{is_current, view};
+
+/// The most dependencies of a service.
+const MAX_DEPENDENCIES: usize = 128;
+
+/// Why the pending tasks of a template must wait, if they must.
+pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<String> {
+    let id = ServiceId::from_slice(&template.service_id).ok()?;
+    let service = state.service(id).filter(|service| service.template_id == template.id)?;
+    let dependencies = &service.spec.as_ref()?.depends_on;
+    if dependencies.is_empty() || !matches!(service.change(), ServiceChange::Create | ServiceChange::Update) {
+        return None;
+    }
+    let follows_a_run =
+        |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| !matches!(origin.cause(), TaskCause::New | TaskCause::Update));
+    if current_tasks(state, id, service).any(|task| task.assigned_ms != 0 || follows_a_run(task)) {
+        return None;
+    }
+    dependencies.iter().find_map(|dependency| {
+        let goal = unmet(state, dependency)?;
+        Some(format!("waiting for service {} to {goal}", dependency.service))
+    })
+}
+
+/// Checks the dependencies of a specification.
+pub(crate) fn validate(spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let refuse = |why: String| Err(Failure::new(FailureKind::InvalidArgument, format!("depends_on: {why}")));
+    if spec.depends_on.len() > MAX_DEPENDENCIES {
+        return refuse(format!("a service has at most {MAX_DEPENDENCIES} dependencies"));
+    }
+    for dependency in &spec.depends_on {
+        if let Err(error) = dependency.service.parse::<ContainerName>() {
+            return refuse(error.to_string());
+        }
+        if dependency.service == spec.name {
+            return refuse("a service cannot wait for itself".to_owned());
+        }
+        if DependencyCondition::try_from(dependency.condition).is_err() {
+            return refuse("this version does not know that condition".to_owned());
+        }
+    }
+    Ok(())
+}
+
+/// What the other service has yet to do.
+fn unmet(state: &State, dependency: &v1::ServiceDependency) -> Option<&'static str> {
+    let Some((id, service)) = state.service_by_name(&dependency.service).and_then(|id| Some((id, state.service(id)?))) else {
+        return (!dependency.optional).then_some("be created");
+    };
+    let tasks = || current_tasks(state, id, service);
+    if dependency.optional && tasks().any(|task| matches!(task.state(), TaskState::Failed | TaskState::Rejected)) {
+        return None;
+    }
+    let (spec, counts) = (service.spec.as_ref()?, view(state, service));
+    let completed = tasks().filter(|task| task.state() == TaskState::Complete).count() as u64;
+    let (is_met, goal) = match dependency.condition() {
+        DependencyCondition::Started => (counts.converged || tasks().any(|task| has_started(spec, task)), "start"),
+        DependencyCondition::Healthy => (counts.converged, "be healthy"),
+        DependencyCondition::CompletedSuccessfully if spec.mode().is_job() => (counts.converged, "complete"),
+        DependencyCondition::CompletedSuccessfully => (completed >= counts.desired_tasks, "complete"),
+    };
+    (!is_met).then_some(goal)
+}
+
+/// A task with a health check is logged as running only when it is healthy, so its assignment stands for its start.
+fn has_started(spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
+    let health = spec.task.as_ref().and_then(|task| task.container.as_ref()?.health.as_ref());
+    let is_probed = health.is_some_and(|health| !health.disabled);
+    task.running_ms != 0 || matches!(task.state(), TaskState::Complete | TaskState::Failed) || (is_probed && task.assigned_ms != 0)
+}
+
+fn current_tasks<'a>(state: &'a State, id: ServiceId, service: &'a v1::Service) -> impl Iterator<Item = &'a v1::Task> {
+    state.tasks_of_service(id).map(|(_, task)| task).filter(move |task| is_current(state, service, task))
+}
