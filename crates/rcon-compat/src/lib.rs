@@ -13,6 +13,7 @@ pub mod labels;
 pub mod network;
 pub mod node;
 pub mod prune;
+pub mod schema;
 pub mod service;
 pub mod task_template;
 pub mod template;

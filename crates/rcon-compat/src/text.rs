@@ -51,6 +51,11 @@ pub fn map_json(map: &std::collections::BTreeMap<String, String>) -> Value {
     Value::Object(map.iter().map(|(k, v)| (k.clone(), Value::String(v.clone()))).collect())
 }
 
+/// A text in double quotes, as Go's `strconv.Quote` writes it.
+pub fn quoted(text: &str) -> String {
+    format!("\"{}\"", rcon_types::text::escape_controls(&text.replace('\\', "\\\\").replace('"', "\\\"")))
+}
+
 /// Text with its control characters escaped, so that it can neither steer a terminal nor break a table.
 pub fn printable(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());

@@ -23,7 +23,7 @@ impl Budget {
     }
 
     /// Charges in advance for the functions whose result can be many times the size of their arguments.
-    pub fn spend_on_call(&self, function: &str, arguments: &[Value]) -> Result<(), String> {
+    pub fn spend_on_call(&self, function: &str, arguments: &[&Value]) -> Result<(), String> {
         self.spend(match (function, arguments) {
             ("join", [Value::String(separator), parts @ ..]) => separator.len().saturating_mul(parts.len()),
             ("join", [Value::Array(parts), Value::String(separator)]) => separator.len().saturating_mul(parts.len()),

@@ -2,13 +2,20 @@
 
 use std::fmt;
 
+use rcon_types::text::escape_controls_multiline;
 use serde_json::Value;
 
 use super::{
+    Style,
     budget::Budget,
+    data::{self, Data},
     functions,
-    parse::{Node, Operand, Pipeline, Start},
+    parse::{Node, Operand, Pipeline, Start, Tree},
 };
+use crate::schema::Type;
+
+/// The deepest nesting of blocks and named templates while a template runs. A named template may run itself.
+const MAX_DEPTH: usize = 100;
 
 /// Why a value cannot be printed so.
 #[derive(Debug)]
@@ -35,32 +42,49 @@ impl From<String> for Problem {
     }
 }
 
-/// What the nodes make of `value`.
-pub fn render(nodes: &[Node], value: &Value, budget: Budget) -> Result<String, Problem> {
-    let mut walk = Walk { out: String::new(), budget, variables: vec![(String::new(), value.clone())] };
-    walk.nodes(nodes, value)?;
+/// What the tree makes of `value`.
+pub fn render(tree: &Tree, value: &Value, budget: Budget, style: Style<'_>) -> Result<String, Problem> {
+    let root = Data { value: value.clone(), kind: Type::of_document(value) };
+    let mut walk = Walk { tree, style, out: String::new(), budget, depth: 0, variables: vec![(String::new(), root.clone())] };
+    walk.nodes(&tree.nodes, &root)?;
     Ok(walk.out)
 }
 
-struct Walk {
-    out: String,
-    budget: Budget,
-    /// In order of their declaration; the first is the whole value.
-    variables: Vec<(String, Value)>,
+/// How a list of nodes ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Flow {
+    Normal,
+    Break,
+    Continue,
 }
 
-impl Walk {
+struct Walk<'t> {
+    tree: &'t Tree,
+    style: Style<'t>,
+    out: String,
+    budget: Budget,
+    depth: usize,
+    /// In order of their declaration; the first is the whole value.
+    variables: Vec<(String, Data)>,
+}
+
+impl Walk<'_> {
     /// Variables that are declared in here end here.
-    fn nodes(&mut self, nodes: &[Node], dot: &Value) -> Result<(), Problem> {
-        let known = self.variables.len();
-        for node in nodes {
-            self.node(node, dot)?;
+    fn nodes(&mut self, nodes: &[Node], dot: &Data) -> Result<Flow, Problem> {
+        if self.depth == MAX_DEPTH {
+            return Err(format!("templates are nested more than {MAX_DEPTH} levels deep").into());
         }
+        // An iteration that prints nothing still takes time.
+        self.budget.spend(size_of::<Value>())?;
+        let known = self.variables.len();
+        self.depth += 1;
+        let flow = nodes.iter().map(|node| self.node(node, dot)).find(|flow| !matches!(flow, Ok(Flow::Normal)));
+        self.depth -= 1;
         self.variables.truncate(known);
-        Ok(())
+        flow.unwrap_or(Ok(Flow::Normal))
     }
 
-    fn node(&mut self, node: &Node, dot: &Value) -> Result<(), Problem> {
+    fn node(&mut self, node: &Node, dot: &Data) -> Result<Flow, Problem> {
         match node {
             Node::Text(text) => {
                 self.budget.spend(text.len())?;
@@ -68,56 +92,72 @@ impl Walk {
             }
             Node::Print(pipeline) => {
                 let value = self.pipeline(pipeline, dot)?;
-                if pipeline.variables.is_empty() {
-                    self.out.push_str(&functions::text(&value));
-                } else {
-                    self.set(pipeline, value);
+                match self.style {
+                    _ if !pipeline.variables.is_empty() => self.set(pipeline, value),
+                    Style::Terminal => self.out.push_str(&escape_controls_multiline(&value.text())),
+                    Style::Exact | Style::Headings(_) => self.out.push_str(&value.text()),
                 }
             }
             Node::Choice { condition, sets_dot, then, otherwise } => {
                 let known = self.variables.len();
-                let value = match self.pipeline(condition, dot) {
-                    Err(Problem::NoField { .. }) => Value::Null,
-                    value => value?,
-                };
+                let value = or_missing(self.pipeline(condition, dot))?;
                 self.set(condition, value.clone());
-                match (functions::is_true(&value), sets_dot) {
-                    (false, _) => self.nodes(otherwise, dot)?,
-                    (true, false) => self.nodes(then, dot)?,
-                    (true, true) => self.nodes(then, &value)?,
-                }
+                let flow =
+                    if value.is_true() { self.nodes(then, if *sets_dot { &value } else { dot }) } else { self.nodes(otherwise, dot) };
                 self.variables.truncate(known);
+                return flow;
             }
-            Node::Repeat { over, body, otherwise } => self.repeat(over, body, otherwise, dot)?,
+            Node::Repeat { over, body, otherwise } => return self.repeat(over, body, otherwise, dot),
+            Node::Break => return Ok(Flow::Break),
+            Node::Continue => return Ok(Flow::Continue),
+            Node::Include { name, argument } => self.include(name, argument.as_ref(), dot)?,
         }
-        Ok(())
+        Ok(Flow::Normal)
     }
 
-    fn repeat(&mut self, over: &Pipeline, body: &[Node], otherwise: &[Node], dot: &Value) -> Result<(), Problem> {
-        let entries: Vec<(Value, Value)> = match self.pipeline(over, dot)? {
-            Value::Array(list) => list.into_iter().enumerate().map(|(index, value)| (index.into(), value)).collect(),
+    fn repeat(&mut self, over: &Pipeline, body: &[Node], otherwise: &[Node], dot: &Data) -> Result<Flow, Problem> {
+        let Data { value, kind } = self.pipeline(over, dot)?;
+        let entries: Box<dyn Iterator<Item = (Value, Value)>> = match value {
+            Value::Array(list) => Box::new(list.into_iter().enumerate().map(|(index, value)| (Value::from(index), value))),
             // serde_json keeps them in order of their names, as Go's templates do.
-            Value::Object(map) => map.into_iter().map(|(key, value)| (key.into(), value)).collect(),
-            Value::Null => Vec::new(),
-            other => return Err(format!("`range` goes over lists and objects, not over `{other}`").into()),
+            Value::Object(map) => Box::new(map.into_iter().map(|(key, value)| (Value::from(key), value))),
+            Value::Number(count) if count.is_i64() => {
+                Box::new((0..count.as_i64().unwrap_or(0)).map(|index| (Value::from(index), Value::from(index))))
+            }
+            Value::Null => Box::new(std::iter::empty()),
+            other => return Err(format!("`range` goes over lists, objects and integers, not over `{other}`").into()),
         };
-        if entries.is_empty() {
+        let mut entries = entries.peekable();
+        if entries.peek().is_none() {
             return self.nodes(otherwise, dot);
         }
         for (key, value) in entries {
-            let known = self.variables.len();
-            match &over.variables[..] {
-                [name] => self.variables.push((name.clone(), value.clone())),
-                [first, second] => self.variables.extend([(first.clone(), key), (second.clone(), value.clone())]),
-                _ => {}
+            let (known, element) = (self.variables.len(), Data { value, kind: kind.element() });
+            if let [first, _] = &over.variables[..] {
+                self.variables.push((first.clone(), Data::plain(key)));
             }
-            self.nodes(body, &value)?;
+            self.set(over, element.clone());
+            let flow = self.nodes(body, &element)?;
             self.variables.truncate(known);
+            if flow == Flow::Break {
+                break;
+            }
         }
+        Ok(Flow::Normal)
+    }
+
+    /// A named template sees none of its caller's variables, and its `$` is its argument.
+    fn include(&mut self, name: &str, argument: Option<&Pipeline>, dot: &Data) -> Result<(), Problem> {
+        let tree = self.tree;
+        let nodes = tree.definitions.get(name).ok_or_else(|| format!("there is no template `{name}`"))?;
+        let argument = argument.map_or_else(|| Ok(Data::zero(Type::MISSING)), |argument| self.pipeline(argument, dot))?;
+        let outer = std::mem::replace(&mut self.variables, vec![(String::new(), argument.clone())]);
+        self.nodes(nodes, &argument)?;
+        self.variables = outer;
         Ok(())
     }
 
-    fn set(&mut self, pipeline: &Pipeline, value: Value) {
+    fn set(&mut self, pipeline: &Pipeline, value: Data) {
         let Some(name) = pipeline.variables.last() else { return };
         match self.variables.iter_mut().rev().find(|(known, _)| pipeline.assigns && known == name) {
             Some((_, old)) => *old = value,
@@ -125,7 +165,7 @@ impl Walk {
         }
     }
 
-    fn pipeline(&self, pipeline: &Pipeline, dot: &Value) -> Result<Value, Problem> {
+    fn pipeline(&self, pipeline: &Pipeline, dot: &Data) -> Result<Data, Problem> {
         let mut last = None;
         for command in &pipeline.commands {
             last = Some(self.command(command, last, dot)?);
@@ -133,54 +173,62 @@ impl Walk {
         last.ok_or_else(|| Problem::Other("something is missing in an action".into()))
     }
 
-    fn command(&self, command: &[Operand], last: Option<Value>, dot: &Value) -> Result<Value, Problem> {
-        let (first, rest) = command.split_first().ok_or_else(|| Problem::Other("something is missing in an action".into()))?;
-        let Operand::Function(name) = first else {
-            if let (Operand::Path(start, way), [Operand::Constant(Value::String(key))], None) = (first, rest, &last)
-                && let Some(("Label", way)) = way.split_last().map(|(name, way)| (name.as_str(), way))
-            {
-                let row = self.down(start, way, dot)?;
-                self.budget.spend_on(&row)?;
-                return Ok(functions::label(below(&row, "Labels")?, key).into());
+    fn command(&self, command: &[Operand], last: Option<Data>, dot: &Data) -> Result<Data, Problem> {
+        let (name, rest) = match (command, &last) {
+            ([Operand::Function(name), rest @ ..], _) => (name.as_str(), rest),
+            ([only], None) => return self.operand(only, dot),
+            ([Operand::Path(start, path), key], None) if path.last().is_some_and(|name| name == "Label") => {
+                return self.label(start, &path[..path.len() - 1], &self.operand(key, dot)?.text(), dot);
             }
-            if !rest.is_empty() || last.is_some() {
-                return Err(Problem::Other("a value takes no arguments; a function must come first".into()));
-            }
-            return self.operand(first, dot);
+            _ => return Err(Problem::Other("a value takes no arguments; a function must come first".into())),
         };
-        let mut arguments = rest.iter().map(|operand| self.argument(name, operand, dot)).collect::<Result<Vec<_>, _>>()?;
-        arguments.extend(last);
-        self.budget.spend_on_call(name, &arguments)?;
-        let result = functions::call(name, &arguments)?;
-        self.budget.spend_on(&result)?;
-        Ok(result)
-    }
-
-    /// What is asked whether it is there may be absent.
-    fn argument(&self, function: &str, operand: &Operand, dot: &Value) -> Result<Value, Problem> {
-        match self.operand(operand, dot) {
-            Err(Problem::NoField { .. }) if matches!(function, "and" | "or" | "not") => Ok(Value::Null),
-            value => value,
+        let is_test = matches!(name, "and" | "or" | "not");
+        let argument = |operand: &Operand| if is_test { or_missing(self.operand(operand, dot)) } else { self.operand(operand, dot) };
+        let mut arguments = Vec::new();
+        for value in rest.iter().map(argument).chain(last.map(Ok)) {
+            let value = value?;
+            if matches!((name, value.is_true()), ("and", false) | ("or", true)) {
+                return Ok(value);
+            }
+            arguments.push(value);
+        }
+        match (name, self.style, arguments.as_slice()) {
+            ("and" | "or", _, [.., last]) => Ok(last.clone()),
+            (_, Style::Headings(_), [first, ..]) if functions::KEEP_HEADINGS.contains(&name) => Ok(first.clone()),
+            _ => Ok(functions::call(name, &arguments, &self.budget)?),
         }
     }
 
-    fn operand(&self, operand: &Operand, dot: &Value) -> Result<Value, Problem> {
+    /// `.Label "key"` of a row. Its heading is the last part of the key.
+    fn label(&self, start: &Start, path: &[String], key: &str, dot: &Data) -> Result<Data, Problem> {
+        if let Style::Headings(_) = self.style {
+            return Ok(Data::plain(key.rsplit('.').next().unwrap_or(key).replace(['-', '_'], " ")));
+        }
+        let labels = self.down(start, &[path, &["Labels".to_owned()]].concat(), dot)?;
+        self.budget.spend_on(&labels.value)?;
+        Ok(Data::plain(functions::label(&labels.value, key)))
+    }
+
+    fn operand(&self, operand: &Operand, dot: &Data) -> Result<Data, Problem> {
         let result = match operand {
             Operand::Constant(value) => Ok(value.clone()),
-            Operand::Function(name) => Ok(functions::call(name, &[])?),
+            Operand::Function(name) => Ok(functions::call(name, &[], &self.budget)?),
             Operand::Path(start, way) => self.down(start, way, dot),
         };
         match &result {
-            Ok(value) => self.budget.spend_on(value)?,
+            Ok(data) => self.budget.spend_on(&data.value)?,
             Err(Problem::NoField { known, .. }) => self.budget.spend(size_of::<String>() * (known.len() + 1))?,
             Err(Problem::Other(_)) => {}
         }
         result
     }
 
-    fn down(&self, start: &Start, way: &[String], dot: &Value) -> Result<Value, Problem> {
+    fn down(&self, start: &Start, way: &[String], dot: &Data) -> Result<Data, Problem> {
+        if let (Style::Headings(heading), Some(field)) = (self.style, way.first()) {
+            return Ok(Data::plain(heading(field)));
+        }
         let group;
-        let mut here = match start {
+        let start = match start {
             Start::Dot => dot,
             Start::Variable(name) => {
                 let known = self.variables.iter().rev().find(|(known, _)| known == name);
@@ -191,27 +239,28 @@ impl Walk {
                 &group
             }
         };
+        let (absent, mut here, mut kind) = (Value::Null, Some(&start.value), start.kind);
         for name in way {
-            here = below(here, name)?;
+            let value = here.unwrap_or(&absent);
+            (here, kind) = data::select(value, kind, name).ok_or_else(|| no_field(value, name))?;
         }
-        Ok(here.clone())
+        Ok(Data { value: here.map_or_else(|| kind.zero(), Value::clone), kind })
     }
 }
 
-fn below<'v>(value: &'v Value, name: &str) -> Result<&'v Value, Problem> {
+/// In a condition, a field that is not there is false.
+fn or_missing(result: Result<Data, Problem>) -> Result<Data, Problem> {
+    match result {
+        Err(Problem::NoField { .. }) => Ok(Data::plain(Value::Null)),
+        other => other,
+    }
+}
+
+fn no_field(value: &Value, name: &str) -> Problem {
     let known = match value {
-        // Docker's templates see the fields of Go, whose names differ from those in JSON by their case alone: `.ID` and `Id`.
-        Value::Object(map) => {
-            match map.get(name).or_else(|| map.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)) {
-                Some(value) => return Ok(value),
-                None => map.keys().cloned().collect(),
-            }
-        }
-        Value::Array(list) => match name.parse::<usize>().ok().and_then(|index| list.get(index)) {
-            Some(value) => return Ok(value),
-            None => (0..list.len()).map(|index| index.to_string()).collect(),
-        },
+        Value::Object(map) => map.keys().cloned().collect(),
+        Value::Array(list) => (0..list.len()).map(|index| index.to_string()).collect(),
         _ => Vec::new(),
     };
-    Err(Problem::NoField { name: name.to_owned(), known })
+    Problem::NoField { name: name.to_owned(), known }
 }

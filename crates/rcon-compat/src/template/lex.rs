@@ -1,6 +1,8 @@
 //! A template's text as pieces: what is printed as it is, and the words of each action.
 
-use std::str::Chars;
+use serde_json::Value;
+
+use super::literal;
 
 /// A part of a template.
 #[derive(Debug, PartialEq)]
@@ -20,16 +22,16 @@ pub enum Token {
     Variable(String),
     /// A function, a keyword, `true`, `false` or `nil`.
     Word(String),
-    /// A quoted text.
-    Text(String),
-    /// A number.
-    Number(f64),
+    /// A string, a character or a number.
+    Literal(Value),
     /// `|`, `(`, `)`, `,`, `:=` or `=`.
     Mark(&'static str),
 }
 
 /// Splits a template. White space beside `{{- ` and ` -}}` is dropped, comments as well.
-pub fn pieces(text: &str) -> Result<Vec<Piece>, String> {
+///
+/// With `expands_escapes`, `\t` and `\n` outside actions become a tab and a line feed.
+pub fn pieces(text: &str, expands_escapes: bool) -> Result<Vec<Piece>, String> {
     let mut pieces = Vec::new();
     let mut rest = text;
     let mut trim = false;
@@ -40,7 +42,8 @@ pub fn pieces(text: &str) -> Result<Vec<Piece>, String> {
         };
         let opens_trimmed =
             action.is_some_and(|action| action.strip_prefix('-').is_some_and(|after| after.starts_with(char::is_whitespace)));
-        let plain = if trim { plain.trim_start() } else { plain };
+        let plain = if expands_escapes { plain.replace("\\t", "\t").replace("\\n", "\n") } else { plain.to_owned() };
+        let plain = if trim { plain.trim_start() } else { plain.as_str() };
         let plain = if opens_trimmed { plain.trim_end() } else { plain };
         if !plain.is_empty() {
             pieces.push(Piece::Text(plain.to_owned()));
@@ -57,17 +60,21 @@ pub fn pieces(text: &str) -> Result<Vec<Piece>, String> {
     }
 }
 
-/// Where an action's `}}` is, which is none inside of quotes.
+/// Where an action's `}}` is, which is none inside of quotes or a comment.
 fn end_of(action: &str) -> Option<usize> {
+    if action.strip_prefix('-').unwrap_or(action).trim_start().starts_with("/*") {
+        let comment_end = action.find("*/")?;
+        return Some(comment_end + action[comment_end..].find("}}")?);
+    }
     let mut quote = None;
     let mut escaped = false;
     for (position, character) in action.char_indices() {
         match quote {
-            Some('"') if escaped => escaped = false,
-            Some('"') if character == '\\' => escaped = true,
+            Some(_) if escaped => escaped = false,
+            Some('"' | '\'') if character == '\\' => escaped = true,
             Some(open) if character == open => quote = None,
             Some(_) => {}
-            None if matches!(character, '"' | '`') => quote = Some(character),
+            None if matches!(character, '"' | '`' | '\'') => quote = Some(character),
             None if action[position..].starts_with("}}") => return Some(position),
             None => {}
         }
@@ -80,7 +87,10 @@ fn tokens(action: &str) -> Result<Vec<Token>, String> {
     let mut rest = action.trim_start();
     while let Some(first) = rest.chars().next() {
         let after = &rest[first.len_utf8()..];
+        let continues_path = matches!(tokens.last(), Some(Token::Field(_) | Token::Variable(_) | Token::Mark(")")));
+        let as_token = |(value, length)| (Token::Literal(value), length);
         let (token, length) = match first {
+            '.' if !continues_path && after.starts_with(|next: char| next.is_ascii_digit()) => as_token(literal::number(rest)?),
             '.' => {
                 let name = name_at(after);
                 (Token::Field(name.to_owned()), 1 + name.len())
@@ -89,16 +99,16 @@ fn tokens(action: &str) -> Result<Vec<Token>, String> {
                 let name = name_at(after);
                 (Token::Variable(name.to_owned()), 1 + name.len())
             }
-            '"' | '`' => quoted(rest, first)?,
+            '"' | '`' | '\'' => as_token(literal::quoted(rest, first)?),
             '|' => (Token::Mark("|"), 1),
             '(' => (Token::Mark("("), 1),
             ')' => (Token::Mark(")"), 1),
             ',' => (Token::Mark(","), 1),
             '=' => (Token::Mark("="), 1),
             ':' if after.starts_with('=') => (Token::Mark(":="), 2),
-            '-' | '0'..='9' => number(rest)?,
+            '-' | '+' | '0'..='9' => as_token(literal::number(rest)?),
             _ if !name_at(rest).is_empty() => (Token::Word(name_at(rest).to_owned()), name_at(rest).len()),
-            other => return Err(format!("`{other}` means nothing in `{action}`")),
+            other => return Err(format!("`{other}` means nothing in an action")),
         };
         tokens.push(token);
         rest = &rest[length..];
@@ -116,35 +126,4 @@ fn tokens(action: &str) -> Result<Vec<Token>, String> {
 fn name_at(text: &str) -> &str {
     let end = text.find(|character: char| !character.is_alphanumeric() && character != '_').unwrap_or(text.len());
     &text[..end]
-}
-
-fn number(text: &str) -> Result<(Token, usize), String> {
-    let length =
-        text.char_indices().find(|(position, c)| !(c.is_ascii_digit() || *c == '.' || *position == 0)).map_or(text.len(), |(at, _)| at);
-    let number = text[..length].parse().map_err(|_| format!("`{}` is no number", &text[..length]))?;
-    Ok((Token::Number(number), length))
-}
-
-/// A quoted text and the bytes it takes; a backslash has a meaning between double quotes only.
-fn quoted(text: &str, quote: char) -> Result<(Token, usize), String> {
-    let mut out = String::new();
-    let mut rest = text[1..].chars();
-    loop {
-        match rest.next() {
-            None => return Err(format!("a {quote} is not closed")),
-            Some(character) if character == quote => return Ok((Token::Text(out), text.len() - rest.as_str().len())),
-            Some('\\') if quote == '"' => out.push(escape(&mut rest)?),
-            Some(character) => out.push(character),
-        }
-    }
-}
-
-fn escape(rest: &mut Chars<'_>) -> Result<char, String> {
-    match rest.next() {
-        Some('n') => Ok('\n'),
-        Some('t') => Ok('\t'),
-        Some('r') => Ok('\r'),
-        Some(character @ ('"' | '\\' | '\'')) => Ok(character),
-        other => Err(format!("`\\{}` means nothing", other.map(String::from).unwrap_or_default())),
-    }
 }

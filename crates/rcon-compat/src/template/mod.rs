@@ -1,16 +1,21 @@
 //! `--format`: Go's template language, as people use it with Docker, over the JSON of what is printed.
 //!
-//! A text becomes [`Node`]s once ([`parse`]), which are walked for each object ([`evaluate`]). There is all of text/template but named
-//! templates, and Docker's functions. It is our own because the one crate for it gives the entries of objects in any order.
+//! A text is parsed once ([`parse`]) and evaluated for each object ([`evaluate`]). It has all actions and functions of text/template, and
+//! Docker's functions. It is our own because the one crate for it gives the entries of objects in any order.
 //!
-//! Three things differ from Go. A field that is not there is an error that names those that are; `if` and `with` take it for
-//! nothing. A value that is absent prints as nothing. An entry of an object is looked up by `.Name` and by `index` alike.
+//! Values print as their Go types do, where [`crate::schema`] knows these. Three things differ from Go. An unknown field is an error that
+//! names the known ones, but is false in a condition. Fields match in any case. `index` also selects the fields of a struct.
 
 mod budget;
+mod data;
+mod escapers;
 mod evaluate;
+mod float;
 mod functions;
 mod lex;
+mod literal;
 mod parse;
+mod printf;
 #[cfg(test)]
 mod tests;
 
@@ -19,15 +24,30 @@ use serde_json::Value;
 
 use crate::invalid;
 use budget::Budget;
-use parse::Node;
+use parse::Tree;
 
 /// The bytes that one rendering of a verbatim template may produce, intermediate values included.
 const VERBATIM_BUDGET_BYTES: usize = 2 << 20;
+/// The same for `--format`.
+const FORMAT_BUDGET_BYTES: usize = 256 << 20;
+/// The most characters of a template that an error message repeats.
+const QUOTED_CHARACTERS: usize = 200;
 
 /// A template that was understood.
 pub struct Template {
-    nodes: Vec<Node>,
+    tree: Tree,
     budget_bytes: usize,
+}
+
+/// What a rendering is for.
+#[derive(Clone, Copy)]
+pub enum Style<'a> {
+    /// For programs: values are printed exactly.
+    Exact,
+    /// For a terminal: control characters in values are escaped. The text between actions stays as it is, and may set colours.
+    Terminal,
+    /// The first line of a table: each field is its heading, which this function gives.
+    Headings(&'a dyn Fn(&str) -> String),
 }
 
 impl Template {
@@ -36,20 +56,16 @@ impl Template {
     /// # Errors
     /// An action that is not closed, or that the language does not have.
     pub fn parse(text: &str) -> Result<Self, Failure> {
-        Ok(Self { budget_bytes: usize::MAX, ..Self::parse_verbatim(&text.replace("\\t", "\t").replace("\\n", "\n"))? })
+        Ok(Self { tree: tree(text, true)?, budget_bytes: FORMAT_BUDGET_BYTES })
     }
 
     /// Parses a template whose backslashes are ordinary text, such as a value in a service's specification. The daemon renders
-    /// these, so their time and memory are limited.
+    /// these, so their time and memory are tightly limited.
     ///
     /// # Errors
     /// As [`Template::parse`].
     pub fn parse_verbatim(text: &str) -> Result<Self, Failure> {
-        let nodes = lex::pieces(text).and_then(parse::nodes);
-        Ok(Self {
-            nodes: nodes.map_err(|why| invalid(format!("the template `{text}` is not understood: {why}")))?,
-            budget_bytes: VERBATIM_BUDGET_BYTES,
-        })
+        Ok(Self { tree: tree(text, false)?, budget_bytes: VERBATIM_BUDGET_BYTES })
     }
 
     /// What it makes of `value`.
@@ -57,6 +73,21 @@ impl Template {
     /// # Errors
     /// A field that the value has not, or a function whose arguments make no sense.
     pub fn render(&self, value: &Value) -> Result<String, Failure> {
-        evaluate::render(&self.nodes, value, Budget::new(self.budget_bytes)).map_err(|problem| invalid(problem.to_string()))
+        self.render_as(value, Style::Exact)
     }
+
+    /// As [`Template::render`], for a terminal or for the headings of a table.
+    ///
+    /// # Errors
+    /// As [`Template::render`].
+    pub fn render_as(&self, value: &Value, style: Style<'_>) -> Result<String, Failure> {
+        evaluate::render(&self.tree, value, Budget::new(self.budget_bytes), style).map_err(|problem| invalid(problem.to_string()))
+    }
+}
+
+fn tree(text: &str, expands_escapes: bool) -> Result<Tree, Failure> {
+    lex::pieces(text, expands_escapes).and_then(parse::tree).map_err(|why| {
+        let quoted = text.char_indices().nth(QUOTED_CHARACTERS).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]));
+        invalid(format!("the template `{quoted}` is not understood: {why}"))
+    })
 }

@@ -1,11 +1,25 @@
 //! Pieces as a tree: what is printed, chosen and repeated.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
 
-use super::lex::{Piece, Token};
+use super::{
+    data::Data,
+    functions::KNOWN,
+    lex::{Piece, Token},
+};
+use crate::schema::Type;
 
 /// The deepest nesting of blocks and parentheses. Parsing and evaluation recurse.
 const MAX_DEPTH: usize = 64;
+
+/// A parsed template.
+#[derive(Debug)]
+pub struct Tree {
+    /// The template itself.
+    pub nodes: Vec<Node>,
+    /// The named templates of `define` and `block`.
+    pub definitions: BTreeMap<String, Vec<Node>>,
+}
 
 /// A part of a template, understood.
 #[derive(Debug)]
@@ -18,6 +32,12 @@ pub enum Node {
     Choice { condition: Pipeline, sets_dot: bool, then: Vec<Node>, otherwise: Vec<Node> },
     /// `range`.
     Repeat { over: Pipeline, body: Vec<Node>, otherwise: Vec<Node> },
+    /// `break`.
+    Break,
+    /// `continue`.
+    Continue,
+    /// `template` and `block`: runs a named template.
+    Include { name: String, argument: Option<Pipeline> },
 }
 
 /// Commands, each of which gets the value of the one before as its last argument.
@@ -35,7 +55,7 @@ pub struct Pipeline {
 #[derive(Debug)]
 pub enum Operand {
     /// Written out.
-    Constant(Value),
+    Constant(Data),
     /// A function: with what follows it in its command, where it comes first.
     Function(String),
     /// The way down from a start.
@@ -62,61 +82,84 @@ enum Stop {
 }
 
 /// The tree of all pieces.
-pub fn nodes(pieces: Vec<Piece>) -> Result<Vec<Node>, String> {
-    let mut pieces = pieces.into_iter();
-    match list(&mut pieces, 0)? {
-        (nodes, Stop::Nothing) => Ok(nodes),
+pub fn tree(pieces: Vec<Piece>) -> Result<Tree, String> {
+    let mut parser = Parser { pieces: pieces.into_iter(), definitions: BTreeMap::new() };
+    match parser.list(0, false)? {
+        (nodes, Stop::Nothing) => Ok(Tree { nodes, definitions: parser.definitions }),
         (_, Stop::End) => Err("there is an `end` too many".into()),
         (_, Stop::Else(_)) => Err("an `else` belongs to no `if`, `with` or `range`".into()),
     }
 }
 
-fn list(pieces: &mut impl Iterator<Item = Piece>, depth: usize) -> Result<(Vec<Node>, Stop), String> {
-    let mut nodes = Vec::new();
-    while let Some(piece) = pieces.next() {
-        let tokens = match piece {
-            Piece::Text(text) => {
-                nodes.push(Node::Text(text));
-                continue;
-            }
-            Piece::Action(tokens) => tokens,
-        };
-        let keyword = match tokens.first() {
-            Some(Token::Word(word)) => word.as_str(),
-            _ => "",
-        };
-        match keyword {
-            "end" => return Ok((nodes, Stop::End)),
-            "else" => return Ok((nodes, Stop::Else(tokens[1..].to_vec()))),
-            "if" | "with" | "range" => nodes.push(block(keyword, &tokens[1..], pieces, depth)?),
-            "define" | "template" | "block" | "break" | "continue" => return Err(format!("there is no `{keyword}`")),
-            _ => nodes.push(Node::Print(pipeline(&tokens, depth)?)),
-        }
-    }
-    Ok((nodes, Stop::Nothing))
+struct Parser {
+    pieces: std::vec::IntoIter<Piece>,
+    definitions: BTreeMap<String, Vec<Node>>,
 }
 
-fn block(keyword: &str, head: &[Token], pieces: &mut impl Iterator<Item = Piece>, depth: usize) -> Result<Node, String> {
-    let depth = deeper(depth)?;
-    let head = pipeline(head, depth)?;
-    let (then, stop) = list(pieces, depth)?;
-    let otherwise = match stop {
-        Stop::End => Vec::new(),
-        Stop::Nothing => return Err(format!("`{keyword}` has no `end`")),
-        Stop::Else(next) => match next.split_first() {
-            None => match list(pieces, depth)? {
-                (nodes, Stop::End) => nodes,
-                _ => return Err(format!("the `else` of `{keyword}` has no `end`")),
+impl Parser {
+    fn list(&mut self, depth: usize, in_range: bool) -> Result<(Vec<Node>, Stop), String> {
+        let mut nodes = Vec::new();
+        while let Some(piece) = self.pieces.next() {
+            let tokens = match piece {
+                Piece::Text(text) => {
+                    nodes.push(Node::Text(text));
+                    continue;
+                }
+                Piece::Action(tokens) => tokens,
+            };
+            let keyword = match tokens.first() {
+                Some(Token::Word(word)) => word.as_str(),
+                _ => "",
+            };
+            match keyword {
+                "end" => return Ok((nodes, Stop::End)),
+                "else" => return Ok((nodes, Stop::Else(tokens[1..].to_vec()))),
+                "if" | "with" | "range" => nodes.push(self.block(keyword, &tokens[1..], depth, in_range)?),
+                "define" | "template" | "block" => nodes.extend(self.named(keyword, &tokens[1..], depth)?),
+                "break" | "continue" if !in_range => return Err(format!("`{keyword}` is outside of a `range`")),
+                "break" => nodes.push(Node::Break),
+                "continue" => nodes.push(Node::Continue),
+                _ => nodes.push(Node::Print(pipeline(&tokens, depth)?)),
+            }
+        }
+        Ok((nodes, Stop::Nothing))
+    }
+
+    fn block(&mut self, keyword: &str, head: &[Token], depth: usize, in_range: bool) -> Result<Node, String> {
+        let depth = deeper(depth)?;
+        let head = pipeline(head, depth)?;
+        let (then, stop) = self.list(depth, in_range || keyword == "range")?;
+        let otherwise = match stop {
+            Stop::End => Vec::new(),
+            Stop::Nothing => return Err(format!("`{keyword}` has no `end`")),
+            Stop::Else(next) => match next.split_first() {
+                None => match self.list(depth, in_range)? {
+                    (nodes, Stop::End) => nodes,
+                    _ => return Err(format!("the `else` of `{keyword}` has no `end`")),
+                },
+                // `else if` shares its `end` with the `if` before.
+                Some((Token::Word(word), rest)) if matches!(word.as_str(), "if" | "with") => vec![self.block(word, rest, depth, in_range)?],
+                Some(_) => return Err("after `else` there may be `if`, `with` or nothing".into()),
             },
-            // `else if` shares its `end` with the `if` before.
-            Some((Token::Word(word), rest)) if matches!(word.as_str(), "if" | "with") => vec![block(word, rest, pieces, depth)?],
-            Some(_) => return Err("after `else` there may be `if` or nothing".into()),
-        },
-    };
-    Ok(match keyword {
-        "range" => Node::Repeat { over: head, body: then, otherwise },
-        _ => Node::Choice { condition: head, sets_dot: keyword == "with", then, otherwise },
-    })
+        };
+        Ok(match keyword {
+            "range" => Node::Repeat { over: head, body: then, otherwise },
+            _ => Node::Choice { condition: head, sets_dot: keyword == "with", then, otherwise },
+        })
+    }
+
+    /// `define` defines a named template, `template` runs one, and `block` does both.
+    fn named(&mut self, keyword: &str, head: &[Token], depth: usize) -> Result<Option<Node>, String> {
+        let Some((Token::Literal(serde_json::Value::String(name)), rest)) = head.split_first() else {
+            return Err(format!("`{keyword}` needs a name in double quotes"));
+        };
+        if keyword != "template" {
+            let (body, Stop::End) = self.list(deeper(depth)?, false)? else { return Err(format!("`{keyword}` has no `end`")) };
+            self.definitions.insert(name.clone(), body);
+        }
+        let argument = (!rest.is_empty()).then(|| pipeline(rest, depth)).transpose()?;
+        Ok((keyword != "define").then(|| Node::Include { name: name.clone(), argument }))
+    }
 }
 
 fn deeper(depth: usize) -> Result<usize, String> {
@@ -166,14 +209,14 @@ fn operand(rest: &mut &[Token], depth: usize) -> Result<Operand, String> {
     let (first, after) = rest.split_first().ok_or("something is missing in an action")?;
     *rest = after;
     let start = match first {
-        Token::Text(text) => return Ok(Operand::Constant(text.clone().into())),
-        Token::Number(number) => return Ok(Operand::Constant(number_value(*number))),
+        Token::Literal(value) => return Ok(Operand::Constant(Data::plain(value.clone()))),
         Token::Word(word) => {
             return Ok(match word.as_str() {
-                "true" => Operand::Constant(true.into()),
-                "false" => Operand::Constant(false.into()),
-                "nil" => Operand::Constant(Value::Null),
-                _ => Operand::Function(word.clone()),
+                "true" => Operand::Constant(Data::plain(true)),
+                "false" => Operand::Constant(Data::plain(false)),
+                "nil" => Operand::Constant(Data::zero(Type::NIL)),
+                name if KNOWN.contains(&name) => Operand::Function(word.clone()),
+                name => return Err(format!("there is no function `{name}`; there are: {}", KNOWN.join(", "))),
             });
         }
         Token::Field(name) => return Ok(Operand::Path(Start::Dot, way(Some(name), rest))),
@@ -198,10 +241,4 @@ fn way(first: Option<&String>, rest: &mut &[Token]) -> Vec<String> {
     }
     way.retain(|name| !name.is_empty());
     way
-}
-
-/// Whole numbers as such: `index` and `len` deal in them.
-#[allow(clippy::cast_possible_truncation)]
-fn number_value(number: f64) -> Value {
-    if number.fract() == 0.0 && number.abs() < 9e15 { (number as i64).into() } else { number.into() }
 }

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use super::Template;
+use super::{Style, Template};
 
 fn container() -> Value {
     json!({
@@ -62,6 +62,10 @@ fn a_template_that_makes_no_sense_says_why() {
         ("{{.Name .State}}", "a function must come first"),
         ("{{index .Names 5}}", "`index` does not go"),
         ("{{$x}}", "no variable `$x`"),
+        ("{{break}}", "outside of a `range`"),
+        ("{{template \"a\"}}", "no template `a`"),
+        ("{{slice .Name 2 1}}", "`slice` does not go"),
+        ("{{index .Config 'Env'}}", "use double quotes"),
         ("{{}}", "something is missing"),
         ("{{(.Name}}", "a `(` is not closed"),
         ("{{.Name)}}", "a `)` too many"),
@@ -86,10 +90,73 @@ fn nesting_and_the_work_of_a_task_template_are_limited() {
         ("{{if 1}}".repeat(10_000), "nested"),
         ("{{if 0}}".to_owned() + &"{{else if 0}}".repeat(10_000), "nested"),
         (r#"{{$a := "x"}}"#.to_owned() + &"{{$a = print $a $a}}".repeat(60), "too much"),
+        (r#"{{define "a"}}{{template "a"}}{{end}}{{template "a"}}"#.to_owned(), "nested"),
+        ("{{range 1000000000000000000}}{{/* a */}}{{end}}".to_owned(), "too much"),
+        (format!(r#"{{{{printf "{}" "{long}"}}}}"#, "%[1]s".repeat(1000)), "too much"),
+        (format!(r#"{{{{printf "%1000s" (split "{long}" "")}}}}"#), "too much"),
         ("{{range $.Names}}".repeat(60) + &"{{end}}".repeat(60), "too much"),
         (format!(r#"{{{{join (split "{long}" "") "{long}"}}}}"#), "too much"),
     ] {
         let failure = Template::parse_verbatim(&text).and_then(|template| template.render(&container())).unwrap_err();
         assert!(failure.message.contains(reason), "{}", &text[..40]);
     }
+}
+
+#[test]
+fn actions_literals_and_functions_give_what_go_gives() {
+    for (template, expected) in [
+        (r#"{{range $i, $e := split "a,b,c" ","}}{{if eq $i 1}}{{continue}}{{end}}{{$e}}{{end}}"#, "ac"),
+        ("{{range .Names}}x{{break}}{{end}}{{range 3}}{{.}}{{end}}", "x012"),
+        (r#"{{define "a"}}<{{.}}{{$}}>{{end}}{{template "a" .Name}}{{block "b" 1}}[{{.}}]{{end}}"#, "<webweb>[1]"),
+        ("{{1_000}} {{0x10}} {{0o17}} {{017}} {{0b11}} {{1e3}} {{.5}} {{+3}} {{'a'}} {{1e6}}", "1000 16 15 15 3 1000 0.5 3 97 1e+06"),
+        (r#"{{"\x41\u00e9\101"}}{{"\\t"}}{{/* it's }} */}}"#, r"AéA\t"),
+        (r#"{{slice .Name 1}} {{slice .Names 0 0}} {{index "abc" 1}} {{split "ab" ""}} {{or 1 (index .Names 9)}}"#, "eb [] 98 [a b] 1"),
+        (r#"{{print 1 2 "a" "b" 3 nil}} {{title "a_b c-d"}}"#, "1 2ab3 <nil> A_b C-D"),
+        (r#"{{html "<a b=\"c'\">&"}} {{urlquery "a b&c/é~"}}"#, "&lt;a b=&#34;c&#39;&#34;&gt;&amp; a+b%26c%2F%C3%A9~"),
+        (r#"{{js "<a=\"é\">\n"}}"#, r#"\u003Ca\u003D\"é\"\u003E\u000A"#),
+    ] {
+        assert_eq!(rendered(template).as_deref(), Ok(expected), "{template}");
+    }
+}
+
+#[test]
+fn printf_gives_what_go_gives() {
+    for (arguments, expected) in [
+        (r#""%5.2f|%08.3f|%e|%g|%g" 3.14159 -2.5 1234.5678 1e21 0.00001"#, " 3.14|-002.500|1.234568e+03|1e+21|1e-05"),
+        (r#""%.3g %G %v" 1234.5678 1e-7 1.0"#, "1.23e+03 1E-07 1"),
+        (r#""%x|%X|%o|%b|%c|%U|%q" 255 255 8 5 65 0x1F600 65"#, "ff|FF|10|101|A|U+1F600|'A'"),
+        (r#""%+d|% d|%#x|%05d|%-5d|%.3d" 3 3 255 -42 7 5"#, "+3| 3|0xff|-0042|7    |005"),
+        (r#""%3s|%.2s|%6.2x|% x|%#q %+q" "é" "héllo" "abc" "abc" "a" "é""#, r#"  é|hé|  6162|61 62 63|`a` "\u00e9""#),
+        (r#""%t %T %T %T %q %v" true 1 1.5 "s" .Names nil"#, r#"true int float64 string ["a" "b"] <nil>"#),
+        (r#""%[2]d %[1]d|%[1]*d" 3 2"#, "2 3|  2"),
+        (r#""%f %z %s %" 1 1"#, "%!f(int=1) %!z(int=1) %!s(MISSING) %!(NOVERB)"),
+        (r#""%d" 1 2"#, "1%!(EXTRA int=2)"),
+    ] {
+        assert_eq!(rendered(&format!("{{{{printf {arguments}}}}}")).as_deref(), Ok(expected), "{arguments}");
+    }
+}
+
+#[test]
+fn the_fields_of_dockers_documents_print_as_their_go_types() {
+    let container = json!({
+        "State": {},
+        "Config": {"Labels": {"a": "b"}, "Entrypoint": null, "Volumes": {"/v": {}}},
+        "HostConfig": {"RestartPolicy": {"Name": "no", "MaximumRetryCount": 0}},
+        "NetworkSettings": {"Ports": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "8080"}], "90/tcp": null}},
+    });
+    for (template, expected) in [
+        ("{{json .State.Health}}|{{.State.Health}}|{{.Config.StopSignal}}|{{.HostConfig.NanoCPUs}}", "null|<nil>||0"),
+        (r#"{{.Config.Entrypoint}}|{{join .Config.Entrypoint " "}}|{{.HostConfig.Sysctls}}|{{.Config.Volumes}}"#, "[]||map[]|map[/v:{}]"),
+        (r#"{{.Config.Labels.A}}|{{index .Config.Labels "c"}}|{{eq (index .Config.Labels "c") ""}}"#, "<no value>||true"),
+        ("{{.NetworkSettings.Ports}} {{.HostConfig.RestartPolicy}}", "map[80/tcp:[{127.0.0.1 8080}] 90/tcp:[]] {no 0}"),
+    ] {
+        assert_eq!(Template::parse(template).unwrap().render(&container).unwrap(), expected, "{template}");
+    }
+    assert!(Template::parse("{{.State.Health.Status}}").unwrap().render(&container).is_err());
+}
+
+#[test]
+fn for_a_terminal_values_are_escaped_and_the_template_is_not() {
+    let template = Template::parse("\x1b[1m{{.Name}}").unwrap();
+    assert_eq!(template.render_as(&json!({"Name": "\x1b[2J"}), Style::Terminal).unwrap(), "\x1b[1m\\x1b[2J");
 }
