@@ -6,6 +6,7 @@
 pub mod cluster;
 pub mod failure;
 pub mod filter;
+pub mod go_json;
 pub mod id;
 pub mod id_map;
 pub mod mount;
