@@ -29,6 +29,7 @@ mod names;
 mod overlay;
 mod paths;
 mod plan;
+pub mod plugin;
 mod private_mounts;
 mod processes;
 mod quota;

@@ -141,8 +141,12 @@ impl Inner {
 
     /// The volume that a request means, made if need be.
     pub(super) async fn ensure_volume(&self, request: VolumeRequest) -> Result<Arc<Volume>, EngineError> {
-        let _changing = self.volumes.changing.lock().await;
         let name = request.name.clone().map_or_else(random_name, Ok)?;
+        if self.volumes.table.get(&name).is_none() {
+            // Before the lock: a plugin that is late must not delay other volumes.
+            Driver::wait_for(&request.driver).await?;
+        }
+        let _changing = self.volumes.changing.lock().await;
         if let Some(volume) = self.volumes.table.get(&name) {
             if volume.record.answers(&request) {
                 return Ok(volume);
@@ -201,6 +205,10 @@ impl Inner {
     }
 
     pub(super) async fn remove_volume(&self, name: &VolumeName, force: bool, generation: Option<u64>) -> Result<(), EngineError> {
+        let reachable = match self.volumes.table.get(name).filter(|volume| volume.holders().is_empty()) {
+            Some(volume) => Driver::wait_for(&volume.record.driver).await,
+            None => Ok(()),
+        };
         let changing = self.volumes.changing.lock().await;
         let doomed = match self.doom_volume(name, None).await? {
             Ok(doomed) => doomed,
@@ -211,7 +219,7 @@ impl Inner {
             self.restore_volumes(vec![doomed]).await;
             return Err(EngineError::VolumeUsedSince(name.to_string()));
         }
-        let at_driver = match Driver::of(&doomed.volume.record) {
+        let at_driver = match reachable.and_then(|()| Driver::of(&doomed.volume.record)) {
             Ok(driver) => driver.remove(name).await,
             Err(error) => Err(error),
         };

@@ -11,10 +11,11 @@ use rcon_types::VolumeName;
 use crate::{
     error::EngineError,
     overlay::unmount,
+    plugin::Plugin,
     volume::{LOCAL, VolumeRecord},
 };
 use local::LocalMount;
-use plugin::Plugin;
+use plugin::VolumePlugin;
 
 /// The volume drivers of this host: `local`, and the installed plugins.
 #[must_use]
@@ -30,16 +31,24 @@ pub(crate) enum Driver {
     /// The driver `local` with options: what mount(2) makes of them.
     Mount(LocalMount),
     /// A Docker volume plugin.
-    Plugin(Plugin),
+    Plugin(VolumePlugin),
 }
 
 impl Driver {
     /// The driver of that name with these options.
     pub(crate) fn new(name: &str, options: &BTreeMap<String, String>) -> Result<Self, EngineError> {
         if name != LOCAL {
-            return Plugin::find(name).map(Self::Plugin);
+            return Ok(Self::Plugin(VolumePlugin(name.to_owned())));
         }
         Ok(LocalMount::parse(options)?.map_or(Self::Directory, Self::Mount))
+    }
+
+    /// Waits until the plugin of that name answers. `local` and the empty name need no waiting.
+    pub(crate) async fn wait_for(name: &str) -> Result<(), EngineError> {
+        if name.is_empty() || name == LOCAL {
+            return Ok(());
+        }
+        VolumePlugin(name.to_owned()).activate().await.map(drop)
     }
 
     /// The driver of a volume.
@@ -85,6 +94,10 @@ impl Driver {
                 let source = plugin.mount(volume).await?;
                 let none = None::<&str>;
                 let bound = mount(Some(&source), at, none, MsFlags::MS_BIND | MsFlags::MS_REC, none);
+                if bound.is_err() {
+                    // The first error is the one to report.
+                    let _ = plugin.unmount(volume).await;
+                }
                 bound.map_err(|error| EngineError::io("mount the plugin's directory", source)(error.into()))
             }
         }
