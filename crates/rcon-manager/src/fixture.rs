@@ -128,6 +128,14 @@ impl Fixture {
         id
     }
 
+    pub fn add_secret(&mut self, name: &str, data: &str) -> rcon_proto::secrets::SecretId {
+        let id = random::id().unwrap();
+        let secret = Some(v1::Secret { id: convert::id_bytes(id), name: name.to_owned(), ..Default::default() });
+        let data = Some(v1::SecretData { data: data.to_owned().into(), ..Default::default() });
+        self.apply(vec![v1::op::Op::PutSecret(v1::PutSecret { secret, data, ..Default::default() })]);
+        id
+    }
+
     /// The next task of a slot, on a node.
     pub fn assign_task(&mut self, service: ServiceId, slot: u64, node: NodeId) -> TaskId {
         let id: TaskId = random::id().unwrap();

@@ -27,6 +27,7 @@ mod recovery;
 mod replica;
 mod reports;
 mod rotation;
+mod secrets;
 mod services;
 mod session_service;
 mod sessions;

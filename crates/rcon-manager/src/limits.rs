@@ -100,3 +100,7 @@ pub const PLANNER_RETRY: Duration = Duration::from_millis(200);
 pub const PLANNER_SLEEP: Duration = Duration::from_secs(10);
 /// The most finished tasks that a slot may be asked to keep.
 pub const MAX_TASK_HISTORY: u32 = 1_000;
+/// The most secrets and configs of a service.
+pub const SERVICE_SECRETS: usize = 256;
+/// The most specifications in one validation, and the most planned objects of each kind.
+pub const VALIDATED_OBJECTS: usize = 1_000;

@@ -9,7 +9,7 @@ use rcon_rpc::{
     Routes,
     v1::{
         certificate_authority_server::CertificateAuthorityServer, control_server::ControlServer, node_session_server::NodeSessionServer,
-        services_server::ServicesServer, session_reports_server::SessionReportsServer,
+        secrets_server::SecretsServer, services_server::ServicesServer, session_reports_server::SessionReportsServer,
     },
 };
 use rcon_state::State;
@@ -22,6 +22,7 @@ use crate::{
     observe::{self, Counters},
     replica::Replica,
     reports::{ReportService, report_loop},
+    secrets::SecretsApi,
     services::ServicesApi,
     session_service::SessionService,
     shared::{ManagerGate, Shared, lock},
@@ -29,7 +30,7 @@ use crate::{
 };
 
 impl ManagerGate {
-    /// What managers serve on 2377/tcp: `Control`, `Services`, `NodeSession`, `SessionReports`, `CertificateAuthority` and, behind its own gate,
+    /// What managers serve on 2377/tcp: `Control`, `Services`, `Secrets`, `NodeSession`, `SessionReports`, `CertificateAuthority` and, behind its own gate,
     /// `Raft`. Serve them on every node from the start: they say so while the node is no manager.
     #[must_use]
     pub fn routes(&self, raft: &RaftGate) -> Routes {
@@ -40,11 +41,12 @@ impl ManagerGate {
             .add_service(raft.service())
     }
 
-    /// What managers serve on the unix socket: `Control` and `Services`.
+    /// What managers serve on the unix socket: `Control`, `Services` and `Secrets`.
     #[must_use]
     pub fn local_routes(&self) -> Routes {
         Routes::new(ControlServer::new(ControlService::new(self.clone())))
             .add_service(ServicesServer::new(ServicesApi { gate: self.clone() }))
+            .add_service(SecretsServer::new(SecretsApi { gate: self.clone() }))
     }
 }
 
@@ -69,7 +71,7 @@ impl Manager {
         Self { shared, gate: gate.clone(), work, counters: Arc::default() }
     }
 
-    /// Sends the events of services, nodes and networks from now on, and counts for [`Manager::metrics`]. Call it once.
+    /// Sends the events of services, secrets, configs, nodes and networks from now on, and counts for [`Manager::metrics`]. Call it once.
     pub fn observe(&mut self, events: broadcast::Sender<v1::HostEvent>) {
         self.work.spawn(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters)));
     }

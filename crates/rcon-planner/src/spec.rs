@@ -47,8 +47,8 @@ pub fn is_current(state: &State, service: &v1::Service, task: &v1::Task) -> bool
     let (Some(node), Some(spec), Some(template)) = (node, &service.spec, state.template_of(task)) else { return false };
     let (Some(wanted), Some(actual)) = (&spec.task, &template.task) else { return false };
     // Without `..`, so that a new field cannot be forgotten.
-    let v1::TaskSpec { container, reservations, placement: _, restart, force_update, stop_drain_ms, entrypoint_args } = wanted;
-    (container, reservations, restart) == (&actual.container, &actual.reservations, &actual.restart)
+    let v1::TaskSpec { container, reservations, placement: _, restart, force_update, stop_drain_ms, entrypoint_args, secrets } = wanted;
+    (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
         && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
         && spec.endpoint == template.endpoint
         && constraint::satisfied(Some(wanted), node)

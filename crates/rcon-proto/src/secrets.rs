@@ -1,15 +1,59 @@
 //! What managers, nodes and clients must agree on about secrets and configs: limits, defaults and paths.
 
-use crate::v1::{self, SecretKind};
+use rcon_types::{Id, id::Kind};
+
+use crate::{
+    services::SERVICES_LEVEL,
+    v1::{self, SecretKind},
+};
 
 /// The feature level that brought secrets and configs.
 pub const SECRETS_LEVEL: u32 = 4;
 /// The longest name.
-pub const MAX_NAME: usize = 64;
+const MAX_NAME: usize = 64;
 /// Default of `SecretReference.mode`.
 pub const DEFAULT_MODE: u32 = 0o444;
 /// The only template driver.
 pub const TEMPLATE_DRIVER: &str = "golang";
+
+/// Marks [`SecretId`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SecretIdKind;
+
+impl Kind for SecretIdKind {
+    const NAME: &'static str = "secret";
+}
+
+/// The id of a secret or config, through all its versions.
+pub type SecretId = Id<SecretIdKind>;
+
+/// Checks a name by Swarm's rule, which also makes it a safe file name.
+///
+/// # Errors
+/// The rule, for people.
+pub fn check_name(kind: SecretKind, name: &str) -> Result<(), String> {
+    let is_alphanumeric = |character: char| character.is_ascii_alphanumeric();
+    let has_ends = name.starts_with(is_alphanumeric) && name.ends_with(is_alphanumeric);
+    if has_ends && name.len() <= MAX_NAME && name.chars().all(|character| is_alphanumeric(character) || "-_.".contains(character)) {
+        return Ok(());
+    }
+    let noun = kind.noun();
+    Err(format!(
+        "the name of a {noun} has at most {MAX_NAME} letters, digits, `-`, `_` and `.`, and starts and ends with a letter or digit"
+    ))
+}
+
+/// Checks the size of one version.
+///
+/// # Errors
+/// What is wrong, for people.
+pub fn check_size(kind: SecretKind, bytes: usize) -> Result<(), String> {
+    match bytes {
+        0 => Err(format!("the data of the {} is empty", kind.noun())),
+        _ if bytes > kind.max_bytes() => Err(format!("a {} has at most {} KiB", kind.noun(), kind.max_bytes() >> 10)),
+        _ => Ok(()),
+    }
+}
 
 impl SecretKind {
     /// `secret` or `config`, as in messages and verbs.
@@ -32,6 +76,12 @@ impl SecretKind {
 }
 
 impl v1::SecretReference {
+    /// The id, once a manager has filled it in.
+    #[must_use]
+    pub fn id(&self) -> Option<SecretId> {
+        SecretId::from_slice(&self.secret_id).ok()
+    }
+
     /// The absolute path of the file in the container.
     #[must_use]
     pub fn path(&self) -> String {
@@ -50,9 +100,25 @@ impl v1::ServiceSpec {
     pub fn secrets(&self) -> &[v1::SecretReference] {
         self.task.as_ref().map_or(&[], |task| &task.secrets)
     }
+
+    /// The same specification with another version of one secret or config.
+    #[must_use]
+    pub fn with_secret_version(&self, id: SecretId, data_version: u64) -> Self {
+        let mut spec = self.clone();
+        for used in spec.task.iter_mut().flat_map(|task| &mut task.secrets).filter(|used| used.id() == Some(id)) {
+            used.data_version = data_version;
+        }
+        spec
+    }
 }
 
 impl v1::Template {
+    /// The feature level that a node needs for its tasks. An older node would run them without their secrets.
+    #[must_use]
+    pub fn node_level(&self) -> u32 {
+        if self.secrets().is_empty() { SERVICES_LEVEL } else { SECRETS_LEVEL }
+    }
+
     /// The secrets and configs of its tasks.
     #[must_use]
     pub fn secrets(&self) -> &[v1::SecretReference] {

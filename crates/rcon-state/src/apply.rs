@@ -6,6 +6,7 @@ mod endpoint;
 mod network;
 mod node;
 mod port;
+mod secret;
 mod service;
 mod task;
 mod token;
@@ -185,7 +186,7 @@ type Done = Result<v1::written::Object, Halt>;
 impl Transition {
     fn operation(&mut self, op: &v1::Op, position: usize) -> Result<Option<v1::written::Object>, Halt> {
         use v1::op::Op;
-        // Outcomes stay in every snapshot for a while, which batches of tasks and replaced logins must not.
+        // Outcomes stay in every snapshot for a while, which batches of tasks, replaced logins and removed secrets must not.
         let unrecorded = |done: Result<(), Halt>| done.map(|()| None);
         let written = match op.op.as_ref() {
             None => Err(Halt::Stop(ApplyError::UnknownOperation { index: self.index, op: position })),
@@ -216,6 +217,8 @@ impl Transition {
             Some(Op::ReportTask(report)) => return unrecorded(self.report_task(report)),
             Some(Op::PinSlot(pin)) => return unrecorded(self.pin_slot(pin)),
             Some(Op::PutRegistryLogin(login)) => return unrecorded(self.put_registry_login(login)),
+            Some(Op::PutSecret(put)) => return unrecorded(self.put_secret(put)),
+            Some(Op::RemoveSecret(id)) => return unrecorded(self.remove_secret(id)),
         };
         written.map(Some)
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{EndpointId, Id, NetworkId, NodeId, ServiceId, TaskId, TemplateId, id::Kind};
 
 /// Marks [`TokenId`].
@@ -43,6 +43,8 @@ pub enum ObjectKey {
     Template(TemplateId),
     /// A task.
     Task(TaskId),
+    /// A secret or config.
+    Secret(SecretId),
 }
 
 impl ObjectKey {
@@ -61,6 +63,7 @@ impl ObjectKey {
             Some(Key::Service(id)) => convert::id("key.service", id).map(Self::Service),
             Some(Key::Template(id)) => convert::id("key.template", id).map(Self::Template),
             Some(Key::Task(id)) => convert::id("key.task", id).map(Self::Task),
+            Some(Key::Secret(id)) => convert::id("key.secret", id).map(Self::Secret),
             None => Err(convert::Malformed { field: "key", why: "it names no object".to_owned() }),
         }
     }
@@ -78,6 +81,7 @@ impl ObjectKey {
             Self::Service(id) => Key::Service(convert::id_bytes(id)),
             Self::Template(id) => Key::Template(convert::id_bytes(id)),
             Self::Task(id) => Key::Task(convert::id_bytes(id)),
+            Self::Secret(id) => Key::Secret(convert::id_bytes(id)),
         };
         v1::Key { key: Some(key) }
     }
@@ -94,6 +98,7 @@ impl fmt::Display for ObjectKey {
             Self::Service(id) => write!(f, "service {id}"),
             Self::Template(id) => write!(f, "template {id}"),
             Self::Task(id) => write!(f, "task {id}"),
+            Self::Secret(id) => write!(f, "secret or config {id}"),
         }
     }
 }

@@ -17,6 +17,7 @@ mod key;
 pub mod limits;
 mod lookup;
 mod recent;
+mod secrets;
 mod snapshot;
 mod state;
 mod validate;

@@ -79,3 +79,7 @@ pub const MAX_STATUS_TEXT: usize = 1_024;
 pub const MAX_LOGINS: usize = 256;
 /// The largest registry login in bytes. Some clouds' tokens have several kilobytes.
 pub const MAX_LOGIN_BYTES: usize = 32 << 10;
+/// The most secrets and configs of a cluster.
+pub const MAX_SECRETS: usize = 10_000;
+/// The most data in all their versions, in bytes. Every manager keeps it in memory and in each snapshot.
+pub const MAX_SECRET_BYTES: usize = 256 << 20;

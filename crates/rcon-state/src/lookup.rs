@@ -1,9 +1,12 @@
 //! How people name things: by id, by name, by the start of an id.
 
-use rcon_proto::v1;
+use rcon_proto::{secrets::SecretId, v1};
 use rcon_types::{Failure, FailureKind, NetworkId, NodeId, ServiceId, TaskId};
 
 use crate::State;
+
+/// The shortest start of an id that names a secret or config.
+const SHORTEST_SECRET_PREFIX: usize = 6;
 
 impl State {
     /// The node of an id, a hostname or an unambiguous start of an id, in this order.
@@ -50,6 +53,20 @@ impl State {
                 found(one_by_prefix("service", reference, self.services().map(|(id, _)| id))?).ok_or_else(|| unknown("service", reference))
             }
         }
+    }
+
+    /// The secret or config of an id, a name or an unambiguous start of an id, in this order.
+    ///
+    /// # Errors
+    /// When there is none of that kind, or more than one.
+    pub fn secret_by_reference(&self, kind: v1::SecretKind, reference: &str) -> Result<(SecretId, &v1::Secret), Failure> {
+        let found = |id: SecretId| self.secret(id).filter(|secret| secret.kind() == kind).map(|secret| (id, secret));
+        if let Some(secret) = reference.parse().ok().and_then(found).or_else(|| self.secret_by_name(kind, reference)) {
+            return Ok(secret);
+        }
+        // A short name such as `db` must not select another secret whose id happens to begin with it.
+        let ids = self.secrets().filter(|(_, secret)| secret.kind() == kind && reference.len() >= SHORTEST_SECRET_PREFIX).map(|(id, _)| id);
+        found(one_by_prefix(kind.noun(), reference, ids)?).ok_or_else(|| unknown(kind.noun(), reference))
     }
 
     /// The task of an id or an unambiguous start of one.

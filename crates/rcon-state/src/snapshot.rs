@@ -56,6 +56,8 @@ impl State {
             tasks: self.tasks().map(|(_, task)| task.clone()).collect(),
             pins: pins.collect(),
             logins: self.workloads.logins.values().map(|login| login.as_ref().clone()).collect(),
+            secrets: self.secrets().map(|(_, secret)| secret.clone()).collect(),
+            secret_data: self.workloads.secrets.all_versions().cloned().collect(),
         }
     }
 
@@ -80,7 +82,11 @@ impl State {
     /// Whether the indexes are exactly those that the objects make. Always true; O(n), for tests.
     #[must_use]
     pub fn has_consistent_indexes(&self) -> bool {
-        Self::from_snapshot(self.snapshot()).is_ok_and(|again| again.index == self.index && again.workloads.index == self.workloads.index)
+        Self::from_snapshot(self.snapshot()).is_ok_and(|again| {
+            again.index == self.index
+                && again.workloads.index == self.workloads.index
+                && again.workloads.secrets.index == self.workloads.secrets.index
+        })
     }
 
     /// The state of a snapshot, with its indexes.
@@ -133,6 +139,13 @@ impl State {
             workloads.pins.insert((service, pin.slot), Id::from_slice(&pin.node_id).map_err(|e| malformed("pins", position, e))?);
         }
         workloads.logins = snapshot.logins.into_iter().map(|login| (login.host.clone(), Arc::new(login))).collect();
+        for (id, secret) in keyed("secrets", snapshot.secrets, |secret: &v1::Secret| &secret.id)? {
+            workloads.secrets.write(id, Some(secret));
+        }
+        for (position, data) in snapshot.secret_data.into_iter().enumerate() {
+            let id = Id::from_slice(&data.secret_id).map_err(|e| malformed("secret_data", position, e))?;
+            workloads.secrets.write_version(id, data.data_version, Some(data));
+        }
         Ok(state)
     }
 }

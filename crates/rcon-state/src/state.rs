@@ -254,6 +254,7 @@ impl State {
             ObjectKey::Service(id) => self.service(id).map_or(0, |o| o.version),
             ObjectKey::Template(id) => self.template(id).map_or(0, |o| o.version),
             ObjectKey::Task(id) => self.task(id).map_or(0, |o| o.version),
+            ObjectKey::Secret(id) => self.secret(id).map_or(0, |o| o.version),
         }
     }
 }

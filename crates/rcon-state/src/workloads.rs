@@ -5,8 +5,10 @@ mod read;
 use std::{net::IpAddr, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
+
+use crate::secrets::{Secrets, references};
 
 /// The place of a task in its service. A replacement takes the slot of the task before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +46,7 @@ pub(crate) struct Workloads {
     pub(crate) tasks: OrdMap<TaskId, Arc<v1::Task>>,
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: OrdMap<String, Arc<v1::RegistryLogin>>,
+    pub(crate) secrets: Secrets,
     pub(crate) index: WorkloadIndex,
 }
 
@@ -52,6 +55,8 @@ pub(crate) struct Workloads {
 pub(crate) struct WorkloadIndex {
     pub(crate) names: OrdMap<String, ServiceId>,
     pub(crate) network_services: OrdSet<(NetworkId, ServiceId)>,
+    /// By the current and the previous specification.
+    pub(crate) secret_services: OrdSet<(SecretId, ServiceId)>,
     pub(crate) vips: OrdSet<(NetworkId, IpAddr)>,
     /// Published ports of all protocols and both modes.
     pub(crate) ports: OrdSet<(u32, ServiceId)>,
@@ -135,6 +140,9 @@ impl WorkloadIndex {
             self.names.insert(service_name(service).to_owned(), id);
         } else {
             self.names.remove(service_name(service));
+        }
+        for secret in references(service).filter_map(v1::SecretReference::id) {
+            set(&mut self.secret_services, (secret, id), present);
         }
         for address in &service.addresses {
             let Ok(network) = NetworkId::from_slice(&address.network_id) else { continue };

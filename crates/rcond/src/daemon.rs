@@ -20,7 +20,7 @@ use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
     host_details,
-    local_services::LocalServices,
+    local_services::{LocalSecrets, LocalServices},
     node::{ForMembers, Node},
     remap, supervisor,
 };
@@ -96,7 +96,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     .await?;
     let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };
     let services = LocalServices { node: node.clone(), refusal: agent.no_manager_here().into() };
-    let routes = agent.routes().add_service(ControlServer::new(control)).add_service(services);
+    let routes = agent.routes().add_service(ControlServer::new(control)).add_service(LocalSecrets(services.clone())).add_service(services);
     let stop = CancellationToken::new();
     let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group: config.socket_group.as_deref().map(group_id).transpose()? };
     let attended = tokio::spawn(supervisor::attend(socket.path.clone()));

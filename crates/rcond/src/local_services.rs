@@ -1,4 +1,5 @@
-//! The gRPC service `Services` on the local socket. Calls are passed on by path, without decoding them, to the manager in this process.
+//! The gRPC services `Services` and `Secrets` on the local socket. Calls are passed on by path, without decoding them, to the manager in
+//! this process.
 
 use std::{
     convert::Infallible,
@@ -19,7 +20,7 @@ use rcon_rpc::{
         },
         server::NamedService,
     },
-    v1::services_server::SERVICE_NAME,
+    v1::{secrets_server, services_server},
 };
 use rcon_types::Failure;
 
@@ -46,7 +47,7 @@ impl LocalServices {
 }
 
 impl NamedService for LocalServices {
-    const NAME: &'static str = SERVICE_NAME;
+    const NAME: &'static str = services_server::SERVICE_NAME;
 }
 
 impl Service<Request<Body>> for LocalServices {
@@ -61,5 +62,27 @@ impl Service<Request<Body>> for LocalServices {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let forwarded = self.clone().forward(request);
         Box::pin(async move { Ok(forwarded.await.unwrap_or_else(|failure| failure_to_status(failure).into_http())) })
+    }
+}
+
+/// Secrets and configs from this host.
+#[derive(Clone)]
+pub struct LocalSecrets(pub LocalServices);
+
+impl NamedService for LocalSecrets {
+    const NAME: &'static str = secrets_server::SERVICE_NAME;
+}
+
+impl Service<Request<Body>> for LocalSecrets {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        self.0.call(request)
     }
 }

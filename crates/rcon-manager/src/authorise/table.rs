@@ -125,6 +125,16 @@ pub const LIST_SERVICES: Rule = rule("Services", "List", ADMINISTRATORS);
 pub const LIST_TASKS: Rule = rule("Services", "ListTasks", ADMINISTRATORS);
 /// Has pinned slots follow a volume.
 pub const VOLUME_MOVED: Rule = rule("Services", "VolumeMoved", ADMINISTRATORS);
+/// Checks specifications of services without storing them.
+pub const VALIDATE_SERVICES: Rule = rule("Services", "Validate", ADMINISTRATORS);
+/// Creates or changes a secret or config.
+pub const PUT_SECRET: Rule = rule("Secrets", "Put", ADMINISTRATORS);
+/// Shows a config, or a secret without its data.
+pub const INSPECT_SECRET: Rule = rule("Secrets", "Inspect", ADMINISTRATORS);
+/// Lists secrets or configs in batches.
+pub const LIST_SECRETS: Rule = rule("Secrets", "List", ADMINISTRATORS);
+/// Removes a secret or config that no service uses.
+pub const REMOVE_SECRET: Rule = rule("Secrets", "Remove", ADMINISTRATORS);
 /// A node's beats and assignments.
 pub const SESSION: Rule = rule("NodeSession", "Session", MEMBERS);
 /// Leases an endpoint for the calling node.
@@ -141,6 +151,8 @@ pub const LIST_MEMBERS: Rule = rule("NodeSession", "ListMembers", MEMBERS);
 pub const STREAM_MEMBERS: Rule = rule("NodeSession", "StreamMembers", MEMBERS);
 /// The registry login for a task of the calling node.
 pub const GET_REGISTRY_LOGIN: Rule = rule("NodeSession", "GetRegistryLogin", MEMBERS);
+/// A secret or config for a task of the calling node.
+pub const GET_SECRET: Rule = rule("NodeSession", "GetSecret", MEMBERS);
 /// What a manager hears, to the leader.
 pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 /// What all managers hear, from the leader.
@@ -184,6 +196,11 @@ pub const TABLE: &[Rule] = &[
     LIST_SERVICES,
     LIST_TASKS,
     VOLUME_MOVED,
+    VALIDATE_SERVICES,
+    PUT_SECRET,
+    INSPECT_SECRET,
+    LIST_SECRETS,
+    REMOVE_SECRET,
     SESSION,
     ATTACH,
     DETACH,
@@ -192,6 +209,7 @@ pub const TABLE: &[Rule] = &[
     LIST_MEMBERS,
     STREAM_MEMBERS,
     GET_REGISTRY_LOGIN,
+    GET_SECRET,
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
     COLLECT_TASKS,

@@ -42,6 +42,11 @@ const EXPECTED: &str = "
     Services.List                   x x - - - - - - - -
     Services.ListTasks              x x - - - - - - - -
     Services.VolumeMoved            x x - - - - - - - -
+    Services.Validate               x x - - - - - - - -
+    Secrets.Put                     x x - - - - - - - -
+    Secrets.Inspect                 x x - - - - - - - -
+    Secrets.List                    x x - - - - - - - -
+    Secrets.Remove                  x x - - - - - - - -
     NodeSession.Session             - x x x - - - - - -
     NodeSession.Attach              - x x x - - - - - -
     NodeSession.Detach              - x x x - - - - - -
@@ -50,6 +55,7 @@ const EXPECTED: &str = "
     NodeSession.ListMembers         - x x x - - - - - -
     NodeSession.StreamMembers       - x x x - - - - - -
     NodeSession.GetRegistryLogin    - x x x - - - - - -
+    NodeSession.GetSecret           - x x x - - - - - -
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
     SessionReports.CollectTasks     - x - - - - - - - -
@@ -140,7 +146,7 @@ fn each_cell_of_the_table_is_as_it_must_be() {
 fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/rcon/v1");
     let mut declared = BTreeSet::new();
-    for file in ["control", "services", "session", "ca", "raft"] {
+    for file in ["control", "services", "secrets", "session", "ca", "raft"] {
         let text = std::fs::read_to_string(directory.join(format!("{file}.proto"))).unwrap();
         let mut service = "";
         for line in text.lines().map(str::trim) {

@@ -1,4 +1,4 @@
-//! Swarm's events of services, nodes and networks, from two states. Pure.
+//! Swarm's events of services, secrets, configs, nodes and networks, from two states. Pure.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,10 @@ pub(super) fn of(before: &State, after: &State, key: ObjectKey) -> Option<v1::Ho
         ObjectKey::Service(id) => ("service", id.to_string(), states.map(|state| state.service(id).and_then(service))),
         ObjectKey::Node(id) => ("node", id.to_string(), states.map(|state| state.node(id).map(node))),
         ObjectKey::Network(id) => ("network", id.to_string(), states.map(|state| state.network(id).and_then(network))),
+        ObjectKey::Secret(id) => {
+            let kind = states.iter().find_map(|state| state.secret(id))?.kind();
+            (kind.noun(), id.to_string(), states.map(|state| state.secret(id).map(secret)))
+        }
         _ => return None,
     };
     let mut attributes = BTreeMap::new();
@@ -52,6 +56,11 @@ fn service(service: &v1::Service) -> Option<Summary> {
         ("updatestate", update.map(|update| word(update.state().as_str_name(), "UPDATE_STATE_")).unwrap_or_default()),
     ];
     Some(Summary { constant: vec![("name", spec.name.clone())], tracked, revision: service.spec_version.to_string() })
+}
+
+fn secret(secret: &v1::Secret) -> Summary {
+    let tracked = vec![("version", secret.data_version.to_string())];
+    Summary { constant: vec![("name", secret.name.clone())], tracked, revision: secret.version.to_string() }
 }
 
 fn node(node: &v1::Node) -> Summary {

@@ -43,5 +43,6 @@ fn all_keys(state: &State) -> impl Iterator<Item = ObjectKey> {
     keys.extend(state.networks().map(|(id, _)| ObjectKey::Network(id)));
     keys.extend(state.services().map(|(id, _)| ObjectKey::Service(id)));
     keys.extend(state.tasks().map(|(id, _)| ObjectKey::Task(id)));
+    keys.extend(state.secrets().map(|(id, _)| ObjectKey::Secret(id)));
     keys.into_iter()
 }

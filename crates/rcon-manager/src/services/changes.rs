@@ -7,7 +7,7 @@ use rcon_proto::{
     services::SERVICES_LEVEL,
     v1::{self, ServiceChange, op::Op},
 };
-use rcon_state::State;
+use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::{spec::normalise, views};
@@ -28,8 +28,12 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
         require_services(state)?;
         let spec = normalise(state, asked.clone())?;
         let status = rcon_planner::status_after(None, &spec, ServiceChange::Create, milliseconds(SystemTime::now()));
+        let relies_on = secret_keys(&spec);
         let service = v1::Service { id: convert::id_bytes(id), spec: Some(spec), status: Some(status), ..v1::Service::default() };
-        Ok(Some(with_login(Op::CreateService(service), request.login.clone())))
+        Ok(Some(Change {
+            ops: login_op(state, request.login.as_ref()).into_iter().chain([Op::CreateService(service)]).collect(),
+            relies_on,
+        }))
     };
     shared.replica.change(decide).await?;
     tracing::info!(service = %id, name = asked.name, "a service was created");
@@ -41,14 +45,15 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
         if ![0, service.spec_version].contains(&request.spec_version) {
             return Err(Failure::new(FailureKind::Conflict, "the service was changed in between").hint("read it again and retry"));
         }
-        normalise(state, request.spec.clone().unwrap_or_default())
+        let spec = normalise(state, request.spec.clone().unwrap_or_default())?;
+        Ok(Some(spec).filter(|spec| !request.skip_unchanged || service.spec.as_ref() != Some(spec)))
     })
     .await
 }
 
 pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
     change(shared, reference, ServiceChange::Rollback, None, |_, service| {
-        service.previous_spec.clone().ok_or_else(|| {
+        service.previous_spec.clone().map(Some).ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, format!("service `{reference}` has no previous specification"))
                 .hint("it was never updated, or its last update was rolled back automatically")
         })
@@ -58,7 +63,7 @@ pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::Se
 
 pub(super) async fn rebalance(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
     change(shared, reference, ServiceChange::Rebalance, None, |_, service| {
-        service.spec.clone().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).ok_or_else(|| {
+        service.spec.clone().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).map(Some).ok_or_else(|| {
             Failure::new(
                 FailureKind::FailedPrecondition,
                 format!("service `{reference}` cannot be rebalanced: it is not in replicated mode"),
@@ -75,17 +80,19 @@ pub(super) async fn remove(shared: &Shared, reference: &str) -> Result<v1::Remov
     Ok(v1::RemoveServiceResponse {})
 }
 
-/// Makes the specification that `next` returns the current one.
+/// Makes the specification that `next` returns the current one. Where it returns none, the service is left alone.
 async fn change(
     shared: &Shared,
     reference: &str,
     kind: ServiceChange,
     login: Option<v1::RegistryLogin>,
-    next: impl Fn(&State, &v1::Service) -> Result<v1::ServiceSpec, Failure>,
+    next: impl Fn(&State, &v1::Service) -> Result<Option<v1::ServiceSpec>, Failure>,
 ) -> Result<v1::ServiceView, Failure> {
     let decide = |state: &State| {
         let (_, service) = state.service_by_reference(reference)?;
-        let spec = next(state, service)?;
+        let login = login_op(state, login.as_ref());
+        let Some(spec) = next(state, service)? else { return Ok(login.map(|login| Change::new(vec![login]))) };
+        let relies_on = secret_keys(&spec);
         let update = v1::UpdateService {
             service_id: service.id.clone(),
             spec_version: service.spec_version,
@@ -93,28 +100,40 @@ async fn change(
             status: Some(rcon_planner::status_after(Some(service), &spec, kind, milliseconds(SystemTime::now()))),
             spec: (kind == ServiceChange::Update).then_some(spec),
         };
-        Ok(Some(with_login(Op::UpdateService(update), login.clone())))
+        Ok(Some(Change { ops: login.into_iter().chain([Op::UpdateService(update)]).collect(), relies_on }))
     };
-    let (id, _) = shared.replica.change(decide).await?.before.service_by_reference(reference)?;
-    tracing::info!(service = %id, change = ?kind, "a service was changed");
+    let changed = shared.replica.change(decide).await?;
+    let (id, _) = changed.before.service_by_reference(reference)?;
+    if changed.applied.is_some() {
+        tracing::info!(service = %id, change = ?kind, "a service was changed");
+    }
     views::of(&shared.replica.state(), &id.to_string())
 }
 
-fn with_login(op: Op, login: Option<v1::RegistryLogin>) -> Change {
-    Change::new(login.map(Op::PutRegistryLogin).into_iter().chain([op]).collect())
+/// The operation that stores a login, unless it is stored already.
+fn login_op(state: &State, login: Option<&v1::RegistryLogin>) -> Option<Op> {
+    login.filter(|login| state.registry_login(&login.host) != Some(*login)).cloned().map(Op::PutRegistryLogin)
 }
 
-/// Refuses while the cluster's feature level has no services, and names the managers that hold it back.
-fn require_services(state: &State) -> Result<(), Failure> {
-    if state.feature_level() >= SERVICES_LEVEL {
+/// If one of these gets a new version in between, the specification has to be pinned again.
+fn secret_keys(spec: &v1::ServiceSpec) -> Vec<ObjectKey> {
+    spec.secrets().iter().filter_map(v1::SecretReference::id).map(ObjectKey::Secret).collect()
+}
+
+pub(super) fn require_services(state: &State) -> Result<(), Failure> {
+    require_level(state, SERVICES_LEVEL, "run services")
+}
+
+/// Refuses while the cluster's feature level is below the one it needs to `ability`, and names the managers that hold it back.
+pub fn require_level(state: &State, level: u32, ability: &str) -> Result<(), Failure> {
+    if state.feature_level() >= level {
         return Ok(());
     }
     let managers = state.nodes().filter(|(_, node)| node.role() == v1::Role::Manager || node.manager.is_some());
-    let older = managers.filter_map(|(_, node)| node.description.as_ref()).filter(|described| described.feature_level < SERVICES_LEVEL);
+    let older = managers.filter_map(|(_, node)| node.description.as_ref()).filter(|described| described.feature_level < level);
     let older: Vec<&str> = older.map(|described| described.hostname.as_str()).collect();
     let hint = if older.is_empty() { "try again in a moment".to_owned() } else { format!("upgrade rcond on {}", older.join(", ")) };
-    let message =
-        format!("the cluster cannot run services yet: it is at feature level {}, and they need {SERVICES_LEVEL}", state.feature_level());
+    let message = format!("the cluster cannot {ability} yet: it is at feature level {}, and they need {level}", state.feature_level());
     Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
 }
 

@@ -1,8 +1,10 @@
 //! The gRPC service `Services`. Thin: each call is authorised by the table and handed on. All reads are linearizable.
 
 mod changes;
+mod preview;
 mod spec;
 mod tasks;
+mod validate;
 mod views;
 mod volumes;
 
@@ -13,9 +15,10 @@ use rcon_rpc::{
     v1::services_server::Services,
 };
 
+pub use self::{changes::require_level, preview::Preview};
 use crate::{
     authorise::table,
-    shared::{ManagerGate, reply},
+    shared::{ManagerGate, refused, reply},
 };
 
 /// Answers while a manager is behind the gate.
@@ -34,6 +37,14 @@ impl Services for ServicesApi {
     async fn update(&self, request: Request<v1::UpdateServiceRequest>) -> Result<Response<v1::ServiceView>, Status> {
         let at = self.gate.admit(&table::UPDATE_SERVICE, &request).await?;
         reply(changes::update(&at.shared, request.into_inner()).await)
+    }
+
+    type ValidateStream = Batches<v1::ValidateServicesResponse>;
+
+    async fn validate(&self, request: Request<v1::ValidateServicesRequest>) -> Result<Response<Self::ValidateStream>, Status> {
+        let at = self.gate.admit(&table::VALIDATE_SERVICES, &request).await?;
+        let state = at.shared.replica.read().await.map_err(refused)?;
+        batches::respond(validate::validate(&state, request.into_inner()))
     }
 
     async fn rollback(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {

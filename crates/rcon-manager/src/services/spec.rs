@@ -2,6 +2,8 @@
 //!
 //! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
 
+mod process;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
@@ -31,8 +33,10 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
+    secrets::normalise(state, task)?;
     let container = task.container.get_or_insert_default();
     container_settings(container)?;
+    process::validate(container)?;
     networks(state, &mut container.networks)?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
     rcon_planner::validate(&spec)?;

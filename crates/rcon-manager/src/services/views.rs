@@ -1,5 +1,7 @@
 //! Services as users see them.
 
+use std::collections::BTreeMap;
+
 use rcon_compat::service::ServiceFilter;
 use rcon_proto::v1;
 use rcon_state::State;
@@ -25,12 +27,17 @@ pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Fail
     Ok(view(state, state.service_by_reference(reference)?.1))
 }
 
-fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
-    let containers = service.spec.iter().chain(&service.previous_spec).filter_map(|spec| spec.task.as_ref()?.container.as_ref());
+pub(super) fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
+    let network_names = network_names(state, service.spec.iter().chain(&service.previous_spec));
+    v1::ServiceView { network_names, ..rcon_planner::view(state, service) }
+}
+
+/// The names of the overlays in some specifications, by id.
+pub(super) fn network_names<'a>(state: &State, specs: impl IntoIterator<Item = &'a v1::ServiceSpec>) -> BTreeMap<String, String> {
+    let containers = specs.into_iter().filter_map(|spec| spec.task.as_ref()?.container.as_ref());
     let named = |attachment: &v1::NetworkAttachment| {
         let network = state.network(attachment.network.parse::<NetworkId>().ok()?)?;
         Some((attachment.network.clone(), network.spec.as_ref()?.name.clone()))
     };
-    let network_names = containers.flat_map(|container| &container.networks).filter_map(named).collect();
-    v1::ServiceView { network_names, ..rcon_planner::view(state, service) }
+    containers.flat_map(|container| &container.networks).filter_map(named).collect()
 }

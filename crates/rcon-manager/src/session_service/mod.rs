@@ -3,6 +3,7 @@
 mod endpoints;
 mod flush;
 mod logins;
+mod secrets;
 mod stream;
 
 use std::pin::Pin;
@@ -100,6 +101,12 @@ impl NodeSession for SessionService {
         let at = self.gate.admit(&table::GET_REGISTRY_LOGIN, &request).await?;
         let node = at.caller.node().map_err(refused)?;
         reply(logins::for_task(&at.shared.replica.state(), node, &request.into_inner().task_id))
+    }
+
+    async fn get_secret(&self, request: Request<v1::GetSecretRequest>) -> Result<Response<v1::SecretData>, Status> {
+        let at = self.gate.admit(&table::GET_SECRET, &request).await?;
+        let node = at.caller.node().map_err(refused)?;
+        reply(secrets::get(&at.shared, node, &request.into_inner()).await)
     }
 
     type StreamMembersStream = Batches<v1::ListMembersResponse>;

@@ -16,6 +16,7 @@ use crate::{
 pub(super) enum Filter {
     Available,
     FeatureLevel,
+    Secrets,
     Resources,
     Drivers,
     Constraints,
@@ -31,6 +32,7 @@ impl Filter {
         match self {
             Self::Available => format!("{nodes} not available for new tasks"),
             Self::FeatureLevel => format!("rcond is too old for services on {nodes}: upgrade it"),
+            Self::Secrets => format!("rcond is too old for secrets and configs on {nodes}: upgrade it"),
             Self::Resources => format!("insufficient resources on {nodes}"),
             Self::Drivers => format!("missing plugin on {nodes}"),
             Self::Constraints => format!("scheduling constraints not satisfied on {nodes}"),
@@ -51,6 +53,7 @@ pub(super) fn check_node(template: &v1::Template, node: &v1::Node) -> Result<(),
     let task = template.task.as_ref();
     let description = node.description.as_ref().filter(|_| takes_tasks(node)).ok_or(Filter::Available)?;
     require(description.feature_level >= SERVICES_LEVEL, Filter::FeatureLevel)?;
+    require(description.feature_level >= template.node_level(), Filter::Secrets)?;
     require(task.and_then(|task| task.container.as_ref()).is_none_or(|container| has_drivers(container, description)), Filter::Drivers)?;
     require(constraint::satisfied(task, node), Filter::Constraints)?;
     require(supports_platform(task, node), Filter::Platform)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     convert,
-    services::{INGRESS_NETWORK, SERVICES_LEVEL, endpoint_id},
+    services::{INGRESS_NETWORK, endpoint_id},
     v1::{self, TaskState},
 };
 use rcon_types::{ContainerId, NetworkId, NodeId, TaskId};
@@ -47,7 +47,7 @@ impl Transition {
     fn accepts(&self, id: NodeId, template: &v1::Template) -> bool {
         let Some((node, description)) = self.state.node(id).and_then(|node| Some((node, node.description.as_ref()?))) else { return false };
         let is_active = matches!(node.availability(), v1::Availability::Active | v1::Availability::Unspecified);
-        if node.state() != v1::NodeState::Ready || !is_active || description.feature_level < SERVICES_LEVEL {
+        if node.state() != v1::NodeState::Ready || !is_active || description.feature_level < template.node_level() {
             return false;
         }
         let Some(wanted) = reservations(template) else { return true };

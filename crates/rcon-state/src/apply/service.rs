@@ -17,6 +17,7 @@ use crate::{
     error::Refusal,
     index::{first, last},
     limits::{MAX_LOGIN_BYTES, MAX_LOGINS},
+    secrets::references,
     validate,
     workloads::service_name,
 };
@@ -176,6 +177,7 @@ impl Transition {
         let spec = service.spec.clone().ok_or_else(|| Refusal::invalid("the service has no such specification"))?;
         validate::service_name(&spec.name)?;
         validate::labels("labels", &spec.labels)?;
+        self.check_secrets(&spec)?;
         service.ports = self.allocate_ports(id, &spec)?;
         service.addresses = self.allocate_addresses(&service, &spec)?;
         service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
@@ -249,6 +251,9 @@ impl Transition {
         self.dirty.keys.insert(key);
         if was_in_mesh || self.state.workloads.index.in_mesh.contains(&id) {
             self.dirty.address(key, Audience::Everyone);
+        }
+        for secret in old.iter().flat_map(|old| references(old)).filter_map(v1::SecretReference::id) {
+            self.collect_versions(secret);
         }
         if let Some(template) = old.and_then(|old| TemplateId::from_slice(&old.template_id).ok()) {
             self.collect_template(id, template);

@@ -1,0 +1,150 @@
+//! Checks the specifications of several services without storing them: they are applied to a copy of the state, after what the caller
+//! plans to create and remove.
+
+use rcon_proto::{
+    Bytes, Message, convert,
+    secrets::SECRETS_LEVEL,
+    v1::{self, op::Op},
+};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
+
+use super::{Preview, changes::require_services, require_level, spec::normalise, views};
+use crate::{
+    limits::VALIDATED_OBJECTS,
+    random::{self, RandomError},
+    secrets::known_kind,
+};
+
+pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> Result<v1::ValidateServicesResponse, Failure> {
+    require_services(state)?;
+    let counts = [request.specs.len(), request.planned_networks.len(), request.planned_secrets.len(), request.planned_removals.len()];
+    if counts.into_iter().any(|count| count > VALIDATED_OBJECTS) {
+        let message = format!("at most {VALIDATED_OBJECTS} services, networks or secrets can be validated together");
+        return Err(Failure::new(FailureKind::InvalidArgument, message).hint("split the stack"));
+    }
+    let mut preview = Preview::of(state);
+    for id in request.planned_removals.iter().filter_map(|name| state.service_by_name(name)) {
+        if preview.state.service(id).is_some() {
+            preview.apply(Op::RemoveService(convert::id_bytes(id)))?;
+        }
+    }
+    request.planned_networks.iter().try_for_each(|name| plan_network(&mut preview, name))?;
+    request.planned_secrets.iter().try_for_each(|secret| plan_secret(&mut preview, secret))?;
+    Ok(v1::ValidateServicesResponse { services: request.specs.into_iter().map(|spec| validate_one(state, &mut preview, spec)).collect() })
+}
+
+fn plan_network(preview: &mut Preview, name: &str) -> Result<(), Failure> {
+    if preview.state.network_by_name(name).is_some() {
+        return Ok(());
+    }
+    let spec = v1::NetworkSpec { name: name.to_owned(), driver: "overlay".to_owned(), ..Default::default() };
+    preview.apply(Op::CreateNetwork(v1::Network { id: random_id()?, spec: Some(spec), ..Default::default() }))
+}
+
+fn plan_secret(preview: &mut Preview, planned: &v1::SecretName) -> Result<(), Failure> {
+    require_level(&preview.state, SECRETS_LEVEL, "keep secrets and configs")?;
+    let mut put = v1::PutSecret {
+        secret: Some(v1::Secret { id: random_id()?, kind: planned.kind, name: planned.name.clone(), ..Default::default() }),
+        data: Some(v1::SecretData { data: Bytes::from_static(b"planned"), ..Default::default() }),
+        ..Default::default()
+    };
+    if let Some((id, stored)) = preview.state.secret_by_name(known_kind(planned.kind)?, &planned.name) {
+        put.secret = Some(stored.clone());
+        put.skipped_services = preview.state.services_of_secret(id).map(|(_, service)| service.id.clone()).collect();
+    }
+    preview.apply(Op::PutSecret(put))
+}
+
+fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) -> v1::ValidatedService {
+    let current = state.service_by_name(&asked.name).and_then(|id| state.service(id));
+    let mut validated = v1::ValidatedService { current: current.map(|service| views::view(state, service)), ..Default::default() };
+    match store(preview, asked) {
+        Ok(mut spec) => {
+            validated.changed = current.and_then(|service| service.spec.as_ref()) != Some(&spec);
+            forget_planned_ids(state, &preview.state, &mut spec);
+            validated.network_names = views::network_names(state, [&spec]);
+            validated.spec = Some(spec);
+        }
+        Err(failure) => {
+            validated.failure = Some(v1::FailureDetail::decode(rcon_rpc::failure_to_status(failure).details()).unwrap_or_default())
+        }
+    }
+    validated
+}
+
+/// Creates or updates the service in the preview, and returns its normalised specification.
+fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
+    let spec = normalise(&preview.state, asked)?;
+    let op = match preview.state.service_by_name(&spec.name).and_then(|id| preview.state.service(id)) {
+        Some(service) => Op::UpdateService(v1::UpdateService {
+            service_id: service.id.clone(),
+            spec_version: service.spec_version,
+            change: v1::ServiceChange::Update.into(),
+            spec: Some(spec.clone()),
+            status: None,
+        }),
+        None => Op::CreateService(v1::Service { id: random_id()?, spec: Some(spec.clone()), ..Default::default() }),
+    };
+    preview.apply(op).map(|()| spec)
+}
+
+/// The ids of planned objects exist only in the preview.
+fn forget_planned_ids(state: &State, preview: &State, spec: &mut v1::ServiceSpec) {
+    let Some(task) = &mut spec.task else { return };
+    for used in task.secrets.iter_mut().filter(|used| used.id().is_none_or(|id| state.secret(id).is_none())) {
+        used.secret_id.clear();
+    }
+    for attachment in task.container.iter_mut().flat_map(|container| &mut container.networks) {
+        let planned = attachment.network.parse::<NetworkId>().ok().filter(|id| state.network(*id).is_none());
+        if let Some(planned) = planned.and_then(|id| preview.network(id)?.spec.as_ref()) {
+            attachment.network.clone_from(&planned.name);
+        }
+    }
+}
+
+fn random_id() -> Result<Bytes, Failure> {
+    random::id().map(|id: ServiceId| convert::id_bytes(id)).map_err(RandomError::failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{Fixture, service_spec};
+
+    fn outcomes(fixture: &Fixture, request: v1::ValidateServicesRequest) -> Vec<Result<bool, String>> {
+        let outcome = |service: v1::ValidatedService| service.failure.map_or(Ok(service.changed), |failure| Err(failure.message));
+        validate(&fixture.state, request).unwrap().services.into_iter().map(outcome).collect()
+    }
+
+    #[test]
+    fn planned_networks_and_secrets_count_as_present_and_keep_their_names() {
+        let fixture = Fixture::new();
+        let mut spec = service_spec("web", &[], None);
+        let task = spec.task.as_mut().unwrap();
+        task.container.as_mut().unwrap().networks = vec![v1::NetworkAttachment { network: "back".to_owned(), ..Default::default() }];
+        task.secrets = vec![v1::SecretReference { name: "key".to_owned(), ..Default::default() }];
+        let mut request = v1::ValidateServicesRequest { specs: vec![spec], planned_networks: vec!["back".into()], ..Default::default() };
+        assert_eq!(outcomes(&fixture, request.clone()), [Err("--secret: there is no secret `key`".to_owned())]);
+
+        request.planned_secrets = vec![v1::SecretName { name: "key".to_owned(), ..Default::default() }];
+        let task = validate(&fixture.state, request).unwrap().services.remove(0).spec.unwrap().task.unwrap();
+        let normal =
+            v1::SecretReference { name: "key".into(), target: "key".into(), data_version: 1, mode: Some(0o444), ..Default::default() };
+        assert_eq!((task.container.unwrap().networks[0].network.as_str(), task.secrets), ("back", vec![normal]));
+    }
+
+    #[test]
+    fn ports_are_checked_against_stored_services_and_earlier_specifications() {
+        let mut fixture = Fixture::new();
+        fixture.create_service(normalise(&fixture.state, service_spec("old", &[], Some(80))).unwrap());
+        let taken = |by: &str| Err(format!("--publish: port 80/tcp is in use by service `{by}`"));
+        let request = |names: [&str; 2]| v1::ValidateServicesRequest {
+            specs: names.map(|name| service_spec(name, &[], Some(80))).into(),
+            ..Default::default()
+        };
+        assert_eq!(outcomes(&fixture, request(["old", "new"])), [Ok(false), taken("old")]);
+        let pruning = v1::ValidateServicesRequest { planned_removals: vec!["old".to_owned()], ..request(["new", "newer"]) };
+        assert_eq!(outcomes(&fixture, pruning), [Ok(true), taken("new")]);
+    }
+}

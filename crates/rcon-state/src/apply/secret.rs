@@ -1,0 +1,136 @@
+//! Operations on secrets and configs. A refusal stays in snapshots for a while, so none quotes data.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    convert,
+    secrets::{self, SecretId},
+    v1::{self, ServiceChange},
+};
+use rcon_types::ServiceId;
+
+use super::{Halt, Transition};
+use crate::{
+    Audience, ObjectKey,
+    error::Refusal,
+    limits::{MAX_SECRET_BYTES, MAX_SECRETS},
+    secrets::references,
+    validate,
+    workloads::service_name,
+};
+
+/// How many services a refusal to remove a secret names.
+const NAMED_SERVICES: usize = 8;
+
+impl Transition {
+    pub(super) fn put_secret(&mut self, put: &v1::PutSecret) -> Result<(), Halt> {
+        self.cluster()?;
+        let asked = put.secret.as_ref().ok_or_else(|| Refusal::invalid("field `secret` is missing"))?;
+        let id: SecretId = convert::id("secret.id", &asked.id)?;
+        let (kind, name) = (v1::SecretKind::try_from(asked.kind).map_err(|_| Refusal::invalid("field `kind` is unknown"))?, &asked.name);
+        secrets::check_name(kind, name).map_err(Refusal::invalid)?;
+        validate::labels("labels", &asked.labels)?;
+        let old = self.state.secret(id);
+        let named = self.state.secret_by_name(kind, name).map(|(named, _)| named);
+        if old.map_or(0, |old| old.version) != asked.version || named != old.map(|_| id) {
+            return Err(changed_in_between(asked).into());
+        }
+        let secret = v1::Secret {
+            version: self.index,
+            created_ms: old.map_or(self.time_ms, |old| old.created_ms),
+            updated_ms: self.time_ms,
+            data_version: old.map_or(0, |old| old.data_version) + u64::from(put.data.is_some()),
+            ..asked.clone()
+        };
+        if secret.data_version == 0 {
+            return Err(Refusal::invalid(format!("a new {} needs data", kind.noun())).into());
+        }
+        self.write_secret(id, Some(secret.clone()));
+        let Some(data) = &put.data else { return Ok(()) };
+        secrets::check_size(kind, data.data.len()).map_err(Refusal::invalid)?;
+        validate::text("template_driver", &data.template_driver)?;
+        let data = v1::SecretData { secret_id: secret.id.clone(), data_version: secret.data_version, ..data.clone() };
+        self.state.workloads.secrets.write_version(id, secret.data_version, Some(data));
+        self.update_users(id, &secret, put)?;
+        self.collect_versions(id);
+        Ok(self.check_capacity()?)
+    }
+
+    pub(super) fn remove_secret(&mut self, id: &[u8]) -> Result<(), Halt> {
+        let id: SecretId = convert::id("secret_id", id)?;
+        let secret = self.state.secret(id).ok_or_else(|| Refusal::not_found(format!("there is no secret or config {id}")))?;
+        let mut users: Vec<String> = self.state.services_of_secret(id).map(|(_, user)| format!("`{}`", service_name(user))).collect();
+        if !users.is_empty() {
+            users.sort();
+            let unnamed = users.len().saturating_sub(NAMED_SERVICES);
+            users.truncate(NAMED_SERVICES);
+            let (noun, more) = (secret.kind().noun(), if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() });
+            let refusal = Refusal::in_use(format!("{noun} `{}` is in use by service {}{more}", secret.name, users.join(", ")));
+            return Err(refusal.hint(format!("remove the service first, or run `rconctl service update --{noun}-rm`")).into());
+        }
+        self.write_secret(id, None);
+        self.collect_versions(id);
+        Ok(())
+    }
+
+    /// Refuses a specification that refers to a version which is not stored.
+    pub(super) fn check_secrets(&self, spec: &v1::ServiceSpec) -> Result<(), Refusal> {
+        let is_stored = |used: &&v1::SecretReference| used.id().is_some_and(|id| self.state.secret_data(id, used.data_version).is_some());
+        let Some(missing) = spec.secrets().iter().find(|used| !is_stored(used)) else { return Ok(()) };
+        let noun = missing.kind().noun();
+        let refusal = Refusal::not_found(format!("version {} of {noun} `{}` was removed", missing.data_version, missing.name));
+        Err(refusal.hint(format!("create the {noun} again, and add it with `rconctl service update --{noun}-add`")))
+    }
+
+    /// Removes the versions of a secret that are neither current nor in a service's current or previous specification.
+    ///
+    /// Tasks do not count: a node fetches a version before its task starts, and tasks of other specifications are not started.
+    pub(super) fn collect_versions(&mut self, id: SecretId) {
+        let mut kept = BTreeSet::new();
+        if let Some(secret) = self.state.secret(id) {
+            let used = self.state.holders_of_secret(id).flat_map(|(_, service)| references(service));
+            kept.extend(used.filter(|used| used.id() == Some(id)).map(|used| used.data_version).chain([secret.data_version]));
+        }
+        for version in self.state.secret_versions(id).filter(|version| !kept.contains(version)).collect::<Vec<_>>() {
+            self.state.workloads.secrets.write_version(id, version, None);
+        }
+    }
+
+    /// Updates the services that use a secret to its current version.
+    fn update_users(&mut self, id: SecretId, secret: &v1::Secret, put: &v1::PutSecret) -> Result<(), Halt> {
+        let users: Vec<ServiceId> = self.state.services_of_secret(id).map(|(user, _)| user).collect();
+        for user in users {
+            let Some(service) = self.state.service(user).filter(|service| !put.skipped_services.contains(&service.id)) else { continue };
+            let listed = put.updated_services.iter().find(|set| set.service_id == service.id && set.spec_version == service.spec_version);
+            let update = v1::UpdateService {
+                service_id: service.id.clone(),
+                spec_version: service.spec_version,
+                change: ServiceChange::Update.into(),
+                spec: service.spec.as_ref().map(|spec| spec.with_secret_version(id, secret.data_version)),
+                status: listed.ok_or_else(|| changed_in_between(secret))?.status.clone(),
+            };
+            self.update_service(&update)?;
+        }
+        Ok(())
+    }
+
+    fn check_capacity(&self) -> Result<(), Refusal> {
+        let secrets = &self.state.workloads.secrets;
+        if secrets.count() <= MAX_SECRETS && secrets.index.bytes <= MAX_SECRET_BYTES {
+            return Ok(());
+        }
+        let message = format!("a cluster keeps at most {MAX_SECRETS} secrets and configs, with {} MiB in all", MAX_SECRET_BYTES >> 20);
+        Err(Refusal::exhausted(message).hint("remove unused ones with `rconctl secret rm` and `rconctl config rm`"))
+    }
+
+    /// No node is told: it fetches what its tasks refer to.
+    fn write_secret(&mut self, id: SecretId, secret: Option<v1::Secret>) {
+        self.state.workloads.secrets.write(id, secret);
+        self.dirty.address(ObjectKey::Secret(id), Audience::Nobody);
+    }
+}
+
+fn changed_in_between(secret: &v1::Secret) -> Refusal {
+    let message = format!("{} `{}` or a service that uses it was changed in between", secret.kind().noun(), secret.name);
+    Refusal::conflict(message).hint("read it again and retry")
+}
