@@ -1,13 +1,20 @@
-//! The ports and mounts of services, as users type them.
+//! The ports, mounts and secrets of services, as users type them.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_compat::service::{mounts, ports};
+use rcon_compat::{
+    secret::reference,
+    service::{mounts, ports},
+};
+use rcon_proto::v1::SecretKind;
 
 fuzz_target!(|text: &str| {
     if let Ok(parsed) = ports::parse(text) {
         assert!(parsed.iter().all(|port| port.target <= 65535 && port.published <= 65535));
         assert!(!ports::text(&parsed).is_empty());
+    }
+    if let Ok(used) = reference::parse(SecretKind::Secret, text) {
+        assert!(used.path().starts_with('/') && used.mode() <= 0o777);
     }
     if let Ok(mount) = mounts::parse(text) {
         assert!(mount.target.starts_with('/'));

@@ -53,7 +53,7 @@ use crate::{
         volumes::ClusterVolumes,
     },
     session::{ledger::Ledger, reports::Statuses},
-    tasks::{Runner, StartMarkers},
+    tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
 
 /// What an agent is made of.
@@ -147,7 +147,8 @@ impl Agent {
         wiring.membership.resume().await;
         // Not earlier: what it starts may be on networks of the cluster.
         tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
-        let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), markers, statuses);
+        let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
+        let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
         tasks.push(until(&stop, runner.run()));
         let routes = wiring.local_routes(&operations);
         Ok(Self { membership: wiring.membership, ledger: wiring.ledger, operations, routes, stop, tasks })

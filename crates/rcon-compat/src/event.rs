@@ -7,7 +7,8 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{filters::Filters, text::map_json};
 
-const KEYS: &[&str] = &["type", "event", "container", "image", "label", "network", "volume", "scope", "service", "node"];
+const KEYS: &[&str] =
+    &["type", "event", "container", "image", "label", "network", "volume", "scope", "service", "node", "secret", "config"];
 
 /// Which events are wanted: for each key, one of its values must fit.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ fn fits(event: &v1::HostEvent, key: &str, value: &str) -> bool {
 /// `swarm` for what managers report of the cluster's objects, else `local`.
 fn scope(event: &v1::HostEvent) -> &'static str {
     match (event.kind.as_str(), event.action.as_str()) {
-        ("service" | "node", _) => "swarm",
+        ("service" | "node" | "secret" | "config", _) => "swarm",
         ("network", "create" | "remove") if event.attributes.get("type").is_some_and(|driver| driver == "overlay") => "swarm",
         _ => "local",
     }

@@ -14,6 +14,7 @@ pub mod network;
 pub mod node;
 pub mod prune;
 pub mod schema;
+pub mod secret;
 pub mod service;
 pub mod task_template;
 pub mod template;

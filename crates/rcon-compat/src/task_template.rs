@@ -59,7 +59,7 @@ impl TaskContext {
         }
     }
 
-    fn to_value(&self) -> Value {
+    pub(crate) fn to_value(&self) -> Value {
         let platform = json!({ "OS": "linux", "Architecture": self.node_architecture });
         json!({
             "Service": { "ID": self.service_id, "Name": self.service_name, "Labels": self.service_labels },

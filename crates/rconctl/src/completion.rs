@@ -18,7 +18,7 @@ use crate::{
     grammar, listing,
     output::print,
     report::{Outcome, Report, invalid, local},
-    verb::{kind::Kind, service},
+    verb::{kind::Kind, secret, service},
 };
 
 /// Who presses the tabulator waits no longer for names.
@@ -68,6 +68,9 @@ fn kinds_of(argument: &str) -> &'static [Kind] {
         "network" | "networks" | "network_add" | "network_rm" => &[Kind::Network],
         "node" | "nodes" => &[Kind::Node],
         "service" | "services" => &[Kind::Service],
+        "secret" | "secrets" => &[Kind::Secret, Kind::Config],
+        "secret_add" | "secret_rm" => &[Kind::Secret],
+        "config_add" | "config_rm" => &[Kind::Config],
         "names" => Kind::value_variants(),
         _ => &[],
     }
@@ -117,6 +120,10 @@ async fn names_of(kind: Kind, agent: &Agent) -> Result<Vec<String>, Report> {
         Kind::Service => {
             let listed = service::client::list(agent, Vec::new()).await?;
             listed.into_iter().filter_map(|view| Some(view.service?.spec?.name)).collect()
+        }
+        Kind::Secret | Kind::Config => {
+            let kind = if kind == Kind::Secret { v1::SecretKind::Secret } else { v1::SecretKind::Config };
+            secret::client::list(agent, kind, Vec::new()).await?.into_iter().filter_map(|view| Some(view.secret?.name)).collect()
         }
         Kind::Task => Vec::new(),
     })

@@ -60,6 +60,12 @@ enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(Box<verb::service::Service>),
+    /// Manage secrets
+    #[command(subcommand)]
+    Secret(Box<verb::secret::Secret>),
+    /// Manage configs
+    #[command(subcommand)]
+    Config(Box<verb::secret::Secret>),
     /// Manage networks
     #[command(subcommand)]
     Network(verb::network::Network),
@@ -147,6 +153,8 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Swarm(verb) => verb.run(&agent).await,
         Command::Node(verb) => verb.run(&agent).await,
         Command::Service(verb) => Box::pin(verb.run(&agent)).await,
+        Command::Secret(verb) => verb.run(rcon_proto::v1::SecretKind::Secret, &agent).await,
+        Command::Config(verb) => verb.run(rcon_proto::v1::SecretKind::Config, &agent).await,
         Command::Network(verb) => verb.run(&agent).await,
         Command::Volume(verb) => verb.run(&agent).await,
         Command::Image(verb) => verb.run(&agent).await,

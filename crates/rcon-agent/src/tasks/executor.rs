@@ -11,8 +11,16 @@ use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tracing::warn;
 
-use super::markers::StartMarkers;
+use super::{markers::StartMarkers, secret_files::SecretFiles};
 use crate::{cluster::membership::Membership, limits, operations::Operations, session::ledger::Ledger};
+
+/// What the node keeps of tasks beside their containers.
+pub struct TaskFiles {
+    /// Which tasks were started.
+    pub markers: StartMarkers,
+    /// Their secrets and configs.
+    pub secrets: SecretFiles,
+}
 
 /// Fetches images, and creates, starts and removes containers.
 pub struct Executor {
@@ -22,7 +30,10 @@ pub struct Executor {
     pub ledger: Arc<Ledger>,
     /// Which tasks were started.
     pub markers: StartMarkers,
-    membership: Arc<Membership>,
+    /// The secrets and configs of tasks.
+    pub secret_files: SecretFiles,
+    /// The way to the managers.
+    pub membership: Arc<Membership>,
     container_permits: Semaphore,
     pull_permits: Semaphore,
     /// One lock for each image that is being fetched, so that its replicas take one permit between them.
@@ -31,9 +42,10 @@ pub struct Executor {
 
 impl Executor {
     /// An executor with nothing in flight.
-    pub fn new(operations: Operations, membership: Arc<Membership>, ledger: Arc<Ledger>, markers: StartMarkers) -> Self {
+    pub fn new(operations: Operations, membership: Arc<Membership>, ledger: Arc<Ledger>, files: TaskFiles) -> Self {
+        let TaskFiles { markers, secrets: secret_files } = files;
         let (container_permits, pull_permits) = (Semaphore::new(limits::TASK_OPERATIONS), Semaphore::new(limits::TASK_PULLS));
-        Self { operations, ledger, markers, membership, container_permits, pull_permits, image_locks: Mutex::default() }
+        Self { operations, ledger, markers, secret_files, membership, container_permits, pull_permits, image_locks: Mutex::default() }
     }
 
     /// Fetches the image unless this host has it, and returns the reference to create the container from. May be cancelled.
@@ -66,11 +78,12 @@ impl Executor {
         self.operations.containers.start_task(task).await
     }
 
-    /// Removes the task's container. Its marker goes once the ledger's file cannot bring the task back.
+    /// Removes the task's container and secrets. Its marker goes once the ledger's file cannot bring the task back.
     pub async fn remove(&self, task: TaskId) -> Result<(), Failure> {
         let permit = self.container_permits.acquire().await;
         self.operations.containers.remove_task(task).await?;
         drop(permit);
+        self.with_secret_files(move |files| files.remove(task)).await?;
         self.ledger.wait_stored(|set| !has(set, task)).await;
         self.with_markers(move |markers| markers.remove(task)).await
     }

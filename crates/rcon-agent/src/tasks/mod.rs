@@ -12,10 +12,14 @@ mod markers;
 mod request;
 mod restart;
 mod runner;
+mod secret_files;
+mod secrets;
 mod sockets;
 mod status;
 mod step;
 mod worker;
 
+pub use executor::TaskFiles;
 pub use markers::StartMarkers;
 pub use runner::Runner;
+pub use secret_files::SecretFiles;

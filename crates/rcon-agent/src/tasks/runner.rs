@@ -15,8 +15,7 @@ use tokio::{
 use tracing::{Instrument, error, info_span};
 
 use super::{
-    executor::Executor,
-    markers::StartMarkers,
+    executor::{Executor, TaskFiles},
     step::{Assigned, Assignment},
     worker::Worker,
 };
@@ -44,10 +43,10 @@ impl Runner {
         operations: Operations,
         membership: Arc<Membership>,
         ledger: Arc<Ledger>,
-        markers: StartMarkers,
+        files: TaskFiles,
         statuses: watch::Sender<Statuses>,
     ) -> Self {
-        let executor = Arc::new(Executor::new(operations, membership, ledger, markers));
+        let executor = Arc::new(Executor::new(operations, membership, ledger, files));
         Self { executor, statuses, assignments: BTreeMap::new(), workers: JoinSet::new(), worker_tasks: HashMap::new() }
     }
 
@@ -56,7 +55,7 @@ impl Runner {
         let executor = self.executor.clone();
         let (mut validity, mut sets) = (executor.ledger.validity(), executor.ledger.watch());
         let mut changes = executor.operations.containers.task_changes();
-        let mut leftovers = [executor.operations.containers.tasks(), executor.markers.tasks()].concat();
+        let mut leftovers = [executor.operations.containers.tasks(), executor.markers.tasks(), executor.secret_files.tasks()].concat();
         loop {
             let is_valid = *validity.borrow_and_update();
             let set = sets.borrow_and_update().clone();

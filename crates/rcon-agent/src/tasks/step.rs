@@ -55,6 +55,8 @@ pub struct Observed {
     pub container: Option<TaskContainer>,
     /// Whether it was started.
     pub started: Started,
+    /// Whether its secrets and configs were withdrawn, since this process started.
+    pub secrets_withdrawn: bool,
     /// A final status that the container does not show: preparing or starting has failed, or the container was removed after its exit.
     pub outcome: Option<TaskStatus>,
     /// Its sockets, where [`Action::ReadSockets`] has read them.
@@ -74,7 +76,7 @@ pub enum Action {
     Wait,
     /// The same, for at most this long.
     WaitFor(Duration),
-    /// Fetch the image and create the container.
+    /// Fetch the image, create the container, and fetch its secrets and configs.
     Prepare,
     /// Start the container for the first time.
     Start,
@@ -89,6 +91,8 @@ pub enum Action {
     },
     /// Send the stop signal, and SIGKILL after the grace period.
     Stop,
+    /// Unmount the secrets and configs of a task that has ended.
+    WithdrawSecrets,
     /// Remove the container, and forget the task.
     Remove,
 }
@@ -109,6 +113,9 @@ pub fn step(assignment: &Assignment, observed: &Observed) -> Step {
         Assignment::Assigned(assigned) if !assigned.task.state().is_finished() => return unfinished(assigned, observed),
         // The managers have given it up: it was orphaned, or its end was logged after a restart in place.
         Assignment::Assigned(assigned) if assigned.confirmed && is_running => Action::Stop,
+        Assignment::Assigned(assigned) if !is_running && !observed.secrets_withdrawn && !assigned.template.secrets().is_empty() => {
+            Action::WithdrawSecrets
+        }
         Assignment::Assigned(_) | Assignment::Unknown => Action::Wait,
         Assignment::Removed if is_running => Action::Stop,
         Assignment::Removed => Action::Remove,

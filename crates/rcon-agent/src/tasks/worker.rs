@@ -16,7 +16,7 @@ use super::{
     request::container_request,
     sockets::Sockets,
     status,
-    step::{Action, Assignment, Observed, Step, step},
+    step::{Action, Assigned, Assignment, Observed, Step, step},
 };
 use crate::{limits, operations::TaskRun, session::reports::Statuses};
 
@@ -40,6 +40,7 @@ impl Worker {
         let observed = Observed {
             container: None,
             started,
+            secrets_withdrawn: false,
             outcome: None,
             sockets: None,
             since_start: Duration::ZERO,
@@ -101,7 +102,8 @@ impl Worker {
             Action::Wait => self.changed().await,
             Action::WaitFor(limit) => timeout(limit, self.changed()).await.unwrap_or(()),
             Action::Prepare => {
-                self.observed.outcome = self.prepare().await.err().map(|failure| status::of_failure(TaskState::Rejected, &failure));
+                self.observed.outcome =
+                    Box::pin(self.prepare()).await.err().map(|failure| status::of_failure(TaskState::Rejected, &failure));
             }
             Action::Start => {
                 self.observed.outcome = self.start().await.err().map(|failure| status::of_failure(TaskState::Failed, &failure));
@@ -109,7 +111,9 @@ impl Worker {
             Action::Restart => {
                 info!("no manager has logged the task's end; restarting it in place");
                 (self.exit_noticed, self.observed.outcome) = (None, None);
-                self.executor.start(self.id).await?;
+                if self.deliver_secrets().await? {
+                    self.executor.start(self.id).await?;
+                }
             }
             Action::ReadSockets { pid, pause } => {
                 if self.observed.sockets.is_some() {
@@ -118,6 +122,11 @@ impl Worker {
                 self.observed.sockets = Some(tokio::task::spawn_blocking(move || Sockets::of_process(pid)).await.unwrap_or_default());
             }
             Action::Stop => self.executor.operations.containers.stop_task(self.id).await?,
+            Action::WithdrawSecrets => {
+                let count = self.assigned().map_or(0, |assigned| assigned.template.secrets().len());
+                self.executor.withdraw_secrets(self.id, count).await?;
+                self.observed.secrets_withdrawn = true;
+            }
             Action::Remove => self.executor.remove(self.id).await?,
         }
         Ok(())
@@ -130,8 +139,15 @@ impl Worker {
         }
     }
 
+    fn assigned(&self) -> Option<Assigned> {
+        match &*self.assignment.borrow() {
+            Assignment::Assigned(assigned) => Some(assigned.clone()),
+            Assignment::Unknown | Assignment::Removed => None,
+        }
+    }
+
     async fn prepare(&mut self) -> Result<(), Failure> {
-        let Assignment::Assigned(assigned) = self.assignment.borrow().clone() else { return Ok(()) };
+        let Some(assigned) = self.assigned() else { return Ok(()) };
         let node = self.executor.ledger.current().node.clone().unwrap_or_default();
         let mut request = container_request(&assigned.template, &assigned.task, &node)?;
         let mut assignment = self.assignment.clone();
@@ -139,10 +155,31 @@ impl Worker {
             image = self.executor.fetch_image(self.id, &request.image, &request.platform) => image?,
             _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
         };
-        self.executor.create(self.id, request).await
+        request.mounts.extend(self.executor.secret_mounts(self.id, assigned.template.secrets()).await?);
+        self.executor.create(self.id, request).await?;
+        self.deliver_secrets().await.map(drop)
+    }
+
+    /// Whether the task has its secrets and configs now; false if it stopped being wanted first. Each start calls this, because the tmpfs
+    /// of a prepared task does not survive a reboot.
+    async fn deliver_secrets(&self) -> Result<bool, Failure> {
+        let Some(assigned) = self.assigned() else { return Ok(false) };
+        let references = assigned.template.secrets();
+        if references.is_empty() || self.executor.secret_files.is_complete(self.id) {
+            return Ok(true);
+        }
+        let mut assignment = self.assignment.clone();
+        let contents = tokio::select! {
+            contents = Box::pin(self.executor.fetch_secrets(self.id, &assigned)) => contents?,
+            _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(false),
+        };
+        self.executor.write_secrets(self.id, references, contents).await.map(|()| true)
     }
 
     async fn start(&mut self) -> Result<(), Failure> {
+        if !self.deliver_secrets().await? {
+            return Ok(());
+        }
         self.executor.record_start(self.id).await?;
         self.observed.started = Started::ThisBoot;
         if !is_wanted(&self.assignment.borrow()) {

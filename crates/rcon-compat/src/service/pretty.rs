@@ -156,6 +156,15 @@ impl Page {
                 page.line("  Type:\t\t", &mount["Type"]);
             }
         });
+        for (heading, key, name) in [("Configs:", "Configs", "ConfigName"), ("Secrets:", "Secrets", "SecretName")] {
+            self.section(heading, |page| {
+                for file in items(&container[key]) {
+                    page.line(" Target:\t", &file["File"]["Name"]);
+                    page.line("  Source:\t", &file[name]);
+                    page.line("  Version:\t", &file["DataVersion"]);
+                }
+            });
+        }
     }
 
     fn resources(&mut self, resources: &Value) {

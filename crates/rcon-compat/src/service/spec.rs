@@ -10,7 +10,7 @@ use rcon_proto::{
 use serde_json::{Value, json};
 
 use super::{container_spec, words};
-use crate::{container::host_config::log_config, text::ip_text};
+use crate::{container::host_config::log_config, secret::reference, text::ip_text};
 
 /// The `Spec` of `service inspect`.
 #[must_use]
@@ -51,8 +51,11 @@ pub fn task_spec(task: &v1::TaskSpec) -> Value {
     let limits = container.resources.clone().unwrap_or_default();
     let restart = task.restart.unwrap_or_default();
     let network = |network: &v1::NetworkAttachment| json!({"Target": network.network, "Aliases": network.aliases});
+    let mut container_spec = container_spec::object(&container, &task.entrypoint_args);
+    container_spec["Secrets"] = reference::objects(v1::SecretKind::Secret, &task.secrets);
+    container_spec["Configs"] = reference::objects(v1::SecretKind::Config, &task.secrets);
     let mut object = json!({
-        "ContainerSpec": container_spec::object(&container, &task.entrypoint_args),
+        "ContainerSpec": container_spec,
         "Resources": {
             "Limits": {"NanoCPUs": limits.nano_cpus(), "MemoryBytes": limits.memory_bytes().max(0), "Pids": limits.pids().max(0)},
             "Reservations": resources(&task.reservations.clone().unwrap_or_default()),

@@ -95,7 +95,7 @@ impl Walk<'_> {
                 match self.style {
                     _ if !pipeline.variables.is_empty() => self.set(pipeline, value),
                     Style::Terminal => self.out.push_str(&escape_controls_multiline(&value.text())),
-                    Style::Exact | Style::Headings(_) => self.out.push_str(&value.text()),
+                    Style::Exact | Style::Headings(_) | Style::File(_) => self.out.push_str(&value.text()),
                 }
             }
             Node::Choice { condition, sets_dot, then, otherwise } => {
@@ -195,6 +195,11 @@ impl Walk<'_> {
         match (name, self.style, arguments.as_slice()) {
             ("and" | "or", _, [.., last]) => Ok(last.clone()),
             (_, Style::Headings(_), [first, ..]) if functions::KEEP_HEADINGS.contains(&name) => Ok(first.clone()),
+            ("secret" | "config" | "env", Style::File(read), [key]) => {
+                let text = read(name, &key.text())?;
+                Ok(self.budget.spend(text.len()).map(|()| Data::plain(text))?)
+            }
+            ("secret" | "config" | "env", ..) => Err(format!("`{name}` takes one argument, and works only in a secret or config").into()),
             _ => Ok(functions::call(name, &arguments, &self.budget)?),
         }
     }

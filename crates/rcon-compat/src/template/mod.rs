@@ -48,6 +48,8 @@ pub enum Style<'a> {
     Terminal,
     /// The first line of a table: each field is its heading, which this function gives.
     Headings(&'a dyn Fn(&str) -> String),
+    /// For a secret or config: as `Exact`, and this function answers `secret`, `config` and `env`, given that name and its argument.
+    File(&'a dyn Fn(&str, &str) -> Result<String, String>),
 }
 
 impl Template {
@@ -66,6 +68,11 @@ impl Template {
     /// As [`Template::parse`].
     pub fn parse_verbatim(text: &str) -> Result<Self, Failure> {
         Ok(Self { tree: tree(text, false)?, budget_bytes: VERBATIM_BUDGET_BYTES })
+    }
+
+    /// As [`Template::parse_verbatim`], for a whole file: the error does not repeat the text.
+    pub(crate) fn parse_unquoted(text: &str) -> Result<Self, String> {
+        Ok(Self { tree: lex::pieces(text, false).and_then(parse::tree)?, budget_bytes: VERBATIM_BUDGET_BYTES })
     }
 
     /// What it makes of `value`.

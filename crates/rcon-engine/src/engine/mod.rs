@@ -212,6 +212,14 @@ impl Engine {
         Ok(self.inner.remap(&record).map(|remap| remap.namespace))
     }
 
+    /// The ids that a container's users have on the host; none without a user namespace.
+    ///
+    /// # Errors
+    /// When it is gone.
+    pub fn id_map(&self, id: ContainerId) -> Result<Option<rcon_types::IdMap>, EngineError> {
+        Ok(self.inner.users(&self.inner.container(id)?.record()))
+    }
+
     /// Whether two containers have the same users on the host; only then may one use the other's network.
     ///
     /// # Errors

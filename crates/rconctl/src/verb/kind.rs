@@ -1,10 +1,11 @@
 //! The kinds of things that have names.
 
 use clap::ValueEnum;
+use rcon_proto::v1::SecretKind;
 use rcon_types::{Failure, FailureKind};
 use serde_json::Value;
 
-use super::{container, image, network, node, service, volume};
+use super::{container, image, network, node, secret, service, volume};
 use crate::{connect::Agent, report::Report};
 
 /// A kind of things that have names, in the order in which a bare name is looked up.
@@ -24,6 +25,10 @@ pub enum Kind {
     Service,
     /// A task of a service
     Task,
+    /// A secret of the cluster
+    Secret,
+    /// A config of the cluster
+    Config,
 }
 
 impl Kind {
@@ -37,6 +42,8 @@ impl Kind {
             Self::Node => node::inspect::object(name, agent).await,
             Self::Service => service::inspect::object(name, agent).await,
             Self::Task => service::inspect::task_object(name, agent).await,
+            Self::Secret => secret::inspect::object(SecretKind::Secret, name, agent).await,
+            Self::Config => secret::inspect::object(SecretKind::Config, name, agent).await,
         }
     }
 
@@ -45,7 +52,9 @@ impl Kind {
         for kind in Self::value_variants() {
             match kind.object(name.clone(), agent).await {
                 // Only managers know nodes, services and tasks; a host without a cluster has none.
-                Err(report) if report.kind() == FailureKind::NotFound || matches!(kind, Self::Node | Self::Service | Self::Task) => {}
+                Err(report)
+                    if report.kind() == FailureKind::NotFound
+                        || matches!(kind, Self::Node | Self::Service | Self::Task | Self::Secret | Self::Config) => {}
                 found => return found,
             }
         }

@@ -9,6 +9,7 @@ pub mod kind;
 pub mod login;
 pub mod network;
 pub mod node;
+pub mod secret;
 pub mod service;
 pub mod swarm;
 pub mod system;

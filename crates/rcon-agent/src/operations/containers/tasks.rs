@@ -4,7 +4,7 @@ use futures::{StreamExt, stream::BoxStream};
 use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, StopRequest};
 use rcon_netplan::PublishedPort;
 use rcon_proto::v1;
-use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
+use rcon_types::{ContainerId, Failure, FailureKind, IdMap, TaskId};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::Containers;
@@ -93,6 +93,11 @@ impl Containers {
         };
         let health = record.health_check.map(|_| record.health);
         Some(TaskContainer { run, starts: record.run, health, ports: self.networking.ports(record.id) })
+    }
+
+    /// The ids that the users of a task's container have on the host; none without a user namespace.
+    pub(crate) fn task_id_map(&self, task: TaskId) -> Result<Option<IdMap>, Failure> {
+        Ok(self.engine.id_map(ContainerId::of_task(task))?)
     }
 
     /// The tasks that have a container on this host.

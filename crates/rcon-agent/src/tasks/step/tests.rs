@@ -23,6 +23,7 @@ impl Case {
         let observed = Observed {
             container,
             started,
+            secrets_withdrawn: false,
             outcome: None,
             sockets: None,
             since_start: Duration::ZERO,
@@ -181,4 +182,19 @@ fn an_unconfirmed_ledger_starts_stops_and_removes_nothing() {
 fn a_task_that_has_left_the_assignments_is_stopped_and_then_removed() {
     assert_eq!(step(&Assignment::Removed, &serving(Some(RUNNING)).observed).action, Action::Stop);
     assert_eq!(step(&Assignment::Removed, &serving(Some(exited(0, true))).observed).action, Action::Remove);
+}
+
+#[test]
+fn secrets_are_withdrawn_once_when_the_end_is_logged_and_nothing_runs() {
+    let task = Some(v1::TaskSpec { secrets: vec![v1::SecretReference::default()], ..Default::default() });
+    let template = Arc::new(v1::Template { task, ..Default::default() });
+    let action = |case: Case| {
+        let assigned = Assigned { task: Arc::new(case.task), template: template.clone(), confirmed: case.confirmed };
+        step(&Assignment::Assigned(assigned), &case.observed).action
+    };
+    let failed = |run| Case::new(TaskState::Failed, TaskState::Running, Some(run));
+    assert_eq!(action(failed(exited(1, false))), Action::WithdrawSecrets);
+    assert_eq!(action(failed(exited(1, false)).with(|case| case.observed.secrets_withdrawn = true)), Action::Wait);
+    assert_eq!(action(failed(RUNNING).with(|case| case.confirmed = false)), Action::Wait);
+    assert!(matches!(action(serving(Some(exited(1, false)))), Action::WaitFor(_)), "a restart in place needs them");
 }

@@ -34,6 +34,11 @@ pub async fn tasks(agent: &Agent, request: v1::ListTasksRequest) -> Result<Vec<v
     Ok(collect(agent.services().list_tasks(request)).await.map_err(explain)?.tasks)
 }
 
+/// Checks specifications without storing them. The answers are in their order.
+pub async fn validate(agent: &Agent, request: v1::ValidateServicesRequest) -> Result<Vec<v1::ValidatedService>, Report> {
+    Ok(Box::pin(collect(agent.services().validate(request))).await.map_err(explain)?.services)
+}
+
 /// Stores the specification that `edit` derives from a service. If the service has changed since `current`, reads it and edits again.
 pub async fn update(
     agent: &Agent,
@@ -45,8 +50,13 @@ pub async fn update(
     let mut attempts = 1;
     loop {
         let spec_version = current.service.as_ref().map_or(0, |service| service.spec_version);
-        let request =
-            v1::UpdateServiceRequest { service: service.clone(), spec_version, spec: Some(edit(&current)?), login: login.clone() };
+        let request = v1::UpdateServiceRequest {
+            service: service.clone(),
+            spec_version,
+            spec: Some(edit(&current)?),
+            login: login.clone(),
+            skip_unchanged: false,
+        };
         match call(agent.services().update(request)).await {
             Err(report) if report.kind() == FailureKind::Conflict && attempts < UPDATE_ATTEMPTS => attempts += 1,
             outcome => return outcome,

@@ -13,6 +13,7 @@ use crate::{
     connect::Agent,
     output::line,
     report::{Outcome, Report},
+    verb::secret,
 };
 
 /// Example: rconctl service create --name web --replicas 3 -p 8080:80 nginx
@@ -45,6 +46,7 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut spec = args.spec()?;
     client::require_support(agent).await?;
+    secret::client::require_support(agent, &spec).await?;
     args.resolution.resolve(agent, &args.image).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), login: args.resolution.login(&args.image).await? };
     let created = client::call(agent.services().create(request)).await?;

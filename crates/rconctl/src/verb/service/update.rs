@@ -14,6 +14,7 @@ use crate::{
     connect::Agent,
     output::line,
     report::{Outcome, Report, invalid},
+    verb::secret,
 };
 
 /// Example: rconctl service update --image nginx:1.27 --update-order start-first web
@@ -54,6 +55,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         return rollback::roll_back(agent, args.service, &args.wait).await;
     }
+    secret::client::require_support(agent, &edited).await?;
     let image = match &args.image {
         Some(image) => Some(args.resolution.resolve(agent, image).await?),
         None => None,

@@ -53,6 +53,18 @@ pub struct ListEdits {
     /// Remove the mount at a path
     #[arg(long, value_name = "TARGET")]
     mount_rm: Vec<PathBuf>,
+    /// Secret as a file in /run/secrets: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
+    #[arg(long, value_name = "SECRET", value_parser = values::secret)]
+    secret_add: Vec<v1::SecretReference>,
+    /// Remove all files of a secret
+    #[arg(long, value_name = "NAME")]
+    secret_rm: Vec<String>,
+    /// Config as a file in /: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
+    #[arg(long, value_name = "CONFIG", value_parser = values::config)]
+    config_add: Vec<v1::SecretReference>,
+    /// Remove all files of a config
+    #[arg(long, value_name = "NAME")]
+    config_rm: Vec<String>,
     /// Condition for nodes, e.g. node.labels.zone==east
     #[arg(long, value_name = "EXPRESSION", value_parser = values::constraint)]
     constraint_add: Vec<String>,
@@ -140,6 +152,8 @@ impl ListEdits {
             network: self.network_add.clone(),
             publish: self.publish_add.clone(),
             mount: self.mount_add.clone(),
+            secret: self.secret_add.clone(),
+            config: self.config_add.clone(),
             constraint: self.constraint_add.clone(),
             placement_pref: self.placement_pref_add.clone(),
             generic_resource: self.generic_resource_add.clone(),
@@ -164,6 +178,10 @@ impl ListEdits {
             endpoint.ports.retain(|port| !self.publish_rm.iter().flatten().any(|removed| removes_port(removed, port)));
         });
         let task = spec.task.get_or_insert_default();
+        task.secrets.retain(|used| {
+            let removed = if used.kind() == v1::SecretKind::Secret { &self.secret_rm } else { &self.config_rm };
+            !removed.iter().any(|name| *name == used.name || used.id().is_some_and(|id| id.to_string() == *name))
+        });
         edit(&mut task.reservations, |reservations| reservations.generic.retain(|kind, _| !has_key(&self.generic_resource_rm, kind)));
         edit(&mut task.placement, |placement| {
             placement.constraints.retain(|kept| !self.constraint_rm.iter().any(|removed| without_spaces(removed) == without_spaces(kept)));

@@ -44,6 +44,12 @@ pub struct Lists {
     /// type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
     #[arg(long, value_name = "FIELDS", value_parser = values::mount)]
     pub(super) mount: Vec<v1::Mount>,
+    /// Secret as a file in /run/secrets: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
+    #[arg(long, value_name = "SECRET", value_parser = values::secret)]
+    pub(super) secret: Vec<v1::SecretReference>,
+    /// Config as a file in /: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
+    #[arg(long, value_name = "CONFIG", value_parser = values::config)]
+    pub(super) config: Vec<v1::SecretReference>,
     /// Condition for nodes, e.g. node.labels.zone==east
     #[arg(long, value_name = "EXPRESSION", value_parser = values::constraint)]
     pub(super) constraint: Vec<String>,
@@ -97,6 +103,7 @@ impl Lists {
             upsert(&mut endpoint.ports, self.publish.concat(), key);
         });
         let task = spec.task.get_or_insert_default();
+        upsert(&mut task.secrets, [&self.secret[..], &self.config[..]].concat(), v1::SecretReference::path);
         edit(&mut task.reservations, |reservations| reservations.generic.extend(self.generic_resource.clone()));
         edit(&mut task.placement, |placement| {
             upsert(&mut placement.constraints, self.constraint.clone(), |constraint| without_spaces(constraint));
@@ -121,6 +128,10 @@ impl Lists {
         let mut seen = BTreeSet::new();
         if let Some(mount) = self.mount.iter().find(|mount| !seen.insert(&mount.target)) {
             return Err(invalid(format!("--mount: two mounts have the target `{}`", mount.target)));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(used) = self.secret.iter().chain(&self.config).find(|used| !seen.insert(used.path())) {
+            return Err(invalid(format!("--{}: two files have the target `{}`", used.kind().noun(), used.path())));
         }
         let mut seen = BTreeSet::new();
         let mut fixed = self.publish.iter().flatten().filter(|port| port.published != 0);

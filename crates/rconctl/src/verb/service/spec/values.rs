@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use rcon_compat::{
+    secret::reference,
     service::{mounts, ports, words},
     when,
 };
@@ -128,6 +129,16 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
         }
     }
     Ok(mount)
+}
+
+/// `--secret`
+pub fn secret(text: &str) -> Result<v1::SecretReference, String> {
+    reference::parse(v1::SecretKind::Secret, text).map_err(|failure| failure.message)
+}
+
+/// `--config`
+pub fn config(text: &str) -> Result<v1::SecretReference, String> {
+    reference::parse(v1::SecretKind::Config, text).map_err(|failure| failure.message)
 }
 
 fn choice<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
