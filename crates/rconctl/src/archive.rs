@@ -7,9 +7,10 @@ use std::{
     time::Duration,
 };
 
+use futures::{Stream, StreamExt as _};
 use indicatif::{ProgressBar, ProgressStyle};
 use rcon_proto::{Bytes, v1};
-use rcon_rpc::tonic::Streaming;
+use rcon_rpc::tonic::{Status, Streaming};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::mpsc,
@@ -82,7 +83,7 @@ pub async fn save(archive: Streaming<v1::TarPiece>, output: Option<PathBuf>) -> 
 }
 
 /// The same for those alone whom the mode lets read it.
-pub async fn save_for(archive: Streaming<v1::TarPiece>, output: Option<PathBuf>, mode: u32) -> Outcome {
+pub async fn save_for(archive: impl Stream<Item = Result<v1::TarPiece, Status>> + Unpin, output: Option<PathBuf>, mode: u32) -> Outcome {
     let Some(path) = output.filter(|path| path.as_os_str() != "-") else {
         if io::stdout().is_terminal() {
             return Err(invalid("an archive is not written to a terminal: use --output FILE, or redirect it"));
@@ -106,10 +107,13 @@ pub async fn save_for(archive: Streaming<v1::TarPiece>, output: Option<PathBuf>,
     written.map(|()| ExitCode::SUCCESS)
 }
 
-async fn copy(mut archive: Streaming<v1::TarPiece>, mut output: impl AsyncWrite + Unpin) -> Result<(), Report> {
+async fn copy(
+    mut archive: impl Stream<Item = Result<v1::TarPiece, Status>> + Unpin,
+    mut output: impl AsyncWrite + Unpin,
+) -> Result<(), Report> {
     let failed = |error: io::Error| local("could not write the archive", &error);
     let meter = meter(None);
-    while let Some(piece) = archive.message().await? {
+    while let Some(piece) = archive.next().await.transpose()? {
         output.write_all(&piece.data).await.map_err(failed)?;
         meter.inc(piece.data.len() as u64);
     }

@@ -3,25 +3,51 @@
 use std::path::PathBuf;
 
 use clap::Args as ClapArgs;
+use rcon_identity::lock;
 use rcon_proto::v1;
 
+use super::backup_key::{self, MAX_BACKUP_BYTES};
 use crate::{
     archive::save_for,
     connect::{Agent, answer},
-    report::Outcome,
+    output::warnings,
+    report::{Outcome, invalid},
 };
 
-/// Example: rconctl swarm backup --output cluster.backup
+/// Example: rconctl swarm backup --key-file backup.key --output cluster.backup
 ///
-/// The file has the cluster's keys in it: whoever has it can join nodes, and read what they say to each other. Keep it as you keep a password.
+/// The backup holds the cluster's keys, and all its secrets, configs and registry logins. Encrypt it, or keep it as you keep a password.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// File to write, which only you may read; standard output if none is given
     #[arg(short, long)]
     output: Option<PathBuf>,
+    /// Encrypt with the key in this file; a new key is written to it if it does not exist
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    save_for(answer(agent.swarm().backup(v1::SwarmBackupRequest {})).await?, args.output, 0o600).await
+    let mut pieces = answer(agent.swarm().backup(v1::SwarmBackupRequest {})).await?;
+    let mut backup = Vec::new();
+    while let Some(piece) = pieces.message().await? {
+        if backup.len() + piece.data.len() > MAX_BACKUP_BYTES {
+            return Err(invalid("the backup is larger than the 1 GiB that can be restored; remove unused services, secrets and configs"));
+        }
+        backup.extend_from_slice(&piece.data);
+    }
+    let is_protected = args.key_file.is_some() || lock::is_sealed(&backup);
+    if let Some(path) = &args.key_file {
+        backup = backup_key::encrypt(&backup_key::read_or_create(path)?, &backup)?;
+        let is_key_file = |output: &PathBuf| output.canonicalize().is_ok_and(|output| path.canonicalize().is_ok_and(|key| key == output));
+        if args.output.as_ref().is_some_and(is_key_file) {
+            return Err(invalid("--output is the key file: the backup would overwrite its own key"));
+        }
+    }
+    let saved = save_for(tokio_stream::once(Ok(v1::TarPiece { data: backup.into() })), args.output, 0o600).await?;
+    if !is_protected {
+        warnings(&["the backup holds the cluster's keys and all its secrets, unencrypted; --key-file FILE encrypts it".to_owned()]);
+    }
+    Ok(saved)
 }

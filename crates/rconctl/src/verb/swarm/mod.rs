@@ -1,6 +1,7 @@
 //! `rconctl swarm`: creating, joining and leaving a cluster.
 
 mod backup;
+mod backup_key;
 mod ca;
 mod init;
 mod join;
