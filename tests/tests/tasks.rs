@@ -1,6 +1,7 @@
 //! A node's side of tasks: their containers, their statuses, and what happens to them when the node or the managers are in trouble.
 
 mod life_cycle;
+mod lost_records;
 mod node;
 mod trouble;
 

@@ -19,6 +19,9 @@ use crate::{
     operations::{TaskContainer, TaskRun},
 };
 
+/// How often a container without a record is looked at.
+const UNRECORDED_POLL: Duration = Duration::from_secs(1);
+
 /// What the ledger says of a task.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Assignment {
@@ -91,6 +94,8 @@ pub enum Action {
     },
     /// Send the stop signal, and SIGKILL after the grace period.
     Stop,
+    /// The same for a container that runs without a record.
+    StopUnrecorded,
     /// Unmount the secrets and configs of a task that has ended.
     WithdrawSecrets,
     /// Remove the container, and forget the task.
@@ -108,6 +113,9 @@ pub struct Step {
 
 /// Decides what a task's status is and what to do for it.
 pub fn step(assignment: &Assignment, observed: &Observed) -> Step {
+    if matches!(observed.container, Some(TaskContainer { run: TaskRun::Unrecorded, .. })) {
+        return Step { status: None, action: unrecorded(assignment) };
+    }
     let is_running = matches!(observed.container, Some(TaskContainer { run: TaskRun::Running { .. }, .. }));
     let action = match assignment {
         Assignment::Assigned(assigned) if !assigned.task.state().is_finished() => return unfinished(assigned, observed),
@@ -121,6 +129,17 @@ pub fn step(assignment: &Assignment, observed: &Observed) -> Step {
         Assignment::Removed => Action::Remove,
     };
     Step { status: None, action }
+}
+
+/// A process without a record still uses the slot's volumes, so no end is reported before it has really ended. It keeps running if the
+/// managers know it as running; if they do not, nobody could tell them that it became healthy.
+fn unrecorded(assignment: &Assignment) -> Action {
+    let is_due = match assignment {
+        Assignment::Assigned(assigned) => assigned.is_released() || (assigned.confirmed && assigned.task.state() != TaskState::Running),
+        Assignment::Unknown => false,
+        Assignment::Removed => true,
+    };
+    if is_due { Action::StopUnrecorded } else { Action::WaitFor(UNRECORDED_POLL) }
 }
 
 fn unfinished(assigned: &Assigned, observed: &Observed) -> Step {

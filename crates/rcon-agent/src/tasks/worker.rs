@@ -122,6 +122,10 @@ impl Worker {
                 self.observed.sockets = Some(tokio::task::spawn_blocking(move || Sockets::of_process(pid)).await.unwrap_or_default());
             }
             Action::Stop => self.executor.operations.containers.stop_task(self.id).await?,
+            Action::StopUnrecorded => {
+                let spec = self.assigned().and_then(|assigned| assigned.template.task.as_ref()?.container.clone()).unwrap_or_default();
+                self.executor.operations.containers.stop_unrecorded_task(self.id, &spec).await?;
+            }
             Action::WithdrawSecrets => {
                 let count = self.assigned().map_or(0, |assigned| assigned.template.secrets().len());
                 self.executor.withdraw_secrets(self.id, count).await?;

@@ -1,18 +1,21 @@
 //! Acts on what has no record: finishes recorded removals, protects and reports the rest, and lets volumes be registered again.
 
-use std::{fs, sync::Arc};
+use std::{fs, sync::Arc, time::Duration};
 
+use rcon_oci::shim::Request;
 use rcon_types::{ContainerId, VolumeName};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     engine::{Engine, Inner, blocking, end::remove_all, now_ms},
     error::EngineError,
     event::VolumeEventKind,
+    limits::RECONNECT_INTERVAL,
     overlay::unmount_container,
     paths::{TRASH, containers, trash},
     record::ContainerRecord,
     set_aside::{SetAside, write_report},
-    shim::is_running,
+    shim::{ShimConnection, is_running},
     store::Change,
     summary::Summary,
     unrecorded::names,
@@ -30,6 +33,22 @@ impl Engine {
     #[must_use]
     pub fn is_running_without_record(&self, id: ContainerId) -> bool {
         self.inner.unrecorded.containers.contains_key(&id) && is_running(&self.inner.run_directory(id))
+    }
+
+    /// Signals a running container without a record, and kills what is left of it after `grace`. Its files stay set aside.
+    ///
+    /// # Errors
+    /// When it outlives SIGKILL.
+    pub async fn stop_without_record(&self, id: ContainerId, signal: i32, grace: Duration) -> Result<(), EngineError> {
+        if !self.is_running_without_record(id) {
+            return Ok(());
+        }
+        let (run, begun) = (self.inner.run_directory(id), Instant::now());
+        let is_signalled = ShimConnection::ask_once(&run, &Request::Kill { signal }).await.is_ok();
+        while is_signalled && is_running(&run) && begun.elapsed() < grace {
+            sleep(RECONNECT_INTERVAL).await;
+        }
+        self.inner.dismiss(id).await
     }
 }
 

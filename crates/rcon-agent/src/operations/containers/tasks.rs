@@ -1,7 +1,9 @@
 //! The containers of tasks: what the task runner does with them, and what users may not.
 
+use std::time::Duration;
+
 use futures::{StreamExt, stream::BoxStream};
-use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, StopRequest};
+use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, StopRequest, parse_signal};
 use rcon_netplan::PublishedPort;
 use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind, IdMap, TaskId};
@@ -18,6 +20,9 @@ use crate::{
 
 /// Docker's label with the name of a task's service.
 pub const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
+
+/// Defaults of `--stop-signal` and `--stop-grace-period`.
+const DEFAULT_STOP: (i32, u32) = (nix::sys::signal::Signal::SIGTERM as i32, 10);
 
 /// The state of a task's container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +56,8 @@ pub enum TaskRun {
         /// Whether it was ended on request.
         stopped: bool,
     },
+    /// The process runs, but the engine has lost its record, and tells of no change.
+    Unrecorded,
     /// The container is being removed.
     Removing,
 }
@@ -71,6 +78,15 @@ impl Containers {
         Ok(self.engine.stop(ContainerId::of_task(task), StopRequest::default()).await?)
     }
 
+    /// The same for a container without a record. The image's stop signal was in that, so only `spec` can name another than SIGTERM.
+    pub(crate) async fn stop_unrecorded_task(&self, task: TaskId, spec: &v1::CreateContainerRequest) -> Result<(), Failure> {
+        let signal = parse_signal(&spec.stop_signal).unwrap_or(DEFAULT_STOP.0);
+        let grace = Duration::from_secs(spec.stop_timeout_s.unwrap_or(DEFAULT_STOP.1).into());
+        self.engine.stop_without_record(ContainerId::of_task(task), signal, grace).await?;
+        self.starter.clear(ContainerId::of_task(task)).await;
+        Ok(())
+    }
+
     /// Removes the container of a task with its anonymous volumes.
     pub(crate) async fn remove_task(&self, task: TaskId) -> Result<(), Failure> {
         match self.engine.remove(ContainerId::of_task(task), false, true).await {
@@ -81,7 +97,11 @@ impl Containers {
 
     /// The container of a task, if there is one.
     pub(crate) fn task_container(&self, task: TaskId) -> Option<TaskContainer> {
-        let record = self.engine.inspect(ContainerId::of_task(task)).ok()?;
+        let id = ContainerId::of_task(task);
+        let Ok(record) = self.engine.inspect(id) else {
+            let unrecorded = TaskContainer { run: TaskRun::Unrecorded, starts: 1, health: None, ports: Vec::new() };
+            return self.engine.is_running_without_record(id).then_some(unrecorded);
+        };
         let run = match (record.state, record.pid, record.exit) {
             (ContainerState::Removing, ..) => TaskRun::Removing,
             (_, Some(pid), _) => TaskRun::Running { pid },

@@ -198,3 +198,14 @@ fn secrets_are_withdrawn_once_when_the_end_is_logged_and_nothing_runs() {
     assert_eq!(action(failed(RUNNING).with(|case| case.confirmed = false)), Action::Wait);
     assert!(matches!(action(serving(Some(exited(1, false)))), Action::WaitFor(_)), "a restart in place needs them");
 }
+
+#[test]
+fn a_task_without_a_record_has_no_end_reported_until_it_is_stopped() {
+    let run = || Some(TaskRun::Unrecorded);
+    let stopping = || Case::new(TaskState::Running, TaskState::Shutdown, run());
+    assert_eq!(serving(run()).next(), (None, Action::WaitFor(UNRECORDED_POLL)));
+    assert_eq!(stopping().with(|case| case.task.withdrawn_revision = 5).next(), (None, Action::WaitFor(UNRECORDED_POLL)));
+    for case in [stopping(), assigned(run()), Case::new(TaskState::Orphaned, TaskState::Running, run())] {
+        assert_eq!(case.next(), (None, Action::StopUnrecorded));
+    }
+}
