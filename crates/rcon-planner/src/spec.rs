@@ -1,5 +1,6 @@
 //! What a specification means for planning: its update settings with their defaults, what its tasks cannot share, and which tasks run it.
 
+pub(crate) use rcon_proto::services::{host_ports, ports_conflict};
 use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_UPDATE_DEADLINE_MS},
     v1::{self, UpdateState},
@@ -66,18 +67,4 @@ pub(crate) fn supports_platform(task: Option<&v1::TaskSpec>, node: &v1::Node) ->
 
 pub(crate) fn has_local_volumes(template: &v1::Template) -> bool {
     template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some()
-}
-
-/// The `mode=host` ports that have a fixed number.
-pub(crate) fn host_ports(template: &v1::Template) -> impl Iterator<Item = &v1::ServicePort> {
-    let ports = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    ports.filter(|port| port.mode() == v1::PublishMode::Host && port.published != 0)
-}
-
-/// Whether two ports cannot both be published on one node.
-pub(crate) fn ports_conflict(one: &v1::ServicePort, other: &v1::ServicePort) -> bool {
-    let is_wildcard = |port: &v1::ServicePort| port.address.iter().all(|byte| *byte == 0);
-    one.published == other.published
-        && one.protocol == other.protocol
-        && (one.address == other.address || is_wildcard(one) || is_wildcard(other))
 }

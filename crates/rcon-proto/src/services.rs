@@ -141,3 +141,18 @@ pub fn registry_host(image: &str) -> &str {
         _ => "docker.io",
     }
 }
+
+/// The `mode=host` ports that have a fixed number.
+pub fn host_ports(template: &v1::Template) -> impl Iterator<Item = &v1::ServicePort> {
+    let ports = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    ports.filter(|port| port.mode() == v1::PublishMode::Host && port.published != 0)
+}
+
+/// Whether two ports cannot both be published on one node.
+#[must_use]
+pub fn ports_conflict(one: &v1::ServicePort, other: &v1::ServicePort) -> bool {
+    let is_wildcard = |port: &v1::ServicePort| port.address.iter().all(|byte| *byte == 0);
+    one.published == other.published
+        && one.protocol == other.protocol
+        && (one.address == other.address || is_wildcard(one) || is_wildcard(other))
+}

@@ -83,3 +83,5 @@ pub const MAX_LOGIN_BYTES: usize = 32 << 10;
 pub const MAX_SECRETS: usize = 10_000;
 /// The most data in all their versions, in bytes. Every manager keeps it in memory and in each snapshot.
 pub const MAX_SECRET_BYTES: usize = 256 << 20;
+/// From this feature level on, an assignment is also skipped for a taken host port or too many replicas on the node.
+pub(crate) const PLACEMENT_CHECK_LEVEL: u32 = 4;

@@ -245,3 +245,21 @@ fn the_tasks_of_a_removed_node_are_orphaned_and_free_their_addresses() {
     assert_eq!((world.state_of(10), world.state.endpoints().count()), (TaskState::Orphaned, 0));
     assert!(world.state.has_consistent_indexes());
 }
+
+#[test]
+fn a_late_assignment_is_skipped_for_a_taken_host_port_or_a_full_node_but_not_for_the_task_it_replaces() {
+    type Limit = fn(&mut v1::TaskSpec, &mut Vec<v1::ServicePort>);
+    let limits: [Limit; 2] = [
+        |_, ports| ports.push(v1::ServicePort { mode: v1::PublishMode::Host.into(), ..port(80, 80) }),
+        |task, _| task.placement = Some(v1::Placement { max_replicas_per_node: 1, ..Default::default() }),
+    ];
+    for limit in limits {
+        let mut world = world();
+        world.run([create(1, spec("web", limit))]);
+        world.run([world.new_task(10, 1), world.new_task(11, 2), assign(10, 2), assign(11, 2)]);
+        assert_eq!([10, 11].map(|task| world.state_of(task)), [TaskState::Assigned, TaskState::Pending]);
+        let Op::CreateTask(replacement) = world.new_task(12, 1) else { unreachable!() };
+        world.run([Op::CreateTask(v1::Task { desired_state: TaskState::Ready.into(), ..replacement }), assign(12, 2), assign(11, 3)]);
+        assert_eq!([11, 12].map(|task| world.state_of(task)), [TaskState::Assigned; 2]);
+    }
+}

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use rcon_proto::{
     convert,
-    services::{INGRESS_NETWORK, endpoint_id},
+    services::{INGRESS_NETWORK, endpoint_id, host_ports, ports_conflict},
     v1::{self, TaskState},
 };
 use rcon_types::{ContainerId, NetworkId, NodeId, TaskId};
 
 use super::{Halt, Transition};
-use crate::{index::EndpointIds, workloads::TaskIds};
+use crate::{Slot, index::EndpointIds, limits::PLACEMENT_CHECK_LEVEL, workloads::TaskIds};
 
 impl Transition {
     pub(super) fn assign_task(&mut self, assign: &v1::AssignTask) -> Result<(), Halt> {
@@ -21,6 +21,9 @@ impl Transition {
         let has_volumes = task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some();
         let pin = self.state.pin(ids.service, task.slot).filter(|_| has_volumes);
         if task.node().or(pin).is_some_and(|required| required != node) || !self.accepts(node, &template) {
+            return Ok(());
+        }
+        if self.state.feature_level() >= PLACEMENT_CHECK_LEVEL && !self.fits_beside_others(node, &task, &template) {
             return Ok(());
         }
         let assigned = v1::Task { node_id: assign.node_id.clone(), ..task.clone() };
@@ -60,6 +63,23 @@ impl Transition {
         fits(&|resources| resources.nano_cpus)
             && fits(&|resources| resources.memory_bytes)
             && wanted.generic.keys().all(|kind| fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
+    }
+
+    /// Whether the node's tasks leave it its host ports, and a place within `--replicas-max-per-node`.
+    ///
+    /// As in the scheduler, the tasks of its own slot are no replicas, and a task that is held at READY does not need their ports yet.
+    fn fits_beside_others(&self, node: NodeId, task: &v1::Task, template: &v1::Template) -> bool {
+        let limit = template.task.as_ref().and_then(|spec| spec.placement.as_ref()).map_or(0, |placement| placement.max_replicas_per_node);
+        if limit == 0 && host_ports(template).next().is_none() {
+            return true;
+        }
+        let active = || self.state.tasks_of_node(node).map(|(_, other)| other).filter(|other| other.is_active());
+        let is_in_slot = |other: &v1::Task| other.service_id == task.service_id && Slot::of(other) == Slot::of(task);
+        let replicas = active().filter(|other| other.service_id == task.service_id && !is_in_slot(other) && !other.is_meant_to_stop());
+        let holders = active().filter(|other| !is_in_slot(other) || task.desired_state() != TaskState::Ready);
+        let mut taken = holders.filter_map(|other| self.state.template_of(other)).flat_map(host_ports);
+        (limit == 0 || (replicas.count() as u64) < limit)
+            && !taken.any(|taken| host_ports(template).any(|port| ports_conflict(port, taken)))
     }
 
     /// An endpoint for each network of the template, or the status that says why the task stays pending.
