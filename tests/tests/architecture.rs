@@ -15,7 +15,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-compat", &["rcon-types", "rcon-proto"]),
     ("rcon-rpc", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-state", &["rcon-types", "rcon-proto"]),
-    ("rcon-planner", &["rcon-types", "rcon-proto", "rcon-state"]),
+    ("rcon-planner", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-state"]),
     ("rcon-identity", &["rcon-types"]),
     ("rcon-raft", &["rcon-types", "rcon-state", "rcon-proto", "rcon-rpc", "rcon-identity"]),
     ("rcon-manager", &["rcon-types", "rcon-state", "rcon-planner", "rcon-raft", "rcon-identity", "rcon-proto", "rcon-compat", "rcon-rpc"]),

@@ -61,3 +61,11 @@ fn a_pin_outlives_scaling_down() {
     }
     assert_eq!(cluster.placement(), "1:h1 2:h1 3:h2");
 }
+
+#[test]
+fn the_reason_of_a_pinned_slot_names_its_own_volume() {
+    let mut cluster = Cluster::running(2, web(1).named_volume("db-{{.Task.Slot}}-{{.Node.Hostname}}", "local"));
+    cluster.disconnect(1);
+    cluster.run(120);
+    assert!(cluster.pending_reasons()[0].contains("volume `db-1-h1` is on node h1"), "{:?}", cluster.pending_reasons());
+}

@@ -1,6 +1,6 @@
 //! Slots that are pinned to a node by a local volume follow it when it moves.
 
-use rcon_compat::task_template::{TaskContext, expand};
+use rcon_compat::task_template::local_volumes;
 use rcon_proto::{convert, v1};
 use rcon_state::State;
 use rcon_types::{Failure, NodeId, TemplateId};
@@ -29,9 +29,7 @@ fn repin(state: &State, volume: &str, from: NodeId, to: NodeId) -> Vec<v1::op::O
 /// Whether the tasks of a slot mount a volume. Its name may depend on the slot.
 fn uses(template: &v1::Template, slot: u64, node: &v1::Node, volume: &str) -> bool {
     let task = v1::Task { service_id: template.service_id.clone(), slot, node_id: node.id.clone(), ..v1::Task::default() };
-    let container = template.task.as_ref().and_then(|task| task.container.as_ref());
-    let container = container.and_then(|container| expand(container, &TaskContext::new(template, &task, node)).ok());
-    v1::TaskSpec { container, ..v1::TaskSpec::default() }.local_volumes().any(|name| name == volume)
+    local_volumes(template, &task, node).iter().any(|name| name == volume)
 }
 
 #[cfg(test)]

@@ -2,7 +2,11 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use rcon_proto::v1::{self, TaskState};
+use rcon_compat::task_template;
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, TaskState},
+};
 use rcon_state::State;
 use rcon_types::{NodeId, TaskId};
 
@@ -35,7 +39,7 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
             _ if lacks_address(task) => task.status.as_ref().map(|status| status.error.clone()),
             Binding::Free => by_template.entry(&task.template_id).or_insert_with(|| explainer.on_any_node()).clone(),
             Binding::Node(node) => explainer.on_node(task, node).map(|filter| format!("no suitable node ({})", filter.explain(1))),
-            Binding::Volume(node) => explainer.on_node(task, node).map(|filter| explainer.pinned(node, filter)),
+            Binding::Volume(node) => explainer.on_node(task, node).map(|filter| explainer.pinned(task, node, filter)),
             Binding::Blocked { on } => {
                 let node = explainer.name(on);
                 Some(format!("the slot's last task may still run on node {node}; if that node is gone for good: `rconctl node rm {node}`"))
@@ -79,8 +83,9 @@ impl Explainer<'_> {
         self.first_failure(node, &self.tables.load_beside(id, self.template, task, &here))
     }
 
-    fn pinned(&self, node: NodeId, filter: Filter) -> String {
-        let volume = self.template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().unwrap_or_default();
+    fn pinned(&self, task: &v1::Task, node: NodeId, filter: Filter) -> String {
+        let described = self.state.node(node).cloned().unwrap_or_else(|| v1::Node { id: id_bytes(node), ..v1::Node::default() });
+        let volume = task_template::local_volumes(self.template, task, &described).into_iter().next().unwrap_or_default();
         format!(
             "no suitable node (volume `{}` is on node {}; {}); to run elsewhere, move it with `rconctl volume move`",
             volume.escape_debug(),

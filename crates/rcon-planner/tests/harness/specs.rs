@@ -103,7 +103,11 @@ impl Spec {
     }
 
     pub fn volume(self, driver: &str) -> Self {
-        let source = v1::mount::Source::Volume(v1::VolumeMount { name: "data".into(), driver: driver.into(), ..Default::default() });
+        self.named_volume("data", driver)
+    }
+
+    pub fn named_volume(self, name: &str, driver: &str) -> Self {
+        let source = v1::mount::Source::Volume(v1::VolumeMount { name: name.into(), driver: driver.into(), ..Default::default() });
         self.container(|container| container.mounts.push(v1::Mount { target: "/data".into(), source: Some(source), ..Default::default() }))
     }
 
