@@ -1,5 +1,6 @@
 //! A node's side of tasks: their containers, their statuses, and what happens to them when the node or the managers are in trouble.
 
+mod drain;
 mod life_cycle;
 mod lost_records;
 mod node;

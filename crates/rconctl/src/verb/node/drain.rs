@@ -1,9 +1,12 @@
 //! `rconctl node update --availability drain --wait`
 
-use std::{collections::BTreeSet, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitCode,
+};
 
 use rcon_compat::text::printable;
-use rcon_proto::v1;
+use rcon_proto::v1::{self, TaskCause, TaskState};
 use rcon_types::{Availability, Failure, FailureKind};
 
 use crate::{
@@ -16,18 +19,26 @@ use crate::{
     },
 };
 
-/// The most tasks that are examined for why a replacement does not start.
-const TASKS_EXAMINED: u32 = 200;
+/// The names of slots, each with the name of its service.
+pub type Slots = BTreeMap<String, String>;
 
-/// Waits until no task runs on a node that is being drained.
-pub async fn wait(agent: &Agent, node: String) -> Outcome {
+/// The slots that have an unfinished task on a node.
+pub async fn slots(agent: &Agent, node: &str) -> Result<Slots, Report> {
+    let tasks = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
+    let active = tasks.into_iter().filter(|view| view.task.as_ref().is_some_and(v1::Task::is_active));
+    Ok(active.map(|view| (view.name, view.service_name)).collect())
+}
+
+/// Waits until no task runs on a node that is being drained, and the replacements in `drained` run or are known not to.
+pub async fn wait(agent: &Agent, node: String, mut drained: Slots) -> Outcome {
     let notice = format!("Use `rconctl node ps {}` to check progress.", printable(&node));
     interruptible(&notice, async {
         let (mut poller, mut screen) = (Poller::new(), Screen::new(false));
         loop {
-            if let Some((is_done, frame)) = poller.tolerate(look(agent, &node).await)? {
-                screen.show(frame)?;
-                if is_done {
+            if let Some(progress) = poller.tolerate(look(agent, &node, &mut drained).await)? {
+                screen.show(progress.frame)?;
+                if let Some(notes) = progress.done {
+                    warnings(&notes);
                     return Ok(ExitCode::SUCCESS);
                 }
             }
@@ -37,26 +48,63 @@ pub async fn wait(agent: &Agent, node: String) -> Outcome {
     .await
 }
 
-/// Whether the drain is over, and its progress.
-async fn look(agent: &Agent, node: &str) -> Result<(bool, Frame), Report> {
-    let mut tasks = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
-    tasks.retain(|view| view.task.as_ref().is_some_and(v1::Task::is_active));
-    let progress = |text: String| vec![("drain".to_owned(), text)];
-    if tasks.is_empty() {
-        return Ok((true, Frame { lines: progress(format!("no task runs on {}", printable(node))), problems: Vec::new() }));
+struct Progress {
+    frame: Frame,
+    /// Set when the wait is over, to the warnings.
+    done: Option<Vec<String>>,
+}
+
+async fn look(agent: &Agent, node: &str, drained: &mut Slots) -> Result<Progress, Report> {
+    let (left, shown) = (slots(agent, node).await?, printable(node));
+    drained.extend(left.clone());
+    let mut notes = Vec::new();
+    if !left.is_empty() {
+        let current = answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default();
+        if current.availability() != Availability::Drain.into() {
+            let message = format!("the drain of node `{shown}` was cancelled: its availability has changed");
+            return Err(Failure::new(FailureKind::Conflict, message).into());
+        }
+        if current.state() == v1::NodeState::Down {
+            notes.push(format!("node `{shown}` is down, so it cannot confirm that its tasks have stopped"));
+            return Ok(Progress { frame: Frame::default(), done: Some(notes) });
+        }
     }
-    let current = answer(agent.control().inspect_node(v1::NodeReference { node: node.to_owned() })).await?.node.unwrap_or_default();
-    if current.availability() != Availability::Drain.into() {
-        let message = format!("the drain of node `{}` was cancelled: its availability has changed", printable(node));
-        return Err(Failure::new(FailureKind::Conflict, message).into());
+    let newest = newest_tasks(agent, drained).await?;
+    let starting = newest.iter().filter_map(|view| view.task.as_ref()).filter(|task| is_starting(task)).count();
+    let frame = |text: String, problems| Frame { lines: vec![("drain".to_owned(), text)], problems };
+    if !left.is_empty() || starting > 0 {
+        let text =
+            if left.is_empty() { format!("replacements starting: {starting}") } else { format!("tasks left on {shown}: {}", left.len()) };
+        return Ok(Progress { frame: frame(text, problems(&newest)), done: None });
     }
-    if current.state() == v1::NodeState::Down {
-        warnings(&[format!("node `{}` is down, so it cannot confirm that its tasks have stopped", printable(node))]);
-        return Ok((true, Frame::default()));
+    notes.extend(newest.iter().filter_map(warning));
+    Ok(Progress { frame: frame(format!("no task runs on {shown}"), Vec::new()), done: Some(notes) })
+}
+
+/// The newest task of each slot.
+async fn newest_tasks(agent: &Agent, slots: &Slots) -> Result<Vec<v1::TaskView>, Report> {
+    if slots.is_empty() {
+        return Ok(Vec::new());
     }
     // Unlike `services`, a filter does not fail when a service has been removed.
-    let services: BTreeSet<String> = tasks.iter().map(|view| format!("service={}", view.service_name)).collect();
-    let request = v1::ListTasksRequest { filters: services.into_iter().collect(), newest_only: TASKS_EXAMINED, ..Default::default() };
-    let problems = problems(&client::tasks(agent, request).await?);
-    Ok((false, Frame { lines: progress(format!("tasks left on {}: {}", printable(node), tasks.len())), problems }))
+    let services: BTreeSet<String> = slots.values().map(|service| format!("service={service}")).collect();
+    let request = v1::ListTasksRequest { filters: services.into_iter().collect(), newest_only: u32::MAX, ..Default::default() };
+    Ok(client::tasks(agent, request).await?.into_iter().filter(|view| slots.contains_key(&view.name)).collect())
+}
+
+/// Whether a task will run without anybody's help. One that has no node, as while its volume is on the drained node, may wait for ever,
+/// and so may one that follows a failure.
+fn is_starting(task: &v1::Task) -> bool {
+    let has_problem = task.status.as_ref().is_some_and(|status| !status.error.is_empty());
+    let follows_failure = task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart);
+    task.state() < TaskState::Running && !task.is_meant_to_stop() && !has_problem && !follows_failure
+}
+
+/// Says of a slot's newest task that it should run and does not.
+fn warning(view: &v1::TaskView) -> Option<String> {
+    let task = view.task.as_ref()?;
+    let is_missing =
+        matches!(task.state(), TaskState::Failed | TaskState::Rejected) || (task.state() < TaskState::Running && !task.is_meant_to_stop());
+    let error = task.status.as_ref().map(|status| status.error.as_str()).filter(|error| !error.is_empty());
+    is_missing.then(|| printable(&format!("{} is not running: {}", view.name, error.unwrap_or("it is being restarted after a failure"))))
 }

@@ -32,7 +32,7 @@ pub struct Args {
     /// Where the other nodes reach this one from now on
     #[arg(long, value_name = "HOST:PORT")]
     addr: Option<String>,
-    /// With --availability drain: wait until no task runs on the node
+    /// With --availability drain: wait until no task runs on the node, and the replacements run
     #[arg(long)]
     wait: bool,
 }
@@ -43,6 +43,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return Err(invalid("--wait waits for a drain to finish, and needs --availability drain"));
     }
     let name = args.node.clone();
+    // Before the drain begins, which may end them at once.
+    let slots = if args.wait { Some(drain::slots(agent, &name).await?) } else { None };
     let update = v1::UpdateNodeRequest {
         node: args.node,
         role: args.role.map(|role| v1::Role::from(role).into()),
@@ -53,5 +55,5 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     };
     answer(agent.control().update_node(update)).await?;
     let printed = line(&name)?;
-    if args.wait { drain::wait(agent, name).await } else { Ok(printed) }
+    if let Some(slots) = slots { Box::pin(drain::wait(agent, name, slots)).await } else { Ok(printed) }
 }
