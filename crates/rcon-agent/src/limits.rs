@@ -23,6 +23,12 @@ pub const KEY_TAKEN: Duration = Duration::from_secs(5);
 pub const RECONNECT: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// The longest pause of a node without a session before it tries all managers again: it is to be right within a second of coming back.
 pub const SESSION_PAUSE: Duration = Duration::from_millis(200);
+/// The pause of a node whose session a manager has refused for a reason that will last.
+pub const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+/// The pause of a node that was removed. It goes on asking, because a restored backup may have it again.
+pub const REMOVED_PAUSE: Duration = Duration::from_secs(30);
+/// How long a host with a new address waits for a connection to its old one, where the original of a cloned disk would be.
+pub const DUPLICATE_CONNECT: Duration = Duration::from_millis(500);
 /// The head start of a manager before the next one when all are called. It is doubled from the first to the second while those that answer give no
 /// session: one that is near and hangs must not win every time.
 pub const HEAD_START: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(800));

@@ -41,6 +41,7 @@ pub fn object(info: &v1::InfoResponse, known: &v1::GetClusterResponse) -> Value 
         "Warnings": info.warnings,
         "Swarm": {
             "LocalNodeState": node_state(info),
+            "Error": info.cluster_error,
             "NodeID": id_text::<NodeKind>(&info.node_id),
             "ClusterID": id_text::<ClusterKind>(&info.cluster_id),
             "Role": role.map(|role| role.to_string()),
@@ -65,6 +66,7 @@ pub fn object(info: &v1::InfoResponse, known: &v1::GetClusterResponse) -> Value 
 fn node_state(info: &v1::InfoResponse) -> &'static str {
     match (info.locked, info.node_id.is_empty()) {
         (true, _) => "locked",
+        _ if !info.cluster_error.is_empty() => "error",
         (false, true) => "inactive",
         (false, false) => "active",
     }

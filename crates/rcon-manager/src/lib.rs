@@ -5,6 +5,7 @@
 //! `rcon-raft` replicates. Applied changes flow out on the sessions of the nodes that they concern. A manager never touches the kernel of its
 //! host: that is the agent's, which it meets only through `proto/`.
 
+mod admission;
 pub mod assignments;
 pub mod authorise;
 mod authority;

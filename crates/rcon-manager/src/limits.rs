@@ -19,6 +19,16 @@ pub const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
 pub const SESSION_QUEUE: usize = 2;
 /// The first message of a session must come within this time.
 pub const HELLO_DEADLINE: Duration = Duration::from_secs(5);
+/// The most that a running node's last heartbeat seems to be old: its own interval and that of the report to the leader, with a margin.
+pub const DUPLICATE_SILENCE: Duration = Duration::from_millis(2_200);
+/// How often a manager looks for further heartbeats of a node whose hello came from another address.
+pub const DUPLICATE_POLL: Duration = Duration::from_millis(100);
+/// How long `node ls` shows why a session was refused.
+pub const REFUSAL_SHOWN: Duration = Duration::from_secs(60);
+/// The least time between two new epochs that nodes cause by being ahead of the managers.
+pub const EPOCH_PAUSE: Duration = Duration::from_secs(30);
+/// A node that claims to be more epochs ahead than this is not believed.
+pub const EPOCH_LEAD: u64 = 1_000;
 /// Sessions that one manager serves.
 pub const SESSIONS: usize = 20_000;
 

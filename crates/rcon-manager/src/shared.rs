@@ -11,6 +11,7 @@ use rcon_rpc::{
 use rcon_types::{Failure, FailureKind};
 
 use crate::{
+    admission::Admission,
     authorise::{
         Authorised, Origin, authorise, classify,
         table::{CallerClass, Rule},
@@ -31,6 +32,8 @@ pub struct Shared {
     pub identity: Arc<Identity>,
     /// The sessions it serves.
     pub sessions: Sessions,
+    /// The sessions it has refused.
+    pub admission: Admission,
     /// What their nodes report of tasks.
     pub task_reports: TaskReports,
     /// The leader's table; none while another manager leads.
@@ -52,6 +55,7 @@ impl Shared {
             peers: PeerClient::new(Arc::clone(&identity)),
             identity,
             sessions: Sessions::default(),
+            admission: Admission::default(),
             task_reports: TaskReports::default(),
             liveness: Mutex::new(None),
             liveness_changed: tokio::sync::Notify::new(),
@@ -116,7 +120,10 @@ impl ManagerGate {
         let caller = match authorise(rule, &origin, cluster, &shared.replica.state()) {
             Err(_) if matches!(origin, Origin::Remote(Some(PeerIdentity { cluster_id, .. })) if cluster_id == cluster) => {
                 let state = shared.replica.read().await.map_err(refused)?;
-                authorise(rule, &origin, cluster, &state)
+                match classify(&origin, cluster, &state) {
+                    CallerClass::Unknown => Err(no_record()),
+                    _ => authorise(rule, &origin, cluster, &state),
+                }
             }
             decided => decided,
         };
@@ -135,6 +142,15 @@ impl ManagerGate {
         let class = |shared: Arc<Shared>| classify(&origin(request), shared.identity.cluster_id(), &shared.replica.state());
         self.shared().is_ok_and(|shared| class(shared) == CallerClass::Removed)
     }
+}
+
+/// For a certificate of this cluster whose node a quorum does not know.
+fn no_record() -> Failure {
+    Failure::new(
+        FailureKind::NotFound,
+        "the cluster has no record of this node: it was removed, or the managers were restored to before it joined",
+    )
+    .hint("run `rconctl swarm leave --force`, then join again")
 }
 
 /// Who is on the other end of a request.

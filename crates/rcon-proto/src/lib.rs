@@ -6,6 +6,7 @@
 pub mod assignments;
 pub mod batches;
 pub mod convert;
+pub mod fingerprint;
 pub mod levels;
 pub mod limits;
 pub mod mounts;

@@ -24,7 +24,7 @@ use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::{
     net::TcpListener,
-    sync::{Mutex, broadcast},
+    sync::{Mutex, Notify, broadcast},
     task::JoinHandle,
 };
 use tokio_util::sync::CancellationToken;
@@ -58,6 +58,8 @@ pub struct Node {
     running: Mutex<Option<Running>>,
     /// The way to the manager of this process and its id in Raft, while there is one.
     manager: Arc<ArcSwapOption<(Channel, u64)>>,
+    /// Told when that manager has stopped because the cluster goes on without it.
+    manager_lost: Arc<Notify>,
     /// From each manager that this process has in its life, to the agent.
     cluster_events: broadcast::Sender<v1::HostEvent>,
 }
@@ -69,6 +71,15 @@ struct Running {
     gates: Gates,
     identity: Arc<Identity>,
     manager: Option<Manager>,
+}
+
+impl Running {
+    /// Whether its manager has stopped because its disk was restored from an older snapshot.
+    fn is_rolled_back(&self) -> bool {
+        self.manager
+            .as_ref()
+            .is_some_and(|manager| matches!(manager.consensus().stopped().borrow().as_deref(), Some(RaftError::RolledBack)))
+    }
 }
 
 impl Drop for Running {
@@ -101,7 +112,15 @@ impl Node {
     #[must_use]
     pub fn new(config: Config, store: Arc<IdentityStore>, for_members: ForMembers) -> Self {
         let cluster_events = broadcast::Sender::new(CLUSTER_EVENTS);
-        Self { config, store, for_members, running: Mutex::new(None), manager: Arc::default(), cluster_events }
+        Self {
+            config,
+            store,
+            for_members,
+            running: Mutex::new(None),
+            manager: Arc::default(),
+            manager_lost: Arc::default(),
+            cluster_events,
+        }
     }
 
     fn raft_directory(&self) -> PathBuf {
@@ -160,13 +179,17 @@ impl Node {
         let reachable = running.stop.child_token();
         let (channel, server) =
             rcon_rpc::in_process(running.identity.clone(), running.gates.routes(&self.for_members), reachable.clone().cancelled_owned());
-        let (slot, stop) = (self.manager.clone(), running.stop.clone());
+        self.manager.store(Some(Arc::new((channel, raft_id))));
+        let (slot, stop, lost, gate) =
+            (self.manager.clone(), running.stop.clone(), self.manager_lost.clone(), running.gates.manager.clone());
         running.tasks.push(tokio::spawn(async move {
-            let left_behind = stopped.wait_for(|why| matches!(why.as_deref(), Some(RaftError::LeftBehind { .. })));
+            let left_behind = stopped.wait_for(|why| matches!(why.as_deref(), Some(RaftError::LeftBehind { .. } | RaftError::RolledBack)));
             if matches!(stop.run_until_cancelled(left_behind).await, Some(Ok(_))) {
                 // The agent turns to the others, and hears from them what this node is now.
                 slot.store(None);
+                gate.set(None);
                 reachable.cancel();
+                lost.notify_one();
             }
         }));
         running.tasks.push(tokio::spawn(async move {
@@ -174,7 +197,6 @@ impl Node {
                 error!(%failure, "the server for this process ended");
             }
         }));
-        self.manager.store(Some(Arc::new((channel, raft_id))));
         running.manager = Some(manager);
     }
 
@@ -300,7 +322,13 @@ impl ClusterSide for Node {
 
     async fn serve(&self, identity: Arc<Identity>, settings: &NodeSettings, entry: Entry) -> Result<(), Failure> {
         let mut slot = self.running.lock().await;
+        let rejoins = matches!(entry, Entry::NewManager { .. }) && slot.as_ref().is_some_and(Running::is_rolled_back);
         self.end(&mut slot).await;
+        if rejoins {
+            // The others have just renewed its certificate, so they have a quorum without this log.
+            info!("this manager's Raft log was rolled back; it joins again under a new Raft id");
+            self.locked().remove()?;
+        }
         let mut running = self.open(identity.clone(), settings.listen).await?;
         let options = self.raft_options(&identity, settings);
         let exists = Consensus::exists(&self.raft_directory());
@@ -352,14 +380,21 @@ impl ClusterSide for Node {
         Some(refused.hint("bring them back, or `rconctl swarm recover` where they are lost for good"))
     }
 
+    async fn manager_lost(&self) {
+        self.manager_lost.notified().await;
+    }
+
     fn raft_id(&self) -> Option<u64> {
         self.manager.load().as_ref().map(|manager| manager.1)
     }
 
     async fn recover(&self, identity: Arc<Identity>, settings: &NodeSettings) -> Result<String, Failure> {
         let mut slot = self.running.lock().await;
-        if let Some(Running { manager: Some(manager), .. }) = slot.as_ref()
+        let nodes_epoch = slot.as_ref().and_then(|running| running.gates.manager.epoch_of_nodes_ahead());
+        if let Some(running @ Running { manager: Some(manager), .. }) = slot.as_ref()
             && manager.consensus().missing_for_quorum().is_none()
+            && nodes_epoch.is_none()
+            && !running.is_rolled_back()
         {
             return Err(Failure::new(FailureKind::FailedPrecondition, "enough managers answer for the cluster to go on as it is")
                 .hint("`rconctl node demote` and `rconctl node rm --force` take out a manager that is lost"));
@@ -369,7 +404,11 @@ impl ClusterSide for Node {
         let planted = async {
             let lock = self.store.lock();
             let state = rcon_raft::salvage(&directory, node, lock).await?;
-            let state = rcon_manager::alone(&state, node, &address, std::time::SystemTime::now())?;
+            let mut state = rcon_manager::alone(&state, node, &address, std::time::SystemTime::now())?;
+            // Each call raises the epoch by one, and nodes follow only a higher one than theirs.
+            while Some(state.epoch()) <= nodes_epoch {
+                state = rcon_manager::alone(&state, node, &address, std::time::SystemTime::now())?;
+            }
             plant(directory, node, lock.clone(), state).await
         };
         let planted = planted.await;

@@ -53,6 +53,9 @@ pub trait ClusterSide: LocalManager {
     /// The id in Raft of the manager in this process, while there is one.
     fn raft_id(&self) -> Option<u64>;
 
+    /// Returns when the manager in this process has stopped because the cluster goes on without it.
+    async fn manager_lost(&self);
+
     /// Why the manager in this process cannot do its work, while there is one that cannot.
     fn manager_trouble(&self) -> Option<Failure>;
 

@@ -24,8 +24,18 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::{
-    cluster::{cluster_side::Entry, keys::Keys, parts::Parts, paths::Paths, presence::Presence, role, settings::NodeSettings, view::View},
-    session::{Session, link::ManagerLink},
+    cluster::{
+        cluster_side::Entry,
+        duplicate,
+        keys::Keys,
+        parts::Parts,
+        paths::Paths,
+        presence::{Place, Presence},
+        role,
+        settings::NodeSettings,
+        view::View,
+    },
+    session::{Session, address, link::ManagerLink},
 };
 
 /// This host's place in a cluster, or its being outside.
@@ -71,7 +81,19 @@ impl Membership {
     pub fn troubles(&self) -> Vec<Failure> {
         let Some(view) = self.view() else { return self.lost_place.load_full().as_deref().cloned().into_iter().collect() };
         let (unserved, unreachable) = (view.trouble.borrow().clone(), view.unreachable.borrow().clone());
-        unserved.into_iter().chain(unreachable).collect()
+        unserved.into_iter().chain(unreachable).chain(view.link.refusal()).collect()
+    }
+
+    /// Why this host has a place in a cluster and cannot take part in it. Outages of managers or of the network are no such reason.
+    #[must_use]
+    pub fn error(&self) -> Option<Failure> {
+        let Some(view) = self.view() else { return self.lost_place.load_full().as_deref().cloned().filter(|_| !self.is_locked()) };
+        let removed = Failure::new(FailureKind::PermissionDenied, "this node was removed from the cluster")
+            .hint("`rconctl swarm leave --force`, then join again");
+        let is_removed = *view.removed.borrow();
+        let stopped_manager = || self.manager_trouble().filter(|trouble| trouble.kind != FailureKind::Unavailable);
+        let unserved = view.trouble.borrow().clone();
+        is_removed.then_some(removed).or_else(|| view.link.refusal()).or(unserved).or_else(stopped_manager)
     }
 
     /// Why the manager of this node cannot do its work, while it cannot.
@@ -98,7 +120,8 @@ impl Membership {
             let hint = outside.hint.clone().unwrap_or_else(|| "`rconctl swarm init` or `rconctl swarm join`".to_owned());
             return outside.hint(hint);
         };
-        if let Some(trouble) = view.trouble.borrow().clone() {
+        let unserved = view.trouble.borrow().clone();
+        if let Some(trouble) = unserved.or_else(|| self.manager_trouble()) {
             return trouble.during("the manager of this node does not run");
         }
         let managers: Vec<String> = view.link.candidates().into_iter().map(|candidate| candidate.address).collect();
@@ -185,6 +208,7 @@ impl Membership {
                 .hint("`rconctl swarm leave --force`, then join again")
         })?;
         let identity = Arc::new(Identity::new(kept).map_err(Failure::from)?);
+        let Some(settings) = self.locate(&settings, &identity).await else { return Err(self.disown_identity()) };
         let entry = if identity.role() == Role::Manager { Entry::Manager } else { Entry::Worker };
         // A busy port or a damaged log must not take the containers' agent down with it; the follower tries again.
         let unserved = match self.parts.side.serve(identity.clone(), &settings, entry.clone()).await {
@@ -195,6 +219,50 @@ impl Membership {
             }
         };
         self.start(identity, settings, unserved).await.map(Some)
+    }
+
+    /// The host's addresses at its start, before it serves or calls anybody. `None` if it is a copy of another node.
+    async fn locate(&self, kept: &NodeSettings, identity: &Arc<Identity>) -> Option<NodeSettings> {
+        let has_address = address::interfaces().is_ok_and(|all| all.values().flatten().any(|own| *own == kept.interface_address()));
+        if duplicate::is_marked(&self.parts.data_dir) || (!has_address && duplicate::answers_as_this_node(identity, kept.advertised).await)
+        {
+            return None;
+        }
+        self.presence.locate(kept, identity).await
+    }
+
+    /// Gives up the tasks and networks that belong to the host of which this one is a copy, and says why.
+    fn disown_identity(&self) -> Failure {
+        duplicate::mark(&self.parts.data_dir);
+        self.parts.ledger.revoke();
+        if let Err(error) = self.parts.ledger.clear() {
+            warn!(%error, "could not remove the ledger");
+        }
+        duplicate::failure(&self.parts.data_dir)
+    }
+
+    /// Ends a running membership without a word to the cluster, because another host runs as this node.
+    async fn withdraw(self: Arc<Self>) {
+        let mut active = self.active.lock().await;
+        let Some(running) = active.take() else { return };
+        running.end().await;
+        if let Err(failure) = self.parts.side.stop(false).await {
+            warn!(%failure, "the manager did not stop cleanly");
+        }
+        let failure = self.disown_identity();
+        error!(%failure, "this node is outside of its cluster");
+        self.stay_outside(failure);
+        self.view.send_replace(None);
+    }
+
+    /// Follows the host's addresses until it turns out to be a copy of another node.
+    async fn watch_identity(self: Arc<Self>, view: View, place: Place, changed: Arc<tokio::sync::Notify>) {
+        tokio::select! {
+            () = self.presence.clone().follow(place, changed, view.identity.clone()) => {}
+            () = duplicate::confirmed_by_managers(view.link.refusals()) => {}
+        }
+        // In a task of its own, since it waits for the end of this one.
+        tokio::spawn(self.withdraw());
     }
 
     /// Goes on as the only manager of the cluster; returns where the state of before is kept.
@@ -279,7 +347,7 @@ impl Membership {
             changed: described_anew.clone(),
         };
         parts.networking.set_link(Some(link), None);
-        self.view.send_replace(Some(view));
+        self.view.send_replace(Some(view.clone()));
         let until = |stop: &CancellationToken, task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>| {
             let stop = stop.clone();
             tokio::spawn(async move { stop.run_until_cancelled(task).await.unwrap_or(()) })
@@ -287,7 +355,7 @@ impl Membership {
         let tasks = vec![
             tokio::spawn(session.run(stop.clone())),
             until(&stop, Box::pin(follower.run())),
-            until(&stop, Box::pin(self.presence.clone().follow(place, described_anew))),
+            until(&stop, Box::pin(self.clone().watch_identity(view, place, described_anew))),
             until(&stop, Box::pin(keys.run())),
             until(&stop, Box::pin(paths.run())),
         ];

@@ -1,7 +1,9 @@
 //! This node's membership of a cluster: joining and leaving, its role, certificate, keys and addresses, and the list of members.
 
+mod addresses;
 pub mod cluster_side;
 pub mod control;
+mod duplicate;
 mod keys;
 pub mod members;
 pub mod membership;

@@ -10,7 +10,7 @@ use crate::{cluster::settings::NodeSettings, session::address::Interfaces};
 /// The settings as they are after what the interfaces say; `None` where nothing has changed, or where it is not clear to what.
 #[must_use]
 pub fn moved(settings: &NodeSettings, interfaces: &Interfaces) -> Option<NodeSettings> {
-    let old = settings.data_address;
+    let old = settings.interface_address();
     let here = interfaces.iter().find(|(_, addresses)| addresses.contains(&old)).map(|(name, _)| name);
     if let Some(name) = here {
         let known = settings.interface.as_ref() == Some(name);
@@ -20,7 +20,11 @@ pub fn moved(settings: &NodeSettings, interfaces: &Interfaces) -> Option<NodeSet
         interfaces.get(settings.interface.as_ref()?)?.iter().copied().filter(|address| address.is_ipv4() == old.is_ipv4()).collect();
     let [new] = candidates[..] else { return None };
     let follow = |address: SocketAddr| if address.ip() == old { SocketAddr::new(new, address.port()) } else { address };
-    Some(NodeSettings { data_address: new, advertised: follow(settings.advertised), ..settings.clone() })
+    let moved = NodeSettings { advertised: follow(settings.advertised), ..settings.clone() };
+    Some(match settings.local_address {
+        Some(_) => NodeSettings { local_address: Some(new), ..moved },
+        None => NodeSettings { data_address: new, ..moved },
+    })
 }
 
 #[cfg(test)]
@@ -36,6 +40,7 @@ mod tests {
             advertised: advertised.parse().unwrap(),
             listen: "0.0.0.0:2377".parse().unwrap(),
             data_address: data.parse().unwrap(),
+            local_address: None,
             managers: Vec::new(),
             interface: None,
         }

@@ -83,7 +83,7 @@ impl Paths {
     }
 
     async fn look(&self, others: &BTreeSet<IpAddr>, narrow: &mut BTreeMap<IpAddr, u32>) {
-        let own = self.settings.borrow().data_address;
+        let own = self.settings.borrow().interface_address();
         let Ok(mtu) = underlay_mtu(&self.net, own).await else { return };
         let measured = stream::iter(others.iter().copied())
             .map(|other| async move { (other, self.net.path_carries(own, other, mtu.0).await) })

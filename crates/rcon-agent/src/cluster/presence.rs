@@ -2,15 +2,15 @@
 
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
-use rcon_identity::IdentityStore;
+use rcon_identity::{Identity, IdentityStore};
 use rcon_net::HostNet;
-use rcon_proto::v1;
+use rcon_proto::{convert, v1};
 use rcon_types::{Failure, FailureKind, Mtu};
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
 use crate::{
-    cluster::{moving::moved, parts::Parts, settings::NodeSettings},
+    cluster::{duplicate::answers_as_this_node, moving::moved, parts::Parts, settings::NodeSettings},
     host::{Attributes, Facts},
     limits,
     network::underlay::underlay_mtu,
@@ -79,8 +79,8 @@ impl Presence {
         })
     }
 
-    /// Keeps a place up with the host, for ever.
-    pub async fn follow(self, place: Place, changed: Arc<Notify>) {
+    /// Keeps a place up with the host. Returns only when the host turns out to be a copy of a node that runs at its old address.
+    pub async fn follow(self, place: Place, changed: Arc<Notify>, identity: Arc<Identity>) {
         let mut ticks = tokio::time::interval(limits::ADDRESS_LOOK);
         let mut narrowest = place.narrowest.subscribe();
         let mut described = Instant::now();
@@ -92,13 +92,17 @@ impl Presence {
             };
             // An address that is missing may come at any moment, as a host's network does while it starts.
             let is_missing = place.unreachable.borrow().is_some();
-            let has_moved = self.has_moved(&place.settings);
-            let settings = place.settings.borrow().clone();
+            let before = place.settings.borrow().clone();
+            let Some(settings) = self.locate(&before, &identity).await else { return };
+            let has_moved = settings.interface_address() != before.interface_address();
+            if settings != before {
+                place.settings.send_replace(settings.clone());
+            }
             // The networks' MTU follows that of the underlay: packets that no longer fit are lost until then.
             let narrow = *narrowest.borrow_and_update();
             let is_resized = || async {
                 let known = place.description.borrow().underlay_mtu;
-                underlay_mtu(&self.net, settings.data_address).await.is_ok_and(|mtu| within(mtu, narrow).0 != known)
+                underlay_mtu(&self.net, settings.interface_address()).await.is_ok_and(|mtu| within(mtu, narrow).0 != known)
             };
             if !has_moved && !is_new && !is_missing && described.elapsed() < limits::RESYNC && !is_resized().await {
                 continue;
@@ -121,19 +125,19 @@ impl Presence {
         }
     }
 
-    /// Finds the host again where its address has changed; whether it has.
-    fn has_moved(&self, settings: &watch::Sender<NodeSettings>) -> bool {
-        let before = settings.borrow().clone();
-        let Some(now) = address::interfaces().ok().and_then(|interfaces| moved(&before, &interfaces)) else { return false };
-        let is_elsewhere = now.data_address != before.data_address;
-        if is_elsewhere {
-            info!(from = %before.data_address, to = %now.data_address, "this host has another address");
+    /// The host's addresses as they are now, stored if they have changed. `None` if another host runs as this node at the old ones.
+    pub async fn locate(&self, before: &NodeSettings, identity: &Arc<Identity>) -> Option<NodeSettings> {
+        let Some(now) = address::interfaces().ok().and_then(|interfaces| moved(before, &interfaces)) else { return Some(before.clone()) };
+        if now.advertised != before.advertised && answers_as_this_node(identity, before.advertised).await {
+            return None;
+        }
+        if now.interface_address() != before.interface_address() {
+            info!(from = %before.interface_address(), to = %now.interface_address(), "this host has another address");
         }
         if let Err(failure) = now.store(&self.data_dir) {
             warn!(%failure, "could not write down this host's address");
         }
-        settings.send_replace(now);
-        is_elsewhere
+        Some(now)
     }
 
     /// What the host says of itself at these addresses.
@@ -141,12 +145,13 @@ impl Presence {
         let facts = Facts::read()
             .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not ask the kernel for the host's name"))?;
         let key = self.store.wireguard_key().map_err(Failure::from)?;
-        let (mtu, unreachable) = match underlay_mtu(&self.net, settings.data_address).await {
+        let (mtu, unreachable) = match underlay_mtu(&self.net, settings.interface_address()).await {
             Ok(mtu) => (mtu, None),
             // The cluster's networks stay as they are meanwhile.
             Err(failure) => (self.known_mtu(), Some(failure)),
         };
         let mut says = facts.describe(settings.advertised, settings.data_address, mtu, key.public_bytes());
+        says.local_address = settings.local_address.map(convert::ip_bytes).unwrap_or_default();
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
         (says.volume_drivers, says.log_drivers) = (rcon_engine::volume_drivers(), rcon_engine::log_drivers());

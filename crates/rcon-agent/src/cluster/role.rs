@@ -64,6 +64,7 @@ impl Follower {
             };
             tokio::select! {
                 () = sleep(pause) => {}
+                () = self.side.manager_lost() => {}
                 changed = sets.changed(), if pause == LOOK => if changed.is_err() { return },
             }
         }

@@ -21,14 +21,23 @@ pub struct NodeSettings {
     pub listen: SocketAddr,
     /// Where other nodes send overlay packets.
     pub data_address: IpAddr,
+    /// Behind 1:1 NAT: the address of this host that `data_address` is mapped to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_address: Option<IpAddr>,
     /// Managers known at the time of joining; the ledger knows better later.
     pub managers: Vec<String>,
-    /// The interface that had the last of these addresses when it was seen last: where to look for the next one.
+    /// The interface that had [`Self::interface_address`] when it was seen last: where to look for the next one.
     #[serde(default)]
     pub interface: Option<String>,
 }
 
 impl NodeSettings {
+    /// The address of this host's own interface that overlay packets pass.
+    #[must_use]
+    pub fn interface_address(&self) -> IpAddr {
+        self.local_address.unwrap_or(self.data_address)
+    }
+
     fn path(data_dir: &Path) -> PathBuf {
         data_dir.join("agent/node.json")
     }

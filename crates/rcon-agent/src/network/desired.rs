@@ -119,7 +119,7 @@ fn settings(set: &v1::Assignments, node: &v1::Node, backend: EncryptedBackend) -
     Ok(NodeSettings {
         cluster: ClusterId::from_slice(&cluster.id).ok(),
         epoch: set.epoch,
-        data_address: convert::ip("data_address", &description.data_address)?,
+        data_address: convert::ip("local_address", &description.local_address)?.or(convert::ip("data_address", &description.data_address)?),
         data_port: port(cluster.data_path_port, defaults.data_port),
         encrypted_port: port(cluster.encrypted_port, defaults.encrypted_port),
         control_port: description.control_address.parse::<SocketAddr>().ok().map(|address| address.port()),

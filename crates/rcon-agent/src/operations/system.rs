@@ -80,6 +80,8 @@ impl System {
             ..Default::default()
         };
         info.warnings.extend(self.membership.troubles().iter().map(|failure| failure.to_string().replace('\n', ";")));
+        info.warnings.extend(self.membership.manager_trouble().map(|failure| failure.to_string().replace('\n', ";")));
+        info.cluster_error = self.membership.error().map(|failure| failure.to_string().replace('\n', ";")).unwrap_or_default();
         let set_aside = self.engine.set_aside().len();
         if set_aside > 0 {
             info.warnings
@@ -99,7 +101,7 @@ impl System {
             let here = view.link.own().map(|_| info.control_address.clone());
             info.manager_addresses =
                 here.into_iter().chain(view.link.candidates().into_iter().map(|candidate| candidate.address)).collect();
-            info.connected = view.link.current().is_some();
+            info.connected = view.link.current().is_some() && view.link.refusal().is_none();
             if *view.removed.borrow() {
                 info.warnings
                     .push("the cluster says that this node is not its member: `rconctl swarm leave --force`, then join again".to_owned());

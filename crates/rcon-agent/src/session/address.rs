@@ -69,6 +69,14 @@ impl AddressError {
 /// # Errors
 /// When that is nothing, unknown, or more than one.
 pub fn advertised(text: &str, interfaces: &Interfaces) -> Result<SocketAddr, AddressError> {
+    advertised_via(text, interfaces, None)
+}
+
+/// The same on a host that reaches the cluster from `route`: where several addresses could be meant, that one is, or one of its family.
+///
+/// # Errors
+/// When that is nothing, unknown, or more than one.
+pub fn advertised_via(text: &str, interfaces: &Interfaces, route: Option<IpAddr>) -> Result<SocketAddr, AddressError> {
     if let Ok(address) = text.parse::<SocketAddr>() {
         return specific(text, address);
     }
@@ -85,7 +93,13 @@ pub fn advertised(text: &str, interfaces: &Interfaces) -> Result<SocketAddr, Add
         let known = interfaces.get(name).cloned();
         known.ok_or_else(|| AddressError::Unknown { text: text.to_owned(), have: listed(interfaces) })?
     };
-    pick(&candidates).map(|address| SocketAddr::new(address, port)).ok_or_else(|| match candidates.is_empty() {
+    let routed = route.and_then(|route| {
+        let of_family: Vec<IpAddr> = candidates.iter().copied().filter(|address| address.is_ipv4() == route.is_ipv4()).collect();
+        if of_family.contains(&route) { Some(route) } else { pick(&of_family) }
+    });
+    let outward: Vec<IpAddr> = interfaces.iter().filter(|(name, _)| !is_guest_bridge(name)).flat_map(|(_, all)| all).copied().collect();
+    let chosen = routed.or_else(|| pick(&outward).filter(|_| name.is_empty())).or_else(|| pick(&candidates));
+    chosen.map(|address| SocketAddr::new(address, port)).ok_or_else(|| match candidates.is_empty() {
         true => AddressError::None,
         false => AddressError::Ambiguous { have: listed(interfaces) },
     })
@@ -103,6 +117,12 @@ pub fn listening(text: &str, advertised: SocketAddr) -> Result<SocketAddr, Addre
     text.parse()
         .or_else(|_| text.trim_matches(['[', ']']).parse().map(|ip| SocketAddr::new(ip, advertised.port())))
         .map_err(|_| AddressError::Unknown { text: text.to_owned(), have: "the form ADDRESS[:PORT]".to_owned() })
+}
+
+/// Whether an interface is the bridge of another container engine or of libvirt, which leads to no other host.
+fn is_guest_bridge(name: &str) -> bool {
+    let is_docker_network = name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && id.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    is_docker_network || ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"].iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// One IPv4 address wins over any number of IPv6 ones, as hosts with one of each are usual; else there must be exactly one.
@@ -180,7 +200,10 @@ mod tests {
     fn what_was_typed_or_the_only_address_is_advertised() {
         let one = host(&[("eth0", &["10.0.0.1", "fd00::1"])]);
         let two = host(&[("eth0", &["10.0.0.1"]), ("eth1", &["192.168.0.1"])]);
+        let with_docker = host(&[("br-0123456789ab", &["172.18.0.1"]), ("docker0", &["172.17.0.1"]), ("eth0", &["10.0.0.1"])]);
         for (text, interfaces, expected) in [
+            ("", &with_docker, "10.0.0.1:2377"),
+            ("docker0", &with_docker, "172.17.0.1:2377"),
             ("", &one, "10.0.0.1:2377"),
             ("10.9.9.9", &one, "10.9.9.9:2377"),
             ("10.9.9.9:99", &one, "10.9.9.9:99"),

@@ -19,7 +19,10 @@ use rcon_rpc::{
     v1::node_session_client::NodeSessionClient,
 };
 use rcon_types::{Failure, FailureKind, NodeId};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 use tracing::{debug, info};
 
 use crate::{limits, session::ledger::Ledger};
@@ -50,6 +53,8 @@ pub struct ManagerLink {
     current: ArcSwapOption<(Candidate, Channel)>,
     /// Where a manager has said that it is, and the revision that the ledger had then: any later one knows better.
     moved: ArcSwapOption<(Candidate, u64)>,
+    /// Why a manager has refused a session, until there is one again.
+    refusal: watch::Sender<Option<Failure>>,
     behind_nat: AtomicBool,
 }
 
@@ -65,6 +70,7 @@ impl ManagerLink {
             current: ArcSwapOption::empty(),
             moved: ArcSwapOption::empty(),
             behind_nat: AtomicBool::new(false),
+            refusal: watch::Sender::new(None),
         }
     }
 
@@ -160,6 +166,24 @@ impl ManagerLink {
     /// Says where the session runs now, or that it runs nowhere.
     pub fn set_current(&self, current: Option<(Candidate, Channel)>) {
         self.current.store(current.map(Arc::new));
+    }
+
+    /// Notes why a manager has refused a session, or that one has begun. Returns whether that is news.
+    pub fn set_refusal(&self, refusal: Option<Failure>) -> bool {
+        let kind = refusal.as_ref().map(|failure| failure.kind);
+        self.refusal.send_replace(refusal).map(|failure| failure.kind) != kind
+    }
+
+    /// Why a manager has refused a session, if there has been none since.
+    #[must_use]
+    pub fn refusal(&self) -> Option<Failure> {
+        self.refusal.borrow().clone()
+    }
+
+    /// Sees each refusal from now on.
+    #[must_use]
+    pub fn refusals(&self) -> watch::Receiver<Option<Failure>> {
+        self.refusal.subscribe()
     }
 
     /// Where the session runs.

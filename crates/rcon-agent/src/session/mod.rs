@@ -12,6 +12,7 @@ use std::{sync::Arc, time::Duration};
 
 use rcon_proto::{
     Bytes,
+    fingerprint::fingerprint,
     pieces::Assembly,
     v1::{self, session_down::Down, session_up::Up},
 };
@@ -23,7 +24,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::{debug, error, info, warn};
 
 use crate::{
     limits,
@@ -58,6 +59,8 @@ enum End {
     Lost(Failure),
     /// The ledger does not fit; the next session asks for a full set.
     Unfit(LedgerError),
+    /// The cluster has removed this node.
+    Removed,
 }
 
 /// What the end of a session means for the next.
@@ -66,13 +69,15 @@ struct Next {
     head_start: Duration,
     /// Whether it asks for a full set.
     full: bool,
+    /// Whether the manager has sent this session anything.
+    greeted: bool,
 }
 
 impl Session {
     /// Keeps a session with some manager until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut turn = self.link.first_turn();
-        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false };
+        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false };
         let keep = async {
             loop {
                 if let Some(own) = self.link.own() {
@@ -95,11 +100,29 @@ impl Session {
     /// Has a session with this manager for as long as it lasts.
     async fn attend(&mut self, candidate: &Candidate, next: &mut Next) {
         let ended = self.with(candidate, next).await;
-        let was_open = self.link.current().is_some();
+        let was_open = std::mem::take(&mut next.greeted);
         self.link.set_current(None);
         next.full = matches!(ended, End::Unfit(_));
         match ended {
             End::Unfit(error) => warn!(manager = candidate.address, %error, "asking for a full set"),
+            End::Removed => {
+                self.ledger.revoke();
+                self.link.set_refusal(None);
+                if self.removed.send_if_modified(|known| !std::mem::replace(known, true)) {
+                    error!("the cluster has removed this node; run `rconctl swarm leave` here, and join again if that is wanted");
+                }
+                next.pause = limits::REMOVED_PAUSE;
+            }
+            End::Lost(failure) if is_refusal(&failure) => {
+                // Such a certificate error may be a former manager's address, which must not delay the call to the next one.
+                if failure.kind != FailureKind::Unauthenticated {
+                    next.pause = limits::REFUSED_PAUSE;
+                }
+                let failure = failure.during(format!("the manager at {} gives this node no session", candidate.address));
+                if self.link.set_refusal(Some(failure.clone())) {
+                    warn!(%failure, "session refused");
+                }
+            }
             End::Lost(failure) if was_open => {
                 info!(manager = candidate.address, failure = %failure.message, "session ended; looking for a manager");
                 next.pause = limits::RECONNECT.0;
@@ -127,9 +150,13 @@ impl Session {
         let channel = self.link.open(candidate)?;
         let (up, receiver) = mpsc::channel(limits::SESSION_QUEUE);
         let set = self.ledger.current();
+        let last_revision = if full { 0 } else { self.ledger.resume_revision() };
         let hello = v1::Hello {
             epoch: set.epoch,
-            last_revision: if full { 0 } else { self.ledger.resume_revision() },
+            last_revision,
+            held_revision: set.revision,
+            fingerprint: if last_revision == 0 { 0 } else { fingerprint(&set) },
+            manager_ids: set.managers.iter().map(|manager| manager.node_id.clone()).collect(),
             description: Some(self.description.borrow().clone()),
         };
         up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
@@ -148,7 +175,7 @@ impl Session {
     ) -> End {
         let mut beats = interval(limits::BEAT);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut greeted, mut heard) = (false, Instant::now());
+        let mut heard = Instant::now();
         self.translated = Bytes::new();
         let mut assembly = Assembly::new(limits::SET_BYTES);
         let mut outbox = Outbox::new(Instant::now());
@@ -169,7 +196,7 @@ impl Session {
                     outbox.look_soon();
                     continue;
                 }
-                () = sleep_until(outbox.next_look()), if greeted => {
+                () = sleep_until(outbox.next_look()), if next.greeted => {
                     self.report(&mut outbox, &up);
                     continue;
                 }
@@ -194,7 +221,9 @@ impl Session {
                 Some(Down::Full(set)) => self.ledger.take_full(set),
                 Some(Down::Delta(delta)) => self.ledger.take_delta(delta),
                 Some(Down::Alive(alive)) => {
-                    let translated = address::translated(alive.seen_at);
+                    // An address that this node advertises behind 1:1 NAT leads to it, as its own would.
+                    let is_mapped = alive.seen_at == self.description.borrow().data_address;
+                    let translated = if is_mapped { Bytes::new() } else { address::translated(alive.seen_at) };
                     self.link.set_behind_nat(!translated.is_empty());
                     if std::mem::replace(&mut self.translated, translated.clone()) != translated {
                         // At once, as what this node may join depends on it; a full queue is no matter.
@@ -203,17 +232,14 @@ impl Session {
                     Ok(())
                 }
                 Some(Down::Piece(_)) | None => Ok(()),
-                Some(Down::Removed(removed)) => {
-                    self.ledger.revoke();
-                    self.removed.send_if_modified(|known| !std::mem::replace(known, true));
-                    return lost(&format!("the cluster has removed this node: {}", removed.message));
-                }
+                Some(Down::Removed(_)) => return End::Removed,
             };
             if let Err(error) = taken {
                 return End::Unfit(error);
             }
-            if !greeted {
-                (greeted, next.head_start) = (true, limits::HEAD_START.0);
+            if !next.greeted {
+                (next.greeted, next.head_start) = (true, limits::HEAD_START.0);
+                self.link.set_refusal(None);
                 self.removed.send_if_modified(|removed| std::mem::replace(removed, false));
                 info!(manager = candidate.address, revision = self.ledger.current().revision, "session open");
             }
@@ -236,4 +262,10 @@ impl Session {
         let applied_revision = self.applied.borrow_and_update().0;
         v1::SessionUp { up: Some(Up::Beat(v1::Beat { applied_revision, seen_at: self.translated.clone() })) }
     }
+}
+
+/// Whether a manager was reached and will not serve this node as it is, unlike one that is down, busy or behind.
+const fn is_refusal(failure: &Failure) -> bool {
+    use FailureKind::{AlreadyExists, FailedPrecondition, NotFound, PermissionDenied, Unauthenticated};
+    matches!(failure.kind, AlreadyExists | FailedPrecondition | NotFound | PermissionDenied | Unauthenticated)
 }

@@ -75,7 +75,7 @@ pub fn object(view: &v1::NodeView) -> Value {
         },
         "Status": {
             "State": convert::node_state(node.state).to_string(),
-            "Message": node.state_message,
+            "Message": if view.warning.is_empty() { &node.state_message } else { &view.warning },
             "Addr": address,
             "AppliedRevision": view.applied_revision,
             "LastBeatMs": view.last_beat_ms,

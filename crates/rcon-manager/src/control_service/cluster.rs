@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use rcon_identity::{CertificateAuthority, JoinSecret};
 use rcon_proto::v1;
 use rcon_state::{ObjectKey, State};
-use rcon_types::{Failure, FailureKind, Role};
+use rcon_types::{Failure, FailureKind, NodeId, Role};
 
 use crate::{
     assignments::managers,
@@ -48,7 +48,7 @@ pub(super) async fn join_token(shared: &Shared, request: v1::GetJoinTokenRequest
         }
     };
     tracing::info!(?wish, "a join token was given out");
-    Ok(answer(&authority, secret, &state))
+    Ok(answer(&authority, secret, &state, shared.identity.node_id()))
 }
 
 pub(super) async fn rotate_keys(shared: &Shared) -> Result<v1::RotateKeysResponse, Failure> {
@@ -67,8 +67,11 @@ pub(super) async fn rotate_keys(shared: &Shared) -> Result<v1::RotateKeysRespons
     })
 }
 
-fn answer(authority: &CertificateAuthority, secret: JoinSecret, state: &State) -> v1::GetJoinTokenResponse {
-    let manager_addresses = managers(state).into_iter().map(|m| m.address).collect();
+/// The join line names the first address. That is this manager's, since any other may be down.
+fn answer(authority: &CertificateAuthority, secret: JoinSecret, state: &State, own: NodeId) -> v1::GetJoinTokenResponse {
+    let mut managers = managers(state);
+    managers.sort_by_key(|manager| manager.node_id[..] != own.to_bytes());
+    let manager_addresses = managers.into_iter().map(|m| m.address).collect();
     v1::GetJoinTokenResponse { token: authority.token(secret).reveal(), manager_addresses }
 }
 

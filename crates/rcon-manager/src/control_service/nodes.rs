@@ -7,18 +7,24 @@ use rcon_raft::{MembershipView, Participant};
 use rcon_state::State;
 use rcon_types::{Failure, NodeId, NodeState};
 
-use crate::{liveness::core::Heard, reports::heard_everywhere, shared::Shared};
+use crate::{admission::Admission, liveness::core::Heard, reports::heard_everywhere, shared::Shared};
 
 /// What a view is made of besides the state.
-struct Sight {
+struct Sight<'a> {
+    admission: &'a Admission,
     membership: MembershipView,
     heard: BTreeMap<NodeId, Heard>,
     own: NodeId,
 }
 
-impl Sight {
-    async fn of(shared: &Shared) -> Self {
-        Self { membership: shared.replica.membership(), heard: heard_everywhere(shared).await, own: shared.identity.node_id() }
+impl<'a> Sight<'a> {
+    async fn of(shared: &'a Shared) -> Self {
+        Self {
+            admission: &shared.admission,
+            membership: shared.replica.membership(),
+            heard: heard_everywhere(shared).await,
+            own: shared.identity.node_id(),
+        }
     }
 
     fn view(&self, id: NodeId, node: &v1::Node) -> v1::NodeView {
@@ -32,6 +38,7 @@ impl Sight {
             last_beat_ms: heard.map_or(0, |h| h.silent_ms.max(1)),
             translated_address: heard.and_then(|h| h.translated).map(convert::ip_bytes).unwrap_or_default(),
             out_of_reach: Vec::new(),
+            warning: self.admission.warning(id).unwrap_or_default(),
         }
     }
 }

@@ -123,7 +123,7 @@ mod tests {
         }
 
         fn hello(&self, epoch: u64, last_revision: u64) -> Outbox {
-            Outbox::new(self.node, &v1::Hello { epoch, last_revision, description: None })
+            Outbox::new(self.node, &v1::Hello { epoch, last_revision, ..Default::default() })
         }
 
         fn state(&self) -> State {

@@ -8,12 +8,14 @@ use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 
 use rcon_proto::{
     Bytes, convert,
+    fingerprint::fingerprint,
     levels::described_at,
     pieces,
     v1::{self, session_down::Down, session_up::Up},
 };
 use rcon_raft::Mailbox;
 use rcon_rpc::tonic::{Status, Streaming};
+use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, Revision};
 use tokio::{
     sync::mpsc::{Permit, Sender, error::SendError},
@@ -23,6 +25,8 @@ use tokio::{
 
 use super::{flush::Outbox, removed};
 use crate::{
+    admission::admit,
+    assignments::assignments,
     limits::{BEAT, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
     replica::Change,
     sessions::Registration,
@@ -54,7 +58,13 @@ async fn serve(
     up: &mut Streaming<v1::SessionUp>,
     down: &Sender<Message>,
 ) -> Result<(), Failure> {
-    let hello = hello(up).await?;
+    let mut hello = hello(up).await?;
+    admit(shared, node, &hello).await?;
+    // Where the state is remembered that the node follows, only what has changed since is sent.
+    let remembered = shared.replica.state_as_of(Revision(hello.last_revision)).filter(|state| follows(&hello, node, state));
+    if remembered.is_none() && !follows(&hello, node, &shared.replica.state()) {
+        hello.last_revision = 0;
+    }
     let mut session = Session {
         shared,
         node,
@@ -71,13 +81,16 @@ async fn serve(
         last_flush: None,
         last_beat: Instant::now(),
     };
-    catch_up(shared, &hello).await?;
-    // Where the state is remembered that the node follows, only what has changed since is sent.
-    let remembered = shared.replica.state_as_of(Revision(hello.last_revision));
-    if let Some(state) = remembered.filter(|state| state.epoch() == hello.epoch && state.node(node).is_some()) {
+    if let Some(state) = remembered {
         session.outbox.resume(state);
     }
     session.serve(up, down).await
+}
+
+/// Whether the node has its set of this state. After the managers were rolled back, one revision may stand for two different sets.
+fn follows(hello: &v1::Hello, node: NodeId, state: &State) -> bool {
+    let is_same_set = || hello.fingerprint == 0 || assignments(state, node).is_some_and(|set| fingerprint(&set) == hello.fingerprint);
+    (state.epoch(), state.revision().0) == (hello.epoch, hello.last_revision) && state.node(node).is_some() && is_same_set()
 }
 
 /// The first message.
@@ -88,17 +101,6 @@ async fn hello(up: &mut Streaming<v1::SessionUp>) -> Result<v1::Hello, Failure> 
         Ok(Ok(_)) => Err(Failure::new(FailureKind::InvalidArgument, "a session begins with a hello")),
         Ok(Err(_)) | Err(_) => Err(Failure::new(FailureKind::DeadlineExceeded, "the session's hello did not come")),
     }
-}
-
-/// Waits until this manager is not behind what the node has seen elsewhere: a node never goes back. A later epoch is ahead at any revision.
-async fn catch_up(shared: &Shared, hello: &v1::Hello) -> Result<(), Failure> {
-    let mut revision = shared.replica.revision();
-    let ahead = |revision: &Revision| (shared.replica.state().epoch(), revision.0) >= (hello.epoch, hello.last_revision);
-    if matches!(timeout(SILENCE, revision.wait_for(ahead)).await, Ok(Ok(_))) {
-        return Ok(());
-    }
-    Err(Failure::new(FailureKind::Unavailable, "this manager is behind what the node has seen")
-        .hint("the node tries another manager by itself"))
 }
 
 struct Session<'a> {

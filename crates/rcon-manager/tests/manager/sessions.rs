@@ -279,7 +279,7 @@ async fn a_node_that_comes_back_is_sent_only_what_has_changed() {
     let set = std::mem::take(&mut session.set);
     drop(session);
     two.sessions().attach(attach(1, "web")).await.unwrap();
-    let mut again = Session::open(&two, v1::Hello { epoch: set.epoch, last_revision: set.revision, description: None }).await;
+    let mut again = Session::open(&two, v1::Hello { epoch: set.epoch, last_revision: set.revision, ..Default::default() }).await;
     again.set = set;
     let first = loop {
         match again.next().await {
@@ -289,5 +289,31 @@ async fn a_node_that_comes_back_is_sent_only_what_has_changed() {
     };
     assert!(matches!(first, Down::Delta(_)), "{first:?}");
     again.until("its endpoint", |set| set.networks.len() == 1).await;
+    host.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_another_set_of_the_same_revision_gets_a_full_one() {
+    let host = Host::init().await;
+    with_network(&host, true).await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let mut session = Session::open(&two, v1::Hello::default()).await;
+    session.until("the full set", |set| set.node.is_some()).await;
+    let set = std::mem::take(&mut session.set);
+    drop(session);
+    two.sessions().attach(attach(1, "web")).await.unwrap();
+    for (held, is_delta) in [(set.clone(), true), (v1::Assignments { mesh_mtu: 1, ..set.clone() }, false)] {
+        let fingerprint = rcon_proto::fingerprint::fingerprint(&held);
+        let mut again =
+            Session::open(&two, v1::Hello { epoch: set.epoch, last_revision: set.revision, fingerprint, ..Default::default() }).await;
+        again.set = held;
+        let first = loop {
+            match again.next().await {
+                Down::Alive(_) => {}
+                other => break other,
+            }
+        };
+        assert_eq!(matches!(first, Down::Delta(_)), is_delta, "{first:?}");
+    }
     host.shutdown().await;
 }

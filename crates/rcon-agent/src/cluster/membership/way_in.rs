@@ -15,12 +15,13 @@ use tracing::{info, warn};
 
 use super::{Active, Membership};
 use crate::{
-    cluster::{cluster_side::Entry, settings::NodeSettings},
-    limits,
-    session::{
-        address::{self, AddressError, Interfaces},
-        link::first_answer,
+    cluster::{
+        addresses::{self, AddressFlags},
+        cluster_side::Entry,
+        settings::NodeSettings,
     },
+    limits,
+    session::link::first_answer,
 };
 
 impl Membership {
@@ -31,7 +32,7 @@ impl Membership {
     pub async fn init(self: &Arc<Self>, request: v1::SwarmInitRequest) -> Result<v1::SwarmInitResponse, Failure> {
         let mut active = self.active.lock().await;
         self.require_outside(active.is_some())?;
-        let settings = addresses(&request.advertise_addr, &request.listen_addr, &request.data_path_addr)?;
+        let settings = addresses::choose(flags(&request), &[]).await?;
         let description = self.presence.describe(&settings).await?.reachable()?;
         settings.store(&self.parts.data_dir)?;
         let founded = match self.parts.side.found(&request, &settings, description).await {
@@ -49,6 +50,7 @@ impl Membership {
             worker_token: founded.worker_token,
             manager_address: settings.advertised.to_string(),
             unlock_key: founded.unlock_key,
+            warnings: addresses::warnings(&settings),
         })
     }
 
@@ -60,7 +62,8 @@ impl Membership {
         let mut active = self.active.lock().await;
         self.require_outside(active.is_some())?;
         let token: JoinToken = request.token.parse().map_err(|e: rcon_identity::IdentityError| Failure::from(e))?;
-        let mut settings = addresses(&request.advertise_addr, &request.listen_addr, &request.data_path_addr)?;
+        let flags = AddressFlags { advertise: &request.advertise_addr, listen: &request.listen_addr, data_path: &request.data_path_addr };
+        let mut settings = addresses::choose(flags, &request.manager_addresses).await?;
         settings.managers = request.manager_addresses.clone();
         port_is_free(&settings).await?;
         let joined = self.ask_to_join(&token, &request, &settings).await?;
@@ -83,7 +86,7 @@ impl Membership {
                 return Err(failure.during("was accepted by the cluster, but could not take part in it").hint(hint));
             }
         }
-        Ok(v1::SwarmJoinResponse { node_id: joined.node_id, role: joined.role })
+        Ok(v1::SwarmJoinResponse { node_id: joined.node_id, role: joined.role, warnings: addresses::warnings(&settings) })
     }
 
     /// Waits until a manager has told this node its first assignments, so that the next command finds a member; not for ever.
@@ -148,7 +151,7 @@ impl Membership {
     pub async fn restore(self: &Arc<Self>, asked: v1::SwarmInitRequest, backup: &[u8]) -> Result<v1::SwarmRestoreResponse, Failure> {
         let mut active = self.active.lock().await;
         self.require_outside(active.is_some())?;
-        let settings = addresses(&asked.advertise_addr, &asked.listen_addr, &asked.data_path_addr)?;
+        let settings = addresses::choose(flags(&asked), &[]).await?;
         let description = self.presence.describe(&settings).await?.reachable()?;
         let key = Some(&asked.unlock_key).filter(|key| !key.is_empty()).map(|key| key.parse::<UnlockKey>()).transpose()?;
         settings.store(&self.parts.data_dir)?;
@@ -174,23 +177,6 @@ impl Membership {
     }
 }
 
-/// The node's addresses from what was typed.
-fn addresses(advertise: &str, listen: &str, data_path: &str) -> Result<NodeSettings, Failure> {
-    let interfaces: Interfaces = address::interfaces()
-        .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not list the host's interfaces"))?;
-    let advertised = address::advertised(advertise, &interfaces).map_err(|e| refused(&e))?;
-    let listen = address::listening(listen, advertised).map_err(|e| refused(&e))?;
-    let data_address = match data_path {
-        "" => advertised.ip(),
-        text => address::advertised(text, &interfaces).map_err(|e| refused(&e))?.ip(),
-    };
-    if !interfaces.values().flatten().any(|address| *address == data_address) && !data_address.is_loopback() {
-        return Err(Failure::new(FailureKind::InvalidArgument, format!("this host does not have the address {data_address}"))
-            .hint("packets between containers need an address of this host: give --data-path-addr"));
-    }
-    Ok(NodeSettings { advertised, listen, data_address, managers: Vec::new(), interface: None })
-}
-
 /// Says early, before the cluster is asked, that the port cannot be had.
 async fn port_is_free(settings: &NodeSettings) -> Result<(), Failure> {
     let bound = tokio::net::TcpListener::bind(settings.listen).await;
@@ -201,8 +187,8 @@ async fn port_is_free(settings: &NodeSettings) -> Result<(), Failure> {
     })
 }
 
-fn refused(error: &AddressError) -> Failure {
-    Failure::from_error(FailureKind::InvalidArgument, error).hint(error.hint())
+fn flags(request: &v1::SwarmInitRequest) -> AddressFlags<'_> {
+    AddressFlags { advertise: &request.advertise_addr, listen: &request.listen_addr, data_path: &request.data_path_addr }
 }
 
 fn pem<T>(bytes: &[u8], parse: impl Fn(&str) -> Result<T, rcon_identity::IdentityError>) -> Result<T, Failure> {

@@ -6,7 +6,11 @@ use rcon_types::{Failure, FailureKind, Role};
 use tracing::{info, warn};
 
 use super::{Membership, View};
-use crate::{cluster::settings::NodeSettings, file, limits, network::helpers::tunnel_state};
+use crate::{
+    cluster::{duplicate, settings::NodeSettings},
+    file, limits,
+    network::helpers::tunnel_state,
+};
 
 impl Membership {
     /// Leaves the cluster.
@@ -16,10 +20,13 @@ impl Membership {
     pub async fn leave(&self, force: bool) -> Result<(), Failure> {
         let mut active = self.active.lock().await;
         let view = self.view();
-        if view.is_none() && !(force && self.has_remains()) {
+        let is_copy = duplicate::is_marked(&self.parts.data_dir)
+            || view.as_ref().is_some_and(|view| duplicate::is_refused_as_duplicate(view.link.refusal().as_ref()));
+        if view.is_none() && !((force || is_copy) && self.has_remains()) {
             return Err(self.outside());
         }
-        if let Some(view) = &view {
+        // The cluster would remove the original of a copy, and has no consent to give to a node that it has removed.
+        if let Some(view) = view.as_ref().filter(|view| !is_copy && !*view.removed.borrow()) {
             if !force {
                 self.may_leave(view)?;
             }
@@ -84,6 +91,7 @@ impl Membership {
         for (what, outcome) in [
             ("ledger", self.parts.ledger.clear()),
             ("settings", NodeSettings::remove(&self.parts.data_dir)),
+            ("mark of a copy", duplicate::unmark(&self.parts.data_dir)),
             ("tunnel's tables", file::remove(&tunnel_state(&self.parts.data_dir))),
         ] {
             if let Err(error) = outcome {

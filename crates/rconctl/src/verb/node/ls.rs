@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use crate::{
     connect::Agent,
     listing,
-    output::{Column, ListFormat, list},
+    output::{Column, ListFormat, list, warnings},
     report::Outcome,
 };
 
@@ -27,6 +27,9 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let nodes = listing::nodes(agent, v1::StreamNodesRequest { stale: args.stale, filters: args.filter }).await?;
     let rows: Vec<_> = nodes.iter().map(|node| rcon_compat::node::row(node, args.format.no_trunc || args.format.quiet)).collect();
+    for (node, row) in nodes.iter().zip(&rows).filter(|(node, _)| !node.warning.is_empty()) {
+        warnings(&[format!("node `{}`: {}", row["Hostname"].as_str().unwrap_or_default(), node.warning)]);
+    }
     list(
         &args.format,
         &[

@@ -8,7 +8,7 @@ use rcon_types::{Availability, id::NodeKind};
 use super::{certificate_life, recover, unlock_key::explained};
 use crate::{
     connect::{Agent, answer},
-    output::line,
+    output::{line, warnings},
     reference::parse_prefix,
     report::Outcome,
     verb::service,
@@ -20,8 +20,8 @@ pub struct Args {
     /// Address or interface that other hosts reach this one at [:port, 2377]
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     advertise_addr: String,
-    /// Address to listen on for other hosts
-    #[arg(long, value_name = "ADDR[:PORT]", default_value = "")]
+    /// Address or interface to listen on for other hosts
+    #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     listen_addr: String,
     /// Address or interface for the traffic of containers, if another
     #[arg(long, value_name = "ADDR|IFACE", default_value = "")]
@@ -83,6 +83,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         task_history_limit: args.task_history_limit,
     };
     let made = answer(agent.swarm().init(made)).await?;
+    warnings(&made.warnings);
     let locked = if made.unlock_key.is_empty() { String::new() } else { format!("\n\n{}", explained(&made.unlock_key)) };
     line(format_args!(
         "Swarm initialized: current node ({}) is now a manager.\n\nTo add a worker to this swarm, run on it:\n\n    rconctl swarm join --token {} {}\n\nTo add a manager, run 'rconctl swarm join-token manager' and follow the instructions.{locked}",

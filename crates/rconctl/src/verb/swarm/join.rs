@@ -6,7 +6,7 @@ use rcon_types::{Availability, Role};
 
 use crate::{
     connect::{Agent, answer},
-    output::line,
+    output::{line, warnings},
     report::Outcome,
 };
 
@@ -19,11 +19,11 @@ pub struct Args {
     /// Token that `rconctl swarm join-token` printed on a manager; in the environment other users of the host do not see it
     #[arg(long, env = "RCON_JOIN_TOKEN", hide_env_values = true)]
     token: String,
-    /// Address or interface that other hosts reach this one at [:port, 2377]
+    /// Address or interface that other hosts reach this one at [:port, 2377]; by default that of the route to the manager
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     advertise_addr: String,
-    /// Address to listen on for other hosts
-    #[arg(long, value_name = "ADDR[:PORT]", default_value = "")]
+    /// Address or interface to listen on for other hosts
+    #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     listen_addr: String,
     /// Address or interface for the traffic of containers, if another
     #[arg(long, value_name = "ADDR|IFACE", default_value = "")]
@@ -44,6 +44,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         availability: v1::Availability::from(args.availability).into(),
     };
     let joined = answer(agent.swarm().join(joined)).await?;
+    warnings(&joined.warnings);
     let role = rcon_proto::convert::role(joined.role).unwrap_or(Role::Worker);
     line(format_args!("This node joined a swarm as a {role}."))
 }
