@@ -97,7 +97,7 @@ impl FromStr for UnlockKey {
     fn from_str(text: &str) -> Result<Self, IdentityError> {
         // The text is never repeated in an error: it may be the key with a slip of the pen in it.
         let refuse = |why: &str| IdentityError::UnlockKey { why: why.to_owned() };
-        let text = text.trim();
+        let text = rcon_types::text::clean_pasted(text);
         if text.starts_with("SWMKEY-") {
             return Err(refuse("it is one of Docker Swarm"));
         }

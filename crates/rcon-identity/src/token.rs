@@ -116,7 +116,7 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<Self, IdentityError> {
         // The text is never repeated in an error: it may be a secret with a slip of the pen in it.
         let refuse = |why: String| IdentityError::Token { why };
-        let text = text.trim();
+        let text = rcon_types::text::clean_pasted(text);
         if text.starts_with("SWMTKN-") {
             return Err(refuse("it is one of Docker Swarm; rcon's begin with RCTKN-1-".to_owned()));
         }

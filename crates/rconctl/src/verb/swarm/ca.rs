@@ -10,10 +10,13 @@ use std::{
 use clap::Args as ClapArgs;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use rcon_proto::{Bytes, v1};
-use rcon_types::FailureKind;
+use rcon_types::{
+    FailureKind,
+    text::{Comments, FILE_LIMIT_BYTES, read_text},
+};
 use tokio::time::{Instant, sleep};
 
-use super::certificate_life;
+use super::{certificate_life, fixed_settings};
 use crate::{
     connect::{Agent, answer},
     output::{line, print},
@@ -50,6 +53,9 @@ pub struct Args {
     /// Do not show how far the nodes are
     #[arg(short, long)]
     quiet: bool,
+    /// Not supported: managers sign certificates themselves
+    #[arg(long, hide = true, value_name = "SPEC", value_parser = fixed_settings::external_ca)]
+    external_ca: Option<()>,
 }
 
 /// Runs the verb.
@@ -78,7 +84,8 @@ fn text(pem: &[u8]) -> String {
 
 fn file(path: Option<&Path>) -> Result<Bytes, Report> {
     let Some(path) = path else { return Ok(Bytes::new()) };
-    std::fs::read(path).map(Bytes::from).map_err(|error| local(format!("could not read `{}`", path.display()), &error))
+    let text = std::fs::File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::None));
+    text.map(Bytes::from).map_err(|error| local(format!("could not read `{}`", path.display()), &error))
 }
 
 /// Shows how far the nodes are until all of them trust the new root alone. The cluster goes on with it also when nobody looks.

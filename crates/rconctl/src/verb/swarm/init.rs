@@ -5,7 +5,7 @@ use rcon_compat::text::id_text;
 use rcon_proto::v1;
 use rcon_types::{Availability, id::NodeKind};
 
-use super::{certificate_life, recover, unlock_key::explained};
+use super::{certificate_life, fixed_settings, recover, unlock_key::explained};
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
@@ -56,6 +56,18 @@ pub struct Args {
     /// Go on with this manager alone, when too many others are lost for good; the same as `rconctl swarm recover --force`
     #[arg(long)]
     force_new_cluster: bool,
+    /// Fixed at 1s
+    #[arg(long, hide = true, value_name = "DURATION", value_parser = fixed_settings::heartbeat)]
+    dispatcher_heartbeat: Option<()>,
+    /// Fixed at 0
+    #[arg(long, hide = true, value_name = "NUMBER", value_parser = fixed_settings::max_snapshots)]
+    max_snapshots: Option<()>,
+    /// Fixed at 20000
+    #[arg(long, hide = true, value_name = "NUMBER", value_parser = fixed_settings::snapshot_interval)]
+    snapshot_interval: Option<()>,
+    /// Not supported: managers sign certificates themselves
+    #[arg(long, hide = true, value_name = "SPEC", value_parser = fixed_settings::external_ca)]
+    external_ca: Option<()>,
 }
 
 /// Runs the verb.

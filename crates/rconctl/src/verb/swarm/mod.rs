@@ -3,6 +3,7 @@
 mod backup;
 mod backup_key;
 mod ca;
+mod fixed_settings;
 mod init;
 mod join;
 mod join_token;

@@ -20,7 +20,6 @@ use crate::{
     connect::{Agent, answer},
     output::line,
     report::{Outcome, Report, invalid},
-    secret,
 };
 
 /// Bytes of a decrypted backup in one message.
@@ -60,7 +59,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let unlock_key = match (lock::is_sealed(&first), args.file.as_str()) {
         (false, _) => String::new(),
         (true, "-") => return Err(invalid("the backup is locked, and its key is asked for on standard input: give the backup as a file")),
-        (true, _) => secret::ask("The backup is locked. Enter unlock key: ")?,
+        (true, _) => super::unlock::ask_key("The backup is locked. Enter unlock key: ")?,
     };
     let Args { advertise_addr, listen_addr, data_path_addr, .. } = args;
     let head = v1::SwarmInitRequest { advertise_addr, listen_addr, data_path_addr, unlock_key, ..Default::default() };

@@ -3,7 +3,7 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
-use super::{certificate_life, unlock_key::explained};
+use super::{certificate_life, fixed_settings, unlock_key::explained};
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
@@ -34,6 +34,18 @@ pub struct Args {
     /// One more range that overlay networks take their subnets from (repeatable)
     #[arg(long, value_name = "SUBNET")]
     add_addr_pool: Vec<String>,
+    /// Fixed at 1s
+    #[arg(long, hide = true, value_name = "DURATION", value_parser = fixed_settings::heartbeat)]
+    dispatcher_heartbeat: Option<()>,
+    /// Fixed at 0
+    #[arg(long, hide = true, value_name = "NUMBER", value_parser = fixed_settings::max_snapshots)]
+    max_snapshots: Option<()>,
+    /// Fixed at 20000
+    #[arg(long, hide = true, value_name = "NUMBER", value_parser = fixed_settings::snapshot_interval)]
+    snapshot_interval: Option<()>,
+    /// Not supported: managers sign certificates themselves
+    #[arg(long, hide = true, value_name = "SPEC", value_parser = fixed_settings::external_ca)]
+    external_ca: Option<()>,
 }
 
 /// Runs the verb. Containers of different hosts lose each other for the moment in which the hosts change to another port.
