@@ -32,6 +32,8 @@ impl Membership {
             }
             let goodbye = self.say_goodbye(view, force).await;
             match goodbye {
+                // It is no member any more, perhaps through an earlier attempt whose answer was lost.
+                Err(failure) if matches!(failure.kind, FailureKind::PermissionDenied | FailureKind::NotFound) => {}
                 Err(failure) if !force => return Err(failure),
                 Err(failure) => warn!(failure = %failure.message, "leaving without the cluster's consent"),
                 Ok(()) => {}

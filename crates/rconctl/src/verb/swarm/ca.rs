@@ -73,7 +73,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.detach {
         return Ok(ExitCode::SUCCESS);
     }
-    let done = follow(begun, agent, Screen::new(args.quiet)).await?;
+    let done = follow(begun, agent, Screen::new(args.quiet)).await;
+    let done =
+        done.map_err(|report| report.with_hint("the rotation has begun and goes on; `rconctl swarm ca` prints the roots in use".into()))?;
     print(&text(&done.root_certificate_pem))
 }
 
