@@ -48,8 +48,8 @@ pub(crate) fn confine(
     specification.oom_score_adj = wanted.oom_score_adj;
     specification.limits.clone_from(&wanted.limits);
     specification.sysctls.clone_from(&wanted.sysctls);
-    specification.devices = device::devices(wanted)?;
     specification.device_rules.clone_from(&wanted.device_rules);
+    device::add_to(specification, wanted)?;
     specification.resources = record.resources.clone();
     Ok(())
 }

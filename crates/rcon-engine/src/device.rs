@@ -6,7 +6,8 @@ use std::{
     path::Path,
 };
 
-use rcon_oci::{Device, DeviceKind, DeviceMapping, Security};
+use rcon_oci::{ContainerSpec, Device, DeviceKind, DeviceMapping, DeviceRule, MountKind, MountSpec, Security};
+use rcon_types::mount::{Propagation, Recursion};
 use rustix::fs::{major, minor};
 
 use crate::error::EngineError;
@@ -14,8 +15,22 @@ use crate::error::EngineError;
 /// Directories and nodes of `/dev` that each container has of its own.
 const OWN: [&str; 6] = ["pts", "shm", "mqueue", "fd", "console", "ptmx"];
 
+/// Adds a container's devices to its specification. libcontainer creates nodes below `/dev` only; elsewhere the host's node is bound.
+pub(crate) fn add_to(specification: &mut ContainerSpec, wanted: &Security) -> Result<(), EngineError> {
+    let (nodes, elsewhere): (Vec<_>, Vec<_>) = devices(wanted)?.into_iter().partition(|device| device.path.starts_with("/dev"));
+    specification.devices = nodes;
+    for Device { kind, major, minor, access, .. } in elsewhere {
+        specification.device_rules.push(DeviceRule { kind: Some(kind), major: Some(major), minor: Some(minor), access });
+    }
+    for mapping in wanted.devices.iter().filter(|mapping| !mapping.inside.starts_with("/dev")) {
+        let kind = MountKind::Bind { source: mapping.host.clone(), propagation: Propagation::default(), recursion: Recursion::default() };
+        specification.mounts.push(MountSpec { destination: mapping.inside.clone(), kind, read_only: false });
+    }
+    Ok(())
+}
+
 /// All that a container asks for; a privileged one also gets what the host has.
-pub(crate) fn devices(wanted: &Security) -> Result<Vec<Device>, EngineError> {
+fn devices(wanted: &Security) -> Result<Vec<Device>, EngineError> {
     let mut devices = Vec::new();
     if wanted.privileged {
         let all = DeviceMapping { host: "/dev".into(), inside: "/dev".into(), access: "rwm".into() };

@@ -79,7 +79,7 @@ impl Level<'_> {
                     self.below(name, &path, changes)?;
                     directory(&path, &stat, before.as_ref(), changes.len() > so_far)
                 }
-                (FileType::RegularFile, None) if stat.st_size == 0 && SCAFFOLD.contains(&path.as_str()) => None,
+                (FileType::RegularFile, before) if stat.st_size == 0 && is_mount_point(&path, before.as_ref()) => None,
                 (_, Some(_)) => Some(ChangeKind::Changed),
                 (_, None) => Some(ChangeKind::Added),
             };
@@ -112,6 +112,11 @@ fn directory(path: &str, stat: &Stat, before: Option<&Stat>, has_changes: bool) 
         None if !has_changes && SCAFFOLD.contains(&path) => None,
         None => Some(ChangeKind::Added),
     }
+}
+
+/// Whether a start creates a file at this path, given what the image has there.
+fn is_mount_point(path: &str, before: Option<&Stat>) -> bool {
+    SCAFFOLD.contains(&path) && before.is_none_or(|before| FileType::from_raw_mode(before.st_mode) == FileType::Symlink)
 }
 
 fn attributes(stat: &Stat) -> (u32, u32, u32) {

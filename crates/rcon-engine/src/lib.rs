@@ -21,6 +21,7 @@ mod files;
 mod health;
 mod host;
 mod idmapped;
+mod layout;
 mod limits;
 mod lock;
 mod log;

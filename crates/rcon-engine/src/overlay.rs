@@ -2,10 +2,7 @@
 
 use std::{
     fs, io,
-    os::{
-        fd::AsRawFd,
-        unix::{ffi::OsStrExt, fs::MetadataExt, fs::PermissionsExt},
-    },
+    os::{fd::AsRawFd, unix::ffi::OsStrExt},
     path::{Path, PathBuf},
 };
 
@@ -51,8 +48,9 @@ impl Overlay<'_> {
     /// Mounts it; whatever was mounted there goes first.
     pub(crate) fn mount(&self) -> Result<(), EngineError> {
         unmount(self.merged)?;
-        let top = self.layers.last().ok_or_else(|| EngineError::io("mount", self.merged)(io::ErrorKind::NotFound.into()))?;
-        copy_root_attributes(top, self.upper).map_err(EngineError::io("prepare", self.upper))?;
+        if self.layers.is_empty() {
+            return Err(EngineError::io("mount", self.merged)(io::ErrorKind::NotFound.into()));
+        }
         if self.fleeting {
             forget_unsynced(self.work).map_err(EngineError::io("prepare", self.work))?;
         }
@@ -166,13 +164,6 @@ fn options(lowers: &[&Path], upper: &Path, work: &Path, more: &[u8]) -> Vec<u8> 
     [b"lowerdir=", &lowers.join(&b':')[..], b",upperdir=", upper, b",workdir=", work, PLAIN, more].concat()
 }
 
-/// The root of the merged tree has the attributes of the upper directory; they should be the image's.
-fn copy_root_attributes(from: &Path, to: &Path) -> io::Result<()> {
-    let metadata = fs::metadata(from)?;
-    std::os::unix::fs::chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
-    fs::set_permissions(to, fs::Permissions::from_mode(metadata.mode() & 0o7777))
-}
-
 /// Takes all mounts off a directory, and says whether there was any; none, or no directory, is no error.
 pub(crate) fn unmount(dir: &Path) -> Result<bool, EngineError> {
     let mut was_mounted = false;
@@ -197,6 +188,8 @@ pub(crate) fn unmount_container(dir: &Path) -> Result<(), EngineError> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
     use super::*;
 
     /// Mounts in a mount namespace of its own, in a thread that ends: nothing is left behind.
@@ -237,7 +230,7 @@ mod tests {
         overlay.mount().unwrap();
         assert_eq!(fs::read_to_string(merged.join("common")).unwrap(), (count - 1).to_string(), "the top layer wins");
         assert_eq!(fs::read_to_string(merged.join("file0")).unwrap(), "lower");
-        assert_eq!(fs::metadata(&merged).unwrap().mode() & 0o7777, 0o711);
+        assert_eq!(fs::metadata(&merged).unwrap().mode(), fs::metadata(&upper).unwrap().mode(), "a layer does not set the mode of /");
         fs::write(merged.join("own"), "upper").unwrap();
         unmount(&merged).unwrap();
         unmount(&merged).unwrap();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rcon_image::{Defaults, Image};
-use rcon_oci::{ContainerSpec, EtcFiles, Namespace, user::ResolvedUser};
+use rcon_oci::{ContainerSpec, EtcFiles, Namespace, resolve_links, user::ResolvedUser};
 use rcon_types::{ContainerId, ContainerName};
 
 use crate::{
@@ -53,9 +53,13 @@ pub(crate) fn record(
     if request.domainname.len() > HOSTNAME_BYTES || request.domainname.contains(char::is_whitespace) {
         return Err(invalid("domain name", "it has up to 64 characters, none of them white"));
     }
-    let workdir = first_set([&request.workdir, &defaults.workdir], "/");
-    if !workdir.starts_with('/') || Path::new(&workdir).components().any(|part| part == std::path::Component::ParentDir) {
-        return Err(invalid("working directory", "it is an absolute path without `..`"));
+    let mut workdir = first_set([&request.workdir, &defaults.workdir], "/");
+    if !workdir.starts_with('/') || workdir.contains('\0') {
+        return Err(invalid("working directory", "it is an absolute path"));
+    }
+    if workdir.contains("..") {
+        // Docker drops `..` from the text, before it follows any link.
+        workdir = resolve_links(Path::new(&workdir), |_| None).unwrap_or_default().display().to_string();
     }
     if request.auto_remove && request.restart != RestartPolicy::No {
         return Err(removed_and_restarted());
@@ -260,7 +264,6 @@ mod tests {
         for bad in [
             CreateRequest { env: words(&["=x"]), ..request.clone() },
             CreateRequest { workdir: "relative".into(), ..request.clone() },
-            CreateRequest { workdir: "/a/../b".into(), ..request.clone() },
             CreateRequest { auto_remove: true, restart: RestartPolicy::Always, ..request.clone() },
             CreateRequest { hostname: "two words".into(), ..request.clone() },
             CreateRequest { stop_signal: "SIGNOPE".into(), ..request.clone() },

@@ -2,14 +2,20 @@
 //! as if that directory were `/` (openat2(2), RESOLVE_IN_ROOT).
 
 use std::{
+    ffi::OsString,
     fs::File,
     io::{self, Read},
-    os::fd::{AsRawFd, OwnedFd},
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::ffi::OsStringExt,
+    },
     path::{Component, Path, PathBuf},
 };
 
+use rcon_oci::resolve_links;
+use rcon_types::text::decode_lossy;
 use rustix::{
-    fs::{Mode, OFlags, ResolveFlags, mkdirat, open, openat, openat2},
+    fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, mknodat, open, openat, openat2, readlinkat, unlinkat},
     io::Errno,
 };
 
@@ -47,7 +53,7 @@ impl RootFs {
         if bytes.len() as u64 > limit {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(decode_lossy(&bytes))
     }
 
     /// A directory by its path inside; none where there is nothing, or something else.
@@ -80,27 +86,57 @@ impl RootFs {
         Ok(path.strip_prefix(mounted).map_err(|_| io::Error::from(io::ErrorKind::NotFound))?.to_owned())
     }
 
-    /// Makes a directory and those above it, as root's with mode 755, where they are missing.
+    /// The absolute path without links that a path inside leads to, whether or not anything is there.
+    pub(crate) fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        let read_link = |path: &Path| {
+            let link = self.open_at(path, OFlags::PATH | OFlags::NOFOLLOW).ok()?;
+            let target = readlinkat(&link, "", Vec::new()).ok()?;
+            Some(PathBuf::from(OsString::from_vec(target.into_bytes())))
+        };
+        resolve_links(path, read_link).ok_or_else(|| Errno::LOOP.into())
+    }
+
+    /// Makes the directory that a path leads to and those above it, as root's with mode 755, where they are missing.
     pub(crate) fn make_dirs(&self, path: &Path) -> io::Result<()> {
+        self.make_resolved_dirs(&self.resolve(path)?).map(drop)
+    }
+
+    /// Makes an empty file where a path leads, unless something is there.
+    pub(crate) fn make_file(&self, path: &Path) -> io::Result<()> {
+        let path = self.resolve(path)?;
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
+        match mknodat(self.make_resolved_dirs(parent)?, name, FileType::RegularFile, Mode::from_raw_mode(0o644), 0) {
+            Ok(()) | Err(Errno::EXIST) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Removes a symbolic link; leaves anything else alone.
+    pub(crate) fn remove_link(&self, path: &Path) -> io::Result<()> {
+        let (Some(parent), Some(name), Some(found)) = (path.parent(), path.file_name(), self.find(path, false)?) else { return Ok(()) };
+        if FileType::from_raw_mode(fstat(found)?.st_mode) == FileType::Symlink {
+            unlinkat(self.open_at(parent, OFlags::PATH | OFlags::DIRECTORY)?, name, AtFlags::empty())?;
+        }
+        Ok(())
+    }
+
+    fn make_resolved_dirs(&self, path: &Path) -> io::Result<OwnedFd> {
         let flags = OFlags::PATH | OFlags::DIRECTORY;
-        let mut made = std::path::PathBuf::from(".");
+        let mode = Mode::from_raw_mode(0o755);
+        let mut made = PathBuf::from(".");
         let mut parent = self.open_at(&made, flags)?;
         for component in path.components() {
-            let name = match component {
-                Component::Normal(name) => name,
-                Component::ParentDir => return Err(io::ErrorKind::InvalidInput.into()),
-                _ => continue,
-            };
+            let Component::Normal(name) = component else { continue };
             made.push(name);
             parent = match self.open_at(&made, flags) {
                 Err(Errno::NOENT) => {
-                    mkdirat(&parent, name, Mode::from_raw_mode(0o755))?;
+                    mkdirat(&parent, name, mode)?;
                     self.open_at(&made, flags)?
                 }
                 other => other?,
             };
         }
-        Ok(())
+        Ok(parent)
     }
 }
 
@@ -120,12 +156,14 @@ mod tests {
         std::os::unix::fs::symlink(dir.path(), root.join("out")).unwrap();
         let fs_root = RootFs::open(&root).unwrap();
         assert_eq!(fs_root.read_text("etc/passwd", 100).unwrap(), "");
-        assert!(fs_root.make_dirs(Path::new("/out/made")).is_err());
+        fs_root.make_dirs(Path::new("/out/made")).unwrap();
+        assert!(root.join(dir.path().strip_prefix("/").unwrap()).join("made").is_dir());
         assert!(!dir.path().join("made").exists());
         fs_root.make_dirs(Path::new("/srv/www/data")).unwrap();
         fs_root.make_dirs(Path::new("/srv/www/data")).unwrap();
         assert!(root.join("srv/www/data").is_dir());
-        assert!(fs_root.make_dirs(Path::new("/../x")).is_err());
+        fs_root.make_dirs(Path::new("/../x")).unwrap();
+        assert!(root.join("x").is_dir() && !dir.path().join("x").exists());
     }
 
     #[test]

@@ -18,9 +18,18 @@ pub(crate) fn mounts(spec: &ContainerSpec) -> Result<Vec<Mount>, SpecError> {
     let overridden = |path: &str| spec.mounts.iter().any(|mount| mount.destination == Path::new(path));
     let mut all = Vec::new();
     for (destination, kind, source, options) in kernel_mounts(spec) {
-        if !overridden(destination) {
+        // The user's own `/dev` comes with its own `pts`, `shm` and `mqueue`.
+        let is_replaced = overridden(destination) || (destination.starts_with("/dev/") && overridden("/dev"));
+        if !is_replaced {
             all.push(mount(spec, destination.into(), kind, source, options)?);
         }
+    }
+    let mut own: Vec<&MountSpec> = spec.mounts.iter().collect();
+    own.sort_by_key(|mount| mount.destination.components().count());
+    // The generated files go on top of a mount of `/etc` itself.
+    let (of_etc, others): (Vec<_>, Vec<_>) = own.into_iter().partition(|mount| mount.destination == Path::new("/etc"));
+    for wanted in of_etc {
+        all.push(user_mount(spec, wanted)?);
     }
     let files = &spec.etc_files;
     let etc = [("/etc/resolv.conf", &files.resolv_conf), ("/etc/hostname", &files.hostname), ("/etc/hosts", &files.hosts)];
@@ -33,9 +42,7 @@ pub(crate) fn mounts(spec: &ContainerSpec) -> Result<Vec<Mount>, SpecError> {
     if let Some(program) = &spec.init {
         all.push(mount(spec, INIT_DESTINATION.into(), "bind", program.clone(), strings(&["bind", "ro", "rprivate"]))?);
     }
-    let mut own: Vec<&MountSpec> = spec.mounts.iter().collect();
-    own.sort_by_key(|mount| mount.destination.components().count());
-    for wanted in own {
+    for wanted in others {
         all.push(user_mount(spec, wanted)?);
     }
     Ok(all)

@@ -30,8 +30,10 @@ use crate::{
     event::EventKind,
     files,
     idmapped::Remap,
+    layout,
     limits::ACCOUNT_FILE_BYTES,
     log::{LogDriver, journal_fields},
+    mounts::MountPointSource,
     paths::ContainerPaths,
     plan,
     private_mounts::with_private_mounts,
@@ -219,21 +221,20 @@ impl Preparation {
         let Self { record, own, run, namespace, files, volumes, cgroup_parent, init, joined, host, remap } = self;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(run.path()).map_err(EngineError::io("make", run.path()))?;
         let (paths, merged) = (&own.paths, own.paths.merged());
-        let make_workdir = || {
-            own.mount()?;
-            let root = RootFs::open(&merged).map_err(EngineError::io("open", &merged))?;
-            root.make_dirs(Path::new(&record.workdir)).map_err(EngineError::io("make the working directory", &record.workdir))
-        };
+        let mount_root = || own.mount().and_then(|()| layout::prepare_root(&merged, &record));
         match &remap {
-            None => make_workdir()?,
+            None => mount_root()?,
             Some(remap) => {
                 // Nothing new can be the host's root's where that one has no number.
-                with_private_mounts(make_workdir)?;
+                with_private_mounts(mount_root)?;
                 own.mount_for(remap)?;
             }
         }
         let root = RootFs::open(&merged).map_err(EngineError::io("open", &merged))?;
-        let user = user(&root, &record.user)?;
+        let mut user = user(&root, &record.user)?;
+        if let Some(home) = mounted_home(&record, user.user.uid) {
+            user.home = home;
+        }
         let hostname = paths.hostname();
         files::write_in_place(&hostname, &format!("{}\n", record.hostname)).map_err(EngineError::io("write", &hostname))?;
         write_network_files(paths, &files)?;
@@ -247,6 +248,7 @@ impl Preparation {
         specification.env.splice(0..0, told);
         specification.init = init;
         specification.mounts = runtime_mounts(&record.mounts, paths, &volumes, remap.as_ref())?;
+        layout::fit_etc_files(&mut specification);
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });
         confine(&mut specification, &record, &joined, &root)?;
         let runtime = runtime_spec(&specification, &host)?;
@@ -258,6 +260,14 @@ impl Preparation {
         let path = paths.specification();
         fs::write(&path, text).map_err(EngineError::io("write", path))
     }
+}
+
+/// The home directory of a user in a file of the host that is mounted on `/etc/passwd`. Names and groups are the image's, as in Docker.
+fn mounted_home(record: &ContainerRecord, uid: u32) -> Option<String> {
+    let point = record.mounts.iter().find(|point| point.target == "/etc/passwd")?;
+    let MountPointSource::Bind(bind) = &point.source else { return None };
+    let passwd = RootFs::open(Path::new("/")).ok()?.read_text(&bind.source, ACCOUNT_FILE_BYTES).ok()?;
+    resolve_user(&uid.to_string(), &passwd, "").ok().map(|found| found.home)
 }
 
 /// Who a text means in a root file system.

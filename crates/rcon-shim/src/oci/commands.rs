@@ -24,9 +24,10 @@ use super::{
     arguments::{Arguments, CreateArguments, ExecArguments},
     bundle::{self, PrivateBundle},
     cgroup_mounts::CgroupMounts,
+    dev_mounts::DevMounts,
     error::OciError,
     executor::{ConfinedExecutor, Confinement, Part},
-    limits,
+    limits, mount_points,
     program::ProgramError,
     propagation::SharedMounts,
     stage,
@@ -53,9 +54,11 @@ fn create_from(arguments: &Arguments, create: &CreateArguments, private: &Privat
     let seccomp = spec.linux().as_ref().and_then(|linux| linux.seccomp().clone());
     let process = spec.process_mut().as_mut().ok_or(OciError::Incomplete { what: "process" })?;
     let mut confinement = Confinement::take(process, seccomp);
+    confinement.missing_workdir = mount_points::resolve(spec).map_err(|reason| OciError::Mount { reason })?;
     confinement.mounts = SharedMounts::take(spec).map_err(|reason| OciError::Mount { reason })?;
     let mut given = spec.clone();
     confinement.cgroups = CgroupMounts::take(&mut given, &arguments.id).map_err(|reason| OciError::Mount { reason })?;
+    confinement.dev = DevMounts::take(&mut given);
     let is_staged = stage::is_needed(spec);
     if is_staged {
         stage::bring_within_reach(&mut given).map_err(|reason| OciError::Mount { reason })?;

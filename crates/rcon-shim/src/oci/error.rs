@@ -54,7 +54,7 @@ pub enum OciError {
         #[source]
         source: Box<LibcontainerError>,
     },
-    /// A mount that is to be shared with the host.
+    /// A mount that cannot be made.
     #[error("{reason}")]
     Mount {
         /// Which, and why not.

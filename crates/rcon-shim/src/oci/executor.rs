@@ -23,6 +23,8 @@ use oci_spec::runtime::{LinuxCapabilities, LinuxSeccomp, Process, Spec};
 
 use super::{
     cgroup_mounts::CgroupMounts,
+    dev_mounts::DevMounts,
+    directories,
     filter::Filter,
     program::{self, ProgramError},
     propagation::{self, SharedMounts},
@@ -41,6 +43,10 @@ pub struct Confinement {
     pub mounts: SharedMounts,
     /// Its view of its own cgroups.
     pub cgroups: CgroupMounts,
+    /// Binds that wait to be moved to `/dev`.
+    pub dev: DevMounts,
+    /// The working directory, if it has to be created.
+    pub missing_workdir: Option<PathBuf>,
 }
 
 impl Confinement {
@@ -49,7 +55,16 @@ impl Confinement {
         let capabilities = process.capabilities().clone();
         process.set_capabilities(None);
         let no_new_privileges = process.no_new_privileges().unwrap_or(false);
-        Self { capabilities, seccomp, no_new_privileges, mounts: SharedMounts::default(), cgroups: CgroupMounts::default() }
+        Self { capabilities, seccomp, no_new_privileges, ..Self::default() }
+    }
+
+    /// Makes the mounts and directories that libcontainer does not.
+    fn finish_file_system(&self, spec: &Spec) -> Result<(), String> {
+        propagation::apply(spec)?;
+        self.dev.attach()?;
+        self.mounts.attach()?;
+        self.cgroups.attach()?;
+        self.missing_workdir.as_deref().map_or(Ok(()), directories::enter)
     }
 }
 
@@ -123,10 +138,9 @@ impl Executor for ConfinedExecutor {
             ExecutorValidationError::ArgValidationError(error.message)
         };
         if self.shared.part == Part::First {
-            let Confinement { mounts, cgroups, .. } = &self.shared.confinement;
-            let mounted = propagation::apply(spec).and_then(|()| mounts.attach()).and_then(|()| cgroups.attach());
-            mounted.map_err(ExecutorValidationError::ArgValidationError)?;
+            self.shared.confinement.finish_file_system(spec).map_err(ExecutorValidationError::ArgValidationError)?;
         }
+        own_terminal(spec);
         let (args, env) = command(spec);
         let name = args.first().ok_or_else(|| refuse(ProgramError { exit_code: 126, message: "exec: no command".to_owned() }))?;
         let mut prepared = self.shared.prepared.borrow_mut();
@@ -160,6 +174,14 @@ impl Executor for ConfinedExecutor {
         self.confine(prepared.filter.as_ref()).map_err(|message| self.refuse(ProgramError { exit_code: 126, message }))?;
         let Err(errno) = nix::unistd::execve(&path, &args, &env);
         Err(self.refuse(ProgramError::new(&program.to_string_lossy(), io::Error::from(errno))))
+    }
+}
+
+/// Gives the terminal to the process' user, who could not open `/dev/stdout` otherwise.
+fn own_terminal(spec: &Spec) {
+    if let Some(process) = spec.process().as_ref().filter(|process| process.terminal() == Some(true)) {
+        // The descriptors work either way.
+        let _ = std::os::unix::fs::fchown(io::stdin(), Some(process.user().uid()), None);
     }
 }
 

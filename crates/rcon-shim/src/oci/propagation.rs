@@ -4,14 +4,14 @@
 //! below the source of a bind would appear in the container. So it is set here, from inside, where every path is the container's.
 //! What is shared both ways has to be taken before, while the mount is still the host's equal ([`SharedMounts`]).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use libcontainer::syscall::linux::MOUNT_ATTR_RDONLY;
 use nix::{
     errno::Errno,
     mount::{MsFlags, mount},
 };
-use oci_spec::runtime::Spec;
+use oci_spec::runtime::{Mount, Spec};
 
 use super::taken_mount::{TakenMount, Wanted};
 
@@ -49,13 +49,21 @@ fn set(destination: &Path, flags: MsFlags) -> nix::Result<()> {
 
 /// Mounts of the host that pass later mounts both ways, not attached anywhere yet.
 #[derive(Debug, Default)]
-pub struct SharedMounts(Vec<TakenMount>);
+pub struct SharedMounts(Vec<SharedMount>);
+
+#[derive(Debug)]
+struct SharedMount {
+    mount: TakenMount,
+    /// Destinations of the container's other mounts directly inside it.
+    nested: Vec<PathBuf>,
+}
 
 impl SharedMounts {
     /// Takes them; to be called in the host's mount namespace.
     pub fn take(spec: &Spec) -> Result<Self, String> {
         let mut taken = Vec::new();
-        for mount in spec.mounts().iter().flatten() {
+        let mounts = spec.mounts().as_deref().unwrap_or_default();
+        for (position, mount) in mounts.iter().enumerate() {
             let has = |option: &str| mount.options().iter().flatten().any(|given| given == option);
             let Some(source) = mount.source().as_ref().filter(|_| has("rshared") || has("shared")) else { continue };
             let wanted = Wanted {
@@ -64,13 +72,32 @@ impl SharedMounts {
                 attributes_below: has("rro"),
                 propagation: 0,
             };
-            taken.push(TakenMount::take(source, mount.destination().clone(), wanted)?);
+            let nested = nested_in(mount.destination(), &mounts[position + 1..]);
+            taken.push(SharedMount { mount: TakenMount::take(source, mount.destination().clone(), wanted)?, nested });
         }
         Ok(Self(taken))
     }
 
     /// Puts them over the copies that libcontainer has made; to be called in the container.
     pub fn attach(&self) -> Result<(), String> {
-        self.0.iter().try_for_each(TakenMount::attach)
+        for SharedMount { mount, nested } in &self.0 {
+            // Taken before they are covered, and put back on top.
+            let take = |path: &PathBuf| TakenMount::take(path, path.clone(), Wanted { recursive: true, ..Wanted::default() });
+            let nested = nested.iter().map(take).collect::<Result<Vec<_>, _>>()?;
+            mount.attach()?;
+            nested.iter().try_for_each(TakenMount::attach)?;
+        }
+        Ok(())
     }
+}
+
+/// The outermost destinations below `outer`.
+fn nested_in(outer: &Path, later: &[Mount]) -> Vec<PathBuf> {
+    let mut nested: Vec<PathBuf> = Vec::new();
+    for destination in later.iter().map(Mount::destination) {
+        if destination.starts_with(outer) && !nested.iter().any(|known| destination.starts_with(known)) {
+            nested.push(destination.clone());
+        }
+    }
+    nested
 }

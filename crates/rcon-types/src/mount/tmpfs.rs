@@ -40,7 +40,7 @@ impl Mount {
 /// The defaults with what was asked for over them; each option once, sizes in bytes.
 pub(super) fn tmpfs_options(asked: impl Iterator<Item = String>) -> Result<Vec<String>, MountError> {
     let mut options: Vec<String> = DEFAULTS.iter().map(|option| (*option).to_owned()).collect();
-    for option in asked {
+    for option in asked.filter(|option| option != "defaults") {
         let option = checked(&option).ok_or(MountError::Tmpfs(option))?;
         options.retain(|known| !replaces(&option, known));
         options.push(option);
