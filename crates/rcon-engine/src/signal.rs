@@ -10,6 +10,8 @@ use crate::error::EngineError;
 const HIGHEST: i32 = 64;
 /// SIGRTMIN as the C library counts it: the kernel's first two are its own.
 const FIRST_REAL_TIME: i32 = 34;
+/// Other names of signals (signal(7)).
+const SYNONYMS: [(&str, &str); 3] = [("CLD", "CHLD"), ("IOT", "ABRT"), ("POLL", "IO")];
 
 /// The number of a signal: its name with or without SIG, in any case, `RTMIN+N`, `RTMAX-N`, or the number itself.
 ///
@@ -25,6 +27,7 @@ pub fn parse_signal(text: &str) -> Result<i32, EngineError> {
     } else if let Some(below) = name.strip_prefix("RTMAX") {
         offset(below, '-').map(|below| HIGHEST - below)
     } else {
+        let name = SYNONYMS.iter().find(|(synonym, _)| *synonym == name).map_or(name, |(_, usual)| *usual);
         Signal::from_str(&format!("SIG{name}")).ok().map(|signal| signal as i32)
     };
     let known = |number: &i32| (1..=31).contains(number) || (FIRST_REAL_TIME..=HIGHEST).contains(number);
@@ -59,7 +62,9 @@ mod tests {
 
     #[test]
     fn signals_are_known_by_name_and_number() {
-        for (text, number) in [("TERM", 15), ("SIGTERM", 15), ("sigint", 2), ("9", 9), ("RTMIN", 34), ("SIGRTMIN+3", 37), ("RTMAX-1", 63)] {
+        for (text, number) in
+            [("TERM", 15), ("SIGTERM", 15), ("sigint", 2), ("9", 9), ("RTMIN", 34), ("SIGRTMIN+3", 37), ("RTMAX-1", 63), ("SIGIOT", 6)]
+        {
             assert_eq!(parse_signal(text).unwrap(), number, "{text}");
         }
         for text in ["", "0", "-1", "65", "32", "SIGNOPE", "RTMIN+99", "SIG"] {

@@ -5,7 +5,7 @@ use std::{
     fs,
     os::{
         fd::{AsFd, BorrowedFd},
-        unix::net::UnixListener,
+        unix::{net::UnixListener, process::ExitStatusExt},
     },
     time::{Duration, Instant, SystemTime},
 };
@@ -17,9 +17,7 @@ use nix::{
     sys::{
         signal::{SigSet, Signal},
         signalfd::{SfdFlags, SignalFd},
-        wait::{WaitPidFlag, WaitStatus, waitpid},
     },
-    unistd::Pid,
 };
 use oci_spec::runtime::{LinuxIdMapping, Process};
 use rcon_oci::shim::{ExitRecord, LogTarget, MAX_DATA_BYTES, Readiness, RunDirectory, ShimOptions, ShimStatus};
@@ -31,6 +29,7 @@ use super::{
     log::Log,
     memory::OomCounter,
     memory_watch::MemoryWatch,
+    process::reap_child,
     runtime::Runtime,
     streams::{Chunk, Streams},
 };
@@ -322,14 +321,9 @@ impl Shim {
 
     /// Takes the status of every child that has ended.
     pub(super) fn reap(&mut self) {
-        loop {
-            let (pid, exit_code, signal) = match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
-                Ok(WaitStatus::Exited(pid, status)) => (pid.as_raw(), status, None),
-                Ok(WaitStatus::Signaled(pid, signal, _)) => (pid.as_raw(), 128 + signal as i32, Some(signal as i32)),
-                Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return,
-                Ok(_) | Err(Errno::EINTR) => continue,
-                Err(_) => return,
-            };
+        while let Some((pid, status)) = reap_child() {
+            let signal = status.signal();
+            let exit_code = status.code().unwrap_or_else(|| 128 + signal.unwrap_or(0));
             self.child_ended(pid, Ended { exit_code, signal, at_ns: now_ns() });
         }
     }

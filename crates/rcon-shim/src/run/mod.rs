@@ -18,6 +18,7 @@ mod log_file;
 mod log_queue;
 mod memory;
 mod memory_watch;
+mod process;
 mod remains;
 mod requests;
 mod runtime;

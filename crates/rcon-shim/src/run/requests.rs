@@ -3,6 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use nix::{
+    errno::Errno,
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
@@ -15,6 +16,7 @@ use super::{
     client::Role,
     creation::host_user,
     event_loop::{Exec, Job, Shim, now_ns, own_pid},
+    process::send_signal,
     runtime::CallFiles,
     streams::{ProcessEnds, Streams},
     terminal::{ConsoleSocket, resize},
@@ -373,9 +375,9 @@ fn signal_exec(pid: i32, signal: i32) -> Response {
 }
 
 fn signal_process(pid: i32, signal: i32) -> Response {
-    let Ok(signal) = Signal::try_from(signal) else { return refuse(FailureKind::InvalidArgument, "there is no such signal") };
-    match kill(Pid::from_raw(pid), signal) {
+    match if signal > 0 { send_signal(pid, signal) } else { Err(Errno::EINVAL) } {
         Ok(()) => Response::Done,
+        Err(Errno::EINVAL) => refuse(FailureKind::InvalidArgument, "there is no such signal"),
         Err(errno) => Response::Failed { failure: Failure::from_error(FailureKind::Internal, &errno), exit_code: None },
     }
 }
