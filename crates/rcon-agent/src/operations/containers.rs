@@ -152,7 +152,7 @@ impl Containers {
 
     /// Sends a signal to the container's main process.
     pub async fn kill(&self, asked: v1::KillContainerRequest) -> Result<(), Failure> {
-        Ok(self.engine.kill(self.resolve(&asked.container)?, &asked.signal).await?)
+        self.starter.kill(self.resolve(&asked.container)?, &asked.signal).await
     }
 
     /// Removes a container and releases its addresses.

@@ -149,6 +149,18 @@ impl Starter {
         Ok(())
     }
 
+    /// Sends a signal. After SIGKILL the container has ended, and its names and ports are gone, when this returns.
+    ///
+    /// # Errors
+    /// When it does not run, or the signal is unknown.
+    pub async fn kill(&self, id: ContainerId, signal: &str) -> Result<(), Failure> {
+        self.engine.kill(id, signal).await?;
+        if !self.is_alive(id) {
+            self.clear_for_a_client(id).await;
+        }
+        Ok(())
+    }
+
     /// Waits for the end of a container; its names, addresses and ports are free when this returns, also where it has removed itself before.
     ///
     /// # Errors

@@ -55,7 +55,8 @@ impl Engine {
         self.inner.unhurried(async move { inner.stop(&container, signal, request.timeout_s, next).await }).await
     }
 
-    /// Sends a signal (name with or without SIG, or a number; empty: KILL) to a running container's first process.
+    /// Sends a signal (name with or without SIG, or a number; empty: KILL) to a running container's first process. After SIGKILL
+    /// the container has ended when this returns.
     ///
     /// # Errors
     /// When it does not run, or the signal is none.
@@ -65,7 +66,13 @@ impl Engine {
         if signal == SIGKILL || signal == container.record().stop_signal {
             self.inner.give_up(&container).await?;
         }
-        self.inner.signal(&container, signal).await
+        let run = container.record().run;
+        self.inner.signal(&container, signal).await?;
+        if signal == SIGKILL {
+            self.inner.await_death(&container, run).await?;
+            container.over(run).await;
+        }
+        Ok(())
     }
 
     /// Somebody at the container's own streams sends it a signal. Who asks it to end there, be it by Ctrl-C, does not want its restart policy to
