@@ -1,7 +1,7 @@
 //! What a container is to be, from what was asked and what its image says. Pure.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
 };
 
@@ -43,9 +43,7 @@ pub(crate) fn record(
     let (args, entrypoint_length) = args(&request, defaults)?;
     let env = env(&defaults.env, &request.env)?;
     let invalid = |what, reason: &str| EngineError::Invalid { what, reason: reason.to_owned() };
-    if args.iter().chain(&env).map(String::len).sum::<usize>() > COMMAND_BYTES {
-        return Err(invalid("command", "arguments and environment are too long together"));
-    }
+    check_command_size(&args, &env)?;
     let hostname = if request.hostname.is_empty() { default_hostname(&request.name, id) } else { request.hostname };
     if hostname.len() > HOSTNAME_BYTES || hostname.bytes().any(|b| !b.is_ascii_alphanumeric() && !matches!(b, b'-' | b'.' | b'_')) {
         return Err(invalid("host name", "it has up to 64 letters, digits, `-`, `_` and `.`"));
@@ -142,18 +140,36 @@ fn args(request: &CreateRequest, defaults: &Defaults) -> Result<(Vec<String>, us
 
 /// The image's variables, then the request's; a later one replaces an earlier one in its place, a bare key takes it away.
 fn env(of_image: &[String], of_request: &[String]) -> Result<Vec<String>, EngineError> {
-    let mut env: Vec<(String, Option<String>)> = Vec::new();
+    let mut env: Vec<&String> = Vec::new();
+    let mut positions: HashMap<&str, usize> = HashMap::new();
     for text in of_image.iter().chain(of_request) {
-        let (key, value) = text.split_once('=').map_or((text.as_str(), None), |(key, value)| (key, Some(value.to_owned())));
+        let key = env_key(text);
         if key.is_empty() || text.contains('\0') {
             return Err(EngineError::Invalid { what: "environment", reason: format!("`{}` is not KEY=VALUE", text.escape_debug()) });
         }
-        match env.iter_mut().find(|(known, _)| known == key) {
-            Some(known) => known.1 = value,
-            None => env.push((key.to_owned(), value)),
+        match *positions.entry(key).or_insert(env.len()) {
+            position if position < env.len() => env[position] = text,
+            _ => env.push(text),
         }
     }
-    Ok(env.into_iter().filter_map(|(key, value)| Some(format!("{key}={}", value?))).collect())
+    Ok(env.into_iter().filter(|text| text.contains('=')).cloned().collect())
+}
+
+/// The name in `KEY=VALUE` or `KEY`.
+pub(crate) fn env_key(text: &str) -> &str {
+    text.split_once('=').map_or(text, |(key, _)| key)
+}
+
+/// Refuses arguments and variables beyond [`COMMAND_BYTES`].
+pub(crate) fn check_command_size(args: &[String], env: &[String]) -> Result<(), EngineError> {
+    let bytes: usize = args.iter().chain(env).map(String::len).sum();
+    if bytes > COMMAND_BYTES {
+        let reason = format!(
+            "arguments and environment are too long together: {bytes} bytes, at most {COMMAND_BYTES}; mount a file for large values"
+        );
+        return Err(EngineError::Invalid { what: "command", reason });
+    }
+    Ok(())
 }
 
 /// What the runtime is told.

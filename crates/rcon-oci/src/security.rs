@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CapabilityChanges, DeviceMapping, DeviceRule, HostFacts, Limit, SeccompChoice, SpecError, capability, limit, sysctl};
 
+/// Most groups of `--group-add`; each is looked up in the image's `/etc/group`.
+const MAX_GROUPS: usize = 1024;
+
 /// Everything but limits of the cgroup. The default is Docker's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -92,6 +95,9 @@ impl Security {
         capability::resolve(&self.capabilities, self.privileged, host.capabilities)?;
         limit::check(&self.limits, host)?;
         sysctl::check(self)?;
+        if self.group_add.len() > MAX_GROUPS {
+            return Err(refuse("groups", &format!("at most {MAX_GROUPS} can be added")));
+        }
         if let Some(score) = self.oom_score_adj {
             if !(-1000..=1000).contains(&score) {
                 return Err(refuse("OOM score", "it is from -1000 to 1000"));

@@ -1,6 +1,7 @@
 //! Starting a container: its file system, its shim, its process, and the watch over it.
 
 use std::{
+    collections::HashSet,
     fs,
     os::unix::fs::{DirBuilderExt, chown},
     path::{Path, PathBuf},
@@ -243,8 +244,8 @@ impl Preparation {
             chown(&file, Some(user_id), Some(group_id)).map_err(EngineError::io("give to the container", file))?;
         }
         let mut specification = plan::specification(&record, paths, &user, &namespace, &cgroup_parent);
-        let is_own = |text: &String| specification.env.iter().any(|own| own.split('=').next() == text.split('=').next());
-        let told: Vec<String> = files.env.iter().filter(|text| !is_own(text)).cloned().collect();
+        let own_keys: HashSet<&str> = specification.env.iter().map(|text| plan::env_key(text)).collect();
+        let told: Vec<String> = files.env.iter().filter(|text| !own_keys.contains(plan::env_key(text))).cloned().collect();
         specification.env.splice(0..0, told);
         specification.init = init;
         specification.mounts = runtime_mounts(&record.mounts, paths, &volumes, remap.as_ref())?;

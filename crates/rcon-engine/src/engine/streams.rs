@@ -7,7 +7,6 @@ use crate::{
     confine::groups,
     engine::{Engine, Inner, blocking, container::PendingAttachment, start::user},
     error::EngineError,
-    limits::COMMAND_BYTES,
     log::{self, LogDriver},
     record::{ContainerRecord, ContainerState},
     request::{self, AttachRequest, ExecRequest, LogQuery},
@@ -90,9 +89,7 @@ impl Inner {
         let Some(command) = request.command.first().filter(|command| !command.is_empty()).cloned() else {
             return Err(invalid("command", "there is none"));
         };
-        if request.command.iter().chain(&request.env).map(String::len).sum::<usize>() > COMMAND_BYTES {
-            return Err(invalid("command", "arguments and environment are too long together"));
-        }
+        crate::plan::check_command_size(&request.command, &request.env)?;
         if !request.workdir.is_empty() && !request.workdir.starts_with('/') {
             return Err(invalid("working directory", "it is an absolute path"));
         }

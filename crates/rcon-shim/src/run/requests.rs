@@ -1,6 +1,6 @@
 //! What clients ask for, and what their streams carry.
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use nix::{
     errno::Errno,
@@ -327,7 +327,7 @@ fn exec_process(first: &Process, wanted: &ExecProcess) -> Result<Process, Failur
     let mut process = first.clone();
     process.set_args(Some(wanted.args.clone())).set_terminal(Some(wanted.tty));
     let key = |entry: &str| entry.split('=').next().unwrap_or_default().to_owned();
-    let replaced: Vec<String> = wanted.env.iter().map(|entry| key(entry)).collect();
+    let replaced: BTreeSet<String> = wanted.env.iter().map(|entry| key(entry)).collect();
     let mut env: Vec<String> = first.env().iter().flatten().filter(|entry| !replaced.contains(&key(entry))).cloned().collect();
     // A bare key takes a variable away.
     env.extend(wanted.env.iter().filter(|entry| entry.contains('=')).cloned());
