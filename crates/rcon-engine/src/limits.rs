@@ -12,6 +12,8 @@ pub const LOG_ENTRIES: usize = 256;
 pub const LOG_BATCH_BYTES: usize = 256 * 1024;
 /// Removed files of a log that are kept open for a reader that is slower than its container.
 pub const LOG_FILES_HELD: usize = 16;
+/// Between looks at a followed log when inotify is not available.
+pub const LOG_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Writes that wait for the store.
 pub const STORE_QUEUE: usize = 256;
 /// Pieces of an archive between its stream and those who read or write it.

@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::{
     error::EngineError,
-    limits::LOG_ENTRIES,
+    limits::{LOG_ENTRIES, LOG_POLL_INTERVAL},
     log::reader::LogReader,
     request::LogQuery,
     stream::{LogEntry, LogStream},
@@ -45,7 +45,7 @@ pub(crate) fn read(path: PathBuf, max_files: u32, query: LogQuery, ending: Endin
 
 async fn carry(path: &Path, max_files: u32, query: LogQuery, mut ending: Ending, sender: &Entries) -> io::Result<()> {
     // Watching begins before the first look, so that nothing falls in between.
-    let watch = if query.follow { Some(Watch::new(path)?) } else { None };
+    let watch = if query.follow { Some(Watch::new(path)) } else { None };
     let opened = path.to_owned();
     // A container that says nothing does not say either that the time is over.
     let mut over = pin!(reached(query.until_ms));
@@ -119,23 +119,32 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 }
 
 /// Says when something was written in the directory of a log.
-struct Watch(AsyncFd<OwnedFd>);
+/// Polls when there is no inotify instance to be had: a user has 128 by default, and root shares them with systemd and all containers.
+struct Watch(Option<AsyncFd<OwnedFd>>);
 
 impl Watch {
+    fn new(log: &Path) -> Self {
+        Self(Self::notifications(log).inspect_err(|error| tracing::debug!(%error, "a followed log is polled")).ok())
+    }
+
     #[allow(unsafe_code)]
-    fn new(log: &Path) -> io::Result<Self> {
+    fn notifications(log: &Path) -> io::Result<AsyncFd<OwnedFd>> {
         let directory = log.parent().ok_or(io::ErrorKind::InvalidInput)?;
         let fd = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
         inotify::add_watch(&fd, directory, WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::MOVE | WatchFlags::ONLYDIR)?;
         // SAFETY: an `OwnedFd` gives the same descriptor each time, open until it is dropped, and nobody else has it.
-        Ok(Self(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?))
+        Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?)
     }
 
     /// Waits for a change; several at once are one.
     async fn changed(&self) -> io::Result<()> {
-        let mut ready = self.0.readable().await?;
+        let Some(notifications) = &self.0 else {
+            tokio::time::sleep(LOG_POLL_INTERVAL).await;
+            return Ok(());
+        };
+        let mut ready = notifications.readable().await?;
         let mut buffer = [MaybeUninit::uninit(); 4096];
-        let mut reader = inotify::Reader::new(self.0.get_ref(), &mut buffer);
+        let mut reader = inotify::Reader::new(notifications.get_ref(), &mut buffer);
         loop {
             match reader.next() {
                 Ok(_) => {}

@@ -4,6 +4,7 @@ mod follow;
 mod journal;
 mod reader;
 mod settings;
+mod tail;
 
 pub(crate) use follow::{Ending, read};
 pub(crate) use journal::{fields as journal_fields, read as read_journal};

@@ -9,7 +9,7 @@
 use std::{
     collections::VecDeque,
     fs::File,
-    io::{self, BufRead, BufReader, Read, Seek},
+    io::{self, BufRead, BufReader, Read},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -20,6 +20,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::{
     limits::{LOG_BATCH_BYTES, LOG_FILES_HELD},
+    log::tail::seek_to_tail,
     request::LogQuery,
     stream::{LogEntry, StreamKind},
 };
@@ -45,8 +46,6 @@ pub(super) struct LogReader {
     newest: Option<Newest>,
     /// The start of a line whose end is not written yet.
     partial: Vec<u8>,
-    /// Records to pass over, for `tail`.
-    skip: u64,
     since_ns: u64,
     until_ns: u64,
     ended: bool,
@@ -71,15 +70,13 @@ impl LogReader {
             current: None,
             newest: None,
             partial: Vec::new(),
-            skip: 0,
             since_ns: query.since_ms.saturating_mul(1_000_000),
             until_ns: if query.until_ms == 0 { u64::MAX } else { query.until_ms.saturating_mul(1_000_000) },
             ended: false,
         };
         reader.take_up_new_files()?;
         if let Some(tail) = query.tail {
-            let lines = reader.next.iter().map(count_lines).sum::<io::Result<u64>>()?;
-            reader.skip = lines.saturating_sub(tail);
+            seek_to_tail(&mut reader.next, tail)?;
         }
         Ok(reader)
     }
@@ -92,10 +89,6 @@ impl LogReader {
         let mut bytes = 0;
         while bytes < LOG_BATCH_BYTES && !self.ended {
             let Some(line) = self.line()? else { break };
-            if self.skip > 0 {
-                self.skip -= 1;
-                continue;
-            }
             let Ok(record) = LogRecord::parse(&line) else { continue };
             if record.time_ns > self.until_ns {
                 self.ended = true;
@@ -227,23 +220,6 @@ fn inode(path: &Path) -> io::Result<Option<u64>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(|metadata| Some(metadata.ino())),
     }
-}
-
-fn count_lines(file: &File) -> io::Result<u64> {
-    let mut reader = BufReader::with_capacity(LOG_BATCH_BYTES, file);
-    let mut lines = 0;
-    loop {
-        let chunk = reader.fill_buf()?;
-        if chunk.is_empty() {
-            break;
-        }
-        lines += chunk.iter().filter(|byte| **byte == b'\n').count() as u64;
-        let length = chunk.len();
-        reader.consume(length);
-    }
-    let mut file = file;
-    file.rewind()?;
-    Ok(lines)
 }
 
 fn entry(record: LogRecord) -> LogEntry {
