@@ -1,8 +1,9 @@
 //! One daemon a data directory.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::{File, OpenOptions, Permissions},
     io::{Read, Seek, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::Path,
 };
 
@@ -21,8 +22,10 @@ impl DirectoryLock {
     /// Takes `data_dir/lock`, and writes who holds it.
     pub(crate) fn take(data_dir: &Path) -> Result<Self, EngineError> {
         let path = data_dir.join("lock");
-        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
+        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
         let mut file = opened.map_err(EngineError::io("open", &path))?;
+        // Whoever can read the file can lock it, and earlier releases made it readable by all.
+        file.set_permissions(Permissions::from_mode(0o600)).map_err(EngineError::io("restrict", &path))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::WOULDBLOCK) => {
                 let mut pid = String::new();
@@ -61,6 +64,15 @@ mod tests {
         assert!(error.to_string().contains(&std::process::id().to_string()), "{error}");
         drop(first);
         DirectoryLock::take(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn only_its_owner_can_open_the_lock_even_if_others_could_before() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        File::create(&path).unwrap().set_permissions(Permissions::from_mode(0o644)).unwrap();
+        let _lock = DirectoryLock::take(dir.path()).unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     #[test]
