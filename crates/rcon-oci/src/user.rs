@@ -52,10 +52,10 @@ pub fn resolve_user(wanted: &str, passwd: &str, group: &str) -> Result<ResolvedU
     let (user_text, group_text) = wanted.split_once(':').unwrap_or((wanted, ""));
     let user_text = if user_text.is_empty() { "0" } else { user_text };
     let entry = find_user(user_text, passwd);
-    let (uid, mut gid) = match (&entry, user_text.parse::<u32>()) {
+    let (uid, mut gid) = match (&entry, id(user_text)) {
         (Some(entry), _) => (entry.uid, entry.gid),
-        (None, Ok(uid)) => (uid, 0),
-        (None, Err(_)) => return Err(UserError::UnknownUser { name: user_text.to_owned() }),
+        (None, Some(uid)) => (uid, 0),
+        (None, None) => return Err(UserError::UnknownUser { name: user_text.to_owned() }),
     };
     let mut additional_gids = Vec::new();
     if group_text.is_empty() {
@@ -80,12 +80,22 @@ pub fn resolve_group(wanted: &str, group: &str) -> Result<u32, UserError> {
     if let Some(entry) = groups(group).find(|entry| entry.name == wanted) {
         return Ok(entry.gid);
     }
-    wanted.parse().map_err(|_| UserError::UnknownGroup { name: wanted.to_owned() })
+    id(wanted).ok_or_else(|| UserError::UnknownGroup { name: wanted.to_owned() })
+}
+
+/// A user or group id. The largest number is none: setresuid(2) takes it as "unchanged", which would leave the process root.
+fn id(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|id| *id != u32::MAX)
+}
+
+/// False for an entry that is commented out.
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('#')
 }
 
 /// A name wins over a number that is written the same.
 fn find_user<'a>(wanted: &str, passwd: &'a str) -> Option<PasswdEntry<'a>> {
-    let number = wanted.parse::<u32>().ok();
+    let number = id(wanted);
     users(passwd).find(|entry| entry.name == wanted).or_else(|| users(passwd).find(|entry| Some(entry.uid) == number))
 }
 
@@ -93,9 +103,9 @@ fn find_user<'a>(wanted: &str, passwd: &'a str) -> Option<PasswdEntry<'a>> {
 fn users(text: &str) -> impl Iterator<Item = PasswdEntry<'_>> {
     text.lines().filter_map(|line| {
         let mut fields = line.trim().split(':');
-        let name = fields.next().filter(|name| !name.is_empty())?;
-        let uid = fields.nth(1)?.parse().ok()?;
-        let gid = fields.next()?.parse().ok()?;
+        let name = fields.next().filter(|name| is_name(name))?;
+        let uid = id(fields.nth(1)?)?;
+        let gid = id(fields.next()?)?;
         Some(PasswdEntry { name, uid, gid, home: fields.nth(1).unwrap_or("") })
     })
 }
@@ -104,8 +114,8 @@ fn users(text: &str) -> impl Iterator<Item = PasswdEntry<'_>> {
 fn groups(text: &str) -> impl Iterator<Item = GroupEntry<'_>> {
     text.lines().filter_map(|line| {
         let mut fields = line.trim().split(':');
-        let name = fields.next().filter(|name| !name.is_empty())?;
-        let gid = fields.nth(1)?.parse().ok()?;
+        let name = fields.next().filter(|name| is_name(name))?;
+        let gid = id(fields.nth(1)?)?;
         Some(GroupEntry { name, gid, members: fields.next().unwrap_or("") })
     })
 }
@@ -138,6 +148,14 @@ mod tests {
         ] {
             assert_eq!(numbers(wanted), (uid, gid, additional, home.to_owned()), "{wanted}");
         }
+    }
+
+    #[test]
+    fn entries_that_are_commented_out_and_the_id_minus_one_are_nobody() {
+        let (passwd, group) = ("#old:x:7:0::/old:\r\napp:x:7:8::/app\r\n", "#wheel:x:10:app\r\nstaff:x:50:app\r\n");
+        let found = resolve_user("7", passwd, group).unwrap();
+        assert_eq!((found.user.additional_gids, found.home.as_str()), (vec![8, 50], "/app"));
+        assert!(resolve_user("4294967295", "", "").is_err() && resolve_user("1:4294967295", "", "").is_err());
     }
 
     #[test]

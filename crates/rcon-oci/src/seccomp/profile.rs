@@ -2,11 +2,9 @@
 
 use oci_spec::{
     OciSpecError,
-    runtime::{
-        Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompArgBuilder, LinuxSeccompBuilder, LinuxSeccompOperator,
-        LinuxSyscallBuilder,
-    },
+    runtime::{Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompBuilder, LinuxSeccompOperator, LinuxSyscallBuilder},
 };
+use rcon_types::go_json;
 use serde::{Deserialize, Serialize};
 
 use super::{architectures, has};
@@ -40,7 +38,7 @@ struct Rule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     errno_ret: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    args: Option<Vec<LinuxSeccompArg>>,
+    args: Option<Vec<Argument>>,
     #[serde(default, skip_serializing_if = "Conditions::is_empty")]
     includes: Conditions,
     #[serde(default, skip_serializing_if = "Conditions::is_empty")]
@@ -62,9 +60,9 @@ struct Argument {
 
 impl Argument {
     fn to_oci(&self) -> LinuxSeccompArg {
-        let builder = LinuxSeccompArgBuilder::default().index(self.index).value(self.value).op(self.op);
-        let builder = if let Some(value) = self.value_two { builder.value_two(value) } else { builder };
-        builder.build().expect("every field has a default")
+        let mut argument = LinuxSeccompArg::default();
+        argument.set_index(self.index).set_value(self.value).set_value_two(self.value_two).set_op(self.op);
+        argument
     }
 }
 
@@ -91,7 +89,7 @@ impl SeccompProfile {
         if text.len() > MAX_PROFILE_BYTES {
             return Err(refuse(format!("it has {} bytes, at most {MAX_PROFILE_BYTES} are allowed", text.len())));
         }
-        let profile: Self = serde_json::from_str(text).map_err(|error| refuse(error.to_string()))?;
+        let profile: Self = go_json::from_slice(text.as_bytes()).map_err(|error| refuse(error.to_string()))?;
         let needs_somebody = |action| matches!(action, LinuxSeccompAction::ScmpActNotify | LinuxSeccompAction::ScmpActTrace);
         if profile.syscalls.iter().map(|rule| rule.action).chain([profile.default_action]).any(needs_somebody) {
             return Err(refuse("SCMP_ACT_NOTIFY and SCMP_ACT_TRACE are not supported".to_owned()));
@@ -120,7 +118,7 @@ impl SeccompProfile {
                 built = built.errno_ret(errno);
             }
             if let Some(args) = rule.args.as_ref().filter(|args| !args.is_empty()) {
-                built = built.args(args.clone());
+                built = built.args(args.iter().map(Argument::to_oci).collect::<Vec<_>>());
             }
             rules.push(built.build()?);
         }

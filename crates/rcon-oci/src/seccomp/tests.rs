@@ -160,3 +160,12 @@ fn a_profile_that_is_none_says_where() {
         assert!(error.contains("seccomp profile") && error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_profile_is_read_as_go_reads_it() {
+    let plain = r#"{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["socket"], "action": "SCMP_ACT_ERRNO",
+        "args": [{"index": 0, "value": 0, "op": "SCMP_CMP_NE"}]}]}"#;
+    let of_go = r#"{"DefaultAction": "SCMP_ACT_ALLOW", "architectures": null, "Syscalls": [{"Names": ["socket"],
+        "Action": "SCMP_ACT_ERRNO", "Args": [{"Op": "SCMP_CMP_NE"}], "includes": null, "excludes": {"caps": null}}]}"#;
+    assert_eq!(SeccompProfile::parse(of_go).unwrap(), SeccompProfile::parse(plain).unwrap());
+}

@@ -4,7 +4,10 @@ use std::fs;
 
 use clap::Args;
 use rcon_proto::v1;
-use rcon_types::{ByteSize, Failure, FailureKind};
+use rcon_types::{
+    ByteSize, Failure, FailureKind,
+    text::{Comments, FILE_LIMIT_BYTES, read_text},
+};
 
 use crate::{
     reference::parse_pairs,
@@ -118,10 +121,7 @@ pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), 
         ("no-new-privileges", "false") => security.no_new_privileges = false,
         ("seccomp", "builtin") => security.seccomp.clear(),
         ("seccomp", "unconfined") => security.seccomp = "unconfined".to_owned(),
-        ("seccomp", file) if !file.is_empty() => {
-            security.seccomp =
-                fs::read_to_string(file).map_err(|error| local(format!("could not read the seccomp profile `{file}`"), &error))?;
-        }
+        ("seccomp", file) if !file.is_empty() => security.seccomp = seccomp_profile(file)?,
         ("apparmor", profile) if !profile.is_empty() => security.apparmor = profile.to_owned(),
         ("systempaths", "unconfined") => security.system_paths_unconfined = true,
         // There are no labels that could be disabled.
@@ -133,6 +133,17 @@ pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// The text of a profile. Anything but JSON is refused here: to the daemon an empty text means the default profile.
+fn seccomp_profile(file: &str) -> Result<String, Report> {
+    let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES, Comments::None));
+    let text = text.map_err(|error| local(format!("could not read the seccomp profile `{file}`"), &error))?;
+    if !text.trim_start().starts_with('{') {
+        let failure = Failure::new(FailureKind::InvalidArgument, format!("the seccomp profile `{file}` is empty or not a JSON object"));
+        return Err(failure.hint("`seccomp=builtin` is the default profile, and `seccomp=unconfined` allows every system call").into());
+    }
+    Ok(text)
 }
 
 /// `NAME=SOFT[:HARD]`; -1 is no limit.

@@ -1,10 +1,13 @@
 //! The flags that describe a new container, shared by `create` and `run`.
 
-use std::path::PathBuf;
+use std::{fs, path::PathBuf};
 
 use clap::{ArgAction, Args};
 use rcon_proto::v1;
-use rcon_types::{ByteSize, MacAddr};
+use rcon_types::{
+    ByteSize, MacAddr,
+    text::{Comments, FILE_LIMIT_BYTES, read_text},
+};
 
 use super::{
     life::LifeFlags, mounts::MountFlags, name_flags::NameFlags, port_flags::PortFlags, resource_flags::ResourceFlags,
@@ -209,11 +212,15 @@ pub fn variables_in(files: &[PathBuf]) -> Result<Vec<String>, Report> {
 pub fn pairs_in(files: &[PathBuf]) -> Result<Vec<String>, Report> {
     let mut pairs = Vec::new();
     for file in files {
-        let text = std::fs::read_to_string(file).map_err(|error| local(format!("could not read `{}`", file.display()), &error))?;
-        for line in text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES, Comments::WholeLine));
+        let text = text.map_err(|error| local(format!("could not read `{}`", file.display()), &error))?;
+        let lines = (1..).zip(text.lines().map(str::trim_start));
+        for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
             let key = line.split('=').next().unwrap_or_default();
             if key.is_empty() || key.contains(char::is_whitespace) {
-                return Err(invalid(format!("`{}`: `{line}` is not KEY=VALUE", file.display())));
+                // The value may be a password.
+                let reason = "a name has no spaces, and `export` is not understood";
+                return Err(invalid(format!("`{}`, line {number}: `{key}` is not KEY=VALUE: {reason}", file.display())));
             }
             pairs.push(line.to_owned());
         }
