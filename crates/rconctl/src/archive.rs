@@ -4,6 +4,7 @@ use std::{
     io::{self, IsTerminal},
     path::PathBuf,
     process::ExitCode,
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -24,8 +25,18 @@ pub type Pieces = mpsc::Receiver<Result<Bytes, Report>>;
 /// Bytes of one piece.
 const PIECE_BYTES: usize = 256 * 1024;
 
+static PROGRESS_HIDDEN: AtomicBool = AtomicBool::new(false);
+
+/// Keeps this process from showing the progress of archives.
+pub fn hide_progress() {
+    PROGRESS_HIDDEN.store(true, Ordering::Relaxed);
+}
+
 /// How far it is, on standard error where that is a terminal; without a size what has gone through so far.
 fn meter(size: Option<u64>) -> ProgressBar {
+    if PROGRESS_HIDDEN.load(Ordering::Relaxed) {
+        return ProgressBar::hidden();
+    }
     let (meter, look) = match size {
         Some(size) => (ProgressBar::new(size), "{bar:40} {bytes}/{total_bytes} {binary_bytes_per_sec}"),
         None => (ProgressBar::new_spinner(), "{spinner} {bytes} {binary_bytes_per_sec}"),

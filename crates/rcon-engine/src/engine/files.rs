@@ -1,8 +1,9 @@
 //! Copying files out of containers and into them.
 
 use std::{
+    io,
     os::fd::{AsFd, OwnedFd},
-    path::{Component, Path},
+    path::{Component, Path, PathBuf},
 };
 
 use rcon_image::{PackError, PackStyle, Packer, Purpose, UnpackLimits};
@@ -70,6 +71,25 @@ impl Engine {
                 };
                 FileInfo { kind, size_bytes: u64::try_from(stat.st_size).unwrap_or(0) }
             }))
+        };
+        self.inner.with_view(id, Sight::Whole, look).await
+    }
+
+    /// If a path of a container is a symbolic link, the absolute path without links that it leads to, whether or not that exists.
+    ///
+    /// # Errors
+    /// As [`Engine::file_info`].
+    pub async fn link_target(&self, id: ContainerId, path: &str) -> Result<Option<PathBuf>, EngineError> {
+        // Without a slash at its end, which would have the kernel follow the link.
+        let path: PathBuf = Path::new(path).components().collect();
+        let look = move |view: &View| {
+            let resolve = || -> io::Result<_> {
+                match view.root.find(&path, false)?.map(fstat).transpose()? {
+                    Some(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Symlink => Ok(view.root.resolve(&path).ok()),
+                    _ => Ok(None),
+                }
+            };
+            resolve().map_err(EngineError::io("follow the link", &path))
         };
         self.inner.with_view(id, Sight::Whole, look).await
     }

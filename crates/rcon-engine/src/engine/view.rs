@@ -42,6 +42,7 @@ pub(super) struct View {
 
 struct Preparation {
     own: ContainerRoot,
+    sight: Sight,
     points: Vec<MountPoint>,
     volumes: Arc<Volumes>,
     is_running: bool,
@@ -85,6 +86,7 @@ impl Inner {
         }
         Ok(Preparation {
             own: self.root(&record),
+            sight,
             points: if sight == Sight::Whole { record.mounts.clone() } else { Vec::new() },
             volumes: self.volumes.clone(),
             is_running: record.state == ContainerState::Running,
@@ -117,6 +119,20 @@ impl Preparation {
                 }
             }
         }
+        if self.sight == Sight::Whole { self.bind_etc_files(root) } else { Ok(()) }
+    }
+
+    /// The generated files, from the container's first start on, unless the user mounts others.
+    fn bind_etc_files(&self, root: &RootFs) -> Result<(), EngineError> {
+        let paths = &self.own.paths;
+        for (target, source) in
+            [("/etc/hosts", paths.hosts()), ("/etc/hostname", paths.hostname()), ("/etc/resolv.conf", paths.resolv_conf())]
+        {
+            let has_mount_point = root.find(Path::new(target), true).is_ok_and(|found| found.is_some());
+            if has_mount_point && source.exists() && self.points.iter().all(|point| point.target != target) {
+                bind(root, &source, Path::new(target), false)?;
+            }
+        }
         Ok(())
     }
 }
@@ -126,6 +142,8 @@ fn bind(root: &RootFs, source: &Path, target: &Path, read_only: bool) -> Result<
     let failed = || EngineError::io("mount on", target);
     if fs::metadata(source).map_err(failed())?.is_dir() {
         root.make_dirs(target).map_err(failed())?;
+    } else {
+        root.make_file(target).map_err(failed())?;
     }
     let Some(place) = root.find(target, true).map_err(failed())? else { return Ok(()) };
     let place = format!("/proc/thread-self/fd/{}", place.as_raw_fd());

@@ -15,15 +15,17 @@ impl Containers {
     pub async fn stat(&self, path: v1::FilePath) -> Result<v1::FileView, Failure> {
         let (id, path, follow) = self.place(Some(path))?;
         let found = self.engine.file_info(id, &path, follow).await?;
-        Ok(found.map_or_else(v1::FileView::default, |info| {
+        let view = found.map_or_else(v1::FileView::default, |info| {
             let kind = match info.kind {
                 FileKind::File => v1::FileKind::File,
                 FileKind::Directory => v1::FileKind::Directory,
                 FileKind::Symlink => v1::FileKind::Symlink,
                 FileKind::Other => v1::FileKind::Other,
             };
-            v1::FileView { exists: true, kind: kind.into(), size_bytes: info.size_bytes }
-        }))
+            v1::FileView { exists: true, kind: kind.into(), size_bytes: info.size_bytes, link_target: String::new() }
+        });
+        let link_target = self.engine.link_target(id, &path).await?.unwrap_or_default();
+        Ok(v1::FileView { link_target: link_target.display().to_string(), ..view })
     }
 
     /// A file or directory of a container as an archive.

@@ -1,20 +1,25 @@
 //! This host's side of a copy, done as whoever called.
 
 use std::{
-    fs, io,
+    fs,
     path::{Path, PathBuf},
 };
 
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use super::{
+    pack::pack_tree,
     pieces::{PieceReader, PieceWriter, WAITING},
     place::{Destination, Source, own_name},
+    unpack::unpack_tree,
 };
 use crate::{
     archive::Pieces,
     report::{Report, local},
 };
+
+/// Most links followed in one path (path_resolution(7)).
+const MAX_LINKS: usize = 40;
 
 /// What is to be copied into a container.
 pub fn source(path: &str, follow: bool) -> Result<Source, Report> {
@@ -25,26 +30,24 @@ pub fn source(path: &str, follow: bool) -> Result<Source, Report> {
 
 /// What is where the copy is to go.
 pub fn destination(path: &str) -> Destination {
-    Destination { path: path.to_owned(), is_directory: fs::metadata(path).ok().map(|found| found.is_dir()) }
+    Destination::new(path, link_target(path), fs::metadata(path).ok().map(|found| found.is_dir()))
+}
+
+/// The end of the chain of links that begins at `path`, whether or not it exists; `None` if that is no link.
+fn link_target(path: &str) -> Option<String> {
+    let follow = |link: &PathBuf| Some(link.parent()?.join(fs::read_link(link).ok()?));
+    let first = follow(&Path::new(path).components().collect());
+    std::iter::successors(first, follow).take(MAX_LINKS).last().map(|target| target.display().to_string())
 }
 
 /// Packs a file or directory under another name; without one, all that is in the directory.
 pub fn pack(path: String, follow: bool, name: String) -> Pieces {
     let (sender, pieces) = mpsc::channel(WAITING);
     spawn_blocking(move || {
-        let mut archive = tar::Builder::new(PieceWriter::new(sender.clone()));
-        archive.follow_symlinks(false);
-        // Whoever unpacks may not know GNU's way of telling holes.
-        archive.sparse(false);
         let pack = || {
             // Only the path itself is followed, not the links below it.
             let path = if follow { fs::canonicalize(&path)? } else { PathBuf::from(&path) };
-            if fs::symlink_metadata(&path)?.is_dir() {
-                archive.append_dir_all(if name.is_empty() { "." } else { &name }, &path)?;
-            } else {
-                archive.append_path_with_name(&path, &name)?;
-            }
-            io::Write::flush(&mut archive.into_inner()?)
+            pack_tree(&path, Path::new(if name.is_empty() { "." } else { &name }), PieceWriter::new(sender.clone()))
         };
         if let Err(error) = pack() {
             // Closed: the other side has failed, and says why.
@@ -60,7 +63,7 @@ pub async fn unpack(directory: String, keep_owners: bool, pieces: Pieces) -> Res
         let mut archive = tar::Archive::new(PieceReader::new(pieces));
         archive.set_preserve_permissions(true);
         archive.set_preserve_ownerships(keep_owners);
-        let unpacked = archive.unpack(Path::new(&directory));
+        let unpacked = unpack_tree(&mut archive, Path::new(&directory), keep_owners);
         match (archive.into_inner().failure, unpacked) {
             (Some(report), _) => Err(report),
             (None, outcome) => outcome.map_err(|error| local(format!("could not unpack into `{directory}`"), &error)),

@@ -1,9 +1,11 @@
 //! `rconctl cp`: a tar stream from one side to the other; a side is a container, this host, or standard input and output.
 
 mod local;
+mod pack;
 mod pieces;
 mod place;
 mod remote;
+mod unpack;
 
 use std::process::ExitCode;
 
@@ -29,6 +31,9 @@ pub struct Args {
     /// Copy what a link at the end of the source's path leads to
     #[arg(short = 'L', long)]
     follow_link: bool,
+    /// Show no progress
+    #[arg(short, long)]
+    quiet: bool,
 }
 
 /// One end of a copy.
@@ -55,6 +60,9 @@ impl Side {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let (source, destination) = (Side::parse(&args.source), Side::parse(&args.destination));
+    if args.quiet {
+        crate::archive::hide_progress();
+    }
     let follow = args.follow_link || args.source.ends_with(['/', '.']);
     match (source, destination) {
         (Side::Container { container, path }, Side::Stream) => {

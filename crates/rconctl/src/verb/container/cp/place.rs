@@ -34,6 +34,14 @@ pub fn own_name(path: &str) -> String {
     }
 }
 
+impl Destination {
+    /// A symbolic link at the destination stays, and the copy goes to its target.
+    pub fn new(path: &str, link_target: Option<String>, is_directory: Option<bool>) -> Self {
+        let slash = if path.ends_with('/') { "/" } else { "" };
+        Self { path: link_target.map_or_else(|| path.to_owned(), |target| target + slash), is_directory }
+    }
+}
+
 impl Source {
     /// The place for this source.
     pub fn place(&self, to: &Destination) -> Result<Place, Report> {

@@ -36,7 +36,8 @@ pub async fn source(agent: &Agent, container: &str, from: &str, follow: bool) ->
 /// What is where the copy is to go.
 pub async fn destination(agent: &Agent, container: &str, to: &str) -> Result<Destination, Report> {
     let found = stat(agent, container, to, true).await?;
-    Ok(Destination { path: to.to_owned(), is_directory: found.exists.then(|| found.kind() == v1::FileKind::Directory) })
+    let is_directory = found.exists.then(|| found.kind() == v1::FileKind::Directory);
+    Ok(Destination::new(to, Some(found.link_target).filter(|target| !target.is_empty()), is_directory))
 }
 
 /// Files of a container as a tar stream.
