@@ -7,6 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{error::EngineError, limits::HEALTH_PROBES};
 
+// Docker's defaults.
+const INTERVAL_S: u64 = 30;
+const TIMEOUT_S: u64 = 30;
+const START_INTERVAL_S: u64 = 5;
+const RETRIES: u32 = 3;
+
 /// What was asked for; what is absent is the image's, else Docker's default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -75,12 +81,27 @@ impl HealthCheck {
         }
         Ok(Some(Self {
             command,
-            interval: time(asked.interval_ms, image.interval_ms, 30),
-            timeout: time(asked.timeout_ms, image.timeout_ms, 30),
-            retries: asked.retries.or(image.retries).filter(|retries| *retries > 0).unwrap_or(3),
+            interval: time(asked.interval_ms, image.interval_ms, INTERVAL_S),
+            timeout: time(asked.timeout_ms, image.timeout_ms, TIMEOUT_S),
+            retries: asked.retries.or(image.retries).filter(|retries| *retries > 0).unwrap_or(RETRIES),
             start_period: Duration::from_millis(asked.start_period_ms.or(image.start_period_ms).unwrap_or(0)),
-            start_interval: time(asked.start_interval_ms, image.start_interval_ms, 5),
+            start_interval: time(asked.start_interval_ms, image.start_interval_ms, START_INTERVAL_S),
         }))
+    }
+
+    /// The same check for an image, which leaves the defaults unsaid.
+    pub(crate) fn to_image(&self) -> ImageHealth {
+        let ms = |time: Duration, usual_s: u64| {
+            if time == Duration::from_secs(usual_s) { 0 } else { u64::try_from(time.as_millis()).unwrap_or(u64::MAX) }
+        };
+        ImageHealth {
+            command: self.command.clone(),
+            interval_ms: ms(self.interval, INTERVAL_S),
+            timeout_ms: ms(self.timeout, TIMEOUT_S),
+            start_period_ms: ms(self.start_period, 0),
+            start_interval_ms: ms(self.start_interval, START_INTERVAL_S),
+            retries: if self.retries == RETRIES { 0 } else { self.retries },
+        }
     }
 }
 

@@ -1,16 +1,24 @@
 //! Dockerfile instructions applied to an image's defaults.
 //!
-//! The forms are those of Docker's `import --change`: one instruction a text, without line continuations and variables.
+//! The forms are those of Docker's `import --change` and `commit --change`.
+
+mod healthcheck;
+mod words;
+
+use std::collections::HashSet;
 
 use thiserror::Error;
 
 use crate::{image::Defaults, limits::CHANGES};
+use words::Expander;
 
 /// Why an instruction cannot be applied.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChangeError {
     /// An instruction that an import does not know.
-    #[error("`{0}` is no instruction of an import: CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, STOPSIGNAL, USER, VOLUME, WORKDIR")]
+    #[error(
+        "`{0}` is no instruction of an import: CMD, ENTRYPOINT, ENV, EXPOSE, HEALTHCHECK, LABEL, ONBUILD, STOPSIGNAL, USER, VOLUME, WORKDIR"
+    )]
     Unknown(String),
     /// An instruction with arguments that do not fit.
     #[error("`{instruction}`: {reason}")]
@@ -33,40 +41,65 @@ pub fn apply(defaults: &mut Defaults, changes: &[String]) -> Result<(), ChangeEr
     if changes.len() > CHANGES {
         return Err(ChangeError::TooMany(changes.len()));
     }
-    changes.iter().try_for_each(|change| apply_one(defaults, change))
+    let mut has_command = false;
+    for change in changes {
+        let lines = instructions(change);
+        if lines.is_empty() {
+            return Err(ChangeError::Unknown(change.clone()));
+        }
+        for line in &lines {
+            let (instruction, rest) = line.split_once(char::is_whitespace).unwrap_or((line.as_str(), ""));
+            let keyword = instruction.to_ascii_uppercase();
+            has_command |= keyword == "CMD";
+            if keyword == "ENTRYPOINT" && !has_command {
+                // The command was meant for the entrypoint before.
+                defaults.command.clear();
+            }
+            let applied = apply_one(defaults, &keyword, rest.trim());
+            if !applied.map_err(|reason| ChangeError::Arguments { instruction: line.clone(), reason })? {
+                return Err(ChangeError::Unknown(instruction.to_owned()));
+            }
+        }
+    }
+    Ok(())
 }
 
-fn apply_one(defaults: &mut Defaults, change: &str) -> Result<(), ChangeError> {
-    let change = change.trim();
-    let (instruction, rest) = change.split_once(char::is_whitespace).unwrap_or((change, ""));
-    let rest = rest.trim();
-    let refuse = |reason| ChangeError::Arguments { instruction: change.to_owned(), reason };
-    let argument = || if rest.is_empty() { Err(refuse("it needs an argument")) } else { Ok(rest.to_owned()) };
-    match instruction.to_ascii_uppercase().as_str() {
-        "CMD" => defaults.command = command(rest).map_err(refuse)?,
-        "ENTRYPOINT" => {
-            defaults.entrypoint = command(rest).map_err(refuse)?;
-        }
+/// The instructions in a text: one a line, continued by a backslash, without comments.
+fn instructions(text: &str) -> Vec<String> {
+    let lines: Vec<&str> = text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.trim_start().starts_with('#')).collect();
+    lines.join("\n").replace("\\\n", "").lines().map(|line| line.trim().to_owned()).collect()
+}
+
+/// Returns false for an unknown keyword.
+fn apply_one(defaults: &mut Defaults, keyword: &str, rest: &str) -> Result<bool, &'static str> {
+    // Variables have the values from before the instruction.
+    let expander = Expander(&defaults.env);
+    let argument = || if rest.is_empty() { Err("it needs an argument") } else { Ok(rest) };
+    match keyword {
+        "CMD" => defaults.command = command(rest)?,
+        "ENTRYPOINT" => defaults.entrypoint = command(rest)?,
         "ENV" => {
-            for (key, value) in pairs(&argument()?).map_err(refuse)? {
+            for (key, value) in pairs(argument()?, expander)? {
                 defaults.env.retain(|old| old.split_once('=').is_none_or(|(old, _)| old != key));
                 defaults.env.push(format!("{key}={value}"));
             }
+            if defaults.env.iter().map(String::len).sum::<usize>() > words::MAX_BYTES {
+                return Err("the variables together are longer than 1 MiB");
+            }
         }
-        "LABEL" => defaults.labels.extend(pairs(&argument()?).map_err(refuse)?),
+        "LABEL" => defaults.labels.extend(pairs(argument()?, expander)?),
         "EXPOSE" => {
-            for port in argument()?.split_whitespace() {
-                let port = port_of(port).ok_or_else(|| refuse("a port is like 80, 80/tcp or 53/udp"))?;
-                if !defaults.exposed_ports.contains(&port) {
-                    defaults.exposed_ports.push(port);
-                }
+            let mut known: HashSet<String> = defaults.exposed_ports.iter().cloned().collect();
+            for word in expander.join(argument()?)?.split_whitespace() {
+                let ports = ports_of(word).ok_or("a port is like 80, 53/udp or 7000-7002")?;
+                defaults.exposed_ports.extend(ports.into_iter().filter(|port| known.insert(port.clone())));
             }
         }
         "VOLUME" => {
-            let volumes = if rest.starts_with('[') { json_words(rest).map_err(refuse)? } else { words(&argument()?).map_err(refuse)? };
-            for volume in volumes {
+            let listed = || json_words(rest)?.iter().map(|word| expander.join(word)).collect::<Result<Vec<_>, _>>();
+            for volume in if rest.starts_with('[') { listed()? } else { expander.split(argument()?)? } {
                 if !volume.starts_with('/') {
-                    return Err(refuse("a volume is an absolute path"));
+                    return Err("a volume is an absolute path");
                 }
                 if !defaults.volumes.contains(&volume) {
                     defaults.volumes.push(volume);
@@ -74,25 +107,28 @@ fn apply_one(defaults: &mut Defaults, change: &str) -> Result<(), ChangeError> {
             }
         }
         "WORKDIR" => {
-            let dir = argument()?;
+            let dir = expander.join(argument()?)?;
             defaults.workdir = if dir.starts_with('/') { dir } else { format!("{}/{dir}", defaults.workdir.trim_end_matches('/')) };
         }
-        "USER" => defaults.user = argument()?,
-        "STOPSIGNAL" => defaults.stop_signal = argument()?,
-        _ => return Err(ChangeError::Unknown(instruction.to_owned())),
+        "USER" => defaults.user = expander.join(argument()?)?,
+        "STOPSIGNAL" => defaults.stop_signal = expander.join(argument()?)?,
+        "HEALTHCHECK" => defaults.health = healthcheck::parse(argument()?)?,
+        "ONBUILD" => defaults.on_build.push(argument()?.to_owned()),
+        _ => return Ok(false),
     }
-    Ok(())
+    Ok(true)
 }
 
-/// `["program", "argument"]`, or a line for the shell.
+/// `["program", "argument"]`, or a line for the shell, which may begin with the program `[`.
 fn command(text: &str) -> Result<Vec<String>, &'static str> {
-    if text.starts_with('[') {
-        return json_words(text);
-    }
     if text.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(vec!["/bin/sh".into(), "-c".into(), text.to_owned()])
+    let is_list = text.starts_with('[') && !text.starts_with("[ ") && !text.starts_with("[[ ");
+    match json_words(text) {
+        Err(_) if !is_list => Ok(vec!["/bin/sh".into(), "-c".into(), text.to_owned()]),
+        words => words,
+    }
 }
 
 fn json_words(text: &str) -> Result<Vec<String>, &'static str> {
@@ -100,48 +136,27 @@ fn json_words(text: &str) -> Result<Vec<String>, &'static str> {
 }
 
 /// `KEY=VALUE…` with quotes, or the old `KEY VALUE`.
-fn pairs(text: &str) -> Result<Vec<(String, String)>, &'static str> {
+fn pairs(text: &str, expander: Expander<'_>) -> Result<Vec<(String, String)>, &'static str> {
     let first = text.split_whitespace().next().unwrap_or_default();
-    if !first.contains('=') {
+    if !first.contains('=') && !first.starts_with(['"', '\'']) {
         let (key, value) = text.split_once(char::is_whitespace).ok_or("it is KEY=VALUE")?;
-        return Ok(vec![(key.to_owned(), value.trim().to_owned())]);
+        return Ok(vec![(expander.join(key)?, expander.join(value.trim())?)]);
     }
     let pair = |word: String| match word.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("it is KEY=VALUE"),
     };
-    words(text)?.into_iter().map(pair).collect()
+    expander.split(text)?.into_iter().map(pair).collect()
 }
 
-/// Words with the quotes and backslashes of a shell.
-fn words(text: &str) -> Result<Vec<String>, &'static str> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quote: Option<char> = None;
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        match (quote, c) {
-            (Some(open), _) if c == open => quote = None,
-            (None, '"' | '\'') => {
-                quote = Some(c);
-                word.get_or_insert_default();
-            }
-            (None | Some('"'), '\\') => word.get_or_insert_default().push(chars.next().ok_or("it ends with a backslash")?),
-            (None, _) if c.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(c),
-        }
-    }
-    if quote.is_some() {
-        return Err("a quote is not closed");
-    }
-    words.extend(word);
-    Ok(words)
-}
-
-fn port_of(text: &str) -> Option<String> {
-    let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let known = matches!(protocol, "tcp" | "udp" | "sctp");
-    (known && port.parse::<u16>().is_ok_and(|port| port > 0)).then(|| format!("{port}/{protocol}"))
+/// `PORT[-PORT][/PROTOCOL]` as one `PORT/PROTOCOL` each.
+fn ports_of(text: &str) -> Option<Vec<String>> {
+    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let protocol = protocol.to_ascii_lowercase();
+    let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+    let (first, last): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+    let is_valid = matches!(protocol.as_str(), "tcp" | "udp" | "sctp") && (1..=last).contains(&first);
+    is_valid.then(|| (first..=last).map(|port| format!("{port}/{protocol}")).collect())
 }
 
 #[cfg(test)]
@@ -176,6 +191,30 @@ mod tests {
         assert_eq!((defaults.user.as_str(), defaults.stop_signal.as_str()), ("www-data", "SIGINT"));
         assert_eq!(defaults.exposed_ports, ["80/tcp", "53/udp"]);
         assert_eq!(defaults.volumes, ["/data"]);
+    }
+
+    #[test]
+    fn variables_have_the_values_from_before_the_instruction() {
+        let defaults =
+            applied(&["ENV A=1", "ENV A=2 B=$A", "WORKDIR /$A", "EXPOSE ${A}0-21/UDP", r#"VOLUME ["/v$B"]"#, "CMD echo $A"]).unwrap();
+        assert_eq!(defaults.env, ["A=2", "B=1"]);
+        assert_eq!(defaults.exposed_ports, ["20/udp", "21/udp"]);
+        assert_eq!([&defaults.workdir, &defaults.volumes[0], &defaults.command[2]], ["/2", "/v1", "echo $A"]);
+    }
+
+    #[test]
+    fn a_change_may_have_several_lines() {
+        let defaults = applied(&["# a comment\r\nENV A=1 \\\r\n  B=2\r\n\r\nCMD [ -f x ]\r\nONBUILD RUN true"]).unwrap();
+        assert_eq!(defaults.env, ["A=1", "B=2"]);
+        assert_eq!([&defaults.command[2], &defaults.on_build[0]], ["[ -f x ]", "RUN true"]);
+    }
+
+    #[test]
+    fn a_new_entrypoint_drops_only_an_inherited_command() {
+        let mut defaults = applied(&[r#"CMD ["own"]"#, r#"ENTRYPOINT ["a"]"#]).unwrap();
+        assert_eq!(defaults.command, ["own"]);
+        apply(&mut defaults, &[r#"ENTRYPOINT ["b"]"#.to_owned()]).unwrap();
+        assert!(defaults.command.is_empty());
     }
 
     #[test]

@@ -44,7 +44,7 @@ struct Check {
 
 /// What a configuration says of it. One that nobody understands is none: the image is not refused for it.
 pub(crate) fn health(configuration: &[u8]) -> Option<ImageHealth> {
-    let check = serde_json::from_slice::<Document>(configuration).ok()?.config?.check?;
+    let check = rcon_types::go_json::from_slice::<Document>(configuration).ok()?.config?.check?;
     let test = check.test?;
     let command = match test.split_first()? {
         (kind, words) if kind == "CMD" && !words.is_empty() => words.to_vec(),
@@ -61,6 +61,30 @@ pub(crate) fn health(configuration: &[u8]) -> Option<ImageHealth> {
         start_interval_ms: ms(check.start_interval),
         retries: check.retries,
     })
+}
+
+impl ImageHealth {
+    /// The value of `Healthcheck` in a configuration.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        let test: Vec<&str> = match &self.command[..] {
+            [shell, flag, line] if shell == "/bin/sh" && flag == "-c" => vec!["CMD-SHELL", line.as_str()],
+            words => ["CMD"].into_iter().chain(words.iter().map(String::as_str)).collect(),
+        };
+        let ns = |ms: u64| ms.saturating_mul(1_000_000);
+        let mut check = serde_json::json!({"Test": test});
+        for (key, number) in [
+            ("Interval", ns(self.interval_ms)),
+            ("Timeout", ns(self.timeout_ms)),
+            ("StartPeriod", ns(self.start_period_ms)),
+            ("StartInterval", ns(self.start_interval_ms)),
+            ("Retries", self.retries.into()),
+        ] {
+            if number > 0 {
+                check[key] = number.into();
+            }
+        }
+        check
+    }
 }
 
 #[cfg(test)]

@@ -38,6 +38,9 @@ pub struct Defaults {
     /// How its health is probed; none: not at all.
     #[serde(default)]
     pub health: Option<ImageHealth>,
+    /// `ONBUILD` instructions to write into a new image. Those of an existing image are not inherited, and not read.
+    #[serde(skip)]
+    pub on_build: Vec<String>,
 }
 
 /// An image of this host.
@@ -97,6 +100,18 @@ pub(crate) fn configuration(defaults: &Defaults, diff_id: &Digest, created_ms: u
     configuration
 }
 
+/// A configuration as JSON, with the fields of `defaults` that are Docker's own and missing from the OCI's types.
+pub(crate) fn with_docker_fields(configuration: &ImageConfiguration, defaults: &Defaults) -> serde_json::Value {
+    let mut json = serde_json::json!(configuration);
+    if let Some(health) = &defaults.health {
+        json["config"]["Healthcheck"] = health.to_json();
+    }
+    if !defaults.on_build.is_empty() {
+        json["config"]["OnBuild"] = defaults.on_build.clone().into();
+    }
+    json
+}
+
 /// What a configuration says of its containers.
 pub(crate) fn defaults(configuration: &ImageConfiguration) -> Defaults {
     let Some(config) = configuration.config() else { return Defaults::default() };
@@ -111,6 +126,7 @@ pub(crate) fn defaults(configuration: &ImageConfiguration) -> Defaults {
         volumes: config.volumes().clone().unwrap_or_default(),
         stop_signal: config.stop_signal().clone().unwrap_or_default(),
         health: None,
+        on_build: Vec::new(),
     }
 }
 

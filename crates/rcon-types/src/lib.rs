@@ -4,6 +4,7 @@
 //! randomness for an id hands the bytes in. Text is parsed at the edge (`FromStr`) and trusted afterwards.
 
 pub mod cluster;
+pub mod duration;
 pub mod failure;
 pub mod filter;
 pub mod go_json;

@@ -1,6 +1,6 @@
 //! Making an image of a container.
 
-use std::{os::fd::AsFd, path::Path};
+use std::{collections::BTreeSet, os::fd::AsFd, path::Path};
 
 use rcon_image::{Defaults, Imported, PackStyle, Packer};
 use rcon_types::ContainerId;
@@ -14,6 +14,8 @@ use crate::{
         view::{Sight, View},
     },
     error::EngineError,
+    health::HealthCheck,
+    mounts::MountPoint,
     record::ContainerRecord,
     rootfs::RootFs,
     signal::signal_name,
@@ -32,6 +34,8 @@ pub struct CommitRequest {
     pub message: String,
     /// Freeze a running container meanwhile, so that its files fit together.
     pub pause: bool,
+    /// All ports that the container exposes or publishes, as `PORT/PROTOCOL`; the engine knows only its image's.
+    pub exposed_ports: Vec<String>,
 }
 
 impl Engine {
@@ -46,12 +50,20 @@ impl Engine {
                 let record = inner.container(id)?.record();
                 let images = inner.images.clone();
                 let root = inner.root(&record);
+                let is_anonymous = |point: &&MountPoint| {
+                    point.volume().and_then(|name| inner.volumes.table.get(name)).is_some_and(|volume| volume.record.anonymous)
+                };
+                let volumes: Vec<String> = record.mounts.iter().filter(is_anonymous).map(|point| point.target.clone()).collect();
                 let calmed = inner.calm(request.pause.then_some(id)).await?;
                 let make = move |_: &View| {
                     let parent = images.resolve(&record.image_id.to_string())?;
+                    let mut defaults = defaults(&record, &parent.defaults);
+                    for (list, more) in [(&mut defaults.exposed_ports, request.exposed_ports), (&mut defaults.volumes, volumes)] {
+                        *list = list.drain(..).chain(more).collect::<BTreeSet<_>>().into_iter().collect();
+                    }
                     let wanted = rcon_image::CommitRequest {
                         parent: record.image_id,
-                        defaults: defaults(&record, &parent.defaults),
+                        defaults,
                         changes: request.changes,
                         reference: request.reference,
                         author: request.author,
@@ -96,6 +108,7 @@ fn defaults(record: &ContainerRecord, image: &Defaults) -> Defaults {
         user: record.user.clone(),
         labels: record.labels.clone(),
         stop_signal: if has_usual_signal { String::new() } else { signal_name(record.stop_signal) },
+        health: record.health_check.as_ref().map(HealthCheck::to_image),
         ..image.clone()
     }
 }

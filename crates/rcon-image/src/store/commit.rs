@@ -5,14 +5,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use oci_spec::image::ImageConfiguration;
-
 use crate::{
     changes,
     digest::{Digest, ImageId, chain_id},
     documents::{blobs, diff_ids, document, parse, read_configuration, read_manifest, spec_error},
     error::ImageError,
-    image::{Defaults, configuration, descriptor, manifest},
+    image::{Defaults, configuration, descriptor, manifest, with_docker_fields},
     pack::{Compressor, Packing},
     reference::Reference,
     store::{ImageStore, Imported, Names},
@@ -88,7 +86,7 @@ impl ImageStore {
         rootfs.set_diff_ids(diffs.iter().map(ToString::to_string).collect());
         next.set_created(own.created().clone()).set_config(own.config().clone()).set_history(Some(history)).set_rootfs(rootfs);
         next.set_author(Some(request.author).filter(|author| !author.is_empty()));
-        let text = document(&self.with_own_fields(&next, &parent.id)?)?;
+        let text = document(&self.with_shell(with_docker_fields(&next, &defaults), &parent.id)?)?;
         let id = self.put(&pins, &text)?;
         let described = |media_type: &str, digest, bytes| descriptor(media_type, digest, bytes).map_err(spec_error);
         let mut layers = below.layers().clone();
@@ -100,14 +98,11 @@ impl ImageStore {
         Ok(Imported { id: published.image.id, reference, replaced: published.replaced.first().copied() })
     }
 
-    /// A configuration with those fields of its parent's that are Docker's own, which the OCI's types do not have.
-    fn with_own_fields(&self, next: &ImageConfiguration, parent: &Digest) -> Result<serde_json::Value, ImageError> {
-        let mut next: serde_json::Value = parse(&document(next)?, || "the new configuration".into())?;
+    /// A configuration with its parent's `Shell`, a field of Docker's that only builders read.
+    fn with_shell(&self, mut next: serde_json::Value, parent: &Digest) -> Result<serde_json::Value, ImageError> {
         let old: serde_json::Value = parse(&self.content.document(parent)?, || format!("configuration {parent}"))?;
-        for key in ["Healthcheck", "Shell"] {
-            if let Some(kept) = old["config"].get(key) {
-                next["config"][key] = kept.clone();
-            }
+        if let Some(shell) = old["config"].get("Shell") {
+            next["config"]["Shell"] = shell.clone();
         }
         Ok(next)
     }

@@ -11,7 +11,7 @@ use crate::{
     digest::{Digest, ImageId, chain_id},
     documents::{document, spec_error},
     error::ImageError,
-    image::{Defaults, configuration, descriptor, manifest},
+    image::{Defaults, configuration, descriptor, manifest, with_docker_fields},
     limits::COPY_BYTES,
     pins::Pins,
     reference::Reference,
@@ -75,7 +75,7 @@ impl ImageStore {
         let UnpackReport { diff_id, media_type, .. } = self.unpack_unknown(pins, &blob)?;
         let created_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
         let comment = if message.is_empty() { "imported from a root file system" } else { message };
-        let configuration = document(&configuration(defaults, &diff_id, created_ms, comment))?;
+        let configuration = document(&with_docker_fields(&configuration(defaults, &diff_id, created_ms, comment), defaults))?;
         let id = self.put(pins, &configuration)?;
         let described = |media_type: &str, digest: &Digest, bytes| descriptor(media_type, digest, bytes).map_err(spec_error);
         let config = described("application/vnd.oci.image.config.v1+json", &id, configuration.len() as u64)?;

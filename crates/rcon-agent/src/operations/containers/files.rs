@@ -5,9 +5,12 @@ use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind};
 
 use super::Containers;
-use crate::operations::{
-    Messages,
-    archive::{self, Upload, pieces},
+use crate::{
+    network::attachments::Notes,
+    operations::{
+        Messages,
+        archive::{self, Upload, pieces},
+    },
 };
 
 impl Containers {
@@ -60,7 +63,8 @@ impl Containers {
         let v1::CommitRequest { container, reference, changes, author, message, pause } = asked;
         let id = self.engine.resolve(&container)?;
         let reference = Some(reference).filter(|reference| !reference.is_empty());
-        let asked = CommitRequest { reference, changes, author, message, pause };
+        let exposed_ports = Notes::parse(&self.engine.inspect(id)?.notes).exposed(&[]).iter().map(ToString::to_string).collect();
+        let asked = CommitRequest { reference, changes, author, message, pause, exposed_ports };
         let made = self.engine.commit(id, asked).await?;
         Ok(v1::CommitResponse { id: made.id.to_string() })
     }
