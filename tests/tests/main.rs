@@ -43,6 +43,7 @@ mod readme;
 mod remote_containers;
 mod resources;
 mod returning;
+mod secrets;
 mod service_commands;
 mod service_images;
 mod service_monitoring;
