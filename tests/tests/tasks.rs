@@ -4,6 +4,7 @@ mod drain;
 mod life_cycle;
 mod lost_records;
 mod node;
+mod privileges;
 mod trouble;
 
 use anyhow::{Context, ensure};
