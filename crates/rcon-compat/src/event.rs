@@ -1,16 +1,30 @@
 //! Events: Docker's line and JSON object, and the filters of `events`.
 
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{Failure, text::escape_controls};
 use serde_json::{Value, json};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use crate::{filters::Filters, text::map_json};
+use crate::{filters::Filters, labels::has_label, text::map_json};
 
-const KEYS: &[&str] =
-    &["type", "event", "container", "image", "label", "network", "volume", "scope", "service", "node", "secret", "config"];
+const KEYS: &[&str] = &[
+    "type",
+    "event",
+    "container",
+    "image",
+    "label",
+    "network",
+    "volume",
+    "scope",
+    "service",
+    "node",
+    "secret",
+    "config",
+    "daemon",
+    "plugin",
+];
 
-/// Which events are wanted: for each key, one of its values must fit.
+/// Which events are wanted: for each key, one of its values must fit, and all labels must.
 #[derive(Debug)]
 pub struct Filter(Filters);
 
@@ -25,7 +39,8 @@ impl Filter {
 
     /// Whether an event is wanted.
     pub fn fits(&self, event: &v1::HostEvent) -> bool {
-        KEYS.iter().all(|key| self.0.any(key, |value| fits(event, key, value)))
+        self.0.values("label").all(|label| has_label(&event.attributes, label))
+            && KEYS.iter().filter(|key| **key != "label").all(|key| self.0.any(key, |value| fits(event, key, value)))
     }
 }
 
@@ -35,17 +50,18 @@ fn fits(event: &v1::HostEvent, key: &str, value: &str) -> bool {
         "type" => event.kind == value,
         // `health_status` stands for all its verdicts.
         "event" => event.action == value || event.action.split(':').next() == Some(value),
-        "label" => match value.split_once('=') {
-            Some((key, value)) => attribute(key) == Some(value),
-            None => attribute(value).is_some(),
-        },
         "scope" => value == scope(event),
-        // A thing's own events, by its id or name; of an image also those of its containers.
-        _ => {
-            (event.kind == key && (event.id.starts_with(value) || attribute("name") == Some(value)))
-                || (key == "image" && attribute("image") == Some(value))
-        }
+        // An image's own events, and those of its containers.
+        "image" if event.kind == "image" => event.id.starts_with(value) || attribute("name").is_some_and(|name| is_image(name, value)),
+        "image" => attribute("image").is_some_and(|name| is_image(name, value)),
+        // An object's own events, by the start of its id or name.
+        _ => event.kind == key && (event.id.starts_with(value) || attribute("name").is_some_and(|name| name.starts_with(value))),
     }
+}
+
+/// Whether `wanted` is the reference, or its repository.
+fn is_image(reference: &str, wanted: &str) -> bool {
+    reference.strip_prefix(wanted).is_some_and(|rest| rest.is_empty() || (rest.starts_with([':', '@']) && !rest.contains('/')))
 }
 
 /// `swarm` for what managers report of the cluster's objects, else `local`.
@@ -60,7 +76,8 @@ fn scope(event: &v1::HostEvent) -> &'static str {
 /// Docker's line: time, kind, action, id and attributes.
 pub fn text(event: &v1::HostEvent) -> String {
     let attributes: Vec<String> = event.attributes.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    format!("{} {} {} {} ({})", stamp(event.time_ns), event.kind, event.action, event.id, attributes.join(", "))
+    let line = format!("{} {} {} {} ({})", stamp(event.time_ns), event.kind, event.action, event.id, attributes.join(", "));
+    escape_controls(&line).into_owned()
 }
 
 fn stamp(time_ns: u64) -> String {
@@ -105,6 +122,7 @@ mod tests {
             ("event=health_status", true),
             ("event=die", false),
             ("container=web", true),
+            ("container=we", true),
             ("container=abc", true),
             ("container=db", false),
             ("image=busybox", true),
@@ -113,6 +131,9 @@ mod tests {
         ] {
             assert_eq!(Filter::parse(&[filter.to_owned()]).unwrap().fits(&event), expected, "{filter}");
         }
+        assert!(!Filter::parse(&["label=tier".into(), "label=zone".into()]).unwrap().fits(&event));
+        let tagged = v1::HostEvent { attributes: [("image".to_owned(), "r:5000/web:1\n".to_owned())].into(), ..event.clone() };
+        assert!(Filter::parse(&["image=r:5000/web".into()]).unwrap().fits(&tagged) && !text(&tagged).contains('\n'));
         assert!(Filter::parse(&["colour=red".into()]).is_err());
         assert_eq!(text(&event), "1970-01-01T00:00:01.5Z container health_status: healthy abcd (image=busybox, name=web, tier=front)");
         let template = Template::parse("{{.Status}} {{.ID}} {{.From}} {{.Actor.Attributes.name}} {{.Time}}").unwrap();

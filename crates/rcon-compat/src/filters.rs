@@ -4,7 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use rcon_types::Failure;
+use rcon_types::{
+    Failure,
+    filter::{self, Pattern, PatternError},
+};
 use time::UtcOffset;
 
 use crate::{invalid, labels::has_label, when};
@@ -26,12 +29,21 @@ impl Filters {
             let message = format!("--filter: {} filters are more than the limit of {MAX_FILTERS}", texts.len());
             return Err(invalid(message).hint("select by a label, or split the command"));
         }
-        let pair = |text: &String| match text.split_once('=') {
-            Some((key, value)) if keys.contains(&key) => Ok((key.to_owned(), value.to_owned())),
+        let pair = |text: &String| match filter::split(text) {
+            Some((key, value)) if keys.contains(&key.as_str()) => Ok((key, value.to_owned())),
             Some((key, _)) => Err(invalid(format!("--filter: `{key}` is not known; there are {}", keys.join(", ")))),
             None => Err(invalid(format!("--filter: `{text}` is not KEY=VALUE"))),
         };
-        texts.iter().map(pair).collect::<Result<_, _>>().map(Self)
+        // A script's empty variable is no filter, as in Docker.
+        texts.iter().filter(|text| !text.is_empty()).map(pair).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The values of a key as patterns, compiled by [`Pattern::regex`] or [`Pattern::glob`].
+    ///
+    /// # Errors
+    /// When a value is not a pattern.
+    pub fn patterns(&self, key: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> Result<Vec<Pattern>, Failure> {
+        self.values(key).map(|value| compile(value).map_err(|error| invalid(format!("--filter {key}: {error}")))).collect()
     }
 
     /// The values of a key, in the order given.
@@ -89,6 +101,11 @@ mod tests {
         let filters = parse(&["name=a=b", "name=c"]).unwrap();
         assert!(filters.any("name", |value| value == "a=b") && filters.any("name", |value| value == "c"));
         assert!(!filters.any("name", |value| value == "a") && filters.any("until", |_| false));
+    }
+
+    #[test]
+    fn spaces_capitals_and_empty_filters_are_tolerated() {
+        assert_eq!(parse(&["", " NAME = Web "]).unwrap(), parse(&["name=Web"]).unwrap());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Times as people write them: `10m` ago, a date, RFC 3339, seconds since 1970; and how long ago something was, as Docker says it.
 
 use rcon_types::Failure;
-use time::{Date, OffsetDateTime, PrimitiveDateTime, UtcOffset, format_description::well_known::Rfc3339, macros::format_description};
+use time::{OffsetDateTime, PrimitiveDateTime, UtcOffset, format_description::well_known::Rfc3339, macros::format_description};
 
 use crate::invalid;
 
@@ -22,22 +22,26 @@ fn parse_at(text: &str, now_ms: u64, zone: impl Fn(OffsetDateTime) -> UtcOffset)
     if let Some(ago) = duration_ms(text) {
         return Some(now_ms.saturating_sub(ago));
     }
-    let date = format_description!("[year]-[month]-[day]");
-    let minute = format_description!("[year]-[month]-[day]T[hour]:[minute]");
+    let full = with_seconds(text);
     let second = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second][optional [.[subsecond]]]");
     let local = |time: PrimitiveDateTime| {
         // The offset is that of a moment, which is known once there is an offset: the second guess is right but for the hour of a change.
         let guess = time.assume_offset(zone(time.assume_utc()));
         time.assume_offset(zone(guess))
     };
-    let time = OffsetDateTime::parse(text, &Rfc3339)
-        .or_else(|_| PrimitiveDateTime::parse(text, &second).map(local))
-        .or_else(|_| PrimitiveDateTime::parse(text, &minute).map(local))
-        .or_else(|_| Date::parse(text, &date).map(|date| local(date.midnight())));
+    let time = OffsetDateTime::parse(&full, &Rfc3339).or_else(|_| PrimitiveDateTime::parse(&full, &second).map(local));
     match time {
         Ok(time) => u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok(),
         Err(_) => seconds_ms(text),
     }
+}
+
+/// Fills a date that ends after its day, hour or minute with zeros, before its zone if it has one.
+fn with_seconds(text: &str) -> String {
+    const DATE_LENGTH: usize = "2026-01-31".len();
+    let Some((date, rest)) = text.split_at_checked(DATE_LENGTH) else { return text.to_owned() };
+    let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len()));
+    format!("{date}{clock}{}{zone}", "T00:00:00".get(clock.len()..).unwrap_or_default())
 }
 
 /// `1767225600` or `1767225600.123`.
@@ -135,6 +139,13 @@ mod tests {
             (800 * 86_400, "2 years"),
         ] {
             assert_eq!(span_text(seconds), text, "{seconds}");
+        }
+    }
+
+    #[test]
+    fn a_date_may_end_after_any_part_and_have_a_zone() {
+        for (text, hours) in [("1970-01-02T03", 27), ("1970-01-02Z", 24), ("1970-01-02-02:00", 26), ("1970-01-02T03:00+01:00", 26)] {
+            assert_eq!(parse_at(text, 0, |_| UtcOffset::UTC), Some(hours * 3_600_000), "{text}");
         }
     }
 }

@@ -22,9 +22,9 @@ pub fn age_text(ms: u64) -> String {
 
 /// Rewrites each `until` filter as seconds since 1970: the daemon does not know the user's time zone.
 pub fn with_absolute_times(filters: &[String]) -> Result<Vec<String>, Report> {
-    let absolute = |filter: &String| match filter.strip_prefix("until=") {
-        Some(time) => parse("--filter until", time).map(|ms| format!("until={}.{:03}", ms / 1000, ms % 1000)),
-        None => Ok(filter.clone()),
+    let absolute = |filter: &String| match rcon_types::filter::split(filter) {
+        Some((key, time)) if key == "until" => parse("--filter until", time).map(|ms| format!("until={}.{:03}", ms / 1000, ms % 1000)),
+        _ => Ok(filter.clone()),
     };
     filters.iter().map(absolute).collect()
 }

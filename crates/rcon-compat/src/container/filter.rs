@@ -1,10 +1,17 @@
 //! `--filter` of `ps` and `prune`: which containers are meant.
 
+use std::ops::RangeInclusive;
+
 use rcon_proto::v1;
-use rcon_types::{ContainerPort, Failure, id::NetworkKind};
+use rcon_types::{
+    ContainerPort, Failure, Protocol,
+    filter::{Pattern, matches_any},
+    id::NetworkKind,
+};
 
 use super::{
     health::health_text,
+    ports,
     view::{is_up, state_text},
 };
 use crate::{filters::Filters, invalid, text::id_text};
@@ -14,24 +21,46 @@ use crate::{filters::Filters, invalid, text::id_text};
 pub struct Filter {
     filters: Filters,
     until_ms: Option<u64>,
+    names: Vec<Pattern>,
+    /// Names or ids of images.
+    ancestors: Vec<String>,
+    /// Ports of the host.
+    published: Vec<Ports>,
+    /// Ports of the container.
+    exposed: Vec<Ports>,
 }
 
+type Ports = (RangeInclusive<u16>, Protocol);
+
+/// The label of the containers of services' tasks.
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
+
 const KEYS: &[&str] = &[
-    "ancestor", "before", "exited", "expose", "health", "id", "label", "label!", "name", "network", "publish", "since", "status", "until",
-    "volume",
+    "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "label!", "name", "network", "publish", "since",
+    "status", "until", "volume",
 ];
 
 impl Filter {
     /// From `KEY=VALUE` texts.
     ///
     /// # Errors
-    /// When a key is unknown, or a time or an exit code is malformed.
+    /// When a key is unknown, or a value is malformed.
     pub fn parse(texts: &[String], now_ms: u64) -> Result<Self, Failure> {
         let filters = Filters::parse(texts, KEYS)?;
         if let Some(value) = filters.values("exited").find(|value| value.parse::<i32>().is_err()) {
             return Err(invalid(format!("--filter: exited: `{value}` is no exit code")));
         }
-        Ok(Self { until_ms: filters.until_ms(now_ms)?.into_iter().max(), filters })
+        filters.require("status", &["created", "restarting", "running", "removing", "paused", "exited", "dead"])?;
+        filters.require("health", &["starting", "healthy", "unhealthy", "none"])?;
+        filters.require("is-task", &["true", "false", "1", "0"])?;
+        Ok(Self {
+            until_ms: filters.until_ms(now_ms)?.into_iter().max(),
+            names: filters.patterns("name", Pattern::regex)?,
+            ancestors: filters.values("ancestor").map(str::to_owned).collect(),
+            published: port_ranges(&filters, "publish")?,
+            exposed: port_ranges(&filters, "expose")?,
+            filters,
+        })
     }
 
     /// Those of `all` that fit, in their order.
@@ -41,7 +70,8 @@ impl Filter {
     pub fn apply(&self, mut all: Vec<v1::ContainerView>) -> Result<Vec<v1::ContainerView>, Failure> {
         let created = |key: &str| -> Result<Vec<u64>, Failure> {
             let created_of = |name: &str| {
-                let found = all.iter().find(|other| other.name == name || (!name.is_empty() && other.id.starts_with(name)));
+                let by_name = all.iter().find(|other| other.name == name.trim_start_matches('/'));
+                let found = by_name.or_else(|| all.iter().find(|other| !name.is_empty() && other.id.starts_with(name)));
                 found.map(|other| other.created_ms).ok_or_else(|| invalid(format!("--filter: {key}: there is no container `{name}`")))
             };
             self.filters.values(key).map(created_of).collect()
@@ -57,24 +87,43 @@ impl Filter {
 
     fn fits(&self, container: &v1::ContainerView) -> bool {
         let (filters, state) = (&self.filters, state_text(container.state));
-        let published = || {
-            let asked = container.publications.iter().map(|publication| &publication.container_port);
-            asked.chain(container.published_ports.iter().map(|published| &published.container_port))
-        };
         filters.match_labels(&container.labels)
-            && filters.any("ancestor", |value| has_image(container, value))
+            && (self.ancestors.is_empty() || self.ancestors.iter().any(|image| has_image(container, image)))
             && filters.any("exited", |value| state == "exited" && value.parse() == Ok(container.exit_code))
-            && filters.any("expose", |value| container.exposed_ports.iter().any(|port| is_port(port, value)))
             && filters.any("health", |value| health_text(container) == value)
             && filters.any("id", |value| container.id.starts_with(value))
-            && filters.any("name", |value| fits_name(&container.name, value))
+            && filters.any("is-task", |value| container.labels.contains_key(TASK_LABEL) == matches!(value, "true" | "1"))
+            && (matches_any(&self.names, &container.name) || matches_any(&self.names, &format!("/{}", container.name)))
             && filters.any("network", |value| is_on(container, value))
-            && filters.any("publish", |value| published().any(|port| is_port(port, value)))
+            && self.has_port(container)
             && filters.any("status", |value| state == value)
             && filters.any("volume", |value| {
                 container.mounts.iter().any(|mount| mount.name == value || mount.destination == value || mount.source == value)
             })
     }
+
+    /// As in Docker, `publish` and `expose` are alternatives, and a stopped container has no ports.
+    fn has_port(&self, container: &v1::ContainerView) -> bool {
+        if self.published.is_empty() && self.exposed.is_empty() {
+            return true;
+        }
+        let is_in =
+            |ranges: &[Ports], port: u16, protocol: Protocol| ranges.iter().any(|range| range.0.contains(&port) && range.1 == protocol);
+        is_up(container)
+            && ports::reached(container).iter().any(|(inside, addresses)| {
+                is_in(&self.exposed, inside.port, inside.protocol)
+                    || addresses.iter().any(|address| is_in(&self.published, address.port(), inside.protocol))
+            })
+    }
+}
+
+fn port_ranges(filters: &Filters, key: &str) -> Result<Vec<Ports>, Failure> {
+    let range = |value: &str| {
+        let ports = ContainerPort::from_expose_flag(value).unwrap_or_default();
+        let range = ports.first().zip(ports.last()).map(|(first, last)| (first.port..=last.port, first.protocol));
+        range.ok_or_else(|| invalid(format!("--filter {key}: `{value}` is not PORT[-PORT][/PROTOCOL]")))
+    };
+    filters.values(key).map(range).collect()
 }
 
 /// Which containers `ps` shows: its filters together with `--all` and `--last`.
@@ -97,6 +146,15 @@ impl Selection {
         Ok(Self { filter, shows_stopped, limit })
     }
 
+    /// Replaces each image name in `ancestor` filters by the id that it has now, where `resolve` knows one.
+    pub fn resolve_images(&mut self, resolve: impl Fn(&str) -> Option<String>) {
+        for image in &mut self.filter.ancestors {
+            if let Some(id) = resolve(image) {
+                *image = id;
+            }
+        }
+    }
+
     /// Whether [`Selection::apply`] must be given the stopped containers too.
     #[must_use]
     pub fn needs_stopped(&self) -> bool {
@@ -115,31 +173,15 @@ impl Selection {
 fn has_image(container: &v1::ContainerView, value: &str) -> bool {
     let id = container.image_id.strip_prefix("sha256:").unwrap_or(&container.image_id);
     let asked = value.strip_prefix("sha256:").unwrap_or(value);
-    container.image == value || container.image == format!("{value}:latest") || (asked.len() >= 4 && id.starts_with(asked))
+    container.image.trim_end_matches(":latest") == value.trim_end_matches(":latest") || (asked.len() >= 4 && id.starts_with(asked))
 }
 
 fn is_on(container: &v1::ContainerView, value: &str) -> bool {
     let has_id = |id: &[u8]| !value.is_empty() && id_text::<NetworkKind>(id).starts_with(value);
     container.endpoints.iter().any(|endpoint| endpoint.network == value || has_id(&endpoint.network_id))
+        || container.network_mode == value
         // What it joins when it runs.
         || container.networks.iter().any(|requested| requested.network == value)
-}
-
-/// Whether a port `PORT/PROTOCOL` is the one, or of the range, that is named as for `--expose`.
-fn is_port(port: &str, wanted: &str) -> bool {
-    let port = port.parse::<ContainerPort>();
-    port.is_ok_and(|port| ContainerPort::from_expose_flag(wanted).is_ok_and(|wanted| wanted.into_iter().any(|one| one == port)))
-}
-
-/// A part of the name; `^` and `$` hold it to the beginning and the end.
-fn fits_name(name: &str, pattern: &str) -> bool {
-    let pattern = pattern.strip_prefix('/').unwrap_or(pattern);
-    match (pattern.strip_prefix('^'), pattern.strip_suffix('$')) {
-        (Some(_), Some(_)) => name == pattern.trim_start_matches('^').trim_start_matches('/').trim_end_matches('$'),
-        (Some(beginning), None) => name.starts_with(beginning.trim_start_matches('/')),
-        (None, Some(end)) => name.ends_with(end),
-        (None, None) => name.contains(pattern),
-    }
 }
 
 #[cfg(test)]
@@ -162,7 +204,10 @@ mod tests {
     fn names(filters: &[&str]) -> Result<String, Failure> {
         use v1::ContainerState::{Created, Exited, Running};
         let all = vec![
-            container("web", 3, Running, &[("tier", "front"), ("kept", "")]),
+            v1::ContainerView {
+                published_ports: vec![v1::PublishedPort { container_port: "80/tcp".into(), port: 8080, ..Default::default() }],
+                ..container("web", 3, Running, &[("tier", "front"), ("kept", "")])
+            },
             container("web2", 2, Exited, &[("tier", "front")]),
             v1::ContainerView {
                 mounts: vec![v1::MountView { name: "data".into(), destination: "/data".into(), ..Default::default() }],
@@ -189,7 +234,13 @@ mod tests {
             (&["label!=kept", "label=tier=front"], "web2"),
             (&["volume=data", "network=back"], "db"),
             (&["volume=/data"], "db"),
-            (&["publish=80"], "db"),
+            (&["name=^(web|db)$"], "web db"),
+            (&["name=^/w.*2$"], "web2"),
+            (&["is-task=true"], ""),
+            (&["publish=80"], ""),
+            (&["publish=8080"], "web"),
+            (&["publish=8000-9000/udp"], ""),
+            (&["publish=1", "expose=80"], "web"),
             (&["publish=81-90"], ""),
             (&["status=exited", "status=created"], "web2 db"),
             (&["exited=3"], "web2"),
@@ -199,7 +250,7 @@ mod tests {
         ] {
             assert_eq!(names(filters).unwrap(), expected, "{filters:?}");
         }
-        for bad in ["colour=red", "name", "exited=x", "before=nobody"] {
+        for bad in ["colour=red", "name", "exited=x", "status=up", "health=ok", "name=*web", "publish=1:2", "before=nobody"] {
             assert!(names(&[bad]).is_err(), "{bad}");
         }
     }

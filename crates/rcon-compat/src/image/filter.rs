@@ -1,7 +1,10 @@
 //! `--filter` of the verbs for images.
 
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{
+    Failure,
+    filter::{Pattern, matches_any},
+};
 
 use crate::{filters::Filters, invalid};
 
@@ -9,20 +12,21 @@ use crate::{filters::Filters, invalid};
 #[derive(Debug)]
 pub struct Shown {
     filters: Filters,
+    references: Vec<Pattern>,
     dangling: Option<bool>,
     until_ms: Option<u64>,
 }
 
 impl Shown {
-    /// From `KEY=VALUE` texts. A `reference` is REPOSITORY[:TAG], with `*` for any part.
+    /// From `KEY=VALUE` texts. A `reference` is REPOSITORY[:TAG], with the wildcards `*`, `?` and `[…]`.
     ///
     /// # Errors
     /// When a key is unknown, or a value is malformed.
     pub fn parse(texts: &[String], now_ms: u64) -> Result<Self, Failure> {
         let filters = Filters::parse(texts, &["before", "dangling", "label", "label!", "reference", "since", "until"])?;
-        filters.require("dangling", &["true", "false"])?;
-        let dangling = filters.values("dangling").last().map(|value| value == "true");
-        Ok(Self { dangling, until_ms: filters.until_ms(now_ms)?.pop(), filters })
+        filters.require("dangling", &["true", "false", "1", "0"])?;
+        let dangling = filters.values("dangling").last().map(|value| matches!(value, "true" | "1"));
+        Ok(Self { references: filters.patterns("reference", Pattern::glob)?, dangling, until_ms: filters.until_ms(now_ms)?.pop(), filters })
     }
 
     /// Those of `all` that are shown, in their order.
@@ -53,27 +57,9 @@ impl Shown {
 
     /// Whether one of its names is.
     pub fn reference(&self, reference: &str) -> bool {
-        let fits = |pattern: &str| {
-            let name = reference.rsplit_once(':').map_or(reference, |(repository, _)| repository);
-            let path_start = pattern.rfind('/').map_or(0, |slash| slash + 1);
-            like(pattern, if pattern[path_start..].contains(':') { reference } else { name })
-        };
-        self.filters.any("reference", fits)
+        let repository = reference.rsplit_once(':').map_or(reference, |(repository, _)| repository);
+        matches_any(&self.references, reference) || matches_any(&self.references, repository)
     }
-}
-
-/// Whether a text is like a pattern, in which `*` stands for anything but a slash.
-fn like(pattern: &str, text: &str) -> bool {
-    pattern.split('/').count() == text.split('/').count()
-        && pattern.split('/').zip(text.split('/')).all(|(pattern, text)| glob(pattern, text))
-}
-
-/// Matches without backtracking: the earliest place of each literal part leaves the most text for the rest.
-fn glob(pattern: &str, text: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
-    between.and_then(|between| middle.split('*').try_fold(between, |text, part| Some(text.split_once(part)?.1))).is_some()
 }
 
 #[cfg(test)]
@@ -105,6 +91,17 @@ mod tests {
         assert_eq!(count(&["since=db"]).unwrap(), 0);
         assert!(count(&["since=nobody"]).is_err());
         assert!(Shown::parse(&["colour=red".to_owned()], 0).is_err());
+    }
+
+    #[test]
+    fn a_reference_pattern_matches_the_name_with_or_without_its_tag() {
+        for (pattern, expected) in [("w?b", true), ("[t-w]eb:l*", true), ("*latest", true), ("web:1", false), ("we", false)] {
+            assert_eq!(Shown::parse(&[format!("reference={pattern}")], 0).unwrap().reference("web:latest"), expected, "{pattern}");
+        }
+    }
+
+    fn like(pattern: &str, text: &str) -> bool {
+        Pattern::glob(pattern).unwrap().matches(text)
     }
 
     #[test]

@@ -1,13 +1,20 @@
 //! `--filter` of `network ls`.
 
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{
+    Failure,
+    filter::{Pattern, matches_any},
+};
 
 use crate::filters::Filters;
 
 /// What a network must be like. Values of one key are alternatives, but for labels; keys must all fit.
 #[derive(Debug)]
-pub struct Filter(Filters);
+pub struct Filter {
+    filters: Filters,
+    ids: Vec<Pattern>,
+    names: Vec<Pattern>,
+}
 
 impl Filter {
     /// From `KEY=VALUE` texts.
@@ -19,25 +26,25 @@ impl Filter {
         filters.require("dangling", &["true", "false", "1", "0"])?;
         filters.require("scope", &["local", "swarm", "global"])?;
         filters.require("type", &["custom", "builtin"])?;
-        Ok(Self(filters))
+        Ok(Self { ids: filters.patterns("id", Pattern::regex)?, names: filters.patterns("name", Pattern::regex)?, filters })
     }
 
     /// Whether it matters who is on a network.
     pub fn asks_for_use(&self) -> bool {
-        self.0.has("dangling")
+        self.filters.has("dangling")
     }
 
     /// Whether a network is wanted.
     pub fn fits(&self, network: &v1::HostNetwork) -> bool {
         let is_built_in = network.scope == "local" && matches!(network.name.as_str(), "bridge" | "host" | "none");
-        self.0.match_labels(&network.labels)
+        self.filters.match_labels(&network.labels)
             // As in Docker, a predefined network is never dangling.
-            && self.0.any("dangling", |value| (!network.in_use && !is_built_in) == matches!(value, "true" | "1"))
-            && self.0.any("driver", |value| network.driver == value)
-            && self.0.any("id", |value| network.id.contains(value))
-            && self.0.any("name", |value| network.name.contains(value))
-            && self.0.any("scope", |value| network.scope == value)
-            && self.0.any("type", |value| is_built_in == (value == "builtin"))
+            && self.filters.any("dangling", |value| (!network.in_use && !is_built_in) == matches!(value, "true" | "1"))
+            && self.filters.any("driver", |value| network.driver == value)
+            && matches_any(&self.ids, &network.id)
+            && matches_any(&self.names, &network.name)
+            && self.filters.any("scope", |value| network.scope == value)
+            && self.filters.any("type", |value| is_built_in == (value == "builtin"))
     }
 }
 
@@ -72,6 +79,7 @@ mod tests {
             (&["driver=bridge", "driver=overlay", "type=custom"], "front back"),
             (&["type=builtin"], "bridge"),
             (&["name=b"], "bridge back"),
+            (&["name=^(bridge|fr.*)$"], "bridge front"),
             (&["id=back0"], "back"),
             (&["scope=swarm"], "back"),
             (&["label=tier", "label=tier=front"], "front"),

@@ -13,9 +13,12 @@ impl Filter {
     /// From `KEY=VALUE` texts.
     ///
     /// # Errors
-    /// When a key is unknown.
+    /// When a key, a role or a membership is unknown.
     pub fn parse(texts: &[String]) -> Result<Self, Failure> {
-        Filters::parse(texts, &["id", "label", "membership", "name", "node.label", "role"]).map(Self)
+        let filters = Filters::parse(texts, &["id", "label", "membership", "name", "node.label", "role"])?;
+        filters.require("role", &["manager", "worker"])?;
+        filters.require("membership", &["accepted", "pending"])?;
+        Ok(Self(filters))
     }
 
     /// Removes the nodes that do not fit from a list.
@@ -25,9 +28,12 @@ impl Filter {
     }
 
     fn fits(&self, node: &v1::Node) -> bool {
-        self.0.values("label").chain(self.0.values("node.label")).all(|label| has_label(&node.labels, label))
+        let has_engine_label = |label: &str| node.description.as_ref().is_some_and(|described| has_label(&described.engine_labels, label));
+        // Docker's `label` means the daemon's labels alone; here it has always meant the node's too.
+        self.0.values("label").all(|label| has_engine_label(label) || has_label(&node.labels, label))
+            && self.0.values("node.label").all(|label| has_label(&node.labels, label))
             && self.0.any("id", |value| id_text::<NodeKind>(&node.id).starts_with(value))
-            && self.0.any("name", |value| node.description.as_ref().is_some_and(|described| described.hostname.contains(value)))
+            && self.0.any("name", |value| node.description.as_ref().is_some_and(|described| described.hostname.starts_with(value)))
             && self.0.any("role", |value| convert::role(node.role).is_some_and(|role| role.as_str() == value))
             // Whoever is here was accepted.
             && self.0.any("membership", |value| value == "accepted")
@@ -48,6 +54,7 @@ mod tests {
         assert!(fits(&[]) && fits(&["role=manager"]) && fits(&["name=h2", "name=h1", "membership=accepted"]));
         assert!(fits(&["node.label=zone=a", "label=disk"]) && !fits(&["node.label=zone=a", "node.label=zone=b"]));
         assert!(!fits(&["role=worker"]) && !fits(&["role=manager", "name=h2"]));
-        assert!(Filter::parse(&["colour=red".to_owned()]).is_err());
+        assert!(fits(&["name=h"]) && !fits(&["name=1"]));
+        assert!(Filter::parse(&["colour=red".to_owned()]).is_err() && Filter::parse(&["role=leader".to_owned()]).is_err());
     }
 }

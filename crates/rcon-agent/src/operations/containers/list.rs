@@ -19,7 +19,8 @@ use crate::{
 impl Containers {
     /// The containers that the request selects, newest first.
     pub fn list(&self, asked: &v1::StreamContainersRequest) -> Result<v1::ListContainersResponse, Failure> {
-        let selection = Selection::parse(asked, now_ms())?;
+        let mut selection = Selection::parse(asked, now_ms())?;
+        selection.resolve_images(|name| self.engine.images().resolve(name).ok().map(|image| image.id.to_string()));
         let needs_stopped = selection.needs_stopped();
         let records = self.engine.list(ListFilter::All).into_iter();
         let candidates = records.filter(|record| needs_stopped || record.is_alive() || record.restarts.pending);

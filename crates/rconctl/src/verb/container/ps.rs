@@ -26,11 +26,11 @@ pub struct Args {
     /// Only those that fit: status=exited, name=web, label=KEY[=VALUE] … (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// Only so many of the last created, running or not
-    #[arg(short = 'n', long, value_name = "NUMBER")]
-    last: Option<u64>,
-    /// Only the last created, running or not
-    #[arg(short, long, conflicts_with = "last")]
+    /// Show the NUMBER most recently created containers, in any state; 0 or less is no limit
+    #[arg(short = 'n', long, value_name = "NUMBER", allow_negative_numbers = true)]
+    last: Option<i64>,
+    /// Show the most recently created container, in any state
+    #[arg(short, long)]
     latest: bool,
     /// Show how much room each takes
     #[arg(short, long)]
@@ -44,7 +44,7 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let limit = args.last.or(args.latest.then_some(1));
+    let limit = args.last.and_then(|last| u64::try_from(last).ok()).filter(|last| *last > 0).or(args.latest.then_some(1));
     let request = v1::StreamContainersRequest { all: args.all, filters: clock::with_absolute_times(&args.filter)?, limit };
     let rows = if args.cluster {
         cluster_rows(&args, request, agent).await?
