@@ -1,5 +1,7 @@
 //! `info` as Docker prints it, as JSON and as text.
 
+use std::env::consts::ARCH;
+
 use rcon_proto::{convert, v1};
 use rcon_types::{
     ByteSize, Role,
@@ -7,7 +9,14 @@ use rcon_types::{
 };
 use serde_json::{Value, json};
 
-use crate::text::id_text;
+use crate::{
+    schema,
+    text::{id_text, time_text},
+};
+
+/// The built-in drivers.
+const NETWORK_DRIVERS: [&str; 7] = ["bridge", "cni", "host", "ipvlan", "macvlan", "null", "overlay"];
+const LOG_DRIVERS: [&str; 3] = ["journald", "json-file", "syslog"];
 
 fn stopped(info: &v1::InfoResponse) -> u32 {
     info.containers.saturating_sub(info.containers_running + info.containers_paused)
@@ -17,7 +26,7 @@ fn stopped(info: &v1::InfoResponse) -> u32 {
 pub fn object(info: &v1::InfoResponse, known: &v1::GetClusterResponse) -> Value {
     let role = convert::role(info.role);
     let cluster = known.cluster.clone().unwrap_or_default();
-    json!({
+    let mut object = json!({
         "Name": info.hostname,
         "ServerVersion": info.version,
         "DataDir": info.data_dir,
@@ -54,13 +63,84 @@ pub fn object(info: &v1::InfoResponse, known: &v1::GetClusterResponse) -> Value 
             "Nodes": known.nodes,
             "Managers": known.managers,
             "Cluster": {
+                "ID": id_text::<ClusterKind>(&info.cluster_id),
                 "FeatureLevel": cluster.feature_level,
                 "Epoch": cluster.epoch,
                 "CertificateLifeHours": cluster.certificate_life_s / 3600,
                 "RootRotationInProgress": !cluster.cross_signed_pem.is_empty(),
             },
         },
-    })
+    });
+    if let Some(details) = &info.details {
+        add_details(&mut object, details, &info.cgroup_version);
+    }
+    schema::complete(&mut object);
+    object
+}
+
+fn add_details(object: &mut Value, details: &v1::HostDetails, cgroup_version: &str) {
+    let security_options = [
+        (details.apparmor, "name=apparmor"),
+        (true, "name=seccomp,profile=builtin"),
+        (details.userns_remap, "name=userns"),
+        (cgroup_version == "2", "name=cgroupns"),
+    ];
+    let runtime_path = if details.runtime.is_empty() { "rcon-shim" } else { &details.runtime };
+    let (networks, hosts): (Vec<&String>, Vec<&String>) = details.insecure_registries.iter().partition(|entry| entry.contains('/'));
+    let index_configs: serde_json::Map<_, _> =
+        hosts.into_iter().map(|host| (host.clone(), json!({"Name": host, "Secure": false}))).collect();
+    let networks: Vec<&str> = ["::1/128", "127.0.0.0/8"].into_iter().chain(networks.into_iter().map(String::as_str)).collect();
+    for (field, value) in [
+        ("MemoryLimit", details.memory_limit.into()),
+        ("SwapLimit", details.swap_limit.into()),
+        ("OomKillDisable", details.oom_kill_disable.into()),
+        ("PidsLimit", details.pids_limit.into()),
+        ("CpuCfsPeriod", details.cpu_quota.into()),
+        ("CpuCfsQuota", details.cpu_quota.into()),
+        ("CPUShares", details.cpu_shares.into()),
+        ("CPUSet", details.cpuset.into()),
+        ("IPv4Forwarding", details.ipv4_forwarding.into()),
+        ("SecurityOptions", security_options.iter().filter(|option| option.0).map(|option| option.1).collect()),
+        ("Labels", details.labels.iter().map(|(key, value)| format!("{key}={value}")).collect()),
+        ("SystemTime", time_text(details.time_ms).into()),
+        ("HttpProxy", json!(details.http_proxy)),
+        ("HttpsProxy", json!(details.https_proxy)),
+        ("NoProxy", json!(details.no_proxy)),
+        ("IndexServerAddress", "https://index.docker.io/v1/".into()),
+        ("RegistryConfig", json!({"Mirrors": details.registry_mirrors, "InsecureRegistryCIDRs": networks, "IndexConfigs": index_configs})),
+        // `--runtime runc` names the daemon's one runtime, whichever that is.
+        ("DefaultRuntime", "runc".into()),
+        ("Runtimes", json!({"runc": {"path": runtime_path}})),
+        ("InitBinary", "rcon-shim".into()),
+        ("LiveRestoreEnabled", true.into()),
+        ("Plugins", json!({"Volume": ["local"], "Network": NETWORK_DRIVERS, "Log": LOG_DRIVERS})),
+    ] {
+        object[field] = value;
+    }
+}
+
+/// The document of `version`; without `server`, that of the client alone.
+pub fn version_object(client_version: &str, server: Option<&v1::InfoResponse>) -> Value {
+    let server = server.map(|info| {
+        json!({
+            "Platform": {"Name": "rcon"},
+            "Components": [{"Name": "Engine", "Version": info.version}],
+            "Version": info.version,
+            "KernelVersion": info.kernel,
+            "Os": "linux",
+            "Arch": go_architecture(&info.architecture),
+        })
+    });
+    let client = json!({"Platform": {"Name": "rcon"}, "Version": client_version, "Os": "linux", "Arch": go_architecture(ARCH)});
+    json!({"Client": client, "Server": server})
+}
+
+fn go_architecture(machine: &str) -> &str {
+    match machine {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
 }
 
 fn node_state(info: &v1::InfoResponse) -> &'static str {

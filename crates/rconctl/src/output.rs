@@ -1,16 +1,28 @@
 //! Tables, JSON and templates: how lists and objects are printed.
+//!
+//! Control characters in users' text are escaped in every table, and in all other output when it goes to a terminal. Programs that read
+//! JSON or a template's output get the exact values.
 
-use std::io::{self, Write};
+use std::{
+    borrow::Cow,
+    io::{self, IsTerminal, Write},
+    sync::LazyLock,
+};
 
 use clap::Args;
-use rcon_compat::template::Template;
-use rcon_types::text::escape_controls_multiline;
+use rcon_compat::{
+    schema,
+    template::{Style, Template},
+};
+use rcon_types::text::{escape_controls, escape_controls_multiline};
 use serde_json::Value;
 
 use crate::{
     global_flags::{self, LogLevel},
     report::{Outcome, Report, local},
 };
+
+static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
 /// The flags every listing verb has.
 #[derive(Debug, Args, Clone, Default)]
@@ -34,6 +46,13 @@ pub struct InspectFormat {
     pub format: Option<String>,
 }
 
+impl InspectFormat {
+    /// The format, unless it is absent or empty.
+    pub fn given(&self) -> Option<&str> {
+        self.format.as_deref().filter(|format| !format.is_empty())
+    }
+}
+
 /// A column of a table: its heading, and the key of the row's JSON object it shows.
 pub struct Column(pub &'static str, pub &'static str);
 
@@ -45,7 +64,7 @@ pub fn list(format: &ListFormat, columns: &[Column], rows: &[Value]) -> Outcome 
 /// What [`list`] prints.
 pub fn rows_text(format: &ListFormat, columns: &[Column], rows: &[Value]) -> Result<String, Report> {
     let mut text = String::new();
-    match format.format.as_deref() {
+    match format.format.as_deref().map(|format| format.trim_matches(' ')) {
         _ if format.quiet => {
             let key = if columns.iter().any(|column| column.1 == "ID") { "ID" } else { "Name" };
             for row in rows {
@@ -55,13 +74,13 @@ pub fn rows_text(format: &ListFormat, columns: &[Column], rows: &[Value]) -> Res
         }
         Some("json") => {
             for row in rows {
-                text.push_str(&row.to_string());
+                text.push_str(&for_output(&row.to_string()));
                 text.push('\n');
             }
         }
-        None | Some("table") => text = table(columns, rows),
-        Some(template) => match template.strip_prefix("table ") {
-            Some(template) => text = table_of(&Template::parse(template)?, columns, rows)?,
+        None | Some("" | "table") => text = table(columns, rows),
+        Some(template) => match template.strip_prefix("table") {
+            Some(template) => text = table_of(&Template::parse(template.trim_start_matches(' '))?, columns, rows)?,
             None => text = each_through(&Template::parse(template)?, rows)?,
         },
     }
@@ -70,16 +89,18 @@ pub fn rows_text(format: &ListFormat, columns: &[Column], rows: &[Value]) -> Res
 
 /// Prints a table whose headings are not ours.
 pub fn plain_table(headings: Vec<String>, rows: Vec<Vec<String>>) -> Outcome {
-    print(&aligned(headings, rows))
+    let escaped = |cells: Vec<String>| cells.iter().map(|cell| escape_controls(cell).into_owned()).collect::<Vec<_>>();
+    print(&aligned(escaped(headings), rows.into_iter().map(escaped).collect()))
 }
 
 /// Prints inspected objects: an indented JSON array as Docker does, or each through a template.
-pub fn inspect(format: &InspectFormat, objects: Vec<Value>) -> Outcome {
-    match format.format.as_deref() {
+pub fn inspect(format: &InspectFormat, mut objects: Vec<Value>) -> Outcome {
+    objects.iter_mut().for_each(schema::complete);
+    match format.given() {
         None | Some("json") => {
             let pretty =
                 serde_json::to_string_pretty(&Value::Array(objects)).map_err(|e| local("could not print", &io::Error::other(e)))?;
-            print(&format!("{pretty}\n"))
+            line(pretty)
         }
         Some(template) => print(&each_through(&Template::parse(template)?, &objects)?),
     }
@@ -97,7 +118,7 @@ pub async fn inspect_each(format: &InspectFormat, names: Vec<String>, object: im
     }
     let Some(last) = failures.pop() else { return inspect(format, objects) };
     // Whoever reads JSON gets some.
-    if !objects.is_empty() || format.format.is_none() {
+    if !objects.is_empty() || format.given().is_none() {
         inspect(format, objects)?;
     }
     failures.iter().for_each(Report::print);
@@ -106,7 +127,11 @@ pub async fn inspect_each(format: &InspectFormat, names: Vec<String>, object: im
 
 /// Prints a line; a reader that has gone is no failure.
 pub fn line(text: impl std::fmt::Display) -> Outcome {
-    print(&format!("{text}\n"))
+    print(&for_output(&format!("{text}\n")))
+}
+
+fn for_output(text: &str) -> Cow<'_, str> {
+    if *IS_TERMINAL { escape_controls_multiline(text) } else { Cow::Borrowed(text) }
 }
 
 /// Prints warnings of the agent to standard error.
@@ -130,18 +155,32 @@ pub fn over_the_last(text: &str) -> String {
     format!("\x1b[H{}\x1b[J", text.replace('\n', "\x1b[K\n"))
 }
 
-fn each_through(template: &Template, values: &[Value]) -> Result<String, Report> {
-    values.iter().map(|value| Ok(template.render(value)? + "\n")).collect()
+/// One line for each value.
+pub fn each_through(template: &Template, values: &[Value]) -> Result<String, Report> {
+    let style = if *IS_TERMINAL { Style::Terminal } else { Style::Exact };
+    values.iter().map(|value| Ok(template.render_as(value, style)? + "\n")).collect()
 }
 
 /// `table {{.A}}\t{{.B}}`: the headings are what the template makes of the names of columns.
 fn table_of(template: &Template, columns: &[Column], rows: &[Value]) -> Result<String, Report> {
-    let heading = |key: &String| columns.iter().find(|column| column.1 == key).map_or_else(|| words(key), |column| column.0.to_owned());
-    let keys = rows.first().and_then(Value::as_object).map(|row| row.keys().cloned().collect::<Vec<_>>());
-    let keys = keys.unwrap_or_else(|| columns.iter().map(|column| column.1.to_owned()).collect());
-    let headings: Value = keys.iter().map(|key| (key.clone(), Value::from(heading(key)))).collect::<serde_json::Map<_, _>>().into();
-    let cells = |value| Ok(template.render(value)?.split('\t').map(str::to_owned).collect::<Vec<_>>());
-    Ok(aligned(cells(&headings)?, rows.iter().map(cells).collect::<Result<_, Report>>()?))
+    let heading = |key: &str| {
+        columns.iter().find(|column| column.1.eq_ignore_ascii_case(key)).map_or_else(|| words(key), |column| column.0.to_owned())
+    };
+    let cells = |line: String| line.split('\t').map(str::to_owned).collect::<Vec<_>>();
+    // A template may work on the values of a field and not on its heading. Docker prints the rows then too.
+    let headings = template.render_as(&Value::Null, Style::Headings(&heading)).map(cells).unwrap_or_default();
+    let rows = rows.iter().map(|row| template.render(&escaped_row(row)).map(cells));
+    Ok(aligned(headings, rows.collect::<Result<_, _>>()?))
+}
+
+fn escaped_row(row: &Value) -> Value {
+    let mut row = row.clone();
+    for value in row.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()) {
+        if let Value::String(text) = value {
+            *text = escape_controls(text).into_owned();
+        }
+    }
+    row
 }
 
 /// `CreatedAt` as `CREATED AT`.
@@ -158,7 +197,7 @@ fn words(key: &str) -> String {
 
 fn cell(row: &Value, key: &str) -> String {
     match row.get(key) {
-        Some(Value::String(text)) => text.clone(),
+        Some(Value::String(text)) => escape_controls(text).into_owned(),
         Some(Value::Null) | None => String::new(),
         Some(other) => other.to_string(),
     }
@@ -172,7 +211,7 @@ fn table(columns: &[Column], rows: &[Value]) -> String {
 /// Each column as wide as its widest cell; the last has no spaces behind it.
 fn aligned(headings: Vec<String>, mut rows: Vec<Vec<String>>) -> String {
     rows.insert(0, headings);
-    let count = rows[0].len();
+    let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widths: Vec<usize> =
         (0..count).map(|i| rows.iter().filter_map(|row| row.get(i)).map(|cell| cell.chars().count()).max().unwrap_or(0)).collect();
     let mut text = String::new();
@@ -200,6 +239,22 @@ mod tests {
             rows_text(&format, &[Column("NAMES", "Names"), Column("ID", "ID"), Column("AT", "CreatedAt")], &[]).unwrap(),
             "NAMES   ID   AT\n"
         );
+    }
+
+    #[test]
+    fn headings_need_no_row_and_are_not_changed_by_functions() {
+        let format = r#"table{{truncate .ID 4}}\t{{lower .State}}\t{{.Label "com.example.my-tier"}}"#;
+        let format = ListFormat { format: Some(format.into()), ..ListFormat::default() };
+        assert_eq!(rows_text(&format, &[Column("CONTAINER ID", "ID")], &[]).unwrap(), "CONTAINER ID   STATE   my tier\n");
+    }
+
+    #[test]
+    fn a_cell_with_control_characters_stays_one_cell() {
+        for format in [None, Some(""), Some("table {{.Name}}")] {
+            let format = ListFormat { format: format.map(str::to_owned), ..ListFormat::default() };
+            let text = rows_text(&format, &[Column("NAME", "Name")], &[json!({"Name": "a\t\x1b[2J\nb"})]).unwrap();
+            assert_eq!(text, "NAME\na\\t\\x1b[2J\\nb\n");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Containers: the inspect document, the row of `ps`, and its filters.
 
+mod declared;
 mod filter;
 mod health;
 pub mod host_config;

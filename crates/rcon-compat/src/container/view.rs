@@ -5,12 +5,13 @@ use rcon_types::id::{EndpointKind, NetworkKind};
 use serde_json::{Value, json};
 
 use super::{
+    declared,
     health::{self, health_text},
     host_config, ports,
 };
 use crate::{
     labels::labels_text,
-    text::{age_text, id_text, ip_text, mac_text, map_json, shorten, time_text},
+    text::{age_text, id_text, ip_text, mac_text, map_json, quoted, shorten, time_text},
 };
 
 /// The word for a state, as Docker has it.
@@ -58,7 +59,7 @@ pub fn row(container: &v1::ContainerView, no_trunc: bool, now_ms: u64) -> Value 
     json!({
         "ID": shorten(container.id.clone(), no_trunc),
         "Image": container.image,
-        "Command": format!("\"{command}\""),
+        "Command": quoted(&command),
         "CreatedAt": time_text(container.created_ms),
         "RunningFor": age_text(container.created_ms, now_ms),
         "State": state_text(container.state),
@@ -66,6 +67,7 @@ pub fn row(container: &v1::ContainerView, no_trunc: bool, now_ms: u64) -> Value 
         "Ports": if is_up(container) { ports::text(&ports::reached(container)) } else { String::new() },
         "Networks": networks(container).keys().cloned().collect::<Vec<_>>().join(","),
         "Names": container.name,
+        "Platform": null,
         "Labels": labels_text(&container.labels),
         "Mounts": container.mounts.iter().map(|mount| if mount.name.is_empty() { &mount.source } else { &mount.name }.as_str())
             .filter(|source| !source.is_empty()).collect::<Vec<_>>().join(","),
@@ -83,6 +85,7 @@ pub fn object(container: &v1::ContainerView) -> Value {
         "RestartPolicy": host_config::restart_policy_object(life.restart),
         "LogConfig": host_config::log_config(&life.log.clone().unwrap_or_default()),
         "Init": life.init,
+        "ConsoleSize": [0, 0],
         "PortBindings": ports::bindings(container),
         "PublishAllPorts": container.publish_all,
         "NetworkMode": container.network_mode,
@@ -146,19 +149,28 @@ pub fn object(container: &v1::ContainerView) -> Value {
         "Mounts": container.mounts.iter().map(mount_object).collect::<Vec<_>>(),
         "NetworkSettings": network_settings(container),
     });
-    if let (Some(check), Some(health)) = (&life.health_check, &life.health) {
+    if let Some(check) = &life.health_check {
         object["Config"]["Healthcheck"] = health::check_object(check);
+    }
+    if let Some(health) = &life.health {
         object["State"]["Health"] = health::object(health);
     }
+    for mount in container.mounts.iter().filter(|mount| is_anonymous(mount)) {
+        object["Config"]["Volumes"][&mount.destination] = json!({});
+    }
+    declared::add(&mut object, container);
     object
+}
+
+fn is_anonymous(mount: &v1::MountView) -> bool {
+    mount.name.len() == 64 && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// What `-v` would be for it, where that names something.
 fn bind_text(mount: &v1::MountView) -> Option<String> {
-    let is_anonymous = mount.name.len() == 64 && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let source = match mount.r#type.as_str() {
         "bind" => &mount.source,
-        "volume" if !is_anonymous => &mount.name,
+        "volume" if !is_anonymous(mount) => &mount.name,
         _ => return None,
     };
     Some(format!("{source}:{}{}", mount.destination, if mount.read_only { ":ro" } else { "" }))
@@ -177,6 +189,12 @@ fn networks(container: &v1::ContainerView) -> serde_json::Map<String, Value> {
     }
     for wish in container.networks.iter().filter(|wish| !container.endpoints.iter().any(|endpoint| is_of(endpoint, wish))) {
         networks.insert(wish.network.clone(), endpoint_object(&v1::EndpointView::default(), &wish.aliases));
+    }
+    for request in container.networks.iter().filter(|request| !request.ipv4.is_empty() || !request.ipv6.is_empty()) {
+        let name = container.endpoints.iter().find(|endpoint| is_of(endpoint, request)).map_or(&request.network, |found| &found.network);
+        if let Some(network) = networks.get_mut(name) {
+            network["IPAMConfig"] = json!({"IPv4Address": ip_text(&request.ipv4), "IPv6Address": ip_text(&request.ipv6)});
+        }
     }
     networks
 }

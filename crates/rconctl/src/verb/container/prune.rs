@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args as ClapArgs;
 use rcon_compat::container::Filter;
 use rcon_proto::v1;
-use rcon_types::ByteSize;
+use rcon_types::{ByteSize, text::escape_controls_multiline};
 
 use crate::{
     clock,
@@ -44,7 +44,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 pub async fn remove_ended(filters: Vec<String>, agent: &Agent) -> Result<(u64, ExitCode), Report> {
     let pruned = listing::prune_containers(agent, v1::PruneContainersRequest { filters }).await?;
     for error in &pruned.errors {
-        eprintln!("error: {error}");
+        eprintln!("error: {}", escape_controls_multiline(error));
     }
     if !pruned.removed.is_empty() {
         line(format!("Deleted Containers:\n{}\n", pruned.removed.join("\n")))?;

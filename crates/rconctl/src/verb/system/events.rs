@@ -11,7 +11,7 @@ use rcon_rpc::tonic::Request;
 use crate::{
     clock,
     connect::{Agent, answer},
-    output::line,
+    output::{each_through, line, print},
     report::Outcome,
 };
 
@@ -38,14 +38,15 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let time = |flag, text: &Option<String>| text.as_ref().map(|text| clock::parse(flag, text)).transpose();
     let asked =
         v1::EventsRequest { since_ms: time("--since", &args.since)?, until_ms: time("--until", &args.until)?, filters: args.filter };
-    let template = args.format.as_deref().filter(|format| *format != "json").map(Template::parse).transpose()?;
+    let format = args.format.as_deref().filter(|format| !format.is_empty());
+    let template = format.filter(|format| *format != "json").map(Template::parse).transpose()?;
     let mut events = answer(agent.system().events(Request::new(asked))).await?;
     while let Some(event) = events.message().await? {
         // An older daemon ignores the filters in the request.
         if filter.fits(&event) {
             match &template {
-                Some(template) => line(template.render(&object(&event))?)?,
-                None if args.format.is_some() => line(object(&event))?,
+                Some(template) => print(&each_through(template, &[object(&event)])?)?,
+                None if format.is_some() => line(object(&event))?,
                 None => line(text(&event))?,
             };
         }

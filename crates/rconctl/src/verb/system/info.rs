@@ -13,7 +13,7 @@ use rcon_types::Role;
 use crate::{
     connect::{Agent, answer},
     listing,
-    output::{InspectFormat, inspect, line, print},
+    output::{InspectFormat, inspect, line},
     report::Outcome,
     verb::service,
 };
@@ -36,11 +36,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let known = if is_manager { answer(agent.control().get_cluster(v1::GetClusterRequest { stale: true })).await.ok() } else { None };
     let known = known.unwrap_or_default();
     // A template that does not show the summary does not wait for it.
-    let shows_summary = args.format.format.as_deref().is_none_or(|format| format == "json" || format.contains("Summary"));
+    let shows_summary = args.format.given().is_none_or(|format| format == "json" || format.contains("Summary"));
     let summary = if is_manager && shows_summary { Box::pin(summary(agent)).await } else { None };
-    let Some(format) = args.format.format.as_deref() else {
+    let Some(format) = args.format.given() else {
         let summary = summary.map(|summary| summary.text()).unwrap_or_default();
-        return print(&text(&info).replacen("\nKernel Version: ", &format!("\n{summary}Kernel Version: "), 1));
+        return line(text(&info).replacen("\nKernel Version: ", &format!("\n{summary}Kernel Version: "), 1).trim_end());
     };
     let mut object = object(&info, &known);
     object["Swarm"]["Summary"] = summary.map(|summary| summary.object()).into();

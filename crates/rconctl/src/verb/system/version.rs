@@ -1,8 +1,8 @@
 //! `rconctl version`
 
 use clap::Args as ClapArgs;
+use rcon_compat::info::version_object;
 use rcon_proto::v1;
-use serde_json::json;
 
 use crate::{
     connect::{Agent, answer},
@@ -21,9 +21,8 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let client = env!("CARGO_PKG_VERSION");
     let server = answer(agent.system().info(v1::InfoRequest {})).await;
-    if args.format.format.is_some() {
-        let server = server.map(|info| json!({"Version": info.version, "KernelVersion": info.kernel})).ok();
-        return inspect(&args.format, vec![json!({"Client": {"Version": client}, "Server": server})]);
+    if args.format.given().is_some() {
+        return inspect(&args.format, vec![version_object(client, server.as_ref().ok())]);
     }
     line(format_args!("Client: rconctl {client}"))?;
     line(format_args!("Server: rcond {}", server?.version))
