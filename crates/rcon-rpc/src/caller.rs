@@ -22,6 +22,8 @@ pub enum Caller {
 pub(crate) enum Connection {
     /// Over the unix socket.
     Local,
+    /// Over the unix socket, while it has its full number of clients.
+    LocalOverflow,
     /// Over TLS with a certificate that ends at `not_after`.
     Node { peer: PeerIdentity, not_after: SystemTime, remote: SocketAddr },
     /// Over TLS without a certificate: somebody who wants to join.
@@ -50,7 +52,7 @@ pub fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
 /// Unauthenticated, when the caller has no certificate.
 pub fn renewing_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     match request.extensions().get::<Connection>() {
-        Some(Connection::Local) => Ok(Caller::Local),
+        Some(Connection::Local | Connection::LocalOverflow) => Ok(Caller::Local),
         Some(Connection::Node { peer, not_after, .. }) => {
             Ok(Caller::Node(PeerIdentity { expired: SystemTime::now() > *not_after, ..peer.clone() }))
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use nix::sys::resource::{Resource, getrlimit};
+
 /// The largest message either side takes, in bytes: tonic's own default, four times the largest transaction. Whoever sends
 /// more (snapshots, images) cuts it into chunks.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -28,8 +30,10 @@ pub const MAX_ANONYMOUS: usize = 64;
 pub const ANONYMOUS_LIFE: Duration = Duration::from_secs(60);
 /// How often a connection looks whether its certificate is over: the host's clock may be set at any time.
 pub const CERTIFICATE_LOOK: Duration = Duration::from_secs(60);
-/// How many clients of the unix socket may be connected at a moment; more wait in the kernel's queue.
-pub const MAX_LOCAL: usize = 512;
+/// How many clients of the unix socket may be connected at a moment without restriction; see [`max_local`].
+pub const MAX_LOCAL: usize = 4096;
+/// How many more are served, except for requests that wait indefinitely. For one more, the oldest of these is disconnected.
+pub const MAX_LOCAL_OVERFLOW: usize = 128;
 /// Connections that are accepted and not yet served.
 pub const ACCEPTED_QUEUE: usize = 32;
 /// Requests in flight on one connection.
@@ -66,3 +70,10 @@ pub const MAX_CAUSE: usize = 512;
 pub const MAX_CAUSES: usize = 6;
 /// The most bytes of a failure in the details of a status: base64 of it leaves room in [`MAX_HEADER_BYTES`].
 pub const MAX_DETAIL_BYTES: usize = 8 * 1024;
+
+/// [`MAX_LOCAL`], or a quarter of this process's limit of open files if that is less: clients must not use up its descriptors.
+#[must_use]
+pub fn max_local() -> usize {
+    let open_files = getrlimit(Resource::RLIMIT_NOFILE).ok().and_then(|(soft, _)| usize::try_from(soft).ok());
+    open_files.map_or(MAX_LOCAL, |open_files| MAX_LOCAL.min(open_files / 4))
+}

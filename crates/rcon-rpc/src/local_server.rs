@@ -4,6 +4,7 @@ use std::{
     fs,
     future::Future,
     io,
+    net::Ipv4Addr,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -18,8 +19,9 @@ use tonic::service::Routes;
 use crate::{
     ServeError,
     caller::Connection,
-    incoming::Accepted,
+    incoming::{Accepted, End},
     limits,
+    places::Places,
     service::{Clients, Ending, Service},
 };
 
@@ -72,9 +74,11 @@ fn remove_if_there(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Never stops accepting: an administrator's command must get through however many clients wait for containers, logs or events.
 async fn accept(listener: UnixListener, group: Option<u32>, accepted: mpsc::Sender<Accepted<UnixStream>>, ending: Ending) {
-    let clients = Arc::new(Semaphore::new(limits::MAX_LOCAL));
-    while let Ok(permit) = Arc::clone(&clients).acquire_owned().await {
+    let clients = Arc::new(Semaphore::new(limits::max_local()));
+    let overflow = Places::new(limits::MAX_LOCAL_OVERFLOW);
+    loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
@@ -88,11 +92,23 @@ async fn accept(listener: UnixListener, group: Option<u32>, accepted: mpsc::Send
             continue;
         }
         let ending = ending.clone();
-        let end = Box::pin(async move {
-            let _permit = permit;
-            ending.wait().await;
-        });
-        if accepted.send(Accepted::new(stream, Connection::Local, end)).await.is_err() {
+        let (connection, end): (_, End) = if let Ok(permit) = Arc::clone(&clients).try_acquire_owned() {
+            let end = async move {
+                let _permit = permit;
+                ending.wait().await;
+            };
+            (Connection::Local, Box::pin(end))
+        } else {
+            let mut place = overflow.take(Ipv4Addr::LOCALHOST.into());
+            let end = async move {
+                tokio::select! {
+                    () = place.lost() => {}
+                    () = ending.wait() => {}
+                }
+            };
+            (Connection::LocalOverflow, Box::pin(end))
+        };
+        if accepted.send(Accepted::new(stream, connection, end)).await.is_err() {
             return;
         }
     }

@@ -21,7 +21,9 @@ use tonic::{
 use tower::Layer;
 
 use crate::{
-    ServeError, deadline, failure_to_status,
+    ServeError,
+    caller::Connection,
+    deadline, failure_to_status,
     incoming::{Accepted, End},
     limits,
 };
@@ -148,6 +150,9 @@ where
     }
 
     fn call(&mut self, request: Request<In>) -> Self::Future {
+        if matches!(request.extensions().get::<Connection>(), Some(Connection::LocalOverflow)) && waits(request.uri().path()) {
+            return Box::pin(async { Ok(too_many_clients().into_http()) });
+        }
         let time = if request.headers().contains_key(deadline::TIMEOUT_HEADER) { None } else { deadline::of(request.uri().path()) };
         let handling = self.0.call(request);
         let Some(time) = time else { return Box::pin(handling) };
@@ -158,6 +163,17 @@ where
             }
         })
     }
+}
+
+/// Whether a method may hold its connection for as long as a container runs.
+fn waits(path: &str) -> bool {
+    matches!(path.trim_start_matches("/rcon.v1."), "Containers/Wait" | "Containers/Logs" | "Containers/Attach" | "System/Events")
+}
+
+fn too_many_clients() -> Status {
+    let message = format!("rcond has reached its limit of {} connected clients, and takes no more that wait", limits::max_local());
+    let hint = "end some `wait`, `logs`, `attach` or `events` commands; the limit is lower where rcond may open fewer than 16384 files";
+    failure_to_status(rcon_types::Failure::new(rcon_types::FailureKind::ResourceExhausted, message).hint(hint))
 }
 
 fn too_late() -> Status {

@@ -9,7 +9,10 @@ use std::{
 
 use crate::common::{Cluster, Echo, HOUR, node, soon, told};
 use rcon_proto::v1 as wire;
-use rcon_rpc::{Channel, LocalSocket, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient as Client};
+use rcon_rpc::{
+    Channel, LocalSocket, limits, status_to_failure,
+    v1::{certificate_authority_client::CertificateAuthorityClient as Client, containers_client::ContainersClient},
+};
 use rcon_types::{Failure, FailureKind, Role};
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -59,6 +62,30 @@ async fn the_local_caller_is_local_and_the_socket_is_its_owners_alone() {
     drop(stop_next);
     soon(next).await.unwrap().unwrap();
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1, "only the socket itself is left");
+}
+
+#[tokio::test]
+async fn beyond_the_limit_of_clients_short_requests_are_served_and_waits_are_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("rcond.sock");
+    let _server = start(&path);
+    let first = rcon_rpc::connect_unix(&path);
+    until_it_answers(&first).await;
+    let mut idle = Vec::new();
+    for _ in 0..limits::max_local() + limits::MAX_LOCAL_OVERFLOW {
+        let stream = tokio::net::UnixStream::connect(&path).await.unwrap();
+        // The server's settings show that it has accepted the connection.
+        soon(stream.readable()).await.unwrap();
+        idle.push(stream);
+    }
+
+    let late = rcon_rpc::connect_unix(&path);
+    assert_eq!(told(&renew(&late).await), ("local", "Ok(())"));
+    let wait = async |channel| {
+        status_to_failure(soon(ContainersClient::<Channel>::new(channel).wait(wire::ContainerReference::default())).await.unwrap_err())
+    };
+    assert_eq!(wait(late).await.kind, FailureKind::ResourceExhausted);
+    assert_eq!(wait(first).await.kind, FailureKind::Unimplemented, "an earlier client is not restricted");
 }
 
 #[tokio::test]
