@@ -15,8 +15,8 @@ use crate::{
 };
 
 /// The built-in drivers.
-const NETWORK_DRIVERS: [&str; 7] = ["bridge", "cni", "host", "ipvlan", "macvlan", "null", "overlay"];
-const LOG_DRIVERS: [&str; 3] = ["journald", "json-file", "syslog"];
+const NETWORK_DRIVERS: [&str; 6] = ["bridge", "cni", "host", "macvlan", "null", "overlay"];
+const LOG_DRIVERS: [&str; 3] = ["journald", "json-file", "local"];
 
 fn stopped(info: &v1::InfoResponse) -> u32 {
     info.containers.saturating_sub(info.containers_running + info.containers_paused)

@@ -1,30 +1,35 @@
 //! What `rcond` is told: flags over the file over the defaults.
 
 use std::{
+    fmt::Display,
     fs, io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    str::FromStr,
 };
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
 use rcon_agent::host::Attributes;
 use rcon_image::RegistrySettings;
-use serde::Deserialize;
+use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_text};
+use serde::{Deserialize, Deserializer, de::Error};
 
 use crate::{attributes, logging::LogFormat};
 
-/// The agent of an rcon node.
+const DEFAULT_FILE: &str = "/etc/rcond/rcond.toml";
+
+/// The daemon of an rcon node.
 #[derive(Debug, Parser)]
-#[command(name = "rcond", version, about)]
+#[command(name = "rcond", version, about, args_override_self = true)]
 pub struct Flags {
     /// Configuration file
-    #[arg(long, default_value = "/etc/rcond/rcond.toml")]
+    #[arg(long, default_value = DEFAULT_FILE)]
     config: PathBuf,
-    /// What survives a reboot
+    /// Directory of images, containers, volumes and cluster state
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Sockets, and what does not survive a reboot
+    /// Directory of sockets and other state that does not survive a reboot
     #[arg(long)]
     run_dir: Option<PathBuf>,
     /// Unix group that may use the local socket besides root
@@ -36,10 +41,10 @@ pub struct Flags {
     /// Another OCI runtime than the built-in one
     #[arg(long)]
     runtime: Option<PathBuf>,
-    /// Users of the host that those of containers become: default, or USER[:GROUP] with ids in /etc/subuid and /etc/subgid
+    /// Run containers in a user namespace: default, or USER[:GROUP] with ids in /etc/subuid and /etc/subgid
     #[arg(long, value_name = "USER")]
     userns_remap: Option<String>,
-    /// Who keeps the root file systems of containers
+    /// Storage driver for the root file systems of containers
     #[arg(long, value_enum)]
     storage_driver: Option<StorageSetting>,
     /// Raft heartbeat in milliseconds
@@ -51,10 +56,10 @@ pub struct Flags {
     /// Longest time without a leader before an election, in milliseconds
     #[arg(long)]
     election_max_ms: Option<u64>,
-    /// Address of this host where ports are published for which none is asked; all, if none is set
+    /// Default host address of published ports; all addresses if not set
     #[arg(long, value_name = "ADDRESS")]
     publish_address: Option<IpAddr>,
-    /// Where Prometheus reads metrics, at /metrics; nowhere, if none is set
+    /// Serve Prometheus metrics at /metrics on this address
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_address: Option<SocketAddr>,
     /// Whether packets of encrypted networks are sealed several at once, where the processor can; off by default
@@ -66,7 +71,7 @@ pub struct Flags {
     /// Countable resource of this host that services can reserve, such as gpu=2; may be repeated
     #[arg(long = "generic-resource", value_name = "NAME=COUNT")]
     generic_resources: Vec<String>,
-    /// How the log looks
+    /// Format of the log
     #[arg(long, value_enum, default_value_t)]
     pub log_format: LogFormat,
 }
@@ -92,6 +97,7 @@ struct File {
     run_dir: Option<PathBuf>,
     socket_group: Option<String>,
     cgroup_parent: Option<PathBuf>,
+    #[serde(default, deserialize_with = "unless_empty")]
     runtime: Option<PathBuf>,
     userns_remap: Option<String>,
     storage_driver: Option<StorageSetting>,
@@ -102,14 +108,23 @@ struct File {
     registry_mirrors: Vec<String>,
     #[serde(default)]
     insecure_registries: Vec<String>,
+    #[serde(default, deserialize_with = "unless_empty")]
     registry_certificates: Option<PathBuf>,
+    #[serde(default, deserialize_with = "unless_empty")]
     publish_address: Option<IpAddr>,
+    #[serde(default, deserialize_with = "unless_empty")]
     metrics_address: Option<SocketAddr>,
     batch_cipher: Option<bool>,
     #[serde(default)]
     labels: Vec<String>,
     #[serde(default)]
     generic_resources: Vec<String>,
+}
+
+/// An empty string leaves a setting unset.
+fn unless_empty<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    (!text.is_empty()).then(|| text.parse().map_err(D::Error::custom)).transpose()
 }
 
 /// What the agent runs with.
@@ -149,9 +164,14 @@ impl Config {
     /// # Errors
     /// When the file cannot be read or understood, a path is not absolute, or the timing cannot work.
     pub fn load(flags: &Flags) -> anyhow::Result<Self> {
-        let file = match fs::read_to_string(&flags.config) {
+        let file = match fs::File::open(&flags.config).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::Trailing)) {
             Ok(text) => toml::from_str(&text).with_context(|| format!("configuration file `{}` is malformed", flags.config.display()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => File::default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                if flags.config.as_os_str() != DEFAULT_FILE {
+                    tracing::warn!(path = %flags.config.display(), "the configuration file does not exist; using the defaults");
+                }
+                File::default()
+            }
             Err(error) => return Err(error).with_context(|| format!("could not read configuration file `{}`", flags.config.display())),
         };
         let path = |flag: &Option<PathBuf>, file: Option<PathBuf>, default: &str| flag.clone().or(file).unwrap_or_else(|| default.into());
@@ -194,7 +214,7 @@ impl Config {
         }
         self.registries.check().map_err(anyhow::Error::msg)?;
         let [heartbeat, shortest, longest] = self.raft_timing_ms;
-        if heartbeat == 0 || shortest < heartbeat * 2 || longest <= shortest {
+        if heartbeat == 0 || shortest < heartbeat.saturating_mul(2) || longest <= shortest {
             bail!(
                 "Raft timing of heartbeat {heartbeat} ms and election {shortest} to {longest} ms cannot work: \
                  an election takes at least two heartbeats, and its longest time is above its shortest"
@@ -208,7 +228,7 @@ impl Config {
 mod tests {
     use super::*;
 
-    fn load(file: &str, flags: &[&str]) -> anyhow::Result<Config> {
+    fn load(file: impl AsRef<[u8]>, flags: &[&str]) -> anyhow::Result<Config> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("rcond.toml");
         fs::write(&path, file).unwrap();
@@ -242,6 +262,34 @@ mod tests {
         let attributes = load(file, &["--label", "zone=b", "--generic-resource", "fpga=1"]).unwrap().attributes;
         assert_eq!(attributes.labels, [("disk".into(), "ssd".into()), ("zone".into(), "b".into())].into());
         assert_eq!(attributes.generic_resources, [("fpga".into(), 1), ("gpu".into(), 2)].into());
+    }
+
+    #[test]
+    fn every_commented_line_of_the_shipped_file_works_when_uncommented() {
+        let is_setting = |line: &&str| line.split_once(" = ").is_some_and(|(key, _)| !key.contains([' ', '`']));
+        let shipped = include_str!("../../../deploy/rcond.toml");
+        let settings: Vec<&str> = shipped.lines().filter_map(|line| line.strip_prefix("# ")).filter(is_setting).collect();
+        for line in &settings {
+            load(line, &[]).unwrap_or_else(|error| panic!("{line}: {error:#}"));
+        }
+        load(settings.join("\n"), &[]).unwrap();
+
+        // serde's message for an unknown key lists all settings.
+        let unknown = format!("{:#}", load("unknown = 1", &[]).unwrap_err());
+        for key in unknown.split_once("expected one of").unwrap().1.split('`').skip(1).step_by(2) {
+            assert!(settings.iter().any(|line| line.starts_with(&format!("{key} = "))), "`{key}` is not in deploy/rcond.toml");
+        }
+    }
+
+    #[test]
+    fn the_file_is_read_however_an_editor_saved_it() {
+        let expected = load("run_dir = \"/b\"", &[]).unwrap();
+        let utf16: Vec<u8> = "\u{feff}run_dir = \"/b\"\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [&utf16[..], b"\xef\xbb\xbfrun_dir = \"/b\"\r\n", b"# caf\xe9\nrun_dir = \"/b\" # caf\xe9"] {
+            assert_eq!(load(bytes, &[]).unwrap(), expected, "{}", bytes.escape_ascii());
+        }
+        assert!(format!("{:#}", load(b"run_dir = \"/caf\xe9\"", &[]).unwrap_err()).contains("line 1 is not valid UTF-8"));
+        assert!(format!("{:#}", load("#".repeat(FILE_LIMIT_BYTES + 1), &[]).unwrap_err()).contains("limit"));
     }
 
     #[test]
