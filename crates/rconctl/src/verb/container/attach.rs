@@ -13,7 +13,7 @@ use crate::{
 /// Example: rconctl attach --no-stdin web
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Only watch
+    /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
     #[command(flatten)]

@@ -13,7 +13,7 @@ use crate::report::{Report, local};
 /// Where the id goes.
 #[derive(Debug, Args)]
 pub struct IdFile {
-    /// Write the container's id to a file that is not there yet
+    /// Write the container's id to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
 }

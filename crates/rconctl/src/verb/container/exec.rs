@@ -31,13 +31,13 @@ pub struct ExecFlags {
     /// Leave the command running and return at once
     #[arg(short, long)]
     detach: bool,
-    /// Pass standard input on
+    /// Forward standard input
     #[arg(short, long)]
     interactive: bool,
-    /// Give the command a terminal
+    /// Allocate a pseudo-terminal
     #[arg(short, long)]
     tty: bool,
-    /// KEY=VALUE, or KEY to pass this shell's value on (repeatable)
+    /// Set an environment variable: KEY=VALUE, or KEY for this shell's value (repeatable)
     #[arg(short, long)]
     env: Vec<String>,
     /// File with a line for each variable, as for --env (repeatable)
@@ -46,10 +46,10 @@ pub struct ExecFlags {
     /// User[:group], by name or number
     #[arg(short, long, default_value = "")]
     user: String,
-    /// Everything that the daemon itself may do
+    /// Run the command with all capabilities
     #[arg(long)]
     privileged: bool,
-    /// Working directory inside
+    /// Working directory in the container
     #[arg(short, long, default_value = "")]
     workdir: String,
     #[command(flatten)]

@@ -9,13 +9,13 @@ use crate::report::{Report, invalid};
 /// How the container's health is probed. What is not given is the image's.
 #[derive(Debug, Clone, Args)]
 pub struct HealthFlags {
-    /// Command for the container's shell that succeeds while the container is healthy
+    /// Health check, run by the container's shell; exit code 0 means healthy
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
-    /// Time between probes (default 30s)
+    /// Time between health checks (default 30s)
     #[arg(long, value_name = "TIME")]
     health_interval: Option<String>,
-    /// Longest time of a probe (default 30s)
+    /// Timeout of a health check (default 30s)
     #[arg(long, value_name = "TIME")]
     health_timeout: Option<String>,
     /// Failures in a row that make the container unhealthy (default 3)
@@ -24,10 +24,10 @@ pub struct HealthFlags {
     /// Time after the start in which failures do not count (default 0s)
     #[arg(long, value_name = "TIME")]
     health_start_period: Option<String>,
-    /// Time between probes in that period (default 5s)
+    /// Time between health checks in the start period (default 5s)
     #[arg(long, value_name = "TIME")]
     health_start_interval: Option<String>,
-    /// Do not probe, whatever the image says
+    /// Disable the image's health check
     #[arg(long, conflicts_with_all = ["health_cmd", "health_interval", "health_timeout", "health_retries", "health_start_period", "health_start_interval"])]
     no_healthcheck: bool,
 }

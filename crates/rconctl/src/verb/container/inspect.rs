@@ -24,7 +24,7 @@ pub struct Args {
     /// Only look for objects of this type
     #[arg(long, value_enum)]
     r#type: Option<Kind>,
-    /// Also how much room containers take: SizeRw and SizeRootFs, in bytes
+    /// Add the disk usage of containers: SizeRw and SizeRootFs, in bytes
     #[arg(short, long)]
     size: bool,
     #[command(flatten)]

@@ -9,10 +9,10 @@ use crate::report::{Report, invalid};
 /// What happens to the container when nobody looks.
 #[derive(Debug, Args)]
 pub struct LifeFlags {
-    /// Run a small first process that reaps orphans and passes signals on
+    /// Run an init process as PID 1, which reaps zombies and forwards signals
     #[arg(long)]
     init: bool,
-    /// When to start it again: no, on-failure[:TIMES], always, or unless-stopped
+    /// Restart policy: no, on-failure[:TIMES], always, or unless-stopped
     #[arg(long, value_name = "POLICY", default_value = "no")]
     restart: String,
     #[command(flatten)]

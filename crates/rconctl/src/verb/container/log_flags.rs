@@ -9,7 +9,7 @@ use crate::report::{Report, invalid};
 /// What is kept of the container's output.
 #[derive(Debug, Args)]
 pub struct LogFlags {
-    /// Where the output is kept: json-file (or local, which is the same here), journald or none
+    /// Log driver: json-file (or its alias local), journald or none
     #[arg(long, value_name = "DRIVER", default_value = "json-file")]
     pub log_driver: String,
     /// max-size=10m, max-file=3, labels=KEY,…, env=KEY,…, tag={{.Name}}, mode=non-blocking, max-buffer-size=1m (repeatable)

@@ -17,19 +17,19 @@ use crate::{
 pub struct Args {
     /// Name or id
     pub(super) container: String,
-    /// Go on printing until the container ends
+    /// Keep printing new lines until the container stops
     #[arg(short, long)]
     follow: bool,
-    /// Only so many of the last lines, or all
+    /// Number of lines to print from the end, or all
     #[arg(short = 'n', long, default_value = "all", allow_hyphen_values = true)]
     tail: String,
-    /// Print the time of each line
+    /// Print a timestamp before each line
     #[arg(short, long)]
     timestamps: bool,
-    /// Only what was written since a time such as 10m (ago) or 2026-01-31T15:04:05Z
+    /// Print lines since a time such as 10m (ago) or 2026-01-31T15:04:05Z
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only what was written before a time
+    /// Print lines before a time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
     /// Print the labels and variables that --log-opt labels=… and env=… name

@@ -61,49 +61,49 @@ pub enum Container {
     /// List containers
     #[command(aliases = ["ls", "list"])]
     Ps(OnNode<ps::Args>),
-    /// Take part in the streams of a running container
+    /// Attach to the standard streams of a running container
     Attach(OnNode<attach::Args>),
     /// Run a command in a running container
     Exec(OnNode<exec::Args>),
-    /// Print what a container has written
+    /// Print the logs of a container
     Logs(OnNode<logs::Args>),
     /// Stop containers: their stop signal first, SIGKILL after the timeout
     Stop(OnNode<stop::Args>),
-    /// Stop containers and start them again
+    /// Restart containers
     Restart(OnNode<restart::Args>),
-    /// Freeze all processes of containers
+    /// Pause all processes of containers
     Pause(OnNode<pause::Args>),
-    /// Let the processes of paused containers go on
+    /// Resume paused containers
     #[command(after_help = "Example: rconctl unpause web")]
     Unpause(OnNode<pause::Args>),
-    /// Give a container another name
+    /// Rename a container
     Rename(OnNode<rename::Args>),
-    /// Change limits of containers, also while they run
+    /// Change the resource limits or restart policy of containers
     Update(OnNode<update::Args>),
-    /// Show what containers use, again and again
+    /// Stream the resource usage of containers
     Stats(OnNode<stats::Args>),
     /// Show the processes of a container
     Top(OnNode<top::Args>),
-    /// Show where a container's ports are reached
+    /// List the published ports of a container
     Port(OnNode<port::Args>),
     /// Send a signal to containers
     Kill(OnNode<kill::Args>),
     /// Remove containers
     #[command(alias = "remove")]
     Rm(OnNode<rm::Args>),
-    /// Remove all containers that do not run
+    /// Remove all stopped containers
     Prune(OnNode<prune::Args>),
-    /// Show all that is known of containers
+    /// Show details of containers or other objects
     Inspect(OnNode<inspect::Args>),
-    /// Make an image of a container
+    /// Create an image from a container
     Commit(OnNode<commit::Args>),
     /// Copy files between a container and this host, or between containers
     Cp(OnNode<cp::Args>),
-    /// Show what a container has changed in its file system
+    /// List the changed files of a container
     Diff(OnNode<diff::Args>),
     /// Write a container's file system as a tar archive
     Export(OnNode<export::Args>),
-    /// Wait until containers have ended and print their exit codes
+    /// Wait for containers to stop and print their exit codes
     Wait(OnNode<wait::Args>),
 }
 

@@ -9,13 +9,13 @@ use crate::report::Report;
 /// Published and exposed ports.
 #[derive(Debug, Args)]
 pub struct PortFlags {
-    /// [[ADDRESS:]HOST:]CONTAINER[/udp|sctp] (repeatable): reach this port of the container at one of the host; each may be a range
+    /// Publish a port or range on the host: [[ADDRESS:]HOST:]CONTAINER[/udp|sctp] (repeatable)
     #[arg(short, long, value_name = "PORTS")]
     publish: Vec<String>,
-    /// Publish every exposed port, each at one of the host's that is free
+    /// Publish every exposed port on a free port of the host
     #[arg(short = 'P', long)]
     publish_all: bool,
-    /// PORT[/PROTOCOL] (repeatable): say that the container has something there
+    /// Expose a port or range without publishing it: PORT[/PROTOCOL] (repeatable)
     #[arg(long, value_name = "PORT")]
     expose: Vec<String>,
 }

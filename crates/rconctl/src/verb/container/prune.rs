@@ -19,10 +19,10 @@ use crate::{
 /// Example: rconctl container prune --filter until=24h
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
-    /// Only such as until=24h or label=KEY[=VALUE] (repeatable)
+    /// Filter, such as until=24h or label=KEY[=VALUE] (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
 }

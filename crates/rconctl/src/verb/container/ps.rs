@@ -20,10 +20,10 @@ use crate::{
 /// Example: rconctl ps -a --format '{{.Names}} {{.Status}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Also containers that do not run
+    /// Include stopped containers
     #[arg(short, long)]
     all: bool,
-    /// Only those that fit: status=exited, name=web, label=KEY[=VALUE] … (repeatable)
+    /// Filter, such as status=exited, name=REGEX or label=KEY[=VALUE] (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Show the NUMBER most recently created containers, in any state; 0 or less is no limit
@@ -32,7 +32,7 @@ pub struct Args {
     /// Show the most recently created container, in any state
     #[arg(short, long)]
     latest: bool,
-    /// Show how much room each takes
+    /// Show the disk usage of each container
     #[arg(short, long)]
     size: bool,
     /// The containers of all nodes (on a manager)

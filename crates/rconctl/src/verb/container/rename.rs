@@ -16,7 +16,7 @@ use crate::{
 pub struct Args {
     /// Name or id
     pub(super) container: String,
-    /// What it is to be called
+    /// The new name
     name: String,
 }
 

@@ -20,7 +20,7 @@ pub struct Args {
     /// Seconds until SIGKILL, or -1 for never; the container's own timeout, or 10, if not given
     #[arg(short, long = "timeout", alias = "time", value_name = "SECONDS", allow_negative_numbers = true)]
     timeout: Option<i32>,
-    /// Another signal than the container's own
+    /// Signal to send instead of the container's stop signal
     #[arg(short, long, default_value = "")]
     signal: String,
 }

@@ -16,7 +16,7 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     containers: Vec<String>,
-    /// Kill a running container first; one that is not there is no failure
+    /// Kill a running container first, and ignore one that does not exist
     #[arg(short, long)]
     force: bool,
     /// Also remove its anonymous volumes

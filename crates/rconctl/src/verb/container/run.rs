@@ -22,7 +22,7 @@ pub struct Args {
     /// Print the id and leave the container running
     #[arg(short, long)]
     detach: bool,
-    /// Take part in this stream alone: stdin, stdout or stderr (repeatable)
+    /// Attach only this stream: stdin, stdout or stderr (repeatable)
     #[arg(short, long, value_name = "STREAM", value_parser = ["stdin", "stdout", "stderr"], ignore_case = true, conflicts_with = "detach")]
     attach: Vec<String>,
     #[command(flatten)]

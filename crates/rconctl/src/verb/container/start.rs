@@ -14,10 +14,10 @@ use crate::{
 /// Example: rconctl start -a -i shell
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Show the container's output and end with its exit code
+    /// Attach the container's output, and exit with its exit code
     #[arg(short, long)]
     attach: bool,
-    /// Pass standard input on, and attach
+    /// Attach standard input too
     #[arg(short, long)]
     interactive: bool,
     #[command(flatten)]

@@ -28,10 +28,10 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Example: rconctl stats --no-stream --format '{{.Name}} {{.CPUPerc}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Also containers that do not run
+    /// Include stopped containers
     #[arg(short, long)]
     all: bool,
-    /// Print once
+    /// Print one sample and exit
     #[arg(long)]
     no_stream: bool,
     /// `json`, `table`, or a Go template such as '{{.Name}}'
@@ -40,7 +40,7 @@ pub struct Args {
     /// Do not shorten ids
     #[arg(long)]
     no_trunc: bool,
-    /// Names or ids; all that run if none are given
+    /// Names or ids; all running containers if none are given
     containers: Vec<String>,
 }
 

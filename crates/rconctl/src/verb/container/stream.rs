@@ -28,10 +28,10 @@ const READY: Duration = Duration::from_secs(30);
 /// The flags of every verb that has a container's terminal.
 #[derive(Debug, Args)]
 pub struct TerminalFlags {
-    /// Keys that leave the container running
+    /// Key sequence that detaches from the container
     #[arg(long, value_name = "KEYS", default_value = detach_keys::DEFAULT)]
     pub detach_keys: String,
-    /// Pass signals to this command on to the process (--sig-proxy=false: they end this command)
+    /// Forward signals to the container; with --sig-proxy=false they end this command
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub sig_proxy: bool,
 }

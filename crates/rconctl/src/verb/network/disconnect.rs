@@ -17,7 +17,7 @@ pub struct Args {
     network: String,
     /// Name or id of the container
     container: String,
-    /// Disconnect also when no manager answers; the address is given back later
+    /// Disconnect even if no manager answers; the address is released later
     #[arg(short, long)]
     force: bool,
 }

@@ -23,7 +23,7 @@ pub enum Network {
     /// List networks
     #[command(alias = "list")]
     Ls(ls::Args),
-    /// Show all that is known of networks, and what is wrong with them on this host
+    /// Show details of networks, and their problems on this host
     Inspect(inspect::Args),
     /// Remove networks
     #[command(alias = "remove")]
@@ -34,9 +34,9 @@ pub enum Network {
     Connect(connect::Args),
     /// Disconnect a container from a network
     Disconnect(disconnect::Args),
-    /// Say why a container does not reach another, or that it does
+    /// Diagnose connectivity between containers
     Doctor(doctor::Args),
-    /// Show what goes through this host's networks, and how far the other hosts are
+    /// Show the traffic of this host's networks, and the latency to other nodes
     Top(top::Args),
 }
 

@@ -16,7 +16,7 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     networks: Vec<String>,
-    /// One that is not there is no failure
+    /// Ignore a network that does not exist
     #[arg(short, long)]
     force: bool,
 }

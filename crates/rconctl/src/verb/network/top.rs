@@ -21,7 +21,7 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Example: rconctl network top --no-stream --format json
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Print once
+    /// Print one sample and exit
     #[arg(long)]
     no_stream: bool,
     /// `json` (one object a line, networks and nodes), `table`, or a Go template such as '{{.Name}} {{.Received}}'

@@ -18,13 +18,13 @@ use crate::{
 /// Example: rconctl events --since 10m --filter event=die
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Begin with what happened since a time such as 10m (ago) or 2026-01-31T15:04:05Z
+    /// Start with the events since a time such as 10m (ago) or 2026-01-31T15:04:05Z
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// End at a time; at once when it is past
+    /// Stop at this time, or at once if it is past
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Only type=container, event=die, container=NAME, service=NAME, node=NAME, image=NAME or label=KEY[=VALUE] (repeatable)
+    /// Filter, such as type=container, event=die, container=NAME, service=NAME or label=KEY[=VALUE] (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// `json`, or a Go template such as '{{.Action}} {{.Actor.ID}}'

@@ -13,7 +13,7 @@ use crate::{
 /// Example: rconctl system log-filter rcon_agent=debug,info
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// error, warn, info, debug or trace, and the same for parts of the agent; as it is by default, if none is given
+    /// error, warn, info, debug or trace, also for one module as MODULE=LEVEL; the default if none is given
     #[arg(default_value = "")]
     filter: String,
 }

@@ -16,15 +16,15 @@ use crate::{connect::Agent, report::Outcome};
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum System {
-    /// Show how much room images, containers and volumes take
+    /// Show the disk usage of images, containers and volumes
     Df(df::Args),
-    /// What happens on the host, as it happens
+    /// Stream events from the daemon
     Events(events::Args),
-    /// The agent, its host and its place in the cluster
+    /// Show information on the daemon, its host and its cluster
     Info(info::Args),
-    /// Change what the agent logs, until it is started anew
+    /// Change the daemon's log level until it restarts
     LogFilter(log_filter::Args),
-    /// Remove what nobody uses
+    /// Remove stopped containers and unused networks and images
     Prune(prune::Args),
     /// Connect standard input and output to the daemon's socket, for ssh
     #[command(hide = true, after_help = "Example: ssh HOST rconctl system dial-stdio")]

@@ -20,16 +20,16 @@ use crate::{
 /// Example: rconctl system prune --volumes --filter label!=keep
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Also images that have a name, where no container is made of them
+    /// Remove all unused images, not only dangling ones
     #[arg(short, long)]
     all: bool,
-    /// Also anonymous volumes
+    /// Remove unused anonymous volumes too
     #[arg(long)]
     volumes: bool,
-    /// Only such as until=24h or label=KEY[=VALUE] (repeatable)
+    /// Filter, such as until=24h or label=KEY[=VALUE] (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
 }
