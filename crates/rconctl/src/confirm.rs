@@ -1,8 +1,11 @@
 //! A question before something cannot be taken back.
 
-use std::io::{self, Write};
+use std::io::{self, BufRead, Read, Write};
 
 use crate::report::{Report, local};
+
+/// The most that is read as the answer to a question.
+pub const MAX_ANSWER_BYTES: u64 = 64 << 10;
 
 /// Says what will happen and waits for a `y`; anything else, and the end of the input, is a no.
 pub fn confirm(what: &str) -> Result<bool, Report> {
@@ -10,6 +13,6 @@ pub fn confirm(what: &str) -> Result<bool, Report> {
     eprint!("{what}\nGo on? [y/N] ");
     io::stderr().flush().map_err(failed)?;
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(failed)?;
+    io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer).map_err(failed)?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }

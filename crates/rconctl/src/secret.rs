@@ -1,16 +1,19 @@
 //! Secrets that people type, or that a script hands over on standard input.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::report::{Report, local};
+use crate::{
+    confirm::MAX_ANSWER_BYTES,
+    report::{Report, local},
+};
 
 /// Asks without showing what is typed; without a terminal it is the first line of standard input.
 pub fn ask(question: &str) -> Result<String, Report> {
     let read = || {
         let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer).map_err(|error| local("could not read the answer", &error))?;
+        io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer).map_err(|error| local("could not read the answer", &error))?;
         Ok(answer.trim().to_owned())
     };
     if !io::stdin().is_terminal() {
