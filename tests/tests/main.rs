@@ -12,6 +12,7 @@ mod containers;
 mod demo;
 mod deploy;
 mod disaster;
+mod docker_scripts;
 mod doctor;
 mod features;
 mod files;
