@@ -1,6 +1,6 @@
 //! Reading the command line: the grammar of the verbs, and what Docker's flags allow beside.
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{any::TypeId, ffi::OsString, process::ExitCode};
 
 use clap::{
     Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches, Parser,
@@ -75,11 +75,11 @@ pub fn parse(mut words: Vec<OsString>) -> Result<Cli, Error> {
             Err(help::grouped(described()).try_get_matches_from(words).err().unwrap_or(error))
         }
         // Tried only now, so that help shows switches as they are usually written.
-        Err(error) if matches!(error.kind(), ErrorKind::TooManyValues | ErrorKind::UnknownArgument) => {
+        Err(error) if matches!(error.kind(), ErrorKind::TooManyValues | ErrorKind::UnknownArgument | ErrorKind::InvalidValue) => {
             let matches = with_values(whole()).try_get_matches_from(words);
             let valued = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
             // Of a flag that is not known either way, the first error has what was meant.
-            valued.map_err(|other| if error.kind() == ErrorKind::UnknownArgument { error } else { other })
+            valued.map_err(|other| if error.kind() == ErrorKind::TooManyValues { other } else { error })
         }
         other => other,
     }
@@ -113,6 +113,9 @@ fn with_values(command: Command) -> Command {
             .default_value("false")
             .default_missing_value("true")
             .value_parser(truth),
+        ArgAction::Set if argument.is_require_equals_set() && argument.get_value_parser().type_id() == TypeId::of::<bool>() => {
+            argument.value_parser(truth)
+        }
         ArgAction::Set | ArgAction::Append if !argument.is_positional() && !argument.is_require_equals_set() => {
             argument.allow_hyphen_values(true)
         }
@@ -181,6 +184,7 @@ mod tests {
     #[test]
     fn the_value_of_a_flag_may_start_with_a_hyphen() {
         assert_eq!(typed("rconctl run --entrypoint -zsh web").unwrap(), typed("rconctl run --entrypoint=-zsh web").unwrap());
+        assert_eq!(typed("rconctl run --entrypoint -i web").unwrap(), typed("rconctl run --entrypoint=-i web").unwrap());
         assert_eq!(typed("rconctl ps --format --{{.ID}}").unwrap(), typed("rconctl ps --format=--{{.ID}}").unwrap());
     }
 
@@ -215,6 +219,7 @@ mod tests {
         for (line, plain) in [
             ("rconctl run --privileged=true --rm=1 -d=false web true --x=true", "rconctl run --privileged --rm web true --x=true"),
             ("rconctl run -it=true web", "rconctl run -it web"),
+            ("rconctl run --sig-proxy=0 web", "rconctl run --sig-proxy=false web"),
             ("rconctl run -i=false -t --init=true web", "rconctl run -t --init web"),
             ("rconctl ps --all=true --no-trunc=T -q", "rconctl ps -a --no-trunc -q"),
             ("rconctl logs --follow=false -t=true web", "rconctl logs -t web"),
