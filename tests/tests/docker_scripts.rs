@@ -42,6 +42,7 @@ fn filters_and_templates_give_what_docker_gives() {
         ("inspect alias", r#"{{.Config.ExposedPorts}}|{{index .Config.Labels "version"}}|{{.Parent}}|"#, "map[]|||"),
         ("inspect bridge", "{{.Attachable}} {{.Ingress}} {{.Peers}}", "false false []"),
         ("inspect data", "{{.Labels}} {{.UsageData}}", "map[] <nil>"),
+        ("system df -v", r#"{{range .Volumes}}{{if eq .Name "data"}}{{.Links}}{{end}}{{end}}"#, "2"),
         ("version", "{{.Server.Os}} {{eq .Client.Arch .Server.Arch}}", "linux true"),
         ("info", r#"{{range .SecurityOptions}}{{if eq . "name=seccomp,profile=builtin"}}seccomp{{end}}{{end}}"#, "seccomp"),
     ] {

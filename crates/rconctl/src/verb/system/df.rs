@@ -1,7 +1,7 @@
 //! `rconctl system df`
 
 use clap::Args as ClapArgs;
-use rcon_compat::text::shorten;
+use rcon_compat::{labels::labels_text, template::Template, text::shorten};
 use rcon_proto::v1;
 use rcon_types::ByteSize;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::{
     clock::age_text,
     connect::Agent,
     listing,
-    output::{Column, ListFormat, line, list},
+    output::{Column, ListFormat, each_through, line, list, print},
     report::Outcome,
 };
 
@@ -21,7 +21,7 @@ pub struct Args {
     #[arg(short, long)]
     verbose: bool,
     /// `json` (one object a line), `table`, or a Go template such as '{{.Type}} {{.Size}}'
-    #[arg(long, conflicts_with = "verbose")]
+    #[arg(long)]
     format: Option<String>,
 }
 
@@ -29,7 +29,12 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let usage = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: false }).await?;
     if args.verbose {
-        return details(&usage);
+        let details = details(&usage);
+        return match args.format.as_deref() {
+            None | Some("" | "table") => print_details(&details),
+            Some("json") => line(details),
+            Some(template) => print(&each_through(&Template::parse(template)?, &[details])?),
+        };
     }
     let format = ListFormat { format: args.format, ..ListFormat::default() };
     let columns = [
@@ -92,61 +97,63 @@ impl Kind {
     }
 }
 
-fn details(usage: &v1::MeasureResponse) -> Outcome {
-    let format = ListFormat::default();
-    line("Images space usage:\n")?;
-    let images: Vec<Value> = usage
-        .images
-        .iter()
-        .map(|image| {
-            json!({
-                "Name": image.references.first().map_or("<none>", String::as_str), "ID": shorten(image.id.clone(), false), "Created": age_text(image.created_ms),
-                "Size": ByteSize(image.size_bytes).decimal(), "Shared": ByteSize(image.shared_bytes).decimal(),
-                "Unique": ByteSize(image.size_bytes - image.shared_bytes.min(image.size_bytes)).decimal(), "Containers": image.containers,
-            })
+/// Each image, container and volume, with Docker's field names.
+fn details(usage: &v1::MeasureResponse) -> Value {
+    let size = |bytes: u64| ByteSize(bytes).decimal();
+    let images = usage.images.iter().map(|image| {
+        let name = image.references.first().map_or("<none>", String::as_str);
+        let (repository, tag) = name.rsplit_once(':').unwrap_or((name, "<none>"));
+        json!({
+            "Name": name, "Repository": repository, "Tag": tag, "ID": shorten(image.id.clone(), false),
+            "CreatedSince": age_text(image.created_ms), "Size": size(image.size_bytes), "SharedSize": size(image.shared_bytes),
+            "UniqueSize": size(image.size_bytes.saturating_sub(image.shared_bytes)), "Containers": image.containers.to_string(),
         })
-        .collect();
-    let columns = [
+    });
+    let containers = usage.containers.iter().map(|container| {
+        json!({
+            "ID": shorten(container.id.clone(), false), "Image": container.image, "Command": container.command.join(" "),
+            "LocalVolumes": container.volumes.to_string(), "Size": size(container.size_bytes), "RunningFor": age_text(container.created_ms),
+            "Status": if container.running { "running" } else { "stopped" }, "Names": container.name,
+        })
+    });
+    let volumes = usage.volumes.iter().filter_map(|usage| {
+        let volume = usage.volume.as_ref()?;
+        Some(json!({
+            "Name": volume.name, "Driver": volume.driver, "Labels": labels_text(&volume.labels), "Mountpoint": volume.mountpoint,
+            "Links": volume.users.len().to_string(), "Size": size(usage.size_bytes),
+        }))
+    });
+    let (images, containers, volumes): (Value, Value, Value) = (images.collect(), containers.collect(), volumes.collect());
+    json!({"Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": []})
+}
+
+fn print_details(details: &Value) -> Outcome {
+    let section = |heading: &str, key: &str, columns: &[Column]| {
+        line(heading)?;
+        list(&ListFormat::default(), columns, details[key].as_array().map(Vec::as_slice).unwrap_or_default())
+    };
+    let images = [
         Column("IMAGE", "Name"),
         Column("IMAGE ID", "ID"),
-        Column("CREATED", "Created"),
+        Column("CREATED", "CreatedSince"),
         Column("SIZE", "Size"),
-        Column("SHARED SIZE", "Shared"),
-        Column("UNIQUE SIZE", "Unique"),
+        Column("SHARED SIZE", "SharedSize"),
+        Column("UNIQUE SIZE", "UniqueSize"),
         Column("CONTAINERS", "Containers"),
     ];
-    list(&format, &columns, &images)?;
-    line("\nContainers space usage:\n")?;
-    let containers: Vec<Value> = usage
-        .containers
-        .iter()
-        .map(|container| {
-            json!({
-                "ID": shorten(container.id.clone(), false), "Image": container.image, "Command": container.command.join(" "), "Volumes": container.volumes,
-                "Size": ByteSize(container.size_bytes).decimal(), "Created": age_text(container.created_ms),
-                "Status": if container.running { "running" } else { "stopped" }, "Name": container.name,
-            })
-        })
-        .collect();
-    let columns = [
+    section("Images space usage:\n", "Images", &images)?;
+    let containers = [
         Column("CONTAINER ID", "ID"),
         Column("IMAGE", "Image"),
         Column("COMMAND", "Command"),
-        Column("LOCAL VOLUMES", "Volumes"),
+        Column("LOCAL VOLUMES", "LocalVolumes"),
         Column("SIZE", "Size"),
-        Column("CREATED", "Created"),
+        Column("CREATED", "RunningFor"),
         Column("STATUS", "Status"),
-        Column("NAMES", "Name"),
+        Column("NAMES", "Names"),
     ];
-    list(&format, &columns, &containers)?;
-    line("\nLocal Volumes space usage:\n")?;
-    let volumes: Vec<Value> = usage
-        .volumes
-        .iter()
-        .filter_map(|usage| usage.volume.as_ref().map(|volume| (volume, usage.size_bytes)))
-        .map(|(volume, bytes)| json!({"Name": volume.name, "Links": volume.users.len(), "Size": ByteSize(bytes).decimal()}))
-        .collect();
-    list(&format, &[Column("VOLUME NAME", "Name"), Column("LINKS", "Links"), Column("SIZE", "Size")], &volumes)
+    section("\nContainers space usage:\n", "Containers", &containers)?;
+    section("\nLocal Volumes space usage:\n", "Volumes", &[Column("VOLUME NAME", "Name"), Column("LINKS", "Links"), Column("SIZE", "Size")])
 }
 
 #[cfg(test)]
