@@ -32,6 +32,8 @@ pub(crate) fn confine(
     specification.pid = if wanted.pid == PidNamespace::Host { Namespace::Host } else { of_process(joined.pid, "pid") };
     specification.ipc = if wanted.ipc == IpcNamespace::Host { Namespace::Host } else { of_process(joined.ipc, "ipc") };
     specification.uts = if wanted.uts_host { Namespace::Host } else { Namespace::New };
+    specification.cgroup_namespace = wanted.cgroup_namespace;
+    specification.labels.extend(wanted.annotations.clone());
     specification.shm = match (&wanted.ipc, &joined.shm) {
         (IpcNamespace::None, _) => SharedMemory::None,
         (_, Some(path)) => SharedMemory::Shared(path.clone()),

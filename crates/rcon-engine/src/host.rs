@@ -84,6 +84,7 @@ fn controllers(root: &Path, version: CgroupVersion) -> Controllers {
                 cpu_shares: has("cpu/cpu.shares"),
                 cpuset: has("cpuset/cpuset.cpus"),
                 blkio_weight: has("blkio/blkio.weight") || has("blkio/blkio.bfq.weight"),
+                blkio_throttle: has("blkio/blkio.throttle.read_bps_device"),
                 cpus,
                 memory_nodes,
             }
@@ -104,6 +105,7 @@ fn controllers(root: &Path, version: CgroupVersion) -> Controllers {
                 cpuset: has("cpuset"),
                 // What weighs by cost has its settings at the root (cgroup-v2.rst, "io.cost.qos").
                 blkio_weight: has("io") && (root.join("io.cost.qos").exists() || below("io.bfq.weight")),
+                blkio_throttle: has("io"),
                 cpus,
                 memory_nodes,
             }

@@ -21,6 +21,7 @@ mod files;
 mod health;
 mod host;
 mod idmapped;
+mod late_limits;
 mod layout;
 mod limits;
 mod lock;
@@ -70,8 +71,8 @@ pub use processes::Processes;
 pub use rcon_oci::log::Rotation;
 /// What a container may use, do and see; the same values that the runtime's specification is made of.
 pub use rcon_oci::{
-    CapabilityChanges, Ceiling, DeviceMapping, IpcNamespace, Limit, PidNamespace, Resources, SHM_SIZE_BYTES, SeccompChoice, Security,
-    SpecError, seccomp::SeccompProfile,
+    BlockIoKind, BlockIoLimit, CapabilityChanges, Ceiling, CgroupNamespace, DeviceMapping, IpcNamespace, Limit, PidNamespace, Resources,
+    SHM_SIZE_BYTES, SeccompChoice, Security, SpecError, seccomp::SeccompProfile,
 };
 pub use record::{ContainerRecord, ContainerState, Exit};
 pub use request::{

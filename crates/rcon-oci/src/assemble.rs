@@ -13,7 +13,7 @@ use oci_spec::{
 use rcon_types::HostIds;
 
 use crate::{
-    CgroupVersion, ContainerSpec, HostFacts, INIT_DESTINATION, Namespace, SeccompChoice, SpecError,
+    CgroupNamespace, ContainerSpec, HostFacts, INIT_DESTINATION, Namespace, SeccompChoice, SpecError,
     capability::{self, CapabilityNumbers},
     device, limit, mount, path, resource, seccomp,
     security::UNCONFINED,
@@ -155,7 +155,7 @@ fn id_mapping(ids: HostIds) -> Result<LinuxIdMapping, OciSpecError> {
     LinuxIdMappingBuilder::default().container_id(0_u32).host_id(ids.first).size(ids.count).build()
 }
 
-/// A mount namespace always, the others as asked; the cgroup namespace with v2 only, as Docker does.
+/// A mount namespace always, the others as asked.
 fn namespaces(spec: &ContainerSpec, host: &HostFacts) -> Result<Vec<oci_spec::runtime::LinuxNamespace>, OciSpecError> {
     let asked = [
         (LinuxNamespaceType::Pid, &spec.pid),
@@ -175,7 +175,7 @@ fn namespaces(spec: &ContainerSpec, host: &HostFacts) -> Result<Vec<oci_spec::ru
             Namespace::Host => {}
         }
     }
-    if host.cgroup == CgroupVersion::V2 {
+    if spec.cgroup_namespace.unwrap_or(CgroupNamespace::default_for(host.cgroup)) == CgroupNamespace::Private {
         all.push(fresh(LinuxNamespaceType::Cgroup).build()?);
     }
     Ok(all)

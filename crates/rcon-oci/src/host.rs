@@ -74,6 +74,8 @@ pub struct Controllers {
     pub cpuset: bool,
     /// Relative weight of block I/O.
     pub blkio_weight: bool,
+    /// Rates of block I/O by device.
+    pub blkio_throttle: bool,
     /// Processors that are online; empty where that is unknown, and then not checked.
     pub cpus: IndexSet,
     /// Memory nodes that are online; likewise.
@@ -94,6 +96,7 @@ impl Controllers {
             cpu_shares: true,
             cpuset: true,
             blkio_weight: true,
+            blkio_throttle: true,
             cpus: IndexSet::default(),
             memory_nodes: IndexSet::default(),
         }

@@ -33,8 +33,8 @@ pub use limit::{Limit, LimitKind};
 pub use links::resolve_links;
 pub use mount::{INIT_DESTINATION, SHM_SIZE_BYTES};
 pub use path::{MASKED_PATHS, READ_ONLY_PATHS};
-pub use resource::{Ceiling, CgroupWrite, MIN_MEMORY_BYTES, Resources, cgroup_writes};
-pub use security::{IpcNamespace, PidNamespace, Security};
+pub use resource::{BlockIoKind, BlockIoLimit, Ceiling, CgroupWrite, MIN_MEMORY_BYTES, Resources, cgroup_writes};
+pub use security::{CgroupNamespace, IpcNamespace, PidNamespace, Security};
 pub use spec::{
     CapabilityChanges, ContainerSpec, EtcFiles, MountKind, MountSpec, Namespace, ProcessUser, RootFileSystem, SeccompChoice, SharedMemory,
     UserNamespace,

@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, path::PathBuf};
 use rcon_types::ContainerId;
 use serde::{Deserialize, Serialize};
 
-use crate::{CapabilityChanges, DeviceMapping, DeviceRule, HostFacts, Limit, SeccompChoice, SpecError, capability, limit, sysctl};
+use crate::{
+    CapabilityChanges, CgroupVersion, DeviceMapping, DeviceRule, HostFacts, Limit, SeccompChoice, SpecError, capability, limit, sysctl,
+};
 
 /// Most groups of `--group-add`; each is looked up in the image's `/etc/group`.
 const MAX_GROUPS: usize = 1024;
@@ -53,6 +55,33 @@ pub struct Security {
     pub devices: Vec<DeviceMapping>,
     /// Devices that it may use besides.
     pub device_rules: Vec<DeviceRule>,
+    /// Which cgroups it sees; `None` is the default of the host's cgroup version.
+    pub cgroup_namespace: Option<CgroupNamespace>,
+    /// Annotations for the OCI runtime.
+    pub annotations: BTreeMap<String, String>,
+    /// The name of the OCI runtime that it asked for; empty for none.
+    pub runtime: String,
+}
+
+/// Which cgroups a container sees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CgroupNamespace {
+    /// Its own cgroup is the root.
+    Private,
+    /// The host's paths.
+    Host,
+}
+
+impl CgroupNamespace {
+    /// Docker's default: private with cgroup v2 only.
+    #[must_use]
+    pub const fn default_for(version: CgroupVersion) -> Self {
+        match version {
+            CgroupVersion::V1 => Self::Host,
+            CgroupVersion::V2 => Self::Private,
+        }
+    }
 }
 
 /// Whose processes a container sees.
@@ -95,6 +124,9 @@ impl Security {
         capability::resolve(&self.capabilities, self.privileged, host.capabilities)?;
         limit::check(&self.limits, host)?;
         sysctl::check(self)?;
+        if self.annotations.contains_key("") {
+            return Err(refuse("annotation", "its key is empty"));
+        }
         if self.group_add.len() > MAX_GROUPS {
             return Err(refuse("groups", &format!("at most {MAX_GROUPS} can be added")));
         }

@@ -8,7 +8,7 @@ use rcon_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Device, DeviceRule, Limit, Resources, seccomp::SeccompProfile};
+use crate::{CgroupNamespace, Device, DeviceRule, Limit, Resources, seccomp::SeccompProfile};
 
 /// A container before it has a specification. Every name is resolved (users to numbers, volumes to paths).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub struct ContainerSpec {
     pub ipc: Namespace,
     /// Whose host name it has.
     pub uts: Namespace,
+    /// Which cgroups it sees; `None` is the default of the host's cgroup version.
+    pub cgroup_namespace: Option<CgroupNamespace>,
     /// Whose numbers its users have on the host; absent: the same as inside.
     pub users: Option<UserNamespace>,
     /// The cgroup, as a path from the root of each hierarchy, e.g. `/rcon/<id>`.
@@ -101,6 +103,7 @@ impl ContainerSpec {
             pid: Namespace::New,
             ipc: Namespace::New,
             uts: Namespace::New,
+            cgroup_namespace: None,
             users: None,
             labels: BTreeMap::new(),
             capabilities: CapabilityChanges::default(),

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use rcon_engine::{
-    CapabilityChanges, Ceiling, DeviceMapping, Engine, EngineError, IpcNamespace, Limit, PidNamespace, Resources, SeccompChoice,
-    SeccompProfile, Security,
+    BlockIoKind, BlockIoLimit, CapabilityChanges, Ceiling, CgroupNamespace, DeviceMapping, Engine, EngineError, IpcNamespace, Limit,
+    PidNamespace, Resources, SeccompChoice, SeccompProfile, Security,
 };
-use rcon_proto::v1;
+use rcon_proto::v1::{self, block_io_limit::Kind};
 use rcon_types::ContainerId;
 
 /// Limits as they were asked for.
@@ -27,7 +27,32 @@ pub fn resources(wire: Option<v1::ResourceLimits>) -> Result<Resources, EngineEr
         cpuset_mems: wire.cpuset_mems,
         // What does not fit is out of range, and refused as that.
         blkio_weight: wire.blkio_weight.map(|weight| u16::try_from(weight).unwrap_or(u16::MAX)),
+        memory_swappiness: wire.memory_swappiness,
+        block_io: wire.block_io.iter().map(block_io_limit).collect::<Result<_, _>>()?,
     })
+}
+
+fn block_io_limit(wire: &v1::BlockIoLimit) -> Result<BlockIoLimit, EngineError> {
+    let kind = match wire.kind() {
+        Kind::Unspecified => return Err(EngineError::Invalid { what: "block I/O limit", reason: "its kind is not known".to_owned() }),
+        Kind::Weight => BlockIoKind::Weight,
+        Kind::ReadBps => BlockIoKind::ReadBps,
+        Kind::WriteBps => BlockIoKind::WriteBps,
+        Kind::ReadIops => BlockIoKind::ReadIops,
+        Kind::WriteIops => BlockIoKind::WriteIops,
+    };
+    Ok(BlockIoLimit { kind, path: PathBuf::from(&wire.path), value: wire.value })
+}
+
+fn block_io_view(limit: &BlockIoLimit) -> v1::BlockIoLimit {
+    let kind = match limit.kind {
+        BlockIoKind::Weight => Kind::Weight,
+        BlockIoKind::ReadBps => Kind::ReadBps,
+        BlockIoKind::WriteBps => Kind::WriteBps,
+        BlockIoKind::ReadIops => Kind::ReadIops,
+        BlockIoKind::WriteIops => Kind::WriteIops,
+    };
+    v1::BlockIoLimit { kind: kind.into(), path: limit.path.display().to_string(), value: limit.value }
 }
 
 fn ceiling(what: &'static str, number: i64) -> Result<Ceiling, EngineError> {
@@ -56,6 +81,8 @@ pub fn resources_view(resources: &Resources) -> v1::ResourceLimits {
         cpuset_mems: resources.cpuset_mems.clone(),
         blkio_weight: resources.blkio_weight.map(u32::from),
         oom_kill_disable: resources.oom_kill_disable,
+        memory_swappiness: resources.memory_swappiness,
+        block_io: resources.block_io.iter().map(block_io_view).collect(),
     }
 }
 
@@ -107,6 +134,14 @@ pub fn security(wire: Option<v1::Security>, engine: &Engine) -> Result<Security,
         sysctls: wire.sysctls,
         devices: wire.devices.iter().map(|d| DeviceMapping::new(&d.host, &d.inside, &d.access)).collect::<Result<_, _>>()?,
         device_rules: wire.device_cgroup_rules.iter().map(|rule| rule.parse()).collect::<Result<_, _>>()?,
+        cgroup_namespace: match wire.cgroupns.as_str() {
+            "" => None,
+            "host" => Some(CgroupNamespace::Host),
+            "private" => Some(CgroupNamespace::Private),
+            text => return Err(unknown("cgroup namespace", text, "host and private")),
+        },
+        annotations: wire.annotations,
+        runtime: wire.runtime,
     })
 }
 
@@ -124,7 +159,7 @@ fn limit(wire: v1::Ulimit) -> Result<Limit, EngineError> {
 }
 
 /// Rights for people to look at.
-pub fn security_view(security: &Security) -> v1::Security {
+pub fn security_view(security: &Security, engine: &Engine) -> v1::Security {
     let other = |id: &ContainerId| format!("container:{id}");
     let number = |limit: u64| i64::try_from(limit).unwrap_or(-1);
     v1::Security {
@@ -174,5 +209,9 @@ pub fn security_view(security: &Security) -> v1::Security {
             })
             .collect(),
         device_cgroup_rules: security.device_rules.iter().map(ToString::to_string).collect(),
+        cgroupns: if engine.cgroup_namespace(security) == CgroupNamespace::Host { "host" } else { "private" }.to_owned(),
+        annotations: security.annotations.clone(),
+        runtime: security.runtime.clone(),
+        applied_apparmor: engine.apparmor_profile(security).unwrap_or_default().to_owned(),
     }
 }

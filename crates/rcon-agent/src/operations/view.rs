@@ -59,7 +59,7 @@ pub fn container(engine: &Engine, record: ContainerRecord, endpoints: Vec<v1::En
         mounts,
         oom_killed: record.oom_killed || exit.is_some_and(|exit| exit.oom_killed),
         resources: Some(confinement::resources_view(&record.resources)),
-        security: Some(confinement::security_view(&record.security)),
+        security: Some(confinement::security_view(&record.security, engine)),
         storage_driver: record.storage.driver.to_string(),
         storage_bytes: record.storage.size_bytes,
         // Its ports and networks come from the agent's notes.

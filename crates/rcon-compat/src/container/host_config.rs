@@ -1,6 +1,6 @@
 //! The parts of `HostConfig` in a container's inspect document.
 
-use rcon_proto::v1::{self, restart_policy::Kind};
+use rcon_proto::v1::{self, block_io_limit::Kind as BlockIo, restart_policy::Kind};
 use serde_json::{Value, json};
 
 use crate::text::{ip_text, map_json};
@@ -49,6 +49,9 @@ pub fn add_names(host_config: &mut Value, names: &v1::NameSettings) {
 
 /// Adds limits to what `inspect` shows as `HostConfig`, with Docker's names and zeros.
 pub fn add_resources(config: &mut Value, limits: &v1::ResourceLimits) {
+    let devices = |kind: BlockIo, key: &str| -> Value {
+        limits.block_io.iter().filter(|limit| limit.kind() == kind).map(|limit| json!({"Path": limit.path, key: limit.value})).collect()
+    };
     let twice = limits.memory_bytes.map(|memory| if memory < 0 { -1 } else { memory.saturating_mul(2) });
     let parts = [
         ("Memory", json!(limits.memory_bytes.unwrap_or(0).max(0))),
@@ -63,6 +66,12 @@ pub fn add_resources(config: &mut Value, limits: &v1::ResourceLimits) {
         ("CpusetCpus", json!(limits.cpuset_cpus.clone().unwrap_or_default())),
         ("CpusetMems", json!(limits.cpuset_mems.clone().unwrap_or_default())),
         ("BlkioWeight", json!(limits.blkio_weight.unwrap_or(0))),
+        ("BlkioWeightDevice", devices(BlockIo::Weight, "Weight")),
+        ("BlkioDeviceReadBps", devices(BlockIo::ReadBps, "Rate")),
+        ("BlkioDeviceWriteBps", devices(BlockIo::WriteBps, "Rate")),
+        ("BlkioDeviceReadIOps", devices(BlockIo::ReadIops, "Rate")),
+        ("BlkioDeviceWriteIOps", devices(BlockIo::WriteIops, "Rate")),
+        ("MemorySwappiness", json!(limits.memory_swappiness)),
     ];
     for (name, value) in parts {
         config[name] = value;
@@ -95,7 +104,12 @@ pub fn add_security(config: &mut Value, security: &v1::Security) {
         ("Sysctls", map_json(&security.sysctls)),
         ("Devices", devices.collect()),
         ("DeviceCgroupRules", list(&security.device_cgroup_rules)),
+        ("CgroupnsMode", json!(security.cgroupns)),
+        ("Runtime", json!(security.runtime)),
     ];
+    if !security.annotations.is_empty() {
+        config["Annotations"] = map_json(&security.annotations);
+    }
     for (name, value) in parts {
         config[name] = value;
     }

@@ -103,6 +103,7 @@ pub fn object(container: &v1::ContainerView) -> Value {
         "Name": format!("/{}", container.name),
         "Created": time_text(container.created_ms),
         "Path": container.command.first(),
+        "AppArmorProfile": container.security.as_ref().map_or("", |security| security.applied_apparmor.as_str()),
         "Args": container.command.get(1..).unwrap_or_default(),
         "State": {
             "Status": state_text(container.state),

@@ -2,15 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use rcon_oci::{IpcNamespace, PidNamespace, SHM_SIZE_BYTES, Security, log::JOURNAL_SOCKET};
+use rcon_oci::{CgroupNamespace, IpcNamespace, PidNamespace, SHM_SIZE_BYTES, Security, log::JOURNAL_SOCKET};
 use rcon_types::{ContainerId, IdMap};
 
 use crate::{
     confine::{Joined, cgroup},
-    engine::{Inner, blocking},
+    engine::{Engine, Inner, blocking},
     error::EngineError,
-    host::has_apparmor_profile,
+    host::{CGROUP_ROOT, has_apparmor_profile},
     idmapped::Remap,
+    late_limits,
     log::LogDriver,
     quota,
     record::{ContainerRecord, ContainerState},
@@ -19,12 +20,30 @@ use crate::{
     shared_memory,
 };
 
+impl Engine {
+    /// Which cgroups a container with these settings sees on this host.
+    #[must_use]
+    pub fn cgroup_namespace(&self, security: &Security) -> CgroupNamespace {
+        security.cgroup_namespace.unwrap_or(CgroupNamespace::default_for(self.inner.host.cgroup))
+    }
+
+    /// The AppArmor profile of a container with these settings; none if the kernel has no AppArmor.
+    #[must_use]
+    pub fn apparmor_profile<'a>(&'a self, security: &'a Security) -> Option<&'a str> {
+        let host = &self.inner.host;
+        let default = host.apparmor_profile.as_deref().filter(|_| !security.privileged);
+        host.apparmor.then(|| security.apparmor.as_deref().or(default).unwrap_or("unconfined"))
+    }
+}
+
 impl Inner {
     /// The request as this host can fulfil it, and what it cannot, for the user.
     pub(super) fn confinable(&self, mut request: CreateRequest) -> Result<(CreateRequest, Vec<String>), EngineError> {
         let (resources, warnings) = request.resources.checked(&self.host)?;
         request.resources = resources;
         request.security.check(&self.host)?;
+        late_limits::writes(&request.resources, self.host.cgroup)?;
+        self.check_runtime(&request.security.runtime)?;
         if request.log.driver == LogDriver::Journald && !Path::new(JOURNAL_SOCKET).exists() {
             return Err(EngineError::Journal { reason: format!("nobody listens at {JOURNAL_SOCKET}") });
         }
@@ -54,6 +73,28 @@ impl Inner {
             request.hostname = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         }
         Ok((request, warnings))
+    }
+
+    /// A daemon has one OCI runtime. Docker's names for its default one stand for that, too.
+    fn check_runtime(&self, wanted: &str) -> Result<(), EngineError> {
+        let own = self.options.runtime.as_deref().and_then(Path::file_name).map_or("rcon-shim".into(), |name| name.to_string_lossy());
+        if ["", "runc", "io.containerd.runc.v2", &*own].contains(&wanted) {
+            return Ok(());
+        }
+        let reason =
+            format!("`{wanted}` is not available: all containers of this host run under `{own}`, which `runtime` in rcond.toml sets");
+        Err(EngineError::Invalid { what: "runtime", reason })
+    }
+
+    /// Sets the limits that the runtime has not, for a container that is created and not yet started.
+    pub(super) async fn apply_late_limits(&self, record: &ContainerRecord) -> Result<(), EngineError> {
+        let version = self.host.cgroup;
+        let writes = late_limits::writes(&record.resources, version)?;
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let path = self.cgroup(record.id);
+        blocking(move || crate::cgroup::apply(Path::new(CGROUP_ROOT), version, &path, &writes)).await
     }
 
     /// Which numbers a container's users get on the host at its next start. One that was made before containers had other users, and has what

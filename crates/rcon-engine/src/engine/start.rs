@@ -172,6 +172,7 @@ impl Inner {
             stdin_once: record.stdin_once,
         };
         let pid = self.shim.create(&options).await?;
+        self.apply_late_limits(&record).await.map_err(|error| failure_of(&error))?;
         for pending in container.take_pending() {
             let mut connection = ShimConnection::open(&run).await.map_err(refused)?;
             if let Some(size) = pending.request.size.filter(|_| record.tty) {

@@ -31,6 +31,10 @@ impl Engine {
         if record.auto_remove && restart.is_some_and(|policy| policy != RestartPolicy::No) {
             return Err(plan::removed_and_restarted());
         }
+        if changes.memory_swappiness.is_some() || !changes.block_io.is_empty() {
+            let reason = "swappiness and limits of block devices are fixed when a container is created".to_owned();
+            return Err(EngineError::Invalid { what: "update", reason });
+        }
         let (wanted, warnings) = record.resources.updated(&changes).checked(&inner.host)?;
         if record.state == ContainerState::Running {
             let writes = cgroup_writes(&record.resources, &wanted, &inner.host);

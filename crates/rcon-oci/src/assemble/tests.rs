@@ -2,7 +2,9 @@ use rcon_types::mount::{Propagation, Recursion};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Architecture, Ceiling, Device, DeviceKind, KernelVersion, Limit, LimitKind, MountKind, MountSpec, SharedMemory};
+use crate::{
+    Architecture, Ceiling, CgroupVersion, Device, DeviceKind, KernelVersion, Limit, LimitKind, MountKind, MountSpec, SharedMemory,
+};
 
 fn host() -> HostFacts {
     HostFacts {

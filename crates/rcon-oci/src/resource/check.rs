@@ -2,8 +2,8 @@
 
 use rcon_types::ByteSize;
 
-use super::{Ceiling, Resources};
-use crate::{Controllers, HostFacts, IndexSet, SpecError};
+use super::{BlockIoKind, BlockIoLimit, Ceiling, Resources};
+use crate::{CgroupVersion, Controllers, HostFacts, IndexSet, SpecError};
 
 /// The least memory a container can be limited to; below it no program starts. Docker's.
 pub const MIN_MEMORY_BYTES: u64 = 6 * 1024 * 1024;
@@ -37,7 +37,29 @@ impl Resources {
             return Err(refuse("block I/O weight", "it is from 10 to 1000"));
         }
         drop_unless(controllers.blkio_weight, &mut kept.blkio_weight, "the weight of block I/O", &mut warnings);
+        kept.check_block_devices(controllers, &mut warnings)?;
+        if kept.memory_swappiness.is_some_and(|swappiness| swappiness > 100) {
+            return Err(refuse("memory swappiness", "it is from 0 to 100"));
+        }
+        if (host.cgroup == CgroupVersion::V2 || !controllers.memory) && kept.memory_swappiness.take().is_some() {
+            warnings.push("only the memory controller of cgroup v1 has a swappiness: --memory-swappiness has no effect".to_owned());
+        }
         Ok((kept, warnings))
+    }
+
+    fn check_block_devices(&mut self, controllers: &Controllers, warnings: &mut Vec<String>) -> Result<(), SpecError> {
+        self.block_io.retain(|limit| limit.value > 0);
+        let is_weight = |limit: &BlockIoLimit| limit.kind == BlockIoKind::Weight;
+        let is_valid_weight = |limit: &BlockIoLimit| u16::try_from(limit.value).is_ok_and(|weight| WEIGHTS.contains(&weight));
+        if self.block_io.iter().any(|limit| is_weight(limit) && !is_valid_weight(limit)) {
+            return Err(refuse("block I/O weight", "it is from 10 to 1000"));
+        }
+        self.block_io.retain(|limit| {
+            let can = if is_weight(limit) { controllers.blkio_weight } else { controllers.blkio_throttle };
+            drop_unless(can, &mut Some(limit), &format!("block I/O on {} in that way", limit.path.display()), warnings);
+            can
+        });
+        Ok(())
     }
 
     fn check_memory(&mut self, controllers: &Controllers, warnings: &mut Vec<String>) -> Result<(), SpecError> {

@@ -2,7 +2,7 @@
 //!
 //! The files are those of the kernel's `cgroup-v1/` and `cgroup-v2.rst`.
 
-use super::{Ceiling, Resources};
+use super::{Ceiling, Resources, block_io::io_weight};
 use crate::{CgroupVersion, HostFacts};
 
 /// One value for one file of a cgroup.
@@ -80,8 +80,7 @@ fn version_2(resources: &Resources, host: &HostFacts) -> Vec<CgroupWrite> {
         time.map(|time| write("cpu", "cpu.max", time)),
         resources.cpu_shares.map(|shares| write("cpu", "cpu.weight", weight_of_shares(shares))),
         resources.blkio_weight.map(|weight| {
-            // From 10 to 1000 to 1 to 10000, as runc has it.
-            let scaled = 1 + (u64::from(weight).saturating_sub(10)) * 9999 / 990;
+            let scaled = io_weight(weight.into());
             CgroupWrite { otherwise: Some(("io.weight", scaled.to_string())), ..write("io", "io.bfq.weight", weight) }
         }),
     ];

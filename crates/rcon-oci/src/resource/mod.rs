@@ -1,11 +1,13 @@
 //! Limits of a container's cgroup: what is asked for, whether it can be, and how the kernel is told.
 
+mod block_io;
 mod check;
 mod files;
 mod oci;
 
 use serde::{Deserialize, Serialize};
 
+pub use block_io::{BlockIoKind, BlockIoLimit};
 pub use check::MIN_MEMORY_BYTES;
 pub use files::{CgroupWrite, cgroup_writes};
 pub(crate) use oci::resources;
@@ -48,6 +50,10 @@ pub struct Resources {
     pub cpuset_mems: Option<String>,
     /// Relative weight of block I/O, 10 to 1000.
     pub blkio_weight: Option<u16>,
+    /// How readily anonymous memory is swapped out, 0 to 100; cgroup v1 only. Fixed at creation.
+    pub memory_swappiness: Option<u32>,
+    /// Limits of single block devices. Fixed at creation.
+    pub block_io: Vec<BlockIoLimit>,
 }
 
 /// The period of `--cpus`, microseconds; the kernel's default.

@@ -12,6 +12,9 @@ use crate::{
 /// Example: rconctl create --name web busybox httpd -f
 #[derive(Debug, ClapArgs)]
 pub struct Args {
+    /// Accepted as by `run`; the streams are chosen by `start --attach` and `start --interactive`
+    #[arg(short = 'a', long = "attach", value_name = "STREAM", value_parser = ["stdin", "stdout", "stderr"], ignore_case = true)]
+    _attach: Vec<String>,
     #[command(flatten)]
     id_file: IdFile,
     #[command(flatten)]

@@ -9,6 +9,7 @@ mod creation;
 mod diff;
 pub mod exec;
 mod export;
+mod fixed_limit_flags;
 pub mod health_flags;
 pub mod inspect;
 mod kill;

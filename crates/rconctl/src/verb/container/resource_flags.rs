@@ -41,6 +41,12 @@ pub struct ResourceFlags {
     /// Relative weight of block I/O, 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u32>,
+    /// Not supported
+    #[arg(long = "cpu-rt-period", hide = true, value_name = "US", value_parser = no_real_time, allow_negative_numbers = true)]
+    _cpu_rt_period: Option<u64>,
+    /// Not supported
+    #[arg(long = "cpu-rt-runtime", hide = true, value_name = "US", value_parser = no_real_time, allow_negative_numbers = true)]
+    _cpu_rt_runtime: Option<u64>,
 }
 
 impl ResourceFlags {
@@ -58,7 +64,7 @@ impl ResourceFlags {
             cpuset_cpus: self.cpuset_cpus,
             cpuset_mems: self.cpuset_mems,
             blkio_weight: self.blkio_weight,
-            oom_kill_disable: false,
+            ..Default::default()
         }
     }
 }
@@ -76,6 +82,11 @@ pub fn nano_cpus(text: &str) -> Result<u64, String> {
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| "it is too large".to_owned())? };
     let billionths: u64 = format!("{fraction:0<9}").parse().map_err(|_| "it is too large".to_owned())?;
     whole.checked_mul(1_000_000_000).and_then(|nano| nano.checked_add(billionths)).ok_or_else(|| "it is too large".to_owned())
+}
+
+/// Accepts only 0, which asks for nothing.
+fn no_real_time(text: &str) -> Result<u64, &'static str> {
+    if text == "0" { Ok(0) } else { Err("budgets of real-time CPU time are not supported, and cgroup v2 has none; use --cpus") }
 }
 
 /// A size, or -1 for no limit.

@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use crate::{
     connect::{Agent, answer},
     remote::{locate, with_whereabouts},
-    report::Outcome,
+    report::{Outcome, invalid},
     verb::each::{MANY, each_said, unless_missing},
 };
 
@@ -22,10 +22,16 @@ pub struct Args {
     /// Also remove its anonymous volumes
     #[arg(short, long)]
     volumes: bool,
+    /// Not supported
+    #[arg(short, long, hide = true)]
+    link: bool,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if args.link {
+        return Err(invalid("--link is not supported: a container keeps its links; create it again without them, or use a network"));
+    }
     let remove = async |agent: &Agent, container: String| {
         answer(agent.containers().remove(v1::RemoveContainerRequest { container, force: args.force, volumes: args.volumes })).await
     };

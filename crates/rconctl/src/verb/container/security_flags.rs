@@ -48,6 +48,9 @@ pub struct SecurityFlags {
     /// Users it has: host, for the host's, where the daemon gives containers others
     #[arg(long, value_name = "MODE", default_value = "")]
     userns: String,
+    /// Cgroups it sees: host or private; private by default with cgroup v2
+    #[arg(long, value_name = "MODE", default_value = "")]
+    cgroupns: String,
     /// The cgroup above the container's
     #[arg(long, value_name = "PATH", default_value = "")]
     cgroup_parent: String,
@@ -75,6 +78,15 @@ pub struct SecurityFlags {
     /// Devices that it may use besides, e.g. 'c 189:* rmw' (repeatable)
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
+    /// Annotation for the OCI runtime (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    annotation: Vec<String>,
+    /// OCI runtime: the daemon's own, for which `runc` also stands
+    #[arg(long, value_name = "NAME", default_value = "")]
+    runtime: String,
+    /// Not supported
+    #[arg(long, hide = true)]
+    use_api_socket: bool,
 }
 
 impl SecurityFlags {
@@ -84,7 +96,17 @@ impl SecurityFlags {
             let failure = Failure::new(FailureKind::InvalidArgument, "--gpus is not supported: drivers are not brought into containers");
             return Err(failure.hint("--device gives a container a device of the host, such as /dev/dri/renderD128").into());
         }
+        if self.use_api_socket {
+            let failure =
+                Failure::new(FailureKind::InvalidArgument, "--use-api-socket is not supported: rcond does not serve Docker's API");
+            return Err(failure
+                .hint("`-v /run/rcond/rcond.sock:/run/rcond/rcond.sock` lets rconctl in a container control this host")
+                .into());
+        }
         let mut security = v1::Security {
+            cgroupns: self.cgroupns,
+            annotations: parse_pairs(&self.annotation),
+            runtime: self.runtime,
             privileged: self.privileged,
             cap_add: self.cap_add,
             cap_drop: self.cap_drop,

@@ -10,8 +10,8 @@ use rcon_types::{
 };
 
 use super::{
-    life::LifeFlags, mounts::MountFlags, name_flags::NameFlags, port_flags::PortFlags, resource_flags::ResourceFlags,
-    security_flags::SecurityFlags,
+    fixed_limit_flags::FixedLimitFlags, life::LifeFlags, mounts::MountFlags, name_flags::NameFlags, port_flags::PortFlags,
+    resource_flags::ResourceFlags, security_flags::SecurityFlags,
 };
 use crate::{
     credentials::proxies,
@@ -111,6 +111,8 @@ pub struct ContainerFlags {
     #[command(flatten)]
     resources: ResourceFlags,
     #[command(flatten)]
+    fixed_limits: FixedLimitFlags,
+    #[command(flatten)]
     security: SecurityFlags,
 }
 
@@ -170,6 +172,7 @@ impl ContainerFlags {
             resources: Some(self.resources.into_wire()),
             ..Default::default()
         };
+        self.fixed_limits.apply(request.resources.get_or_insert_default());
         self.ports.apply(&mut request)?;
         self.life.apply(&mut request)?;
         self.security.apply(&mut request)?;

@@ -8,7 +8,7 @@ use crate::{
     connect::{Agent, answer},
     output::warnings,
     remote::{each_container, locate},
-    report::{Outcome, Report},
+    report::{Outcome, Report, invalid},
 };
 
 /// Example: rconctl start -a -i shell
@@ -20,6 +20,12 @@ pub struct Args {
     /// Attach standard input too
     #[arg(short, long)]
     interactive: bool,
+    /// Not supported
+    #[arg(long, hide = true, value_name = "NAME")]
+    checkpoint: Option<String>,
+    /// Not supported
+    #[arg(long, hide = true, value_name = "DIRECTORY")]
+    checkpoint_dir: Option<String>,
     #[command(flatten)]
     terminal: TerminalFlags,
     /// Names or ids
@@ -29,6 +35,9 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if args.checkpoint.is_some() || args.checkpoint_dir.is_some() {
+        return Err(invalid("--checkpoint and --checkpoint-dir are not supported: rcon does not save or restore processes with CRIU"));
+    }
     if args.attach || args.interactive {
         return attached(args, agent).await.map_err(Report::of_run);
     }
