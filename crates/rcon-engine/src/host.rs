@@ -8,10 +8,12 @@ use nix::sys::{
 };
 use rcon_oci::{Architecture, CgroupVersion, Controllers, HostFacts, KernelVersion, LimitKind};
 
+use crate::apparmor;
+
 /// Where the hierarchies are (cgroups(7)).
 pub(crate) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// The facts that shape a container's specification.
+/// The facts that shape a container's specification. Loads the default AppArmor profile.
 pub(crate) fn facts() -> HostFacts {
     let capabilities = own_capabilities();
     let cgroup = cgroup_version();
@@ -21,9 +23,8 @@ pub(crate) fn facts() -> HostFacts {
         capabilities,
         least_oom_score_adj: (capabilities & SYS_RESOURCE == 0).then(own_oom_score_adj),
         thermal_throttle_cpus: thermal_throttle_cpus(),
-        apparmor: read("/sys/module/apparmor/parameters/enabled").starts_with('Y'),
-        // Only where a profile of ours is loaded; loading it is not the engine's.
-        apparmor_profile: None,
+        apparmor: apparmor::is_enabled(),
+        apparmor_profile: apparmor::install_default(),
         ..HostFacts::capable(architecture(), kernel(), cgroup)
     }
 }
@@ -44,15 +45,6 @@ fn own_capabilities() -> u64 {
 
 fn own_oom_score_adj() -> i32 {
     read("/proc/self/oom_score_adj").trim().parse().unwrap_or(0)
-}
-
-/// Whether a profile is loaded now; where that cannot be known, the kernel says it at the start.
-pub(crate) fn has_apparmor_profile(name: &str) -> bool {
-    match fs::read_to_string("/sys/kernel/security/apparmor/profiles") {
-        // Lines such as `docker-default (enforce)`.
-        Ok(profiles) => profiles.lines().any(|line| line.rsplit_once(" (").is_some_and(|(profile, _)| profile == name)),
-        Err(_) => true,
-    }
 }
 
 /// Linux 7.3 still has the file of version 1 and takes any number, but keeps none: only a try tells. Where none can be made, the file is believed.

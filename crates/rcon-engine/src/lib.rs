@@ -8,6 +8,7 @@
 //! after the end. So it starts nothing by itself either: that a restart policy wants a container to run again is in its record
 //! ([`Restarts`]), and the agent acts on it.
 
+mod apparmor;
 mod archive;
 mod btrfs;
 mod cgroup;

@@ -11,8 +11,7 @@ use crate::command;
 use crate::error::LabError;
 
 /// What is installed beside the essential packages: init, what the package of rcon depends on, and what people look around with.
-const PACKAGES: &str =
-    "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2,procps,wget,busybox-static,ca-certificates,bash-completion,wireguard-tools";
+const PACKAGES: &str = "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2,procps,wget,busybox-static,ca-certificates,bash-completion,wireguard-tools,apparmor";
 const PACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/package.sh");
 
 /// The directory with that Debian, nothing of rcon in it. Made once, and kept beside the programs of the build.
@@ -32,13 +31,17 @@ pub fn tree(binaries: &Binaries) -> Result<PathBuf, LabError> {
     let lock = place.with_extension("lock");
     let file = File::create(&lock).map_err(|error| LabError::file("make", &lock, error))?;
     let _lock = Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, error)| LabError::file("lock", &lock, error))?;
-    if !place.exists() {
+    // One that was made with other packages is made again.
+    let list = place.with_extension("packages");
+    if !place.exists() || fs::read_to_string(&list).ok().as_deref() != Some(PACKAGES) {
+        let _ = fs::remove_dir_all(&place);
         let draft = place.with_extension("new");
         let _ = fs::remove_dir_all(&draft);
         command::run(
             Command::new("/usr/sbin/debootstrap").args(["--variant=minbase", &format!("--include={PACKAGES}"), suite]).arg(&draft),
         )?;
         fs::rename(&draft, &place).map_err(|error| LabError::file("rename", &draft, error))?;
+        fs::write(&list, PACKAGES).map_err(|error| LabError::file("write", &list, error))?;
     }
     Ok(place)
 }

@@ -6,10 +6,11 @@ use rcon_oci::{CgroupNamespace, IpcNamespace, PidNamespace, SHM_SIZE_BYTES, Secu
 use rcon_types::{ContainerId, IdMap};
 
 use crate::{
+    apparmor,
     confine::{Joined, cgroup},
     engine::{Engine, Inner, blocking},
     error::EngineError,
-    host::{CGROUP_ROOT, has_apparmor_profile},
+    host::CGROUP_ROOT,
     idmapped::Remap,
     late_limits,
     log::LogDriver,
@@ -47,7 +48,7 @@ impl Inner {
         if request.log.driver == LogDriver::Journald && !Path::new(JOURNAL_SOCKET).exists() {
             return Err(EngineError::Journal { reason: format!("nobody listens at {JOURNAL_SOCKET}") });
         }
-        if let Some(profile) = request.security.needed_apparmor().filter(|profile| !has_apparmor_profile(profile)) {
+        if let Some(profile) = request.security.needed_apparmor().filter(|profile| !apparmor::is_loaded(profile)) {
             let reason = format!("the kernel knows no `{profile}`; `apparmor_parser --replace FILE` loads it");
             return Err(EngineError::Invalid { what: "AppArmor profile", reason });
         }

@@ -18,6 +18,7 @@ use rcon_oci::{
 use rcon_types::ContainerId;
 
 use crate::{
+    apparmor,
     confine::{Joined, confine},
     engine::{
         Engine, Inner, blocking,
@@ -253,6 +254,9 @@ impl Preparation {
         layout::fit_etc_files(&mut specification);
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });
         confine(&mut specification, &record, &joined, &root)?;
+        if host.apparmor_profile.is_some() {
+            apparmor::restore_default()?;
+        }
         let runtime = runtime_spec(&specification, &host)?;
         let text = serde_json::to_vec(&runtime).map_err(|error| invalid("container", &error))?;
         if record.log.driver == LogDriver::Journald {
