@@ -12,7 +12,6 @@ use rcon_image::{Transfers, Unpacker};
 use rcon_net::HostNet;
 use rcon_rpc::{LocalSocket, v1::control_server::ControlServer};
 use rcon_types::Failure;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -22,10 +21,12 @@ use crate::{
     host_details,
     local_services::{LocalSecrets, LocalServices},
     node::{ForMembers, Node},
-    remap, supervisor,
+    remap,
+    shutdown::{self, Ending},
+    supervisor,
 };
 
-/// Runs the agent until SIGTERM or SIGINT.
+/// Runs the agent until SIGTERM, SIGINT or SIGPWR.
 ///
 /// # Errors
 /// When it cannot start; what it needs is in the error.
@@ -102,12 +103,17 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let attended = tokio::spawn(supervisor::attend(socket.path.clone()));
     let local = tokio::spawn(rcon_rpc::serve_unix(socket, routes, stop.clone().cancelled_owned()));
     info!(version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "rcond is up");
-    wait_for_signal().await?;
-    info!("stopping; containers, networks and names go on");
+    let ending = shutdown::requested().await?;
+    if ending == Ending::Daemon {
+        info!("stopping; containers, networks and names go on");
+    }
     attended.abort();
     supervisor::stopping();
     stop.cancel();
     agent.shut_down().await;
+    if ending == Ending::Host {
+        shutdown::stop_containers(&engine).await;
+    }
     engine.close().await;
     local.await?.context("the local socket failed")
 }
@@ -156,14 +162,4 @@ fn remapped(config: &Config, setting: &str) -> anyhow::Result<Remap> {
 fn cgroup_version() -> &'static str {
     let unified = fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").is_ok_and(|controllers| controllers.contains("memory"));
     if unified { "2" } else { "1" }
-}
-
-async fn wait_for_signal() -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("could not watch for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("could not watch for SIGINT")?;
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    Ok(())
 }

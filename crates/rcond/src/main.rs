@@ -21,6 +21,7 @@ mod logging;
 mod node;
 mod remap;
 mod roles;
+mod shutdown;
 mod supervisor;
 
 use std::process::ExitCode;

@@ -43,7 +43,8 @@ pub fn stopping() {
     tell(&[NotifyState::Stopping, NotifyState::Status("containers, networks and names go on")]);
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+/// Sends a notification, if a service manager listens.
+pub fn tell(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         warn!(%error, "the service manager could not be told how the agent is");
     }

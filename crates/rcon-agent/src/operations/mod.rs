@@ -14,6 +14,7 @@ mod life;
 mod networks;
 mod places;
 mod ports;
+mod shutdown;
 pub(crate) mod starter;
 mod stats;
 mod streams;
@@ -32,6 +33,7 @@ pub use containers::{Containers, origin::Origin};
 pub use host_networks::HostNetworks;
 pub use images::Images;
 pub use networks::Networks;
+pub use shutdown::stop_containers;
 pub use system::{SetLogFilter, System};
 pub use volumes::Volumes;
 

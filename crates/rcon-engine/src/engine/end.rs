@@ -21,7 +21,7 @@ use crate::{
     paths::trash,
     quota,
     record::{ContainerRecord, Exit},
-    recovery::{Recovery, decide, exit_of},
+    recovery::{LOST_EXIT_CODE, Recovery, decide, exit_of},
     remove_tree::remove_tree,
     shim::{ShimConnection, ShimError, observe},
     store::Change,
@@ -69,11 +69,15 @@ impl Inner {
         let inner = self.clone();
         self.tasks.spawn(async move {
             let run = inner.run_directory(container.id);
-            let exit = tokio::select! {
+            let mut exit = tokio::select! {
                 exit = inner.end_of(&container, &run) => exit,
                 // Containers go on; the next daemon watches them.
                 () = inner.stopping.cancelled() => return,
             };
+            if inner.host_stopping.is_cancelled() && container.id.task().is_some() {
+                // A task that exits with 0 on its stop signal has not completed its work.
+                exit = Exit { code: LOST_EXIT_CODE, error: "the host went down".to_owned(), ..exit };
+            }
             // Waiters, and the agent with its network, need not wait for the clearing up.
             if container.change(|record| record.exited(exit.clone())).is_ok() {
                 inner.tell(&container, EventKind::Exited(exit.clone()));

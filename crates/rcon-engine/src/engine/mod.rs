@@ -118,6 +118,8 @@ struct Inner {
     events: broadcast::Sender<Event>,
     volume_events: broadcast::Sender<VolumeEvent>,
     stopping: CancellationToken,
+    /// Cancelled when the host goes down: nothing starts any more.
+    host_stopping: CancellationToken,
     tasks: TaskTracker,
     lock: Mutex<Option<DirectoryLock>>,
 }

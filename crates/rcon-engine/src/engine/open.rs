@@ -103,6 +103,7 @@ impl Inner {
             events: broadcast::channel(EVENTS).0,
             volume_events: broadcast::channel(EVENTS).0,
             stopping: CancellationToken::new(),
+            host_stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
             lock: Mutex::new(Some(lock)),
             options,

@@ -100,10 +100,10 @@ impl Engine {
 
 impl Inner {
     async fn start(self: &Arc<Self>, container: &Arc<Container>, networked: Networked, by_policy: bool) -> Result<(), EngineError> {
-        if self.stopping.is_cancelled() {
+        let work = container.work.lock().await;
+        if self.stopping.is_cancelled() || self.host_stopping.is_cancelled() {
             return Err(EngineError::ShuttingDown);
         }
-        let work = container.work.lock().await;
         let record = container.change(|record| record.starting(by_policy))?;
         let in_hosts_network = networked.files.of_host;
         let preparation = Preparation {

@@ -27,6 +27,8 @@ pub(super) const SIGKILL: i32 = Signal::SIGKILL as i32;
 enum Next {
     Rest,
     Run,
+    /// Nobody has asked for this stop.
+    Unchanged,
 }
 
 impl Engine {
@@ -46,6 +48,24 @@ impl Engine {
     /// As [`Engine::stop`].
     pub async fn stop_to_restart(&self, id: ContainerId, request: StopRequest) -> Result<(), EngineError> {
         self.stop_and(Next::Run, id, request).await
+    }
+
+    /// Refuses every start from now on, because the host is going down.
+    pub fn begin_host_shutdown(&self) {
+        self.inner.host_stopping.cancel();
+    }
+
+    /// Stops a container with its own signal and timeout, but within `limit`, because the host is going down. It does not count as stopped
+    /// by a user: with a restart policy it runs again after the boot, whatever its exit code.
+    ///
+    /// # Errors
+    /// As [`Engine::stop`].
+    pub async fn stop_for_host_shutdown(&self, id: ContainerId, limit: Duration) -> Result<(), EngineError> {
+        let record = self.inner.container(id)?.record();
+        let runs_again = record.restarts.policy != RestartPolicy::No && !record.restarts.was_stopped();
+        let timeout_s = record.stop_timeout_s.min(u32::try_from(limit.as_secs()).unwrap_or(u32::MAX));
+        let request = StopRequest { timeout_s: Some(timeout_s), signal: String::new() };
+        self.stop_and(if runs_again { Next::Run } else { Next::Unchanged }, id, request).await
     }
 
     async fn stop_and(&self, next: Next, id: ContainerId, request: StopRequest) -> Result<(), EngineError> {
@@ -117,7 +137,11 @@ impl Inner {
     async fn doom(&self, container: &Container, patience: Duration, next: Next) {
         let kill_at_ms = now_ms().saturating_add(u64::try_from(patience.as_millis()).unwrap_or(u64::MAX));
         let doomed = container.change(|record| {
-            let restarts = if next == Next::Rest { record.restarts.stopped_by_user() } else { record.restarts.restarted_by_user() };
+            let restarts = match next {
+                Next::Rest => record.restarts.stopped_by_user(),
+                Next::Run => record.restarts.restarted_by_user(),
+                Next::Unchanged => record.restarts,
+            };
             Ok(ContainerRecord { restarts, kill_at_ms: record.is_alive().then_some(kill_at_ms), ..record.clone() })
         });
         let noted = if doomed.is_ok() { self.note(container).await } else { Ok(()) };
