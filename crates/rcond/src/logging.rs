@@ -6,6 +6,8 @@ use clap::ValueEnum;
 use rcon_agent::SetLogFilter;
 use tracing_subscriber::{EnvFilter, fmt, reload::Handle};
 
+use crate::log_limit::LimitedStderr;
+
 /// How a line of the log looks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum LogFormat {
@@ -23,7 +25,7 @@ const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off
 /// Starts logging; `RCON_LOG` holds a filter such as `debug` or `rcon_agent=debug,info`. What is returned sets another one.
 pub fn start(format: LogFormat) -> SetLogFilter {
     let filter = EnvFilter::try_from_env("RCON_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
-    let builder = fmt().with_writer(std::io::stderr).with_ansi(false).with_env_filter(filter);
+    let builder = fmt().with_writer(LimitedStderr::new(format == LogFormat::Json)).with_ansi(false).with_env_filter(filter);
     match format {
         LogFormat::Text => {
             let builder = builder.with_filter_reloading();

@@ -17,6 +17,7 @@ mod doctor;
 mod host_details;
 mod local_services;
 mod locking;
+mod log_limit;
 mod logging;
 mod node;
 mod remap;
