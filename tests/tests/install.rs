@@ -60,7 +60,7 @@ fn programs_installed_from_git_run_an_overlay_and_init() {
     install.args(["install", "--locked", "--git", &format!("file://{}", checkout.display()), "rcond", "rconctl", "rcon-shim"]);
     install.arg("--root").arg(root.path()).arg("--target-dir").arg(profile_directory().with_file_name("install"));
     install.args(env::var_os("RCON_INSTALL_DEBUG").map(|_| "--debug"));
-    // A user has neither the checkout's .cargo/config.toml nor what it puts into the environment of this test.
+    // A user does not have what `./dev` puts into the environment of this test.
     install.current_dir(root.path()).env_remove("LIBSECCOMP_LINK_TYPE").env_remove("LIBSECCOMP_LIB_PATH");
     let installed = install.output().unwrap();
     assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
