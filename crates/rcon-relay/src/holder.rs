@@ -12,16 +12,16 @@ use rcon_netplan::relay::{HeldPort, Refused};
 use rcon_types::Protocol;
 use tokio::{
     net::{TcpListener, UdpSocket},
-    sync::{Semaphore, watch},
+    sync::watch,
     task::JoinHandle,
 };
 
-use crate::{limits, sockets, tcp, udp};
+use crate::{budget::Pool, sockets, tcp, udp};
 
 /// All of them.
 pub(crate) struct Holder {
     ports: BTreeMap<HeldPort, Held>,
-    places: Arc<Semaphore>,
+    pool: Pool,
     /// Changes when a successor has taken over: nothing new is taken then.
     retired: watch::Sender<bool>,
 }
@@ -37,8 +37,7 @@ enum Held {
 impl Holder {
     /// Serves what a predecessor has left. What cannot be served is let go: it is asked for again.
     pub(crate) fn new(left: Vec<Handed<HeldPort, 1>>) -> Self {
-        let mut holder =
-            Self { ports: BTreeMap::new(), places: Arc::new(Semaphore::new(limits::CONNECTIONS)), retired: watch::Sender::default() };
+        let mut holder = Self { ports: BTreeMap::new(), pool: Pool::new(), retired: watch::Sender::default() };
         for (port, [socket]) in left {
             match holder.serve(&port, socket) {
                 Ok(held) => drop(holder.ports.insert(port, held)),
@@ -92,12 +91,12 @@ impl Holder {
         Ok(match port.protocol {
             Protocol::Tcp => {
                 let listener = Arc::new(TcpListener::from_std(socket.into())?);
-                let serving = tcp::serve(Arc::clone(&listener), port.door, Arc::clone(&self.places), retired);
+                let serving = tcp::serve(Arc::clone(&listener), port.door, self.pool.budget(), retired);
                 Held::Tcp(listener, tokio::spawn(serving))
             }
             Protocol::Udp => {
                 let socket = Arc::new(UdpSocket::from_std(socket.into())?);
-                let serving = udp::serve(Arc::clone(&socket), port.door, retired);
+                let serving = udp::serve(Arc::clone(&socket), port.door, self.pool.budget(), retired);
                 Held::Udp(socket, tokio::spawn(serving))
             }
             Protocol::Sctp => Held::Sctp(Some(socket)),

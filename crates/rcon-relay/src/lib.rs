@@ -7,6 +7,7 @@
 //! In flows the set of ports from `rcond` ([`rcon_netplan::relay`]); out flow the ones that cannot be held. It runs on while `rcond` is away,
 //! ends by itself some time after the last port is gone, and hands its sockets to a successor ([`rcon_helper::handover`]).
 
+mod budget;
 mod control;
 mod holder;
 pub mod limits;

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-/// How many connections are relayed at a moment, of all ports: each has two descriptors.
+/// How many connections one port can borrow from the pool while no other port does.
 pub const CONNECTIONS: usize = 4096;
+/// How many connections and UDP clients all ports share. A port borrows at most as many as are left.
+pub const POOL: usize = 2 * CONNECTIONS;
+/// How many each port has besides, whatever the others use.
+pub const GUARANTEED: usize = 16;
 /// How long the container's side of a connection may take to answer.
 pub const CONNECT: Duration = Duration::from_secs(10);
 /// Bytes on their way in one direction of a connection.

@@ -5,12 +5,13 @@ use std::{io, net::SocketAddr, sync::Arc};
 use tokio::{
     io::copy_bidirectional_with_sizes,
     net::{TcpListener, TcpStream},
-    sync::{Semaphore, watch},
+    sync::watch,
     task::JoinSet,
     time::{sleep, timeout},
 };
 
 use crate::{
+    budget::Budget,
     limits,
     sockets::{keep_alive, speaks_ipv6},
 };
@@ -18,12 +19,7 @@ use crate::{
 /// Serves a held port until it is dropped, and every connection with it. Once it is `retired`, it serves those that are there to their end.
 ///
 /// By IPv4 only those come that nftables did not redirect, which is nobody's container: they are refused as if nobody listened.
-pub(crate) async fn serve(
-    listener: Arc<TcpListener>,
-    door: Option<SocketAddr>,
-    places: Arc<Semaphore>,
-    mut retired: watch::Receiver<bool>,
-) {
+pub(crate) async fn serve(listener: Arc<TcpListener>, door: Option<SocketAddr>, budget: Budget, mut retired: watch::Receiver<bool>) {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
@@ -39,13 +35,14 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let place = Arc::clone(&places).try_acquire_owned();
-        let (Some(door), Ok(place)) = (door.filter(|_| speaks_ipv6(peer)), place) else {
+        let Some(door) = door.filter(|_| speaks_ipv6(peer)) else {
             refuse(&client);
             continue;
         };
+        // Closed rather than reset: a reset races with the client's connect, which would fail only sometimes.
+        let Some(permit) = budget.acquire() else { continue };
         connections.spawn(async move {
-            let _place = place;
+            let _permit = permit;
             if let Err(error) = relay(client, door).await {
                 tracing::debug!(%peer, %door, %error, "a connection broke off");
             }

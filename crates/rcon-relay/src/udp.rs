@@ -5,7 +5,7 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -18,14 +18,15 @@ use tokio::{
 };
 
 use crate::{
+    budget::{Budget, Permit},
     limits,
     sockets::{self, Client},
 };
 
 /// Serves a held port until it is dropped. Who speaks IPv4 here was not redirected by nftables, and is not heard. Once it is `retired`, it
 /// brings back the last answers.
-pub(crate) async fn serve(socket: Arc<UdpSocket>, door: Option<SocketAddr>, mut retired: watch::Receiver<bool>) {
-    let mut clients = Clients { known: HashMap::new(), conversations: JoinSet::new(), begin: Instant::now() };
+pub(crate) async fn serve(socket: Arc<UdpSocket>, door: Option<SocketAddr>, budget: Budget, mut retired: watch::Receiver<bool>) {
+    let mut clients = Clients { known: HashMap::new(), conversations: JoinSet::new(), begin: Instant::now(), budget };
     let mut buffer = vec![0; limits::DATAGRAM];
     loop {
         let received = tokio::select! {
@@ -54,12 +55,15 @@ struct Clients {
     known: HashMap<Client, Known>,
     conversations: JoinSet<()>,
     begin: Instant,
+    budget: Budget,
 }
 
 struct Known {
     questions: mpsc::Sender<Vec<u8>>,
     conversation: AbortHandle,
     traces: Arc<Traces>,
+    /// Held by the conversation, so that it is released when that ends.
+    permit: Weak<Permit>,
 }
 
 /// What a conversation leaves behind.
@@ -90,16 +94,20 @@ impl Clients {
 
     fn meet(&mut self, socket: &Arc<UdpSocket>, client: Client, door: SocketAddr) {
         while self.conversations.try_join_next().is_some() {}
-        if self.known.len() >= limits::CLIENTS_A_PORT {
+        let mut permit = self.budget.acquire().map(Arc::new);
+        if permit.is_none() || self.known.len() >= limits::CLIENTS_A_PORT {
             self.known.retain(|_, known| !known.questions.is_closed());
         }
-        if self.known.len() >= limits::CLIENTS_A_PORT {
-            self.forget_idlest();
+        if permit.is_none() || self.known.len() >= limits::CLIENTS_A_PORT {
+            permit = self.forget_idlest().or(permit);
         }
+        let Some(permit) = permit else { return };
+        let held = Arc::downgrade(&permit);
         let (questions, asked) = mpsc::channel(limits::DATAGRAMS);
         let (traces, begin, socket) = (Arc::new(Traces::default()), self.begin, Arc::clone(socket));
         let left = Arc::clone(&traces);
         let conversation = self.conversations.spawn(async move {
+            let _permit = permit;
             let answered = || {
                 left.answered.store(true, Ordering::Relaxed);
                 left.leave(begin);
@@ -108,16 +116,17 @@ impl Clients {
                 tracing::debug!(peer = %client.peer, %door, %error, "a client's datagrams are not relayed");
             }
         });
-        self.known.insert(client, Known { questions, conversation, traces });
+        self.known.insert(client, Known { questions, conversation, traces, permit: held });
     }
 
-    /// A flood of strangers drives out each other before it drives out anybody who is served.
-    fn forget_idlest(&mut self) {
+    /// A flood of strangers drives out each other before it drives out anybody who is served. Returns the forgotten client's permit.
+    fn forget_idlest(&mut self) -> Option<Arc<Permit>> {
         let rank = |traces: &Traces| (traces.answered.load(Ordering::Relaxed), traces.last_ms.load(Ordering::Relaxed));
         let idlest = self.known.iter().min_by_key(|(_, known)| rank(&known.traces)).map(|(client, _)| *client);
-        if let Some(known) = idlest.and_then(|client| self.known.remove(&client)) {
-            known.conversation.abort();
-        }
+        let known = self.known.remove(&idlest?)?;
+        let permit = known.permit.upgrade();
+        known.conversation.abort();
+        permit
     }
 }
 

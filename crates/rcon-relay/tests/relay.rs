@@ -271,3 +271,32 @@ fn answers_come_from_the_address_that_was_asked() {
         }
     });
 }
+
+#[tokio::test]
+async fn a_port_at_its_limit_leaves_room_for_the_clients_of_another() {
+    let relay = relay().await;
+    let container = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let door = container.local_addr().ok();
+    let busy = HeldPort { protocol: Protocol::Tcp, address: None, port: free(Protocol::Tcp).await, door };
+    assert_eq!(relay.hold(&[busy]).await, []);
+    let quiet = HeldPort { port: free(Protocol::Tcp).await, ..busy };
+    assert_eq!(relay.hold(&[busy, quiet]).await, []);
+    // Both ends of a connection that is relayed; none if it is closed.
+    let connect = async |port: u16| {
+        let mut client = TcpStream::connect(("::1", port)).await.ok()?;
+        let mut byte = [0];
+        let accepted = tokio::select! {
+            accepted = container.accept() => accepted.unwrap(),
+            _ = client.read(&mut byte) => return None,
+        };
+        Some((client, accepted))
+    };
+    let mut open = Vec::new();
+    while let Some(ends) = timeout(DEADLINE, connect(busy.port)).await.unwrap() {
+        open.push(ends);
+    }
+    let (descriptors, _) = nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).unwrap();
+    let pool = rcon_relay::limits::POOL.min(usize::try_from(descriptors / 4).unwrap());
+    assert_eq!(open.len(), rcon_relay::limits::GUARANTEED + pool.div_ceil(2));
+    assert!(timeout(DEADLINE, connect(quiet.port)).await.unwrap().is_some());
+}
