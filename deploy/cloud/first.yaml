@@ -2,7 +2,7 @@
 # User data of the first host of a cluster on AWS: it installs rcon, begins the cluster, and leaves tokens for the hosts that are to join.
 #
 # main.tf fills in the names in braces. No secret is in here, since whoever may describe an instance may read its user data.
-# The tokens go by way of the account's parameter store: encrypted, for the roles of these hosts alone, good for ${joining} hosts within an hour, and
+# The tokens go by way of the account's parameter store: encrypted with the cluster's own key, good for ${joining} hosts within an hour, and
 # removed after it.
 
 packages: [awscli, ca-certificates, curl]
@@ -16,7 +16,7 @@ runcmd:
       echo '${package_sha256}  /root/rcon.deb' | sha256sum --check
       # For `aws ssm start-session`, which Debian's image knows nothing of.
       curl --fail --silent --show-error --location --retry 10 --output /root/shell.deb \
-          'https://s3.${region}.amazonaws.com/amazon-ssm-${region}/latest/debian_amd64/amazon-ssm-agent.deb'
+          "https://s3.${region}.amazonaws.com/amazon-ssm-${region}/latest/debian_$(dpkg --print-architecture)/amazon-ssm-agent.deb"
       DEBIAN_FRONTEND=noninteractive apt-get install --yes /root/rcon.deb /root/shell.deb
       rconctl doctor
       rconctl swarm init
@@ -24,7 +24,7 @@ runcmd:
       set +x
       for role in manager worker; do
           rconctl swarm join-token --quiet --uses ${joining} --expires 60 $role >/run/token
-          aws --region '${region}' ssm put-parameter --name "/rcon/${cluster}/$role" --type SecureString --overwrite --value file:///run/token >/dev/null
+          aws --region '${region}' ssm put-parameter --name "/rcon/${cluster}/$role" --type SecureString --key-id '${key}' --overwrite --value file:///run/token >/dev/null
           rm /run/token
           systemd-run --on-active=1h aws --region '${region}' ssm delete-parameter --name "/rcon/${cluster}/$role"
       done

@@ -12,7 +12,7 @@ runcmd:
       echo '${package_sha256}  /root/rcon.deb' | sha256sum --check
       # For `aws ssm start-session`, which Debian's image knows nothing of.
       curl --fail --silent --show-error --location --retry 10 --output /root/shell.deb \
-          'https://s3.${region}.amazonaws.com/amazon-ssm-${region}/latest/debian_amd64/amazon-ssm-agent.deb'
+          "https://s3.${region}.amazonaws.com/amazon-ssm-${region}/latest/debian_$(dpkg --print-architecture)/amazon-ssm-agent.deb"
       DEBIAN_FRONTEND=noninteractive apt-get install --yes /root/rcon.deb /root/shell.deb
       rconctl doctor
       # Nothing from here on is shown: the output of this script is in a log.

@@ -1,4 +1,4 @@
-# A cluster of rcon on AWS: hosts with Debian 12 that reach each other at three ports, and that nobody reaches from outside.
+# A cluster of rcon on AWS: hosts with Debian 12 that reach each other at three ports and by ping, and that nobody reaches from outside.
 #
 #   terraform init && terraform apply -var package_url=https://… -var package_sha256=…
 #
@@ -85,12 +85,18 @@ locals {
     plain     = { protocol = "udp", port = 4789 }
     encrypted = { protocol = "udp", port = 51820 }
   }
-  parameters = "arn:aws:ssm:${var.region}:${data.aws_caller_identity.own.account_id}:parameter/rcon/${var.cluster}/*"
-  # The first host writes the tokens, the others read them.
-  rights = {
-    first = ["ssm:PutParameter", "ssm:DeleteParameter"]
-    join  = ["ssm:GetParameter"]
+  # Nodes measure the MTU of a path with echo requests.
+  echo = {
+    ping = { protocol = "icmp", type = 8, code = 0 }
   }
+  parameters = "arn:aws:ssm:${var.region}:${data.aws_caller_identity.own.account_id}:parameter/rcon/${var.cluster}"
+  # The first host writes both tokens. Every other host reads the one for its role.
+  rights = {
+    first   = { actions = ["ssm:PutParameter", "ssm:DeleteParameter"], key_action = "kms:Encrypt", token = "*" }
+    manager = { actions = ["ssm:GetParameter"], key_action = "kms:Decrypt", token = "manager" }
+    worker  = { actions = ["ssm:GetParameter"], key_action = "kms:Decrypt", token = "worker" }
+  }
+  roles = [for index in range(var.hosts - 1) : index < 2 ? "manager" : "worker"]
   common = {
     region         = var.region
     cluster        = var.cluster
@@ -109,12 +115,12 @@ resource "aws_security_group" "hosts" {
 
 # From host to host, and from nowhere else.
 resource "aws_vpc_security_group_ingress_rule" "hosts" {
-  for_each                     = local.ports
+  for_each                     = merge(local.ports, local.echo)
   security_group_id            = aws_security_group.hosts.id
   referenced_security_group_id = aws_security_group.hosts.id
   ip_protocol                  = each.value.protocol
-  from_port                    = each.value.port
-  to_port                      = each.value.port
+  from_port                    = try(each.value.port, each.value.type)
+  to_port                      = try(each.value.port, each.value.code)
   description                  = each.key
 }
 
@@ -134,20 +140,49 @@ resource "aws_iam_role" "host" {
   })
 }
 
+# Parameter Store's default key decrypts for everybody in the account who may read parameters. This one needs a permission of its own.
+resource "aws_kms_key" "tokens" {
+  description             = "Join tokens of the rcon cluster ${var.cluster}"
+  deletion_window_in_days = 7
+}
+
 resource "aws_iam_role_policy" "tokens" {
   for_each = local.rights
   name     = "tokens"
   role     = aws_iam_role.host[each.key].name
   policy = jsonencode({
-    Version   = "2012-10-17"
-    Statement = [{ Effect = "Allow", Action = each.value, Resource = local.parameters }]
+    Version = "2012-10-17"
+    Statement = [
+      { Effect = "Allow", Action = each.value.actions, Resource = "${local.parameters}/${each.value.token}" },
+      {
+        Effect    = "Allow"
+        Action    = each.value.key_action
+        Resource  = aws_kms_key.tokens.arn
+        Condition = { StringLike = { "kms:EncryptionContext:PARAMETER_ARN" = "${local.parameters}/${each.value.token}" } }
+      },
+    ]
   })
 }
 
-resource "aws_iam_role_policy_attachment" "shell" {
-  for_each   = aws_iam_role.host
-  role       = each.value.name
-  policy_arn = "arn:aws:iam::aws:policy/AmazonSSMManagedInstanceCore"
+# Only what Session Manager needs. AWS's managed policy for it would also let a host read every parameter of the account.
+resource "aws_iam_role_policy" "shell" {
+  for_each = aws_iam_role.host
+  name     = "shell"
+  role     = each.value.name
+  policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = [{
+      Effect = "Allow"
+      Action = [
+        "ssm:UpdateInstanceInformation",
+        "ssmmessages:CreateControlChannel",
+        "ssmmessages:CreateDataChannel",
+        "ssmmessages:OpenControlChannel",
+        "ssmmessages:OpenDataChannel",
+      ]
+      Resource = "*"
+    }]
+  })
 }
 
 resource "aws_iam_instance_profile" "host" {
@@ -163,8 +198,9 @@ resource "aws_instance" "first" {
   associate_public_ip_address = true
   vpc_security_group_ids      = [aws_security_group.hosts.id]
   iam_instance_profile        = aws_iam_instance_profile.host["first"].name
-  user_data                   = templatefile("${path.module}/first.yaml", merge(local.common, { joining = var.hosts - 1 }))
+  user_data                   = templatefile("${path.module}/first.yaml", merge(local.common, { joining = var.hosts - 1, key = aws_kms_key.tokens.arn }))
   tags                        = { Name = "${var.cluster}-1" }
+  depends_on                  = [aws_iam_role_policy.tokens]
 
   # One hop: containers do not get at the host's role.
   metadata_options {
@@ -188,9 +224,9 @@ resource "aws_instance" "join" {
   subnet_id                   = local.subnet
   associate_public_ip_address = true
   vpc_security_group_ids      = [aws_security_group.hosts.id]
-  iam_instance_profile        = aws_iam_instance_profile.host["join"].name
+  iam_instance_profile        = aws_iam_instance_profile.host[local.roles[count.index]].name
   user_data = templatefile("${path.module}/join.yaml", merge(local.common, {
-    role  = count.index < 2 ? "manager" : "worker"
+    role  = local.roles[count.index]
     first = aws_instance.first.private_ip
   }))
   tags = { Name = "${var.cluster}-${count.index + 2}" }
