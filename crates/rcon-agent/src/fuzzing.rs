@@ -29,7 +29,12 @@ pub fn follow(full: Assignments, delta: AssignmentsDelta) {
     let _ = names::snapshot(&set, &table, &LocalTable::new(), &Resolvers::default(), |_| PathBuf::new());
     for backend in [EncryptedBackend::Kernel, EncryptedBackend::Userspace] {
         let desired = desired(&set, &table, &LocalTable::new(), backend);
-        let facts = HostFacts { link: LinkAddresses::candidate(0), hears_routers: Default::default(), forwarding: Default::default() };
+        let facts = HostFacts {
+            link: LinkAddresses::candidate(0),
+            hears_routers: Default::default(),
+            forwarding: Default::default(),
+            tracking: Default::default(),
+        };
         let wanted = Wanted::of(&desired.network, &facts);
         let _ = plan(&wanted, &KernelState::default());
         let _ = plan(&wanted, &wanted.state);

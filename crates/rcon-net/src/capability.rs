@@ -1,10 +1,11 @@
 //! What this host's kernel has of what overlay networks need: found out by trying it in a namespace that is thrown away.
 
-use std::{fs::File, io, os::fd::AsRawFd, path::Path};
+use std::{fs::File, io, os::fd::AsRawFd, path::Path, sync::OnceLock};
 
 use nix::sched::{CloneFlags, unshare};
 use rcon_netplan::{
     EncryptedBackend, Namespace,
+    connection_limit::ConnectionLimit,
     firewall::{self, OverlayRules},
     kernel::{Link, LinkKind, Port},
 };
@@ -24,7 +25,7 @@ pub struct Capabilities {
 /// Something that the kernel or the host lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingCapability {
-    /// A single word: `namespaces`, `bridge`, `port`, `veth`, `vxlan`, `tun`, `nftables`, `ipv6`.
+    /// A single word: `namespaces`, `bridge`, `port`, `veth`, `vxlan`, `tun`, `nftables`, `connlimit`, `ipv6`.
     pub what: &'static str,
     /// Whether plain overlays need it.
     pub plain: bool,
@@ -43,7 +44,7 @@ struct Trial {
     attempt: fn() -> io::Result<()>,
 }
 
-const TRIALS: [Trial; 7] = [
+const TRIALS: [Trial; 8] = [
     Trial { what: "bridge", plain: true, encrypted: true, remedy: "load it with `modprobe bridge`", attempt: try_bridge },
     Trial { what: "veth", plain: true, encrypted: true, remedy: "load it with `modprobe veth`", attempt: try_veth },
     Trial {
@@ -63,6 +64,13 @@ const TRIALS: [Trial; 7] = [
         attempt: try_nftables,
     },
     Trial {
+        what: "connlimit",
+        plain: false,
+        encrypted: false,
+        remedy: "one container can fill the conntrack table; load it with `modprobe nft_connlimit`, and restart rcond",
+        attempt: try_connection_limit,
+    },
+    Trial {
         what: "ipv6",
         plain: false,
         encrypted: false,
@@ -70,6 +78,9 @@ const TRIALS: [Trial; 7] = [
         attempt: try_ipv6,
     },
 ];
+
+/// The outcome of [`try_connection_limit`], once it is known.
+static CAN_LIMIT_CONNECTIONS: OnceLock<bool> = OnceLock::new();
 
 impl Capabilities {
     /// Why networks of this sort cannot work here; empty: they can.
@@ -93,9 +104,20 @@ pub fn probe() -> Capabilities {
             let (what, plain, encrypted) = (trial.what, trial.plain, trial.encrypted || (trial.what == "vxlan" && kernel_wireguard));
             Some(MissingCapability { what, plain, encrypted, failure: refused(what, &error).hint(trial.remedy) })
         }));
+        CAN_LIMIT_CONNECTIONS.get_or_init(|| missing.iter().all(|missing| missing.what != "connlimit"));
     }
     let backend = if kernel_wireguard { EncryptedBackend::Kernel } else { EncryptedBackend::Userspace };
     Capabilities { backend, missing }
+}
+
+/// The containers' shares of the conntrack table; `None` if the table has no limit, or the kernel cannot enforce them.
+pub(crate) fn connection_limit() -> Option<ConnectionLimit> {
+    // The trial also loads conntrack, without which the setting does not exist.
+    if !CAN_LIMIT_CONNECTIONS.get_or_init(|| in_new_namespace(try_connection_limit).is_ok()) {
+        return None;
+    }
+    let table_size = sysctl::read("net/netfilter/nf_conntrack_max")?.parse().ok().filter(|size| *size > 0)?;
+    Some(ConnectionLimit { table_size })
 }
 
 fn refused(what: &str, error: &io::Error) -> Failure {
@@ -162,7 +184,16 @@ fn try_tap() -> io::Result<()> {
 fn try_nftables() -> io::Result<()> {
     let rules = OverlayRules { link: Some(rcon_netplan::LinkAddresses::candidate(0)), ..OverlayRules::default() };
     let script: String = firewall::overlay_tables(&rules).iter().map(|(name, table)| firewall::load_script(name, table, None)).collect();
-    let output = nft::nft(&script)?;
+    load(&script)
+}
+
+fn try_connection_limit() -> io::Result<()> {
+    let rules = ConnectionLimit { table_size: 1 << 16 }.declarations("inner", Some("inner"));
+    load(&format!("table inet rcon {{\n\tset inner {{\n\t\ttype ifname;\n\t}}\n{rules}}}\n"))
+}
+
+fn load(script: &str) -> io::Result<()> {
+    let output = nft::nft(script)?;
     if output.status.success() { Ok(()) } else { Err(io::Error::other(nft::shortened(&output.stderr))) }
 }
 

@@ -49,6 +49,8 @@ pub(crate) struct Hands {
     pub(crate) balancers: HashMap<Namespace, Balancer>,
     /// Addresses whose connections are about to be forgotten.
     pub(crate) settling: Settling,
+    /// Indexes of the interfaces that containers have renamed, by the names that they were given.
+    pub(crate) renamed: HashMap<(Namespace, String), u32>,
     /// Indexes of interfaces, as far as this pass asked for them.
     indexes: HashMap<(Namespace, String), u32>,
 }
@@ -73,6 +75,7 @@ impl Hands {
             redirected: HashMap::new(),
             balancers: HashMap::new(),
             settling: Settling::default(),
+            renamed: HashMap::new(),
             indexes: HashMap::new(),
         })
     }
@@ -172,7 +175,7 @@ impl Hands {
 
     fn index(&mut self, namespace: Namespace, name: &str) -> io::Result<u32> {
         let key = (namespace, name.to_owned());
-        if let Some(index) = self.indexes.get(&key) {
+        if let Some(index) = self.indexes.get(&key).or_else(|| self.renamed.get(&key)) {
             return Ok(*index);
         }
         let index = reading::index_of(&mut self.open(namespace)?.route, name)?;
@@ -184,6 +187,9 @@ impl Hands {
     /// are born inside by the same message: nothing is ever left over in the host.
     fn create_link(&mut self, namespace: Namespace, name: &str, link: &Link, peer: Option<&Link>) -> io::Result<()> {
         self.indexes.retain(|(_, known), _| known != name && !matches!(&link.kind, LinkKind::Veth { peer, .. } if peer == known));
+        if let LinkKind::Veth { peer_namespace, peer } = &link.kind {
+            self.renamed.remove(&(*peer_namespace, peer.clone()));
+        }
         if link.kind == LinkKind::Tap {
             self.open(namespace)?.run(|| tap::create(name))?;
             let index = self.index(namespace, name)?;

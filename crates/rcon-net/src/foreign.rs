@@ -1,81 +1,78 @@
 //! Looking for somebody else's firewall that drops what our networks need, when the host's ruleset changed.
 
-use std::{
-    fs,
-    process::{Command, Stdio},
-};
-
 use rcon_netplan::{
     HostNetwork, MESH_NETWORK,
-    foreign::{Dropped, Obstacle, obstacles, older_obstacles},
+    foreign::{Assessment, Dropped, Flow, Obstacle, Ruleset, Site},
     names::HOST_LINK,
 };
 use rcon_types::{Failure, FailureKind, NetworkId};
 
-use crate::{Problem, firewall, handle::Handle};
+use crate::{Problem, firewall, handle::Handle, ruleset};
 
-/// Larger rulesets are not looked through.
-const MAX_RULESET_BYTES: usize = 16 << 20;
-
-/// What was found, and in which ruleset.
+/// The rules of other programs, and what they mean for the networks of this host.
 #[derive(Debug, Default)]
 pub(crate) struct ForeignFirewall {
-    looked_at: Option<Question>,
-    found: Vec<Obstacle>,
-    /// In tables that have no generation: looked for each time, where there are any.
-    older: Vec<Obstacle>,
-}
-
-/// What the answer depends on.
-#[derive(Debug, PartialEq, Eq)]
-struct Question {
-    generation: u32,
-    links: Vec<String>,
-    ports: Vec<u16>,
-}
-
-impl Question {
-    fn new(generation: u32, desired: &HostNetwork) -> Self {
-        let overlays = desired.needs_link().then(|| HOST_LINK.to_owned());
-        let bridges = desired.bridges.values().filter(|bridge| bridge.has_egress()).map(|bridge| bridge.device.clone());
-        let of = |encrypted: bool, port| desired.networks.values().any(|network| network.encrypted == encrypted).then_some(port);
-        let ports: Vec<u16> = of(false, desired.node.data_port).into_iter().chain(of(true, desired.node.encrypted_port)).collect();
-        Self { generation, links: overlays.into_iter().chain(bridges).collect(), ports }
-    }
+    /// The generation of the ruleset that `nftables` was read from.
+    generation: Option<u32>,
+    nftables: Ruleset,
+    /// These have no generation, and are read each time.
+    legacy: Vec<Ruleset>,
+    /// What the results below were computed for.
+    assessed: Option<(Vec<Flow>, Site)>,
+    obstacles: Vec<Obstacle>,
+    tracks_vxlan: bool,
 }
 
 impl ForeignFirewall {
-    /// Whether there are other networks than at the last look.
-    pub(crate) fn knows_nothing_of(&self, desired: &HostNetwork) -> bool {
-        self.looked_at.as_ref().is_some_and(|last| *last != Question::new(last.generation, desired))
+    /// Reads the rules again, unless they cannot have changed. What cannot be read stays as it was; `rconctl doctor` reports that.
+    pub(crate) fn read(&mut self, host: &mut Handle) {
+        self.read_nftables(host);
+        if let Ok(rulesets) = ruleset::legacy(host) {
+            self.legacy = rulesets;
+        }
+        self.assessed = None;
     }
 
-    /// Looks, unless nothing changed since the last time.
-    pub(crate) fn look(&mut self, host: &mut Handle, desired: &HostNetwork) {
-        let Ok(generation) = firewall::generation(&mut host.netfilter) else { return };
-        let question = Question::new(generation, desired);
-        let older = older(host, &question);
-        if self.looked_at.as_ref() == Some(&question) {
-            self.older = older;
+    /// The same for nftables alone, which costs next to nothing while its ruleset is unchanged.
+    pub(crate) fn read_nftables(&mut self, host: &mut Handle) {
+        let generation = firewall::generation(&mut host.netfilter).ok();
+        if generation != self.generation
+            && let Ok(ruleset) = ruleset::nftables(host)
+        {
+            (self.generation, self.nftables, self.assessed) = (generation, ruleset, None);
+        }
+    }
+
+    /// Evaluates the rules that were read for the networks of `desired`.
+    pub(crate) fn assess(&mut self, host: &mut Handle, desired: &HostNetwork) {
+        let rulesets: Vec<&Ruleset> = self.legacy.iter().chain([&self.nftables]).filter(|ruleset| !ruleset.is_empty()).collect();
+        if rulesets.is_empty() {
+            (self.obstacles, self.tracks_vxlan) = (Vec::new(), false);
             return;
         }
-        // Without the elements of sets: there may be thousands of them.
-        let listing = host.run(|| {
-            Command::new("nft").args(["--stateless", "--terse", "--numeric-protocol", "list", "ruleset"]).stdin(Stdio::null()).output()
-        });
-        if let Ok(output) = listing
-            && output.stdout.len() <= MAX_RULESET_BYTES
-        {
-            self.found = obstacles(&String::from_utf8_lossy(&output.stdout), &question.links, &question.ports);
-            self.looked_at = Some(question);
+        let peers = desired.hosts.values().filter_map(|host| host.data_address).collect();
+        let question = (flows(desired), Site { address: desired.node.data_address, peers, ..Site::default() });
+        if self.assessed.as_ref() == Some(&question) {
+            return;
         }
-        self.older = older;
+        let (flows, site) = &question;
+        let site = ruleset::locate(&mut host.route, site.clone()).unwrap_or_else(|_| site.clone());
+        let mut assessment = Assessment::default();
+        rulesets.iter().for_each(|ruleset| ruleset.assess(flows, &site, &mut assessment));
+        let vxlan = udp_flows(desired, desired.node.data_port);
+        self.tracks_vxlan = rulesets.iter().any(|ruleset| ruleset.needs_tracking(&vxlan, &site));
+        (self.obstacles, self.assessed) = (assessment.obstacles, Some(question));
+    }
+
+    /// Whether plain VXLAN must not be exempt from connection tracking.
+    pub(crate) const fn tracks_vxlan(&self) -> bool {
+        self.tracks_vxlan
     }
 
     /// The problems of the networks that suffer.
     pub(crate) fn problems(&self, desired: &HostNetwork) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for obstacle in self.found.iter().chain(&self.older) {
+        for obstacle in &self.obstacles {
             let failure = Failure::new(FailureKind::FailedPrecondition, obstacle.message()).hint(obstacle.hint.clone());
             problems.extend(suffering(desired, &obstacle.dropped).map(|id| Problem { network: Some(id), failure: failure.clone() }));
         }
@@ -83,32 +80,50 @@ impl ForeignFirewall {
     }
 }
 
-/// Obstacles in the kernel's older tables, which `nft` does not show. Nothing is run where nobody uses them, as asking would make them.
-fn older(host: &Handle, question: &Question) -> Vec<Obstacle> {
-    let families =
-        [("ip", "iptables", "/proc/thread-self/net/ip_tables_names"), ("ip6", "ip6tables", "/proc/thread-self/net/ip6_tables_names")];
-    let mut found = Vec::new();
-    for (family, program, tables) in families {
-        let save = |variant: &str| Command::new(format!("{program}{variant}-save")).args(["-t", "filter"]).stdin(Stdio::null()).output();
-        let saved = host.run(|| {
-            let in_use = fs::read_to_string(tables).is_ok_and(|names| names.lines().any(|name| name == "filter"));
-            // Where there is but one variant, it is the older one that has made these tables.
-            if in_use { save("-legacy").or_else(|_| save("")).map(Some) } else { Ok(None) }
-        });
-        if let Ok(Some(output)) = saved
-            && output.stdout.len() <= MAX_RULESET_BYTES
-        {
-            found.extend(older_obstacles(&String::from_utf8_lossy(&output.stdout), family, &question.links, &question.ports));
+/// The traffic of the networks in `desired` that passes the host's firewall.
+fn flows(desired: &HostNetwork) -> Vec<Flow> {
+    let overlay_ipv6 = desired.networks.values().any(|network| network.has_egress() && network.has_ipv6());
+    let overlays = desired.needs_link().then_some((HOST_LINK, overlay_ipv6));
+    let bridges = desired.bridges.values().filter(|bridge| bridge.has_egress()).map(|bridge| (bridge.device.as_str(), bridge.has_ipv6()));
+    let publishes = !desired.ports.is_empty() || desired.mesh.is_some();
+    let mut flows = Vec::new();
+    for (link, has_ipv6) in overlays.into_iter().chain(bridges) {
+        for ipv6 in [false].into_iter().chain(has_ipv6.then_some(true)) {
+            flows.push(Flow { traffic: Dropped::Forwarded { link: link.to_owned() }, ipv6 });
+            flows.extend(publishes.then(|| Flow { traffic: Dropped::Published { link: link.to_owned() }, ipv6 }));
         }
     }
-    found
+    for (encrypted, port) in [(false, desired.node.data_port), (true, desired.node.encrypted_port)] {
+        if desired.networks.values().any(|network| network.encrypted == encrypted) {
+            flows.extend(udp_flows(desired, port));
+        }
+    }
+    flows
+}
+
+fn udp_flows(desired: &HostNetwork, port: u16) -> [Flow; 2] {
+    let ipv6 = desired.node.data_address.is_some_and(|address| address.is_ipv6());
+    [Dropped::Incoming { port }, Dropped::Outgoing { port }].map(|traffic| Flow { traffic, ipv6 })
 }
 
 fn suffering<'a>(desired: &'a HostNetwork, dropped: &'a Dropped) -> impl Iterator<Item = NetworkId> + 'a {
     let overlays = desired.networks.iter().filter(|(id, network)| match dropped {
-        Dropped::Forwarded { link } => link == HOST_LINK && (network.has_egress() || **id == MESH_NETWORK),
-        Dropped::Incoming { port } => *port == if network.encrypted { desired.node.encrypted_port } else { desired.node.data_port },
+        Dropped::Forwarded { link } => link == HOST_LINK && network.has_egress(),
+        Dropped::Published { link } => {
+            let publishes = network.local.values().any(|endpoint| desired.ports.contains_key(&endpoint.container));
+            link == HOST_LINK && (**id == MESH_NETWORK || (network.has_egress() && publishes))
+        }
+        Dropped::Incoming { port } | Dropped::Outgoing { port } => {
+            *port == if network.encrypted { desired.node.encrypted_port } else { desired.node.data_port }
+        }
+        Dropped::Control { .. } => false,
     });
-    let bridges = desired.bridges.iter().filter(|(_, bridge)| matches!(dropped, Dropped::Forwarded { link } if *link == bridge.device));
+    let bridges = desired.bridges.iter().filter(|(_, bridge)| match dropped {
+        Dropped::Forwarded { link } => *link == bridge.device,
+        Dropped::Published { link } => {
+            *link == bridge.device && bridge.local.values().any(|endpoint| desired.ports.contains_key(&endpoint.container))
+        }
+        _ => false,
+    });
     overlays.map(|(id, _)| *id).chain(bridges.map(|(id, _)| *id))
 }

@@ -94,6 +94,22 @@ impl HostNet {
         self.ask(|reply| worker::Command::Differences { reply }).await
     }
 
+    /// What was last applied.
+    ///
+    /// # Errors
+    /// When the thread is gone.
+    pub async fn desired(&self) -> Result<HostNetwork, NetError> {
+        self.ask(|reply| worker::Command::Desired { reply }).await
+    }
+
+    /// What a container had changed about its interfaces when they were last observed, as by [`HostNet::differences`]. Such changes stay.
+    ///
+    /// # Errors
+    /// When the thread is gone.
+    pub async fn own_settings(&self, container: ContainerId) -> Result<Vec<String>, NetError> {
+        self.ask(|reply| worker::Command::OwnSettings { container, reply }).await
+    }
+
     /// What went through each network of this host since its interfaces were made.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 //! changes in the order they come, and notices damage by itself. Nothing here decides what the network should be.
 
 mod announce;
+mod applied;
 mod attribute;
 mod balancer;
 mod capability;
@@ -12,6 +13,7 @@ mod conntrack;
 mod dns_redirect;
 mod error;
 mod execute;
+mod expression;
 mod firewall;
 mod flows;
 mod foreign;
@@ -31,8 +33,10 @@ mod pass;
 mod path;
 mod probe;
 mod publish;
+mod reach;
 mod reading;
 mod report;
+mod ruleset;
 mod socket;
 mod sysctl;
 mod tap;
@@ -52,7 +56,9 @@ pub use rcon_packet::{
     lookup::Answer as NameAnswer,
     probe::{Heard, SECRET as PROBE_SECRET},
 };
+pub use reach::Origin;
 pub use report::{Problem, Report};
+pub use ruleset::assess_firewall;
 pub use traffic::{Counters, NetworkTraffic};
 pub use tunnel_tables::tunnel_tables;
 pub use user_namespace::user_namespace;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, iter};
 
-use rcon_netplan::{Member, kernel::Table};
+use rcon_netplan::{Member, connection_limit, kernel::Table};
 
 /// A listing of one table.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -18,15 +18,16 @@ impl Listing {
     pub(crate) fn read(text: &str) -> Self {
         let mut listing = Self::default();
         let mut lines = text.lines();
-        let mut in_map = false;
+        let (mut in_map, mut is_dynamic) = (false, false);
         while let Some(line) = lines.next() {
             let word = line.trim_start();
             if word.ends_with('{') || word == "}" {
                 let is_ours = |set: &str| Member::has_set(set.trim_end_matches(" {"));
                 let name = word.strip_prefix("set ").or_else(|| word.strip_prefix("map "));
                 in_map = word.starts_with("map published") || word.starts_with("set relayed") || name.is_some_and(is_ours);
+                is_dynamic = name.is_some_and(|name| name.starts_with(connection_limit::SET_PREFIX));
             }
-            let Some(first) = word.strip_prefix("elements = {").filter(|_| in_map) else {
+            let Some(first) = word.strip_prefix("elements = {").filter(|_| in_map || is_dynamic) else {
                 listing.rest.push_str(line);
                 listing.rest.push('\n');
                 continue;
@@ -39,7 +40,7 @@ impl Listing {
             });
             for part in iter::once(first).chain(more).flat_map(|line| line.split([',', '}'])) {
                 let element = part.trim();
-                if !element.is_empty() {
+                if !element.is_empty() && !is_dynamic {
                     listing.elements.insert(element.to_owned());
                 }
             }
@@ -103,6 +104,13 @@ mod tests {
         let (there, none) = (Listing::read(listed), Listing::read(&listed.replace("\t\telements = { tcp . 80 }\n", "")));
         let relayed = redirects(&[(Protocol::Tcp, "[::]:80", "127.114.99.110:0")]);
         assert!(there.is(&none, &relayed) && !none.is(&none, &relayed));
+    }
+
+    #[test]
+    fn elements_that_the_kernel_adds_are_no_damage() {
+        let empty = "table inet rcon {\n\tset connections_heavy_all {\n\t}\n}\n";
+        let used = empty.replace("\t}", "\t\telements = { \"rcon0\",\n\t\t\t     \"rcn1\" }\n\t}");
+        assert!(Listing::read(&used).is(&Listing::read(empty), &Table::default()));
     }
 
     #[test]

@@ -7,7 +7,9 @@ use std::{
 
 use ipnet::IpNet;
 use rcon_netplan::{
-    Forwarding, Forwards, GATEWAY_MAC, HostFacts, KernelState, LinkAddresses, Namespace, Wanted, forwarding,
+    Forwarding, Forwards, GATEWAY_MAC, HostFacts, KernelState, LinkAddresses, Namespace, Wanted,
+    firewall::Tracking,
+    forwarding,
     kernel::{Link, LinkKind, NamespaceState, Port, Route},
     link_address, names,
 };
@@ -15,6 +17,8 @@ use rtnetlink::packet_route::AddressFamily;
 
 use crate::{
     NetError,
+    applied::AppliedStore,
+    capability,
     handle::Handle,
     marked_routes,
     message::OUR_ALIAS,
@@ -48,7 +52,8 @@ pub(crate) fn facts(host: &mut Handle) -> Result<HostFacts, NetError> {
     let bridges = links.iter().filter(|link| link.kind == RawKind::Bridge && !is_our_bridge(link)).map(|link| link.name.clone());
     let (v4, v6) = host.run(|| Ok((forwards("ipv4"), forwards("ipv6")))).map_err(failed)?;
     let forwarding = Forwarding { v4, v6, bridges: bridges.collect() };
-    Ok(HostFacts { link, hears_routers: hears_routers(host).map_err(failed)?, forwarding })
+    let tracking = Tracking { vxlan: false, limit: capability::connection_limit() };
+    Ok(HostFacts { link, hears_routers: hears_routers(host).map_err(failed)?, forwarding, tracking })
 }
 
 /// For whom the host forwards packets of a family. Somebody may want it of single interfaces only.
@@ -85,6 +90,36 @@ impl Seen {
     pub(crate) fn has_pairs(&self) -> bool {
         self.links.iter().any(|link| matches!(link.kind, RawKind::Veth | RawKind::Macvlan(_)))
     }
+}
+
+/// Calls the veth interfaces that containers have renamed by their original names in `seen`, and returns their indexes.
+pub(crate) fn undo_renames(seen: &mut BTreeMap<Namespace, Seen>, applied: &AppliedStore) -> HashMap<(Namespace, String), u32> {
+    let hubs = [Namespace::Host, Namespace::Overlay].into_iter().filter_map(|hub| seen.get(&hub));
+    let ports: HashMap<String, (u32, Option<u32>)> =
+        hubs.flat_map(|hub| &hub.links).map(|port| (port.name.clone(), (port.index, port.peer))).collect();
+    let mut renamed = HashMap::new();
+    for (&namespace, found) in seen {
+        let Namespace::Container(container) = namespace else { continue };
+        for (name, port) in applied.get(container).into_iter().flat_map(|record| record.ports()) {
+            let is_peer = |link: &&RawLink| {
+                link.kind == RawKind::Veth
+                    && link.tied_elsewhere
+                    && link.peer.map(|peer| (peer, Some(link.index))).as_ref() == ports.get(port)
+            };
+            let Some(link) = found.links.iter().find(is_peer).filter(|link| link.name != name) else { continue };
+            let current = link.name.clone();
+            renamed.insert((namespace, name.to_owned()), link.index);
+            // Another interface may have taken the name.
+            for other in found.links.iter_mut().map(|link| &mut link.name).chain(found.routes.iter_mut().map(|route| &mut route.link)) {
+                if *other == current {
+                    name.clone_into(other);
+                } else if other == name {
+                    other.clone_from(&current);
+                }
+            }
+        }
+    }
+    renamed
 }
 
 /// Reads one namespace.

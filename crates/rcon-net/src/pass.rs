@@ -14,7 +14,7 @@ use rcon_netplan::{
     announcements,
     constants::MAX_ANNOUNCEMENTS,
     guard,
-    kernel::{Link, LinkKind, NamespaceState},
+    kernel::{Link, LinkKind, NamespaceState, Route},
     plan,
 };
 use rcon_packet::control::Tables;
@@ -22,6 +22,7 @@ use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId, Revis
 
 use crate::{
     NetError, Options, Problem, Report, WireguardPeer, announce,
+    applied::AppliedStore,
     execute::{Hands, Outcome},
     firewall,
     foreign::ForeignFirewall,
@@ -43,6 +44,7 @@ pub(crate) struct Network {
     /// What the kernel's WireGuard was told last.
     peers: Option<Tables>,
     foreign: ForeignFirewall,
+    pub(crate) applied: AppliedStore,
     /// Announcements of addresses that are reached through `rcond tunnel`, which is told of them after the pass.
     unannounced: Vec<Announcement>,
     /// Addresses of containers that have ended since the last pass.
@@ -85,6 +87,7 @@ impl Network {
         Ok(Self {
             hands: Hands::new()?,
             directory: directory.to_path_buf(),
+            applied: AppliedStore::new(options.run_dir.join("interfaces")),
             options,
             peers: None,
             foreign: ForeignFirewall::default(),
@@ -106,7 +109,8 @@ impl Network {
         }
         self.passes += 1;
         let (mut report, trusting) = self.attempt(desired)?;
-        if !report.applied && trusting && self.belief.is_none() {
+        let tracking_changed = self.belief.as_ref().is_some_and(|belief| belief.facts.tracking.vxlan != self.foreign.tracks_vxlan());
+        if tracking_changed || (!report.applied && trusting && self.belief.is_none()) {
             let steps = report.steps;
             report = self.attempt(desired)?.0;
             report.steps += steps;
@@ -144,8 +148,11 @@ impl Network {
         let desired = self.open_containers(desired, &mut Vec::new());
         let belief = self.belief.take();
         let compared = (|| {
-            let wanted = Wanted::of(&desired, &observe::facts(&mut self.hands.host)?);
+            let mut facts = observe::facts(&mut self.hands.host)?;
+            facts.tracking.vxlan = self.foreign.tracks_vxlan();
+            let mut wanted = Wanted::of(&desired, &facts);
             let observed = self.observe(&wanted)?;
+            self.applied.follow_macs(&mut wanted);
             Ok(plan(&wanted, &observed))
         })();
         self.belief = belief;
@@ -158,6 +165,7 @@ impl Network {
             tracing::warn!(container = %container.short(), %error, "could not take its interfaces from a container that has ended");
         }
         self.forget(container);
+        self.applied.delete(container);
         self.ended.insert(container);
         // Before the next pass, which would otherwise reopen the namespace and create its interfaces again.
         namespace::remove(&self.directory.join(container.to_string()))
@@ -187,6 +195,8 @@ impl Network {
     /// Drops what holds a container's namespace open.
     fn forget(&mut self, container: ContainerId) {
         self.hands.containers.remove(&container);
+        self.applied.close(container);
+        self.hands.renamed.retain(|(namespace, _), _| *namespace != Namespace::Container(container));
         self.hands.redirected.remove(&container);
         self.hands.balancers.remove(&Namespace::Container(container));
         if let Some(belief) = &mut self.belief {
@@ -214,14 +224,22 @@ impl Network {
         let desired = self.open_containers(desired, &mut problems);
         let known = self.belief.as_ref().filter(|belief| !belief.is_doubtful).map(|belief| belief.facts.clone());
         let trusting = known.is_some();
-        let facts = match known {
+        let mut facts = match known {
             Some(facts) => facts,
             None => observe::facts(&mut self.hands.host)?,
         };
-        let wanted = Wanted::of(&desired, &facts);
+        if !trusting {
+            self.foreign.read(&mut self.hands.host);
+        }
+        self.foreign.assess(&mut self.hands.host, &desired);
+        facts.tracking.vxlan = self.foreign.tracks_vxlan();
+        let mut wanted = Wanted::of(&desired, &facts);
         let observed = self.observe(&wanted)?;
+        self.applied.follow_macs(&mut wanted);
         let steps = plan(&wanted, &observed);
+        self.applied.before(&steps);
         let mut outcome = self.hands.execute(&steps, &wanted, &overlay_namespace(&self.directory));
+        self.applied.after(&steps, &wanted, &observed, &outcome.failed.iter().map(|(scope, _)| *scope).collect());
         self.forget_left(&steps);
         if let Err(error) = self.push_peers(&desired, trusting) {
             outcome.failed.push((Scope::Encrypted, error));
@@ -239,8 +257,10 @@ impl Network {
         let listens = self.peers.is_some() && self.hands.overlay.is_some();
         add_failures(outcome, &desired, &encrypted, &mut problems);
         add_gaps(&desired, &mut problems);
-        if !trusting || self.foreign.knows_nothing_of(&desired) {
-            self.foreign.look(&mut self.hands.host, &desired);
+        if !trusting {
+            // A change between the first read and the look at our own tables counts as seen, and causes no further pass.
+            self.foreign.read_nftables(&mut self.hands.host);
+            self.foreign.assess(&mut self.hands.host, &desired);
         }
         problems.extend(self.foreign.problems(&desired));
         Ok((Report { pass: self.passes, steps, mended: 0, applied, incomplete, endpoints, listens, problems }, trusting))
@@ -357,6 +377,7 @@ impl Network {
             match opened {
                 Ok(handle) => {
                     self.ended.remove(&id);
+                    self.applied.open(id);
                     self.hands.containers.insert(id, handle);
                 }
                 Err(failure) => {
@@ -387,6 +408,7 @@ impl Network {
             Some(Belief { state, .. }) => (state, KernelState::default()),
             None => Default::default(),
         };
+        believed.namespaces.retain(|namespace, state| !moves_default_route(*namespace, state, wanted));
         let ids: Vec<ContainerId> = self.hands.containers.keys().copied().collect();
         let mut unknown: HashSet<Namespace> = seen.keys().copied().collect();
         if believed.namespaces.is_empty() {
@@ -410,11 +432,16 @@ impl Network {
                 }
             }
         }
+        self.hands.renamed.retain(|(namespace, _), _| !seen.contains_key(namespace));
+        self.hands.renamed.extend(observe::undo_renames(&mut seen, &self.applied));
         let handles = self.handles();
         let mut looked = observe::state(&seen, wanted, &handles, &before)?;
         looked.namespaces.retain(|namespace, _| unknown.contains(namespace));
         for (namespace, state) in &mut looked.namespaces {
             self.observe_rules(*namespace, state, wanted)?;
+            if let Namespace::Container(container) = namespace {
+                self.applied.mask(*container, state);
+            }
         }
         believed.namespaces.extend(looked.namespaces);
         Ok(believed)
@@ -471,6 +498,13 @@ impl Network {
         }
         Ok(())
     }
+}
+
+/// Whether a container's default route is about to be replaced. It is observed first, as it may have its own by now, into a VPN for example.
+fn moves_default_route(namespace: Namespace, believed: &NamespaceState, wanted: &Wanted) -> bool {
+    let is_default = |route: &Route| route.destination.prefix_len() == 0;
+    let target = wanted.state.namespaces.get(&namespace).filter(|_| matches!(namespace, Namespace::Container(_)));
+    target.is_some_and(|target| believed.routes.iter().any(is_default) && target.routes.difference(&believed.routes).any(is_default))
 }
 
 fn no_namespace() -> Failure {

@@ -28,7 +28,7 @@ use rcon_types::ContainerId;
 use crate::{HostNet, NetError, host_net::blocking, namespace};
 
 /// Somebody outside, or a name server, may take this long.
-const ANSWER: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER: Duration = Duration::from_secs(2);
 /// Longer rulesets are not looked through.
 const MAX_RULESET_BYTES: usize = 16 << 20;
 /// What [`HostNet::dropped`] calls packets whose checksums are wrong.
@@ -202,7 +202,7 @@ fn wrong_checksums(ipv4: &str, ipv6: &str) -> u64 {
     [four, six].into_iter().flatten().filter_map(|number| number.trim().parse::<u64>().ok()).sum()
 }
 
-fn enter<T: Send>(path: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+pub(crate) fn enter<T: Send>(path: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     namespace::enter(&File::open(path)?, work)
 }
 

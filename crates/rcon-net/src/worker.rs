@@ -51,6 +51,10 @@ pub(crate) enum Command {
     Resync { reply: Answer<Report> },
     /// Compare everything, and mend it soon after.
     Differences { reply: Answer<Vec<Step>> },
+    /// What was last asked for.
+    Desired { reply: Answer<HostNetwork> },
+    /// What a container had changed about its interfaces at the last look.
+    OwnSettings { container: ContainerId, reply: Answer<Vec<String>> },
     /// What went through each network.
     Traffic { reply: Answer<BTreeMap<NetworkId, NetworkTraffic>> },
     /// The container's namespace is about to go; shared: stays, with other containers in it.
@@ -217,6 +221,12 @@ impl Worker {
                     self.due = self.due.min(Instant::now() + DAMAGE_DELAY);
                 }
                 let _ = reply.send(found);
+            }
+            Command::Desired { reply } => {
+                let _ = reply.send(Ok(self.desired.clone().unwrap_or_default()));
+            }
+            Command::OwnSettings { container, reply } => {
+                let _ = reply.send(Ok(self.network.applied.changes(container)));
             }
             Command::Traffic { reply } => {
                 let desired = self.desired.as_ref();

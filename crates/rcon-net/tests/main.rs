@@ -2,12 +2,14 @@
 
 mod announcing;
 mod bridges;
+mod connection_limit;
 mod guard;
 mod host;
 mod impostors;
 mod looking;
 mod macvlan;
 mod mesh;
+mod own_settings;
 mod plain_overlay;
 mod published;
 mod scale;

@@ -49,5 +49,9 @@ fn a_container_that_renames_its_interfaces_stops_nobody_else() {
     // By one process: between three there may be time to mend the first step.
     run(&lab.container(0, 11), r"printf 'link set eth0 down\nlink set eth0 name x\nlink add eth0 type bridge\n' | ip -batch -");
     let report = lab.wait(lab.net(0).resync()).unwrap();
-    others_come_and_go(&lab, &world, &report);
+    assert!(report.problems.is_empty() && report.steps == 0, "{report:?}");
+    assert!(run(&lab.container(0, 11), "ip -br link show type veth").starts_with("x@"), "the new name stays");
+    lab.container(0, 12);
+    assert!(lab.apply(0, &world.clone().place(0, 0, 12).seen_by(&lab, 0)).applied);
+    run(&lab.container(0, 13), &format!("busybox ping -c 1 -W 2 {}", addresses(&world.networks[0], 12).0[0]));
 }

@@ -23,7 +23,7 @@ add chain inet rcon-user forward { type filter hook forward priority -5; policy 
 ",
 };
 
-const BRIDGES: &str = "bridges";
+pub(crate) const BRIDGES: &str = "bridges";
 const TALKING: &str = "talking";
 const INTERNAL: &str = "internal";
 /// The sets of these rules.

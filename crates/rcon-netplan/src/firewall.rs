@@ -15,6 +15,7 @@ use ipnet::IpNet;
 use crate::{
     bridge::BridgeNetwork,
     bridge_rules,
+    connection_limit::ConnectionLimit,
     constants::{GATEWAY_MAC, INNER_VXLAN_PORT},
     guard,
     kernel::Table,
@@ -62,6 +63,17 @@ pub struct HostRules<'a> {
     pub closed_v6: bool,
     /// Bridges that are not ours.
     pub other_bridges: Option<&'a BTreeSet<String>>,
+    /// How connections are tracked.
+    pub tracking: Tracking,
+}
+
+/// How connections are tracked on a host.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Tracking {
+    /// Whether plain VXLAN is tracked, because another firewall might drop it otherwise.
+    pub vxlan: bool,
+    /// The containers' shares of the conntrack table; `None` if the kernel cannot enforce them.
+    pub limit: Option<ConnectionLimit>,
 }
 
 /// What the tables inside `rcon-overlay` depend on.
@@ -75,6 +87,8 @@ pub struct OverlayRules {
     pub wireguard: bool,
     /// Whether this node is in the routing mesh.
     pub mesh: bool,
+    /// The containers' shares of the conntrack table; `None` if the kernel cannot enforce them.
+    pub connection_limit: Option<ConnectionLimit>,
 }
 
 /// The host's table; `None` where no rule is needed.
@@ -91,7 +105,7 @@ pub fn host_table(rules: &HostRules<'_>) -> Option<Table> {
     if let Some(senders) = &rules.plain {
         table.members.extend(senders.iter().copied().map(members::Member::Sender));
         table.structure.push_str(members::RESIDENTS);
-        table.structure.push_str(&plain_rules(rules.data_port, has_containers));
+        table.structure.push_str(&plain_rules(rules.data_port, has_containers, rules.tracking.vxlan));
     }
     if let Some(link) = &rules.link {
         set_inside(&mut table, &rules.inside);
@@ -102,6 +116,8 @@ pub fn host_table(rules: &HostRules<'_>) -> Option<Table> {
         table.structure.push_str(MAPS);
         table.structure.push_str(&host_entrances(!rules.bridges.is_empty()));
         guard::add(&mut table, rules);
+        let bridges = (!rules.bridges.is_empty()).then_some(bridge_rules::BRIDGES);
+        table.structure.extend(rules.tracking.limit.map(|limit| limit.declarations(guard::INNER, bridges)));
     }
     Some(table)
 }
@@ -114,8 +130,9 @@ pub(crate) fn set_inside(table: &mut Table, prefixes: &BTreeSet<IpNet>) {
 }
 
 /// A VXLAN socket takes frames from anyone: only nodes that share a plain overlay may reach it, and no container that calls itself one.
-/// Tracking them has no use.
-fn plain_rules(port: u16, has_containers: bool) -> String {
+/// Tracking them has no use, unless another firewall filters by state.
+fn plain_rules(port: u16, has_containers: bool, tracked: bool) -> String {
+    let untracked = if tracked { String::new() } else { untracked(port) };
     let inner =
         if has_containers { format!("\t\tiifname @{} counter name {STRANGERS_COUNTER} drop\n", guard::INNER) } else { String::new() };
     format!(
@@ -127,15 +144,7 @@ fn plain_rules(port: u16, has_containers: bool) -> String {
 \t}}
 \tcounter {STRANGERS_COUNTER} {{
 \t}}
-\tchain untracked_in {{
-\t\ttype filter hook prerouting priority -300; policy accept;
-\t\tudp dport {port} fib daddr type local notrack
-\t}}
-\tchain untracked_out {{
-\t\ttype filter hook output priority -300; policy accept;
-\t\tudp dport {port} notrack
-\t}}
-\tchain vxlan_in {{
+{untracked}\tchain vxlan_in {{
 {inner}\t\tjump residents
 \t\tip saddr @{SENDERS_V4} counter name impostors drop
 \t\tip6 saddr @{SENDERS_V6} counter name impostors drop
@@ -144,6 +153,20 @@ fn plain_rules(port: u16, has_containers: bool) -> String {
 \tchain input {{
 \t\ttype filter hook input priority -10; policy accept;
 \t\tudp dport {port} goto vxlan_in
+\t}}
+"
+    )
+}
+
+fn untracked(port: u16) -> String {
+    format!(
+        "\tchain untracked_in {{
+\t\ttype filter hook prerouting priority -300; policy accept;
+\t\tudp dport {port} fib daddr type local notrack
+\t}}
+\tchain untracked_out {{
+\t\ttype filter hook output priority -300; policy accept;
+\t\tudp dport {port} notrack
 \t}}
 "
     )
@@ -263,6 +286,7 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
 {mesh_postrouting}\t}}
 "
         );
+        structure.extend(rules.connection_limit.map(|limit| limit.declarations(EGRESS, Some(EGRESS))));
     }
     let egress = rules.egress.iter().map(|bridge| format!("\"{bridge}\"")).collect();
     Table { structure, sets: [(EGRESS, egress)].into(), ..Table::default() }

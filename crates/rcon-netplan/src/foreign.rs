@@ -1,8 +1,21 @@
-//! Somebody else's firewall that drops what our networks need: found in the text of `nft list ruleset`, or in that of `iptables-save` where
-//! the kernel's older tables are in use, and named.
+//! Whether another firewall on the host drops what rcon's networks need.
 //!
-//! Rules are not evaluated. A chain counts as an obstacle when it drops what nothing in its table accepts by name: an interface of
-//! ours for forwarded packets, the port for incoming ones.
+//! In flows the output of `nft list ruleset` and `iptables-legacy-save`. Sample packets of each [`Flow`] are followed through the rules. A flow
+//! passes, meets an [`Obstacle`], or depends on a rule that cannot be decided, which is a [`Doubt`].
+
+mod evaluate;
+mod flow;
+mod legacy;
+mod packet;
+mod remedy;
+mod rule;
+#[cfg(test)]
+mod rules_tests;
+mod ruleset;
+
+pub use flow::{Flow, Site};
+
+use self::{evaluate::Fate, packet::Packet, ruleset::Table};
 
 /// What a chain drops.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,8 +25,23 @@ pub enum Dropped {
         /// By way of this interface of the host.
         link: String,
     },
+    /// Connections to published ports.
+    Published {
+        /// By way of this interface of the host.
+        link: String,
+    },
     /// What other nodes send to a UDP port.
     Incoming {
+        /// The port.
+        port: u16,
+    },
+    /// What this node sends to a UDP port of other nodes.
+    Outgoing {
+        /// The port.
+        port: u16,
+    },
+    /// Connections of other nodes to the cluster's TCP port.
+    Control {
         /// The port.
         port: u16,
     },
@@ -32,20 +60,136 @@ pub struct Obstacle {
     pub hint: String,
 }
 
+/// A chain that may drop what we need.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Doubt {
+    /// The chain, and the remedy if it does.
+    pub obstacle: Obstacle,
+    /// A rule that could not be decided.
+    pub rule: String,
+}
+
+/// What a ruleset does with some flows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Assessment {
+    /// The chains that drop one of them.
+    pub obstacles: Vec<Obstacle>,
+    /// The chains that may.
+    pub doubts: Vec<Doubt>,
+}
+
+/// The tables of other programs that can drop packets.
+#[derive(Debug, Default)]
+pub struct Ruleset {
+    tables: Vec<Table>,
+}
+
+impl Dropped {
+    /// The packets in words, and what follows from their loss.
+    fn describe(&self) -> (String, &'static str) {
+        match self {
+            Self::Forwarded { .. } => ("forwarded packets".to_owned(), "containers cannot reach the outside"),
+            Self::Published { .. } => ("packets for published ports".to_owned(), "other hosts cannot reach them"),
+            Self::Incoming { port } => (format!("incoming packets for port {port}/udp"), "other nodes cannot reach this one"),
+            Self::Outgoing { port } => (format!("outgoing packets for port {port}/udp"), "this node cannot reach others"),
+            Self::Control { port } => (format!("connections to port {port}/tcp"), "other nodes cannot reach this one"),
+        }
+    }
+}
+
 impl Obstacle {
     /// In words.
     #[must_use]
     pub fn message(&self) -> String {
-        let (table, chain) = (&self.table, &self.chain);
-        match &self.dropped {
-            Dropped::Forwarded { .. } => format!(
-                "another firewall drops forwarded packets (chain `{chain}` of table `{table}`): containers cannot reach the outside, nor are their published ports reached"
-            ),
-            Dropped::Incoming { port } => {
-                format!(
-                    "another firewall drops incoming packets (chain `{chain}` of table `{table}`) and names no port {port}/udp: other nodes may not reach this one"
-                )
+        let (packets, effect) = self.dropped.describe();
+        format!("another firewall drops {packets} (chain `{}` of table `{}`): {effect}", self.chain, self.table)
+    }
+}
+
+impl Doubt {
+    /// In words.
+    #[must_use]
+    pub fn message(&self) -> String {
+        let Obstacle { table, chain, dropped, .. } = &self.obstacle;
+        format!("chain `{chain}` of table `{table}` may drop {}, depending on the rule `{}`", dropped.describe().0, self.rule)
+    }
+}
+
+impl Ruleset {
+    /// Parses the output of `nft list ruleset`.
+    #[must_use]
+    pub fn from_nft(listing: &str) -> Self {
+        Self::foreign(ruleset::parse(listing))
+    }
+
+    /// Parses the output of `iptables-save` or `ip6tables-save`; `family` is `ip` or `ip6`.
+    #[must_use]
+    pub fn from_iptables(saved: &str, family: &str) -> Self {
+        Self::foreign(legacy::parse(saved, family))
+    }
+
+    /// What the operator drops in `inet rcon-user` is meant to be dropped.
+    fn foreign(mut tables: Vec<Table>) -> Self {
+        tables.retain(|table| table.can_drop() && !matches!(table.name.as_str(), "inet rcon" | "inet rcon-user" | "bridge rcon"));
+        Self { tables }
+    }
+
+    /// Whether nothing in it can drop a packet.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
+    /// Adds what the rules do with `flows` to `assessment`.
+    pub fn assess(&self, flows: &[Flow], site: &Site, assessment: &mut Assessment) {
+        for flow in flows {
+            for packet in flow.packets(site) {
+                for (table, chain, fate) in self.fates(&packet).into_iter().filter(|(.., fate)| *fate != Fate::Accepted) {
+                    let hint = remedy::remedy(table, &flow.traffic);
+                    let obstacle = Obstacle { table: table.name.clone(), chain: chain.to_owned(), dropped: flow.traffic.clone(), hint };
+                    assessment.add(obstacle, fate);
+                }
             }
+        }
+    }
+
+    /// Whether a packet of `flows` might be treated differently if it were exempt from connection tracking. An untracked packet does not
+    /// match `ct state new`, with which ports are commonly opened.
+    #[must_use]
+    pub fn needs_tracking(&self, flows: &[Flow], site: &Site) -> bool {
+        flows.iter().flat_map(|flow| flow.packets(site)).any(|new| {
+            let untracked = self.fates(&Packet { states: &["untracked"], ..new });
+            self.fates(&new).iter().zip(untracked).any(|(new, untracked)| new.2 != Fate::Dropped && untracked.2 != Fate::Accepted)
+        })
+    }
+
+    /// What each base chain on the packet's path does with it.
+    fn fates(&self, packet: &Packet<'_>) -> Vec<(&Table, &str, Fate<'_>)> {
+        let family = if packet.ipv6 { "ip6" } else { "ip" };
+        let mut fates = Vec::new();
+        for table in self.tables.iter().filter(|table| [family, "inet", "netdev"].contains(&table.family())) {
+            for (name, chain) in &table.chains {
+                let Some(hook) = chain.hook.as_deref().filter(|hook| packet.hooks.contains(hook)) else { continue };
+                if hook != "ingress" || chain.devices.iter().any(|device| packet.input == Some(device.as_str())) {
+                    fates.push((table, name.as_str(), evaluate::fate(table, chain, packet)));
+                }
+            }
+        }
+        fates
+    }
+}
+
+impl Assessment {
+    /// Keeps one entry for each chain and flow, and an obstacle rather than a doubt.
+    fn add(&mut self, obstacle: Obstacle, fate: Fate<'_>) {
+        if self.obstacles.contains(&obstacle) {
+            return;
+        }
+        self.doubts.retain(|doubt| doubt.obstacle != obstacle);
+        match fate {
+            Fate::Uncertain(rule) => self.doubts.push(Doubt { obstacle, rule: rule.to_owned() }),
+            Fate::Dropped => self.obstacles.push(obstacle),
+            Fate::Accepted => {}
         }
     }
 }
@@ -53,165 +197,22 @@ impl Obstacle {
 /// The obstacles in `ruleset`, where the UDP ports in `ports` must be reachable and packets of `links` be forwarded.
 #[must_use]
 pub fn obstacles(ruleset: &str, links: &[String], ports: &[u16]) -> Vec<Obstacle> {
-    search(parse(ruleset), links, ports)
+    search(&Ruleset::from_nft(ruleset), false, links, ports)
 }
 
 /// The same in what `iptables-save` or `ip6tables-save` (`family` is `ip` or `ip6`) says of the tables that `nft` does not know.
 #[must_use]
 pub fn older_obstacles(saved: &str, family: &str, links: &[String], ports: &[u16]) -> Vec<Obstacle> {
-    search(parse_saved(saved, family), links, ports)
+    search(&Ruleset::from_iptables(saved, family), family == "ip6", links, ports)
 }
 
-fn search(tables: Vec<Table>, links: &[String], ports: &[u16]) -> Vec<Obstacle> {
-    let mut found = Vec::new();
-    for table in tables.into_iter().filter(|table| !table.is_ours()) {
-        for chain in table.chains.iter().filter(|chain| chain.drops()) {
-            let obstacle = |dropped, hint| Obstacle { table: table.name.clone(), chain: chain.name.clone(), dropped, hint };
-            match chain.hook.as_deref() {
-                Some("forward") => {
-                    let closed = links.iter().filter(|link| !table.accepts(|word| word.trim_matches('"') == *link));
-                    found.extend(closed.map(|link| obstacle(Dropped::Forwarded { link: link.clone() }, table.forward_hint(link))));
-                }
-                Some("input") => {
-                    let closed =
-                        ports.iter().filter(|port| !table.accepts(|word| word.trim_matches(|c| "{},".contains(c)) == port.to_string()));
-                    found.extend(closed.map(|port| obstacle(Dropped::Incoming { port: *port }, table.input_hint(*port))));
-                }
-                _ => {}
-            }
-        }
-    }
-    found
-}
-
-#[derive(Debug, Default)]
-struct Table {
-    name: String,
-    chains: Vec<Chain>,
-}
-
-#[derive(Debug, Default)]
-struct Chain {
-    name: String,
-    hook: Option<String>,
-    policy_drop: bool,
-    rules: Vec<String>,
-}
-
-impl Chain {
-    /// Whether what no rule decided is dropped.
-    fn drops(&self) -> bool {
-        let last = self.rules.last().map(|rule| rule.split(" packets ").next().unwrap_or(rule));
-        let refuses = |rule: &str| rule == "drop" || rule == "reject" || rule.starts_with("reject with") || rule == "counter drop";
-        self.policy_drop || last.is_some_and(refuses)
-    }
-}
-
-impl Table {
-    fn is_ours(&self) -> bool {
-        matches!(self.name.as_str(), "inet rcon" | "inet rcon-user" | "bridge rcon")
-    }
-
-    fn accepts(&self, names: impl Fn(&str) -> bool) -> bool {
-        let rules = self.chains.iter().flat_map(|chain| &chain.rules);
-        rules.into_iter().any(|rule| rule.split_whitespace().any(|word| word == "accept") && rule.split_whitespace().any(&names))
-    }
-
-    fn has_chain(&self, start: &str) -> bool {
-        self.chains.iter().any(|chain| chain.name.starts_with(start))
-    }
-
-    fn iptables(&self) -> &'static str {
-        match (self.name.starts_with("ip6 "), self.name.ends_with(OLDER)) {
-            (true, true) => "ip6tables-legacy",
-            (true, false) => "ip6tables",
-            (false, true) => "iptables-legacy",
-            (false, false) => "iptables",
-        }
-    }
-
-    fn forward_hint(&self, link: &str) -> String {
-        let iptables = self.iptables();
-        if self.has_chain("DOCKER-USER") {
-            return format!("Docker's: `{iptables} -I DOCKER-USER -i {link} -j ACCEPT; {iptables} -I DOCKER-USER -o {link} -j ACCEPT`");
-        }
-        if self.has_chain("ufw") {
-            return format!("ufw's: `ufw route allow in on {link}; ufw route allow out on {link}`");
-        }
-        if self.name.ends_with(" firewalld") {
-            return format!("firewalld's: `firewall-cmd --permanent --zone=trusted --add-interface={link} && firewall-cmd --reload`");
-        }
-        format!("accept in that chain what comes from and goes to the interface {link}")
-    }
-
-    fn input_hint(&self, port: u16) -> String {
-        if self.has_chain("ufw") {
-            return format!("ufw's: `ufw allow {port}/udp`");
-        }
-        if self.name.ends_with(" firewalld") {
-            return format!("firewalld's: `firewall-cmd --permanent --add-port={port}/udp && firewall-cmd --reload`");
-        }
-        format!("accept UDP port {port} of the other nodes in that chain")
-    }
-}
-
-/// How the names of tables end that `nft` does not know.
-const OLDER: &str = " (iptables-legacy)";
-
-/// Lines as `*filter`, `:FORWARD DROP [0:0]` and `-A FORWARD -i docker0 -j ACCEPT`, said as `nft` does.
-fn parse_saved(saved: &str, family: &str) -> Vec<Table> {
-    let mut tables: Vec<Table> = Vec::new();
-    for line in saved.lines() {
-        if let Some(name) = line.strip_prefix('*') {
-            tables.push(Table { name: format!("{family} {name}{OLDER}"), ..Table::default() });
-        }
-        let Some(table) = tables.last_mut() else { continue };
-        if let Some((name, policy)) = line.strip_prefix(':').and_then(|line| line.split_once(' ')) {
-            let hook = matches!(name, "FORWARD" | "INPUT").then(|| name.to_lowercase());
-            table.chains.push(Chain { name: name.to_owned(), hook, policy_drop: policy.starts_with("DROP"), rules: Vec::new() });
-        } else if let Some((name, rule)) = line.strip_prefix("-A ").and_then(|line| line.split_once(' ')) {
-            let rule = rule.replace("-j ACCEPT", "accept").replace("-j DROP", "drop").replace("-j REJECT --reject-with", "reject with");
-            table.chains.iter_mut().filter(|chain| chain.name == name).for_each(|chain| chain.rules.push(rule.clone()));
-        }
-    }
-    tables
-}
-
-fn parse(ruleset: &str) -> Vec<Table> {
-    let mut tables: Vec<Table> = Vec::new();
-    let mut open: Vec<&str> = Vec::new();
-    for line in ruleset.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
-        if let Some(head) = line.strip_suffix('{').map(str::trim) {
-            match head.split_once(' ') {
-                Some(("table", name)) => tables.push(Table { name: name.to_owned(), ..Table::default() }),
-                Some(("chain", name)) if open.len() == 1 => {
-                    if let Some(table) = tables.last_mut() {
-                        table.chains.push(Chain { name: name.to_owned(), ..Chain::default() });
-                    }
-                }
-                _ => {}
-            }
-            open.push(head);
-        } else if line == "}" {
-            open.pop();
-        } else if open.last().is_some_and(|head| head.starts_with("chain "))
-            && let Some(chain) = tables.last_mut().and_then(|table| table.chains.last_mut())
-        {
-            read_line(chain, line);
-        }
-    }
-    tables
-}
-
-fn read_line(chain: &mut Chain, line: &str) {
-    if let Some(kind) = line.strip_prefix("type ") {
-        let words: Vec<&str> = kind.split([' ', ';']).filter(|word| !word.is_empty()).collect();
-        let after = |word: &str| words.iter().position(|found| *found == word).and_then(|at| words.get(at + 1)).copied();
-        chain.hook = after("hook").filter(|_| words.first() == Some(&"filter")).map(str::to_owned);
-        chain.policy_drop = after("policy") == Some("drop");
-    } else if !line.is_empty() {
-        chain.rules.push(line.to_owned());
-    }
+fn search(ruleset: &Ruleset, ipv6: bool, links: &[String], ports: &[u16]) -> Vec<Obstacle> {
+    let incoming = ports.iter().map(|port| Dropped::Incoming { port: *port });
+    let forwarded = links.iter().map(|link| Dropped::Forwarded { link: link.clone() });
+    let flows: Vec<Flow> = incoming.chain(forwarded).map(|traffic| Flow { traffic, ipv6 }).collect();
+    let mut assessment = Assessment::default();
+    ruleset.assess(&flows, &Site::default(), &mut assessment);
+    assessment.obstacles
 }
 
 #[cfg(test)]
@@ -249,7 +250,10 @@ table ip filter {
 
     #[test]
     fn what_is_accepted_by_name_is_no_obstacle() {
-        let mended = DOCKER.replace("\t\tcounter packets 0 bytes 0 return", "\t\tiifname \"rcon-link\" counter packets 1 bytes 84 accept");
+        let mended = DOCKER.replace(
+            "\t\tcounter packets 0 bytes 0 return",
+            "\t\tiifname \"rcon-link\" counter packets 1 bytes 84 accept\n\t\toifname \"rcon-link\" accept",
+        );
         assert!(obstacles(&mended, &links(), &[]).is_empty());
     }
 
@@ -293,7 +297,8 @@ COMMIT
         ];
         assert_eq!(table(&found), named);
         assert!(found[1].hint.contains("iptables-legacy -I DOCKER-USER -i rcon-link -j ACCEPT"), "{}", found[1].hint);
-        let mended = saved.replace("-A DOCKER-USER -j RETURN", "-A DOCKER-USER -i rcon-link -j ACCEPT");
+        let mended =
+            saved.replace("-A DOCKER-USER -j RETURN", "-A DOCKER-USER -i rcon-link -j ACCEPT\n-A DOCKER-USER -o rcon-link -j ACCEPT");
         assert_eq!(older_obstacles(&mended, "ip", &links(), &[4789]), []);
     }
 

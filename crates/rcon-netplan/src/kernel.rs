@@ -18,7 +18,7 @@ pub enum Namespace {
     Host,
     /// `rcon-overlay`. Everything in it is ours.
     Overlay,
-    /// A container's. What its processes add to it is theirs.
+    /// A container's. What its processes add or change is theirs ([`crate::applied`]).
     Container(ContainerId),
 }
 

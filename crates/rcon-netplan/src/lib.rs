@@ -8,9 +8,11 @@
 //! steps, removals first. The same pass mends a host after a crash, after damage by hand, and after a change of the cluster.
 
 pub mod announce;
+pub mod applied;
 pub mod balancer;
 pub mod bridge;
 pub mod bridge_rules;
+pub mod connection_limit;
 pub mod constants;
 pub mod desired;
 pub mod dns;

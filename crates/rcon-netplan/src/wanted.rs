@@ -15,7 +15,7 @@ use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId};
 use crate::{
     constants::{GATEWAY_MAC, INNER_VXLAN_PORT, REPLICATION_MAC},
     desired::{EncryptedBackend, HostNetwork, LocalEndpoint, OverlayNetwork},
-    firewall::{self, HostRules, OverlayRules},
+    firewall::{self, HostRules, OverlayRules, Tracking},
     forwarding::{FOR_CONTAINERS, Forwarding, SWITCH_V4, SWITCH_V6},
     kernel::{KernelState, Link, LinkKind, Namespace, Port, Route},
     link_address::LinkAddresses,
@@ -61,6 +61,8 @@ pub struct HostFacts {
     pub hears_routers: BTreeSet<String>,
     /// For whom it forwards.
     pub forwarding: Forwarding,
+    /// How it tracks connections.
+    pub tracking: Tracking,
 }
 
 /// What the kernel should look like, and whose each interface is.
@@ -119,7 +121,13 @@ impl Wanted {
         }
         let link = egress.then_some(facts.link);
         let bridges = desired.networks.values().filter(|network| network.has_egress()).map(|network| names::bridge(network.vni));
-        let rules = OverlayRules { egress: bridges.collect(), link, wireguard: wireguard_needed(desired), mesh: desired.mesh.is_some() };
+        let rules = OverlayRules {
+            egress: bridges.collect(),
+            link,
+            wireguard: wireguard_needed(desired),
+            mesh: desired.mesh.is_some(),
+            connection_limit: facts.tracking.limit,
+        };
         let overlay = self.state.namespace_mut(Namespace::Overlay);
         overlay.tables.extend(firewall::overlay_tables(&rules));
         let members = [(firewall::BRIDGE, members::speakers(overlay)), (firewall::INET, members::residents(overlay, false))];
@@ -251,6 +259,7 @@ impl Wanted {
             closed_v4: closed(SWITCH_V4),
             closed_v6: closed(SWITCH_V6),
             other_bridges: Some(&facts.forwarding.bridges),
+            tracking: facts.tracking,
         };
         if let Some(mut table) = firewall::host_table(&rules) {
             table.members.extend(members);

@@ -26,9 +26,9 @@ use std::{collections::BTreeSet, io, net::IpAddr};
 use rcon_netplan::{Backend, Balancer, Frontend, balancer::Change};
 use rcon_types::Protocol;
 
-use super::expression::{Family, Rule, goto};
 use crate::{
     attribute::Attributes,
+    expression::{Family, Rule, goto},
     nf_tables::{
         self, DELETE_ELEMENTS, DELETE_TABLE, FAMILY_INET, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE, NEW_TABLE, SUBSYSTEM, header, request, value,
     },

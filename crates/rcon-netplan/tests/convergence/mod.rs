@@ -17,8 +17,12 @@ type Round = (World, Vec<Damage>);
 
 fn converge(kernel: &mut Model, world: &World) -> Result<(), TestCaseError> {
     let desired = world.desired();
-    let facts =
-        HostFacts { link: LinkAddresses::candidate(0), hears_routers: ["ens3".to_owned()].into(), forwarding: Forwarding::default() };
+    let facts = HostFacts {
+        link: LinkAddresses::candidate(0),
+        hears_routers: ["ens3".to_owned()].into(),
+        forwarding: Forwarding::default(),
+        tracking: Default::default(),
+    };
     let wanted = Wanted::of(&desired, &facts);
     kernel.start_containers(&desired.containers());
     let steps = plan(&wanted, &kernel.state);

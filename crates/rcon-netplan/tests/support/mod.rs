@@ -7,7 +7,12 @@ use rcon_types::ContainerId;
 pub const CONTAINER: ContainerId = ContainerId::from_bytes([0xab; 32]);
 
 pub fn facts() -> HostFacts {
-    HostFacts { link: LinkAddresses::candidate(0), hears_routers: ["ens3".to_owned()].into(), forwarding: Forwarding::default() }
+    HostFacts {
+        link: LinkAddresses::candidate(0),
+        hears_routers: ["ens3".to_owned()].into(),
+        forwarding: Forwarding::default(),
+        tracking: Default::default(),
+    }
 }
 
 pub fn wanted(desired: &HostNetwork) -> Wanted {
