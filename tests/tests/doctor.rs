@@ -79,12 +79,16 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
         expect(&cluster, words, "ok", "reach each other");
     }
     expect(&cluster, &["web", "alone"], "no-common-network", "network connect");
+    expect(&cluster, &["h1", "alone"], "unprobed", "h1 has no other container on a network of it");
+    expect(&cluster, &["alone", "h1"], "ok", "`alone` reaches h1");
 
     eventually("what was changed by hand is told", || {
-        inside(&cluster, "h2", "db", "ip -4 addr flush dev eth0");
+        // The kernel announces no change of a setting like this, so rcond does not repair it before the doctor looks.
+        let overlay = ["nsenter", "--net=/run/rcond/netns/rcon-overlay", "sysctl", "-w", "net.ipv4.conf.all.arp_ignore=0"];
+        cluster.lab.run("h2", &overlay)?.success()?;
         let pair = examine(&cluster, &["web", "db"])?;
         let verdict = pair["Verdict"].as_str().unwrap_or_default();
-        ensure!(pair["Code"] == "kernel" && verdict.contains("the kernel of node h2") && verdict.contains("to eth0"), "{pair:#}");
+        ensure!(pair["Code"] == "kernel" && verdict.contains("the kernel of node h2") && verdict.contains("arp_ignore"), "{pair:#}");
         Ok(())
     });
     expect(&cluster, &["web", "db"], "ok", "");
@@ -142,6 +146,7 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     mend(&cluster);
     cluster.lab.freeze("h2").unwrap();
     expect(&cluster, &["web", "db"], "node-silent", "node h2 does not answer");
+    expect(&cluster, &["sealed"], "node-silent", "node h2 does not answer");
     cluster.lab.thaw("h2").unwrap();
     expect(&cluster, &["web", "db"], "ok", "");
 }
@@ -166,6 +171,15 @@ fn the_doctor_examines_networks_of_one_host_and_the_way_out() {
     expect(&cluster, &["a-open", "198.51.100.1"], "ok", "reaches 198.51.100.1");
     expect(&cluster, &["a-inner", "198.51.100.1"], "no-way-out", "network connect");
     expect(&cluster, &["a-open", "198.51.100.1:9"], "unreachable", "refused");
+    start(&cluster, "h1", "single", "bridge");
+    expect(&cluster, &["h1", "single"], "ok", "node h1 reaches `single`");
+    expect(&cluster, &["single", "h1"], "ok", "`single` reaches h1");
+    inside(&cluster, "h1", "single", "ip route del default");
+    expect(&cluster, &["single", "198.51.100.1"], "own-settings", "the route 0.0.0.0/0");
+    inside(&cluster, "h1", "b-open", "ip -4 addr flush dev eth0");
+    expect(&cluster, &["a-open", "b-open"], "own-settings", "was removed from eth0");
+    inside(&cluster, "h1", "single", "ip link set eth0 down");
+    expect(&cluster, &["h1", "single"], "unreachable", "node h1 does not reach `single`");
     h1.run(&["stop", "--time", "0", "b-open"]).unwrap();
     let stopped = h1.fail(&["network", "doctor", "a-open", "b-open"]).unwrap();
     assert!(stopped.contains("container `b-open` does not run") && stopped.contains("rconctl start b-open"), "{stopped}");

@@ -261,3 +261,27 @@ fn the_doctor_follows_a_vip_to_the_tasks_and_says_when_none_is_serving() {
         Ok(())
     });
 }
+
+#[test]
+fn the_doctor_follows_a_published_port_through_the_mesh_and_names_the_broken_part() {
+    let Some(cluster) = cluster(2) else { return };
+    let expect = |node: &str, code: &str, words: &str| {
+        eventually(&format!("the verdict from {node} is `{code}`"), || {
+            let report = cluster.rconctl("h1").finish(&["network", "doctor", "--format", "json", node, "web"])?;
+            let paths: Vec<serde_json::Value> = serde_json::from_str(&report.stdout)?;
+            let fits = |path: &serde_json::Value| path["Code"] == code && path["Verdict"].as_str().is_some_and(|text| text.contains(words));
+            ensure!(paths.iter().any(fits), "{}", report.stdout);
+            Ok(())
+        });
+    };
+    let nft = |host: &str, script: &str| cluster.lab.run(host, &["nft", script]).unwrap().success().unwrap();
+    create_web(&cluster, "-p 8080:80 -p 8081:81");
+    expect("h1", "ok", "port 8080/tcp of node h1 leads to the tasks of service `web`");
+    expect("h2", "ok", "port 8080/tcp of node h2 leads");
+    expect("h1", "not-listening", "port 8081/tcp of node h1 does not lead to all tasks of service `web`: a task on node h2");
+
+    nft("fabric", "table bridge cut { chain c { type filter hook forward priority 0; tcp dport 8080 drop; }; }");
+    expect("h1", "unreachable", "node h2 cannot connect to the published port");
+    nft("fabric", "add rule bridge cut c udp dport 51820 drop");
+    expect("h1", "path", "node h2 does not answer through the mesh");
+}

@@ -1,6 +1,11 @@
 //! The nodes that the doctor asks: this one over its own socket, the others over the cluster's port, all by the same service.
 
-use std::{net::IpAddr, path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use rcon_proto::v1::{FindRequest, FindResponse, FoundContainer};
 use rcon_rpc::{Channel, tonic::Status, v1::diagnosis_client::DiagnosisClient};
@@ -28,6 +33,8 @@ pub struct Found {
     pub answers: Vec<FindResponse>,
     /// In the same order.
     pub nodes: Vec<Result<Client, String>>,
+    /// The members of the cluster; none outside of a cluster, and while no manager answers.
+    pub members: Arc<Vec<Member>>,
 }
 
 impl Colleagues {
@@ -42,7 +49,7 @@ impl Colleagues {
         let (here, mut elsewhere) =
             tokio::join!(timeout(FIND, find(rcon_rpc::connect_unix(&self.socket))), self.peers.call_all(others, FIND, find));
         elsewhere.sort_by_key(|(member, _)| member.id);
-        let mut found = Found { answers: Vec::new(), nodes: Vec::new() };
+        let mut found = Found { answers: Vec::new(), nodes: Vec::new(), members: Arc::clone(&all) };
         if let Ok(Ok((answer, client))) = here {
             found.answers.push(answer);
             found.nodes.push(Ok(client));
@@ -65,6 +72,21 @@ impl Colleagues {
 }
 
 impl Found {
+    /// The position of the node with this hostname.
+    pub fn node_named(&self, name: &str) -> Option<usize> {
+        self.answers.iter().position(|answer| answer.hostname == name)
+    }
+
+    /// The address that a node advertises.
+    pub fn address_of(&self, node: usize) -> Option<IpAddr> {
+        self.members.iter().find(|member| member.id.to_bytes()[..] == self.answers[node].node_id[..]).and_then(ip_of)
+    }
+
+    /// Whether this host is in a cluster whose other nodes could not be listed, and so were not asked.
+    pub fn is_partial(&self) -> bool {
+        self.members.is_empty() && self.answers.iter().any(|answer| !answer.node_id.is_empty())
+    }
+
     fn fill_gaps(&mut self) {
         let known: Vec<FoundContainer> = self.answers.iter_mut().flat_map(|answer| std::mem::take(&mut answer.elsewhere)).collect();
         for (answer, _) in self.answers.iter_mut().zip(&self.nodes).filter(|(_, node)| node.is_err()) {
@@ -75,6 +97,11 @@ impl Found {
             }
         }
     }
+}
+
+/// The address that a member advertises, unless that is a name.
+pub fn ip_of(member: &Member) -> Option<IpAddr> {
+    member.address.parse::<SocketAddr>().ok().map(|address| address.ip())
 }
 
 /// Why a node does not answer, where its address tells more than its silence. `own` and `other`: what routers make of the two addresses.

@@ -16,7 +16,9 @@ use rcon_types::{Failure, FailureKind};
 
 use super::{
     colleagues::{Client, Colleagues, Found},
-    judge::{Case, Common, Side, Way, judge},
+    from_node,
+    host_check::check_host,
+    judge::{Case, Common, OWN_SETTINGS_HINT, Side, Way, judge},
     party::{self, Pair, Party, Seat},
     service::since,
     tasks::{self, Lookup},
@@ -45,9 +47,7 @@ impl DoctorService {
         let names: Vec<String> = [&from, &to].into_iter().filter(|name| !name.is_empty()).cloned().collect();
         let found = self.colleagues.find(names).await;
         if to.is_empty() {
-            let pairs = party::whole_network(&from, &found.answers)?.into_iter();
-            let examined: Vec<_> = pairs.map(|pair| examine(&found, pair, false).boxed()).collect();
-            return Ok(stream::iter(examined).buffered(AT_ONCE).collect().await);
+            return whole_network(&found, &from).await;
         }
         let a = party::party(&from, &found.answers)?;
         if let Some((address, port)) = party::outside(&to) {
@@ -69,7 +69,46 @@ impl DoctorService {
             let by_name = !b.is_node && examined.is_empty();
             examined.push(examine(&found, pair, by_name).await);
         }
-        Ok(if examined.is_empty() { vec![strangers(&found, &a, &b)] } else { examined })
+        Ok(if examined.is_empty() { vec![without_common_network(&found, &a, &b).await?] } else { examined })
+    }
+}
+
+/// The paths between the nodes of a network. A node that does not answer may be on any overlay, so it is always named.
+async fn whole_network(found: &Found, name: &str) -> Result<Vec<v1::ExaminedPair>, Failure> {
+    let mut places = party::seats(&found.answers).flat_map(|seat| &seat.container.places);
+    let is_local = places.any(|place| party::is_on(place, name) && place.driver != "overlay");
+    let mut unexamined: Vec<v1::ExaminedPair> = Vec::new();
+    if !is_local {
+        let silent = found.answers.iter().zip(&found.nodes).filter_map(|(answer, node)| Some((&answer.hostname, node.as_ref().err()?)));
+        unexamined.extend(silent.map(|(node, why)| from_node::silent(node, why)));
+        let why = "no manager lists them, so they were not asked";
+        unexamined.extend(found.is_partial().then(|| from_node::unprobed(name, "other nodes", why, "see `rconctl info`")));
+    }
+    let pairs = match party::whole_network(name, &found.answers) {
+        Err(_) if !unexamined.is_empty() => Vec::new(),
+        pairs => pairs?,
+    };
+    let examined: Vec<_> = pairs.into_iter().map(|pair| examine(found, pair, false).boxed()).collect();
+    let mut examined: Vec<v1::ExaminedPair> = stream::iter(examined).buffered(AT_ONCE).collect().await;
+    examined.extend(unexamined);
+    Ok(examined)
+}
+
+/// Two parties whose containers share no network. If one is a node and the other a container, the node's host takes part itself.
+async fn without_common_network(found: &Found, a: &Party<'_>, b: &Party<'_>) -> Result<v1::ExaminedPair, Failure> {
+    let node = |party: &Party<'_>| found.node_named(party.name).filter(|node| party.is_node && found.nodes[*node].is_ok());
+    match (node(a), node(b)) {
+        (Some(node), None) if !b.is_node => Ok(from_node::to_container(found, node, b.seats[0]).await),
+        (None, Some(node)) if !a.is_node => {
+            let endpoints = a.seats.iter().filter(|seat| seat.node == node).flat_map(|seat| &seat.container.places);
+            let mut endpoints = endpoints.filter(|place| place.driver == "bridge").filter_map(|place| place.endpoint.as_ref());
+            let gateway = endpoints.find_map(|endpoint| convert::ip("gateway", &endpoint.ipv4_gateway).ok().flatten());
+            match gateway.or_else(|| found.address_of(node)) {
+                Some(address) => way_out(found, a, b.name, (address, None)).await,
+                None => Ok(from_node::unprobed(a.name, b.name, "no address of the node is known", "name an address instead")),
+            }
+        }
+        _ => Ok(strangers(found, a, b)),
     }
 }
 
@@ -79,20 +118,32 @@ async fn look(found: &Found, seat: Seat<'_>, asked: v1::LookRequest) -> Result<N
     client.look(asked).await.map(Response::into_inner).map_err(|status| status_to_failure(status).message)
 }
 
-/// The path from a container to a service: through its name and VIP, then to its tasks.
+/// The path from a container to a service: through its name and VIP, then to its tasks. From a node, the routing mesh comes first.
 async fn to_service(found: &Found, client: &Party<'_>, service: &Party<'_>) -> Result<Vec<v1::ExaminedPair>, Failure> {
+    let mut examined = match found.node_named(client.name).filter(|_| client.is_node) {
+        Some(entry) => from_node::through_mesh(found, entry, service).await,
+        None => Vec::new(),
+    };
+    if !examined.is_empty() {
+        return Ok(examined);
+    }
     let paths = tasks::paths(client, service);
-    let Some(seat) = paths.first().map(|path| path.from.0) else { return Ok(vec![strangers(found, client, service)]) };
+    let Some(seat) = paths.first().map(|path| path.from.0) else {
+        let why = "the service has no port in the routing mesh, and the node has no container on its networks";
+        let of_node = from_node::unprobed(client.name, service.name, why, "name a container on a network of the service");
+        return Ok(vec![if client.is_node { of_node } else { strangers(found, client, service) }]);
+    };
     let client = Party { name: client.name, is_node: false, seats: vec![seat] };
     let lookup = match resolved(found, &client, service.name).await {
         Ok(address) => {
-            let request = v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(address), port: 0 };
+            let request =
+                v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(address), ..Default::default() };
             Lookup::Pinged(address, caller(found, &client)?.1.reach(request).await.map_err(status_to_failure)?.into_inner())
         }
         Err(failure) => Lookup::Failed(failure.message),
     };
     let paths: Vec<_> = paths.into_iter().map(|pair| examine(found, pair, false).boxed()).collect();
-    let mut examined = vec![tasks::judge_lookup(&seat.container.name, service.name, &lookup)];
+    examined.push(tasks::judge_lookup(&seat.container.name, service.name, &lookup));
     examined.extend(stream::iter(paths).buffered(AT_ONCE).collect::<Vec<_>>().await);
     Ok(examined)
 }
@@ -184,14 +235,11 @@ fn strangers(found: &Found, a: &Party<'_>, b: &Party<'_>) -> v1::ExaminedPair {
         Some((party.name.to_owned(), found.nodes[node].as_ref().err()?.clone()))
     };
     if let Some((node, why)) = silent(a).or_else(|| silent(b)) {
-        pair.checks.push(v1::Check { what: "state".into(), outcome: Outcome::Bad.into(), detail: why.clone() });
-        pair.code = "node-silent".into();
-        pair.verdict = format!("node {node} does not answer: {why}");
-        pair.hint = format!("see `rconctl node ls`, and whether rcond runs on {node} and its port 2377/tcp can be reached");
+        pair = v1::ExaminedPair { from: pair.from, to: pair.to, ..from_node::silent(&node, &why) };
     } else if a.is_node && b.is_node {
         pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Skipped.into(), detail });
         pair.code = "ok".into();
-        pair.verdict = format!("nodes {} and {} answer, and no network joins containers of both", a.name, b.name);
+        pair.verdict = format!("nodes {} and {} answer, and no network joins containers of both, so no overlay was probed", a.name, b.name);
     } else {
         pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Bad.into(), detail });
         pair.code = "no-common-network".into();
@@ -236,8 +284,12 @@ fn look_out(seat: Seat<'_>, name: &str) -> v1::LookRequest {
 /// The way of a container to somebody outside.
 async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Option<u16>)) -> Result<v1::ExaminedPair, Failure> {
     let (seat, mut client) = caller(found, party)?;
-    let asked =
-        v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(to.0), port: to.1.map_or(0, u32::from) };
+    let asked = v1::ReachRequest {
+        container_id: seat.container.id.clone(),
+        address: convert::ip_bytes(to.0),
+        port: to.1.map_or(0, u32::from),
+        from_host: false,
+    };
     let facts = look(found, seat, look_out(seat, "")).await;
     let reached = client.reach(asked).await.map_err(status_to_failure)?.into_inner();
     let (who, node) = (&seat.container.name, &found.answers[seat.node].hostname);
@@ -254,7 +306,7 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
         has_gateway,
         if has_gateway { "one of its networks has a way out".into() } else { "none of its networks has a way out".into() },
     );
-    let facts = facts.unwrap_or_default();
+    let facts = facts.unwrap_or_else(|why| NodeFacts { differences: vec![format!("unknown: {why}")], ..Default::default() });
     let difference = facts.differences.first();
     check(
         "kernel",
@@ -278,6 +330,9 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
     } else if !has_gateway {
         let hint = "its networks are internal, or have no gateway: `rconctl network connect` it to one that has".to_owned();
         ("no-way-out".into(), format!("`{who}` does not reach {name}: no network of it has a way out"), hint)
+    } else if !facts.own_settings.is_empty() {
+        let verdict = format!("`{who}` does not reach {name}, and has changed its own network: {}", facts.own_settings.join(", "));
+        ("own-settings".into(), verdict, OWN_SETTINGS_HINT.to_owned())
     } else if let Some(trouble) = trouble {
         ("trouble".into(), format!("`{who}` does not reach {name}: node {node} says: {}", trouble.text), trouble.hint.clone())
     } else {
@@ -292,6 +347,10 @@ impl Doctor for DoctorService {
     async fn examine(&self, request: Request<v1::ExamineRequest>) -> Result<Response<v1::Examination>, Status> {
         let pairs = self.examined(request.into_inner()).await.map_err(failure_to_status)?;
         Ok(Response::new(v1::Examination { pairs }))
+    }
+
+    async fn check_host(&self, _: Request<v1::CheckHostRequest>) -> Result<Response<v1::HostCheck>, Status> {
+        check_host(&self.figures.net, &self.colleagues.peers).await.map(Response::new).map_err(failure_to_status)
     }
 
     async fn traffic(&self, _: Request<v1::TrafficRequest>) -> Result<Response<v1::HostTraffic>, Status> {

@@ -10,6 +10,9 @@ use rcon_proto::v1::{ExaminedPair, NodeFacts, check::Outcome};
 /// After this long without a new handshake, WireGuard drops everything (its protocol's `REJECT_AFTER_TIME`).
 const SESSION_MS: u64 = 180_000;
 
+/// The remedy for a container that has cut itself off.
+pub const OWN_SETTINGS_HINT: &str = "rcond never undoes that: change it back, or restart the container";
+
 /// One end of the way.
 #[derive(Debug, Clone)]
 pub struct Side {
@@ -87,6 +90,7 @@ enum Cause {
     Policy,
     State,
     Kernel,
+    OwnSettings,
     Handshake,
     Firewall,
     Path,
@@ -106,6 +110,7 @@ impl Cause {
             Self::Policy => "policy",
             Self::State => "stale",
             Self::Kernel => "kernel",
+            Self::OwnSettings => "own-settings",
             Self::Handshake => "no-handshake",
             Self::Firewall => "firewall",
             Self::Path => "path",
@@ -260,6 +265,14 @@ fn node(case: &Case, side: &Side, findings: &mut Findings) {
             findings.bad("kernel", Cause::Kernel, text, hint);
         }
     }
+    if !facts.own_settings.is_empty() {
+        let text = format!("`{}` has changed its own network: {}", side.container, facts.own_settings.join(", "));
+        if [&case.there, &case.back].iter().all(|way| way.is_whole(case.network.mtu)) {
+            findings.show("settings", Outcome::Ok, text);
+        } else {
+            findings.bad("settings", Cause::OwnSettings, text, OWN_SETTINGS_HINT);
+        }
+    }
     for trouble in &facts.troubles {
         findings.bad("trouble", Cause::Trouble, format!("node {node} says: {}", trouble.text), trouble.hint.clone());
     }
@@ -362,6 +375,9 @@ fn small_path(case: &Case, largest: u32) -> String {
 fn firewall(case: &Case, findings: &mut Findings) {
     let lossy = |way: &Way| way.error.is_empty() && way.small.1 == 0;
     if !lossy(&case.there) && !lossy(&case.back) {
+        if !case.there.error.is_empty() || !case.back.error.is_empty() {
+            return findings.show("firewall", Outcome::Skipped, "unknown, as not all probes were sent");
+        }
         return findings.show("firewall", Outcome::Ok, "no rule was seen to drop the probes");
     }
     let sides = [&case.from, &case.to];

@@ -5,7 +5,11 @@
 
 mod colleagues;
 mod examine;
+mod from_node;
+mod host_check;
 mod judge;
+mod mesh_probe;
+mod mesh_verdict;
 mod party;
 mod service;
 mod tasks;

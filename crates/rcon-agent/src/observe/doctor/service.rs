@@ -5,12 +5,12 @@ use std::{
     net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use rcon_engine::{Engine, ListFilter};
-use rcon_net::{HostNet, NameAnswer, PROBE_SECRET, ProbeSocket, Problem, TunnelDrop};
-use rcon_netplan::{Action, Scope};
+use rcon_net::{HostNet, NameAnswer, Origin, PROBE_SECRET, ProbeSocket, Problem, TunnelDrop};
+use rcon_netplan::{Action, MESH_NETWORK, Scope};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{
     Caller, caller, failure_to_status,
@@ -19,12 +19,14 @@ use rcon_rpc::{
 };
 use rcon_types::{ContainerId, Failure, FailureKind, NetworkId, NodeId};
 use tokio::{
+    net::TcpStream,
     sync::{Semaphore, mpsc},
     time::timeout,
 };
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 
 use super::{
+    mesh_probe::{probe_ports, reason},
     party::{is_called, is_on},
     tasks::is_task_of,
     visible::Asker,
@@ -45,6 +47,8 @@ const HEARING: Duration = Duration::from_secs(20);
 /// Packets in one request, and the size of the largest.
 const PACKETS: usize = 64;
 const LARGEST: u32 = 65_000;
+/// How long a connection back to the caller may take.
+const CALL_BACK: Duration = Duration::from_secs(2);
 /// Differences of the kernel that are told.
 const DIFFERENCES: usize = 16;
 
@@ -157,9 +161,30 @@ impl DiagnosisParts {
                 is_called(&container, name) || is_task_of(&container, name) || container.places.iter().any(|place| is_on(place, name))
             };
             let known = asker == Asker::Administrator || !container.places.is_empty();
-            (known && (is_here || names.iter().any(is_meant))).then_some(container)
+            let is_found = known && (is_here || names.iter().any(is_meant));
+            is_found.then(|| v1::FoundContainer { service_id: self.service_of(record.id).into(), ..container })
         });
         found.take(CONTAINERS).collect()
+    }
+
+    /// The id of the service whose task a container is; empty for any other container.
+    fn service_of(&self, container: ContainerId) -> Vec<u8> {
+        let Some(id) = container.task() else { return Vec::new() };
+        let set = self.networking.ledger.current();
+        set.tasks.iter().find(|task| task.id[..] == id.to_bytes()[..]).map(|task| task.service_id.to_vec()).unwrap_or_default()
+    }
+
+    /// The advertised address of a node. The ledger comes first, as it is there also while no manager answers.
+    async fn control_address(&self, node: NodeId) -> Option<String> {
+        let (set, id) = (self.networking.ledger.current(), node.to_bytes());
+        let managers = set.managers.iter().map(|manager| (&manager.node_id, &manager.address));
+        let peers = set.peers.iter().map(|peer| (&peer.node_id, &peer.control_address));
+        let known =
+            managers.chain(peers).find(|(node, address)| node[..] == id[..] && !address.is_empty()).map(|(_, address)| address.clone());
+        if known.is_some() {
+            return known;
+        }
+        self.members.all().await.iter().find(|member| member.id == node).map(|member| member.address.clone())
     }
 
     /// Containers of these names on other nodes, as far as this one was told.
@@ -184,6 +209,7 @@ impl DiagnosisParts {
                 running: true,
                 places: vec![self.place(view)],
                 node_id: endpoint.node_id.clone(),
+                ..Default::default()
             }
         });
         let is_host = |container: &v1::FoundContainer| {
@@ -211,7 +237,10 @@ impl DiagnosisParts {
 
     /// What the kernel lacks that matters to this network.
     async fn differences(&self, network: NetworkId, encrypted: bool) -> Vec<String> {
-        let steps = self.net.differences().await.unwrap_or_default();
+        let steps = match self.net.differences().await {
+            Ok(steps) => steps,
+            Err(error) => return vec![format!("unknown, as rcond {error}")],
+        };
         let matters = |scope: Scope| match scope {
             Scope::Host => true,
             Scope::Encrypted => encrypted,
@@ -259,6 +288,7 @@ impl DiagnosisParts {
             data_path_port: set.cluster.as_ref().map_or(0, |cluster| cluster.data_path_port),
             ..Default::default()
         };
+        facts.own_settings = self.net.own_settings(subject.container).await.unwrap_or_default();
         facts.troubles = self.troubles(subject.network).await;
         if encrypted {
             facts.tunnel = self.tunnel(&asked.other_node_id, &mut facts.drops).await;
@@ -268,7 +298,7 @@ impl DiagnosisParts {
                 Ok(NameAnswer::Addresses(found)) => facts.resolved = found.into_iter().map(convert::ip_bytes).collect(),
                 Ok(NameAnswer::NoSuchName) => {}
                 Ok(NameAnswer::Failed(code)) => facts.resolve_error = format!("the name server answers with error {code}"),
-                Err(error) => facts.resolve_error = error.failure().causes.pop().unwrap_or_else(|| error.to_string()),
+                Err(error) => facts.resolve_error = reason(&error),
             }
         }
         facts
@@ -390,15 +420,52 @@ impl Diagnosis for DiagnosisService {
         let asked = request.into_inner();
         let container = asked.container_id.parse::<ContainerId>().ok();
         let port = u16::try_from(asked.port).ok();
-        let (Some(container), Some(address), Some(port)) = (container, ip(&asked.address), port) else {
+        let (Some(address), Some(port), true) = (ip(&asked.address), port, container.is_some() != asked.from_host) else {
             return Err(refused(FailureKind::InvalidArgument, "malformed container, address or port"));
         };
-        let reached = parts.net.reach(container, address, (port != 0).then_some(port)).await;
-        Ok(Response::new(match reached {
-            Ok(time) => v1::ReachResponse { round_trip_us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX), ..Default::default() },
-            Err(error) => v1::ReachResponse { error: error.failure().causes.pop().unwrap_or_else(|| error.to_string()), round_trip_us: 0 },
+        let port = (port != 0).then_some(port);
+        let reached = match container {
+            Some(container) => parts.net.reach(container, address, port).await,
+            None => parts.net.reach_from(Origin::Host, address, port).await,
+        };
+        Ok(reach_response(reached.map_err(|error| reason(&error))))
+    }
+
+    async fn call_back(&self, request: Request<v1::CallBackRequest>) -> Result<Response<v1::ReachResponse>, Status> {
+        let (parts, _) = self.admit(&request).await?;
+        let Caller::Node(peer) = caller(&request)? else {
+            return Err(refused(FailureKind::InvalidArgument, "only a node can be called back"));
+        };
+        let address = parts.control_address(peer.node_id).await;
+        let address = address.ok_or_else(|| refused(FailureKind::NotFound, "this node does not know the caller's address"))?;
+        let begin = Instant::now();
+        Ok(reach_response(match timeout(CALL_BACK, TcpStream::connect(&address)).await {
+            Ok(Ok(_)) => Ok(begin.elapsed()),
+            Ok(Err(error)) => Err(format!("{address}: {error}")),
+            Err(_) => Err(format!("{address}: no answer for {} s", CALL_BACK.as_secs())),
         }))
     }
+
+    async fn probe_mesh(&self, request: Request<v1::ProbeMeshRequest>) -> Result<Response<v1::MeshFacts>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        if asker != Asker::Administrator {
+            return Err(refused(FailureKind::PermissionDenied, "only managers may have this node probe the routing mesh"));
+        }
+        let (asked, set) = (request.into_inner(), parts.networking.ledger.current());
+        let Some(service) = set.mesh_services.iter().find(|service| service.service_id == asked.service_id) else {
+            return Ok(Response::new(v1::MeshFacts::default()));
+        };
+        let desired = parts.net.desired().await.map_err(|error| failure_to_status(error.failure()))?;
+        let ports = probe_ports(&parts.net, &desired, service).await;
+        Ok(Response::new(v1::MeshFacts { ports, troubles: parts.troubles(MESH_NETWORK).await }))
+    }
+}
+
+fn reach_response(reached: Result<Duration, String>) -> Response<v1::ReachResponse> {
+    Response::new(match reached {
+        Ok(time) => v1::ReachResponse { round_trip_us: u64::try_from(time.as_micros()).unwrap_or(u64::MAX), ..Default::default() },
+        Err(error) => v1::ReachResponse { error, round_trip_us: 0 },
+    })
 }
 
 /// The packets that each rule has dropped since it was looked at first.

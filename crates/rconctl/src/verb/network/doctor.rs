@@ -17,7 +17,7 @@ use crate::{
 pub struct Args {
     /// A container or a node; alone, a network: all of its nodes are examined with each other
     from: String,
-    /// A container, a service, a node, or somebody outside: ADDRESS[:PORT] or a domain
+    /// A container, a service (from a node: through its published ports), a node, or somebody outside: ADDRESS[:PORT] or a domain
     to: Option<String>,
     #[command(flatten)]
     format: InspectFormat,
