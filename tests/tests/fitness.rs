@@ -94,3 +94,35 @@ fn output_that_nobody_reads_is_no_error() {
         assert!(!stderr.contains("Broken pipe") && matches!(output.status.code(), Some(0 | 1)), "{line}: {}: {stderr}", output.status);
     }
 }
+
+#[test]
+fn the_doctor_asks_the_daemon_for_its_data_directory_and_fails_without_it() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    let data = cluster.lab.status().unwrap().hosts[0].data_dir.display().to_string();
+    expect(&cluster, "rconctl doctor", "daemon", &[r#""ok""#]);
+    expect(&cluster, "rconctl doctor", "disk", &[&data]);
+    expect(&cluster, "rconctl -H /run/rcond/other.sock doctor", "daemon", &["error", "other.sock"]);
+    expect(&cluster, "mount -t tmpfs none /usr/sbin; rconctl doctor", "firewall", &["unknown", "could not be read"]);
+    cluster.lab.kill("h1", None).unwrap();
+    expect(&cluster, "rconctl doctor", "daemon", &["error", "rcond does not answer"]);
+    expect(&cluster, "rconctl doctor", "cluster", &["unknown"]);
+}
+
+#[test]
+fn the_doctor_has_other_nodes_connect_to_the_clusters_port() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    let nft = |host: &str, script: &str| cluster.lab.run(host, &["nft", script]).unwrap().success().unwrap();
+    expect(&cluster, "rconctl doctor", "cluster", &[r#""ok""#, "node h2 and this one connect to each other"]);
+    // No rule of the host shows a firewall on the way.
+    let rule = "iifname h2 tcp dport 2377 tcp flags == syn drop";
+    nft("fabric", &format!("table bridge cut {{ chain c {{ type filter hook forward priority 0; {rule}; }}; }}"));
+    expect(&cluster, "rconctl doctor", "cluster", &["error", "node h2 cannot connect to this one at 10.99.0.11:2377"]);
+    nft("h1", "table inet filter { chain input { type filter hook input priority 0; tcp dport 2377 drop; }; }");
+    expect(&cluster, "rconctl doctor", "firewall", &["warning", "2377/tcp"]);
+}

@@ -171,7 +171,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Info(args) => verb::system::info::run(args, &agent).await,
         Command::Events(args) => verb::system::events::run(args, &agent).await,
         Command::Version(args) => verb::system::version::run(args, &agent).await,
-        Command::Doctor(args) => verb::doctor::run(&args),
+        Command::Doctor(args) => verb::doctor::run(&args, endpoint),
         Command::Context(_) | Command::Completion(_) | Command::Manual(_) => unreachable!("these need no daemon"),
     }
 }

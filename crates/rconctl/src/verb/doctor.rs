@@ -2,11 +2,15 @@
 
 use std::{os::unix::process::CommandExt, path::PathBuf, process::Command};
 
-use crate::report::{Outcome, local};
+use crate::{
+    DEFAULT_HOST,
+    endpoint::Endpoint,
+    report::{Outcome, local},
+};
 
 /// Example: sudo rconctl doctor
 ///
-/// Ends with 1 where an agent cannot do its work.
+/// Ends with 1 where an agent cannot do its work, has stopped, or is cut off from its cluster.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The agent's configuration file
@@ -18,9 +22,17 @@ pub struct Args {
 }
 
 /// Becomes `rcond doctor`.
-pub fn run(args: &Args) -> Outcome {
+pub fn run(args: &Args, endpoint: &Endpoint) -> Outcome {
     let beside = std::env::current_exe().ok().map(|own| own.with_file_name("rcond")).filter(|path| path.is_file());
     let program = beside.unwrap_or_else(|| "rcond".into());
-    let error = Command::new(&program).arg("doctor").arg("--config").arg(&args.config).args(["--format", &args.format]).exec();
+    let mut command = Command::new(&program);
+    command.arg("doctor").arg("--config").arg(&args.config).args(["--format", &args.format]);
+    // Otherwise the configuration file says where the agent is.
+    if let Endpoint::Socket(socket) = endpoint
+        && socket.as_os_str() != DEFAULT_HOST
+    {
+        command.arg("--socket").arg(socket);
+    }
+    let error = command.exec();
     Err(local(format!("could not run `{}`, which looks", program.display()), &error))
 }

@@ -6,7 +6,7 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
     net::{TcpListener, UdpSocket},
-    os::unix::{fs::OpenOptionsExt, net::UnixStream},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     thread,
@@ -21,11 +21,13 @@ use nix::{
 };
 use rcon_engine::{SetAside, read_set_aside};
 use rcon_netplan::{
-    foreign::{Obstacle, obstacles},
-    names::HOST_LINK,
+    foreign::{Assessment, Doubt, Dropped, Flow, Obstacle, Site},
+    names::{self, DEFAULT_BRIDGE, HOST_LINK},
 };
-use rcon_types::{Failure, FailureKind, Protocol};
+use rcon_proto::{convert, v1};
+use rcon_types::{Failure, FailureKind, NetworkId, Protocol};
 
+use super::daemon::Daemon;
 use crate::config::Config;
 
 /// How often the disk is measured.
@@ -48,12 +50,16 @@ pub struct Facts {
     pub wireguard: bool,
     /// What control groups can limit.
     pub controllers: BTreeSet<String>,
-    /// Whether an agent answers on this host.
+    /// Whether an agent has run on this host, whose devices outlive it.
     pub agent: bool,
     /// Who has the cluster's ports.
     pub ports: Vec<Port>,
     /// What of other firewalls is in the way.
     pub obstacles: Vec<Obstacle>,
+    /// What of them may be.
+    pub doubts: Vec<Doubt>,
+    /// Why their rules could not be read.
+    pub firewall_error: Option<String>,
     /// Whether the clock is kept right; `None` where nobody can say.
     pub clock: Option<bool>,
     /// Neighbours that the kernel remembers.
@@ -103,7 +109,11 @@ pub struct Disk {
 
 impl Facts {
     /// Looks at this host with the eyes of an agent with that configuration.
-    pub fn gather(config: &Config) -> Self {
+    pub fn gather(config: &Config, daemon: &Daemon) -> Self {
+        let ports = ports(daemon.check());
+        let firewall = foreign_firewall(ports.map(|(_, port)| port), daemon);
+        let firewall_error = firewall.as_ref().err().cloned();
+        let Assessment { obstacles, doubts } = firewall.unwrap_or_default();
         let capabilities = rcon_net::probe();
         let kernel = nix::sys::utsname::uname().map(|name| text(name.release())).unwrap_or_default();
         Self {
@@ -113,9 +123,11 @@ impl Facts {
             missing: layers().into_iter().chain(capabilities.missing.into_iter().map(|missing| (missing.what, missing.failure))).collect(),
             wireguard: capabilities.backend == rcon_netplan::EncryptedBackend::Kernel,
             controllers: controllers(),
-            agent: UnixStream::connect(config.run_dir.join("rcond.sock")).is_ok(),
-            ports: PORTS.map(|(protocol, number)| Port { protocol, number, holder: holder(protocol, number) }).into(),
-            obstacles: foreign_firewall(),
+            agent: !matches!(daemon, Daemon::NeverStarted),
+            ports: ports.map(|(protocol, number)| Port { protocol, number, holder: holder(protocol, number) }).into(),
+            obstacles,
+            doubts,
+            firewall_error,
             clock: clock(),
             neighbours: number("/proc/sys/net/ipv4/neigh/default/gc_thresh3"),
             disk: disk(&config.data_dir),
@@ -128,7 +140,8 @@ fn text(name: &OsStr) -> String {
     name.to_string_lossy().into_owned()
 }
 
-fn number(path: &str) -> Option<u64> {
+/// The number in a file of /proc.
+pub fn number(path: &str) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
@@ -172,11 +185,30 @@ fn holder(protocol: Protocol, port: u16) -> Holder {
     }
 }
 
-fn foreign_firewall() -> Vec<Obstacle> {
-    let listing =
-        Command::new("nft").args(["--stateless", "--terse", "--numeric-protocol", "list", "ruleset"]).stdin(Stdio::null()).output();
-    let ports = PORTS.map(|(_, port)| port);
-    listing.map(|output| obstacles(&String::from_utf8_lossy(&output.stdout), &[HOST_LINK.to_owned()], &ports)).unwrap_or_default()
+/// The ports that the daemon uses, or the default ones.
+fn ports(check: Option<&v1::HostCheck>) -> [(Protocol, u16); 3] {
+    let used = check.map_or([0; 3], |check| [check.control_port, check.data_path_port, check.encrypted_port]);
+    std::array::from_fn(|at| (PORTS[at].0, u16::try_from(used[at]).ok().filter(|port| *port != 0).unwrap_or(PORTS[at].1)))
+}
+
+/// Checks the cluster's ports, and forwarding for the networks that exist and for those that may be created.
+fn foreign_firewall([control, plain, encrypted]: [u16; 3], daemon: &Daemon) -> Result<Assessment, String> {
+    let check = daemon.check().cloned().unwrap_or_default();
+    let ip = |bytes: &[u8]| convert::ip("address", bytes).ok().flatten();
+    let peers = check.peer_addresses.iter().filter_map(|bytes| ip(bytes)).collect();
+    let site = Site { address: ip(&check.data_address), peers, ..Site::default() };
+    let ipv6 = site.address.is_some_and(|address| address.is_ipv6());
+
+    // A connection that was made says more than any rule.
+    let control = (!daemon.is_reached()).then_some(Dropped::Control { port: control });
+    let udp = [plain, encrypted].into_iter().flat_map(|port| [Dropped::Incoming { port }, Dropped::Outgoing { port }]);
+    let mut flows: Vec<Flow> = control.into_iter().chain(udp).map(|traffic| Flow { traffic, ipv6 }).collect();
+    let future_bridge = names::host_bridge(NetworkId::from_bytes([0; 16]));
+    for link in [DEFAULT_BRIDGE.to_owned(), HOST_LINK.to_owned()].into_iter().chain(check.bridges).chain([future_bridge]) {
+        let forwarded = [Dropped::Forwarded { link: link.clone() }, Dropped::Published { link }];
+        flows.extend(forwarded.map(|traffic| Flow { traffic, ipv6: false }));
+    }
+    rcon_net::assess_firewall(&flows, site).map_err(|error| error.failure().causes.pop().unwrap_or_else(|| error.to_string()))
 }
 
 fn clock() -> Option<bool> {

@@ -2,9 +2,6 @@
 
 use std::{fmt, time::Duration};
 
-use rcon_netplan::foreign::Dropped;
-use rcon_types::Protocol;
-
 use super::facts::{Disk, Facts, Holder, Port};
 
 /// Neighbours for some hundred containers that talk to each other.
@@ -21,6 +18,8 @@ const CONTROLLERS: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
 pub enum Verdict {
     /// Fine.
     Ok,
+    /// It could not be checked.
+    Unknown,
     /// Something will not work, or not well.
     Warning,
     /// An agent cannot do its work here.
@@ -31,6 +30,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Ok => "ok",
+            Self::Unknown => "unknown",
             Self::Warning => "warning",
             Self::Error => "error",
         })
@@ -51,8 +51,14 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn ok(subject: &'static str, message: impl Into<String>) -> Self {
+    /// Something that was checked and is fine.
+    pub fn ok(subject: &'static str, message: impl Into<String>) -> Self {
         Self { subject, verdict: Verdict::Ok, message: message.into(), fix: None }
+    }
+
+    /// Something that could not be checked.
+    pub fn unknown(subject: &'static str, message: impl Into<String>) -> Self {
+        Self { subject, verdict: Verdict::Unknown, message: message.into(), fix: None }
     }
 
     /// Something to be mended.
@@ -69,8 +75,8 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     findings.extend(firewall(facts));
     findings.push(disk(&facts.disk));
     findings.extend(facts.set_aside.iter().map(|item| Finding::bad("records", Verdict::Warning, item.message(), item.remedy())));
-    findings.extend(clock(facts));
-    findings.extend(neighbours(facts));
+    findings.push(clock(facts));
+    findings.push(neighbours(facts));
     findings.extend(hostname(facts));
     findings
 }
@@ -82,8 +88,8 @@ fn kernel(facts: &Facts) -> Vec<Finding> {
         findings.push(Finding::bad("kernel", Verdict::Warning, message, "reboot into the kernel that is installed"));
     }
     for (what, failure) in &facts.missing {
-        // Without IPv6 there are networks still.
-        let verdict = if *what == "ipv6" { Verdict::Warning } else { Verdict::Error };
+        // Without IPv6 or limits on connections there are networks still.
+        let verdict = if matches!(*what, "ipv6" | "connlimit") { Verdict::Warning } else { Verdict::Error };
         let message = std::iter::once(&failure.message).chain(&failure.causes).map(|text| text.trim()).collect::<Vec<_>>().join(": ");
         findings.push(Finding { subject: "kernel", verdict, message, fix: failure.hint.clone() });
     }
@@ -115,11 +121,11 @@ fn ports(facts: &Facts) -> Vec<Finding> {
         Holder::Kernel if facts.agent => None,
         Holder::Kernel => Some("a device of the kernel that another program has made".to_owned()),
     };
-    let bad = facts.ports.iter().filter_map(|port| {
+    let bad = facts.ports.iter().enumerate().filter_map(|(position, port)| {
         let message = format!("port {}/{} is taken by {}", port.number, port.protocol, taken(port)?);
-        let fix = match port.number {
-            2377 => "end that, or give `swarm init` and `swarm join` another port with --listen-addr and --advertise-addr",
-            4789 => "end that, or give `swarm init` another port with --data-path-port",
+        let fix = match position {
+            0 => "end that, or give `swarm init` and `swarm join` another port with --listen-addr and --advertise-addr",
+            1 => "end that, or give `swarm init` another port with --data-path-port",
             _ => "end that, or give `swarm init` another port with --encrypted-port",
         };
         Some(Finding::bad("ports", Verdict::Error, message, fix))
@@ -133,16 +139,25 @@ fn ports(facts: &Facts) -> Vec<Finding> {
 }
 
 fn firewall(facts: &Facts) -> Vec<Finding> {
-    let in_the_way = facts.obstacles.iter().map(|obstacle| {
-        let (mut message, mut fix) = (obstacle.message(), obstacle.hint.clone());
-        let is_tcp = |port: u16| facts.ports.iter().any(|known| known.number == port && known.protocol == Protocol::Tcp);
-        if matches!(obstacle.dropped, Dropped::Incoming { port } if is_tcp(port)) {
-            (message, fix) = (message.replace("/udp", "/tcp"), fix.replace("/udp", "/tcp").replace("UDP", "TCP"));
-        }
-        Finding::bad("firewall", Verdict::Warning, message, fix)
+    if let Some(error) = &facts.firewall_error {
+        return vec![Finding::unknown("firewall", format!("the rules could not be read: {error}"))];
+    }
+    let obstacles = facts.obstacles.iter().map(|obstacle| Finding::bad("firewall", Verdict::Warning, obstacle.message(), &obstacle.hint));
+    let doubts = facts.doubts.iter().map(|doubt| {
+        let fix = format!("probe it with `rconctl network doctor`; if it is blocked, {}", doubt.obstacle.hint);
+        Finding::bad("firewall", Verdict::Unknown, doubt.message(), fix)
     });
-    let in_the_way: Vec<Finding> = in_the_way.collect();
-    if in_the_way.is_empty() { vec![Finding::ok("firewall", "no other firewall of this host is in the way")] } else { in_the_way }
+    let mut findings: Vec<Finding> = Vec::new();
+    for finding in obstacles.chain(doubts) {
+        // One chain usually treats all networks alike.
+        if findings.iter().all(|known| known.message != finding.message) {
+            findings.push(finding);
+        }
+    }
+    if findings.is_empty() {
+        findings.push(Finding::ok("firewall", "no rule of this host drops the cluster's ports or the containers' traffic"));
+    }
+    findings
 }
 
 fn disk(disk: &Disk) -> Finding {
@@ -193,27 +208,30 @@ fn disk(disk: &Disk) -> Finding {
     Finding::ok("disk", format!("`{path}` has {free} left, and a write reaches the disk in {time}"))
 }
 
-fn clock(facts: &Facts) -> Option<Finding> {
+fn clock(facts: &Facts) -> Finding {
     let message = "the clock is not kept right: certificates of other nodes may look as if they were not valid yet, or no longer";
-    Some(match facts.clock? {
-        true => Finding::ok("clock", "the clock is kept right"),
-        false => Finding::bad("clock", Verdict::Warning, message, "install systemd-timesyncd or chrony: `timedatectl set-ntp true`"),
-    })
+    match facts.clock {
+        None => Finding::unknown("clock", "`timedatectl` does not say whether the clock is synchronised"),
+        Some(true) => Finding::ok("clock", "the clock is kept right"),
+        Some(false) => Finding::bad("clock", Verdict::Warning, message, "install systemd-timesyncd or chrony: `timedatectl set-ntp true`"),
+    }
 }
 
-fn neighbours(facts: &Facts) -> Option<Finding> {
-    let remembered = facts.neighbours?;
+fn neighbours(facts: &Facts) -> Finding {
+    let Some(remembered) = facts.neighbours else {
+        return Finding::unknown("neighbours", "the size of the kernel's neighbour table cannot be read here");
+    };
     if remembered >= NEIGHBOURS {
-        return Some(Finding::ok("neighbours", format!("the kernel remembers {remembered} neighbours")));
+        return Finding::ok("neighbours", format!("the kernel remembers {remembered} neighbours"));
     }
     let message =
         format!("the kernel remembers {remembered} neighbours, of all containers together: some hundred that talk to each other fill that");
-    Some(Finding::bad(
+    Finding::bad(
         "neighbours",
         Verdict::Warning,
         message,
         "`sysctl -w net.ipv4.neigh.default.gc_thresh3=65536`, and for good in /etc/sysctl.d",
-    ))
+    )
 }
 
 fn hostname(facts: &Facts) -> Option<Finding> {
@@ -224,8 +242,8 @@ fn hostname(facts: &Facts) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use rcon_netplan::foreign::Obstacle;
-    use rcon_types::{Failure, FailureKind};
+    use rcon_netplan::foreign::{Dropped, Obstacle};
+    use rcon_types::{Failure, FailureKind, Protocol};
 
     use super::*;
 
@@ -281,9 +299,9 @@ mod tests {
             }),
             ("ports", Verdict::Error, "--data-path-port", |facts| facts.agent = false),
             ("firewall", Verdict::Warning, "accept TCP port 2377", |facts| {
-                let hint = "accept UDP port 2377 of the other nodes in that chain".to_owned();
+                let hint = "accept TCP port 2377 of the other nodes in that chain".to_owned();
                 let (table, chain) = ("inet filter".to_owned(), "input".to_owned());
-                facts.obstacles = vec![Obstacle { table, chain, dropped: Dropped::Incoming { port: 2377 }, hint }];
+                facts.obstacles = vec![Obstacle { table, chain, dropped: Dropped::Control { port: 2377 }, hint }];
             }),
             ("disk", Verdict::Error, "read-only", |facts| facts.disk.error = Some("read-only file system".into())),
             ("disk", Verdict::Error, "mount a volume", |facts| facts.disk.special = Some("overlayfs")),

@@ -1,32 +1,42 @@
 //! `rcond doctor`, which `rconctl doctor` runs: whether a host is fit for an agent, what is not, and how to mend it. Needs no agent that runs, and looks
 //! with the same eyes as one.
 
+mod conntrack;
+mod daemon;
 mod facts;
 mod judge;
 
 use std::{
     ffi::OsString,
     io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use clap::{Parser, ValueEnum};
+use rcon_types::text::escape_controls;
 use serde_json::json;
 
 use self::{
+    daemon::Daemon,
     facts::Facts,
     judge::{Finding, Verdict, judge},
 };
 use crate::config::{Config, Flags};
+
+const DEFAULT_CONFIG: &str = "/etc/rcond/rcond.toml";
+const DEFAULT_DATA_DIR: &str = "/var/lib/rcond";
 
 /// Whether this host is fit for rcon, what is not, and how to mend it
 #[derive(Debug, Parser)]
 #[command(name = "rconctl doctor", version)]
 pub struct DoctorFlags {
     /// The agent's configuration file
-    #[arg(long, default_value = "/etc/rcond/rcond.toml")]
+    #[arg(long, default_value = DEFAULT_CONFIG)]
     config: PathBuf,
+    /// The agent's socket, if it is not in the configured run directory
+    #[arg(long)]
+    socket: Option<PathBuf>,
     /// For people, or one JSON object a line
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -41,7 +51,7 @@ enum Format {
 
 /// Looks, prints what it found, and fails where an agent cannot do its work.
 pub fn run(flags: &DoctorFlags) -> ExitCode {
-    let findings = examine(&flags.config);
+    let findings = examine(&flags.config, flags.socket.as_deref());
     // A reader that has seen enough, as `head` has, is no failure.
     if let Err(error) = print(&findings, flags.format)
         && error.kind() != io::ErrorKind::BrokenPipe
@@ -58,9 +68,9 @@ fn print(findings: &[Finding], format: Format) -> io::Result<()> {
     for Finding { subject, verdict, message, fix } in findings {
         match format {
             Format::Table => {
-                writeln!(out, "{verdict:<8} {subject:<11} {}", message.replace('\n', " "))?;
+                writeln!(out, "{verdict:<8} {subject:<11} {}", escape_controls(&message.replace('\n', " ")))?;
                 if let Some(fix) = fix {
-                    writeln!(out, "{:<20} fix: {fix}", "")?;
+                    writeln!(out, "{:<20} fix: {}", "", escape_controls(fix))?;
                 }
             }
             Format::Json => {
@@ -71,17 +81,44 @@ fn print(findings: &[Finding], format: Format) -> io::Result<()> {
     Ok(())
 }
 
-fn examine(file: &PathBuf) -> Vec<Finding> {
+fn examine(file: &Path, socket: Option<&Path>) -> Vec<Finding> {
     if !nix::unistd::geteuid().is_root() {
         let message = "only root can find out what this host can do";
         return vec![Finding::bad("user", Verdict::Error, message, "`sudo rconctl doctor`")];
     }
     let flags = ["rcond".into(), "--config".into(), OsString::from(file)];
     match Config::load(&Flags::parse_from(flags)) {
-        Ok(config) => judge(&Facts::gather(&config)),
+        Ok(config) => examine_with(config, file != Path::new(DEFAULT_CONFIG), socket),
         Err(error) => {
             let message = format!("{error:#}").trim().to_owned();
             vec![Finding::bad("settings", Verdict::Error, message, format!("correct `{}`", file.display()))]
         }
     }
+}
+
+/// A running daemon knows its data directory best, as flags may override the file. Only a file that was named on purpose goes before it.
+fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>) -> Vec<Finding> {
+    let socket = socket.map_or_else(|| config.run_dir.join("rcond.sock"), Path::to_path_buf);
+    if let Some(directory) = socket.parent() {
+        config.run_dir = directory.to_path_buf();
+    }
+    let daemon = Daemon::ask(&socket, &config.data_dir);
+    let is_chosen = is_named && config.data_dir != Path::new(DEFAULT_DATA_DIR);
+    if let Some(info) = daemon.info().filter(|_| !is_chosen) {
+        config.data_dir = PathBuf::from(&info.data_dir);
+    }
+    let mut findings = judge(&Facts::gather(&config, &daemon));
+    if matches!(daemon, Daemon::Silent(_)) && !is_chosen && !config.data_dir.exists() {
+        let message = format!("`{}` does not exist, and rcond does not say which data directory it has", config.data_dir.display());
+        findings.retain(|finding| finding.subject != "disk");
+        findings.push(Finding::unknown("disk", message));
+    }
+    findings.push(conntrack::finding());
+    for finding in daemon.findings() {
+        // The daemon warns of a firewall once for each network.
+        if findings.iter().all(|known| known.message != finding.message) {
+            findings.push(finding);
+        }
+    }
+    findings
 }

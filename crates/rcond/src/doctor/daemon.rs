@@ -1,0 +1,157 @@
+//! The state of this host's daemon, as it reports it itself, and what that means.
+
+use std::{path::Path, time::Duration};
+
+use rcon_proto::v1;
+use rcon_rpc::{
+    status_to_failure,
+    v1::{doctor_client::DoctorClient, system_client::SystemClient},
+};
+use tokio::time::timeout;
+
+use super::judge::{Finding, Verdict};
+
+/// How long the daemon may take to describe itself.
+const ANSWER: Duration = Duration::from_secs(5);
+
+/// What became of the question to the daemon.
+#[derive(Debug, Clone, Default)]
+pub enum Daemon {
+    /// Nothing shows that one has ever run here.
+    #[default]
+    NeverStarted,
+    /// It does not answer, for this reason.
+    Silent(String),
+    /// It answers. The check of the host may have failed, as with an older daemon.
+    Running(Box<v1::InfoResponse>, Result<Box<v1::HostCheck>, String>),
+}
+
+impl Daemon {
+    /// Asks the daemon at `socket`. If none answers, its directories tell whether one has run here.
+    pub fn ask(socket: &Path, data_dir: &Path) -> Self {
+        let asking = async {
+            let channel = rcon_rpc::connect_unix(socket);
+            let mut system = SystemClient::new(channel.clone());
+            let info = timeout(ANSWER, system.info(v1::InfoRequest {})).await;
+            let info = info.map_err(|_| format!("no answer for {} s", ANSWER.as_secs()))?;
+            let info = info.map_err(status_to_failure).map_err(|mut failure| failure.causes.pop().unwrap_or(failure.message))?;
+            let check = DoctorClient::new(channel).check_host(v1::CheckHostRequest {}).await;
+            let check = check.map(|check| Box::new(check.into_inner())).map_err(|status| status_to_failure(status).message);
+            Ok::<_, String>(Self::Running(Box::new(info.into_inner()), check))
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        match runtime.map_err(|error| error.to_string()).and_then(|runtime| runtime.block_on(asking)) {
+            Ok(running) => running,
+            Err(_) if !socket.parent().is_some_and(Path::exists) && !data_dir.exists() => Self::NeverStarted,
+            Err(why) => Self::Silent(format!("rcond does not answer at `{}`: {why}", socket.display())),
+        }
+    }
+
+    /// Its description of itself.
+    pub fn info(&self) -> Option<&v1::InfoResponse> {
+        match self {
+            Self::Running(info, _) => Some(info),
+            _ => None,
+        }
+    }
+
+    /// Its check of the host.
+    pub fn check(&self) -> Option<&v1::HostCheck> {
+        match self {
+            Self::Running(_, check) => check.as_deref().ok(),
+            _ => None,
+        }
+    }
+
+    /// Whether other nodes have tried to connect to this one, and all could.
+    pub fn is_reached(&self) -> bool {
+        let mut errors =
+            self.check().into_iter().flat_map(|check| &check.probes).filter_map(|probe| probe.inbound_error.as_deref()).peekable();
+        errors.peek().is_some() && errors.all(str::is_empty)
+    }
+
+    /// The findings on the daemon and on its place in the cluster.
+    pub fn findings(&self) -> Vec<Finding> {
+        let (info, check) = match self {
+            Self::NeverStarted => {
+                return vec![Finding::bad("daemon", Verdict::Warning, "rcond has never run here", "`systemctl enable --now rcond`")];
+            }
+            Self::Silent(why) => {
+                let fix = "`systemctl restart rcond`, which stops no container; `journalctl -u rcond` says why it ended";
+                return vec![Finding::bad("daemon", Verdict::Error, why, fix), Finding::unknown("cluster", "not checked without rcond")];
+            }
+            Self::Running(info, check) => (info, check),
+        };
+        let mut findings = vec![Finding::ok("daemon", format!("rcond {} answers (process {})", info.version, info.pid))];
+        let warnings = info.warnings.iter().filter(|warning| **warning != info.cluster_error);
+        findings.extend(warnings.map(|warning| reported("daemon", Verdict::Warning, warning)));
+        if !info.cluster_error.is_empty() {
+            findings.push(reported("cluster", Verdict::Error, &info.cluster_error));
+        } else if info.locked {
+            findings.push(Finding::bad("cluster", Verdict::Error, "this manager is locked", "`rconctl swarm unlock`"));
+        } else if !info.cluster_id.is_empty() {
+            findings.push(session(info));
+            match check {
+                Ok(check) => findings.extend(check.probes.iter().map(probe)),
+                Err(why) => findings.push(Finding::unknown("cluster", format!("no connections to other nodes were tried: {why}"))),
+            }
+        }
+        findings
+    }
+}
+
+/// A failure that the daemon has put on one line.
+fn reported(subject: &'static str, verdict: Verdict, line: &str) -> Finding {
+    let (message, fix) = line.rsplit_once("hint: ").unwrap_or((line, "see `journalctl -u rcond`"));
+    Finding::bad(subject, verdict, message.trim_end_matches([' ', ';']), fix)
+}
+
+fn session(info: &v1::InfoResponse) -> Finding {
+    if info.connected {
+        return Finding::ok("cluster", "a manager answers this node");
+    }
+    let fix = format!("see whether most managers run, and whether this host reaches them: {}", info.manager_addresses.join(", "));
+    Finding::bad("cluster", Verdict::Error, "no manager answers this node", fix)
+}
+
+fn probe(probe: &v1::PeerProbe) -> Finding {
+    let peer = &probe.hostname;
+    if !probe.outbound_error.is_empty() {
+        let message = format!("node {peer} does not answer this one: {}", probe.outbound_error);
+        return Finding::bad("cluster", Verdict::Warning, message, format!("run `rconctl doctor` on {peer}"));
+    }
+    match probe.inbound_error.as_deref() {
+        Some("") => Finding::ok("cluster", format!("node {peer} and this one connect to each other")),
+        Some(why) => {
+            let fix = "open that TCP port to the other nodes, in this host's firewall and in those on the way";
+            Finding::bad("cluster", Verdict::Error, format!("node {peer} cannot connect to this one at {why}"), fix)
+        }
+        None => Finding::unknown("cluster", format!("node {peer} answers this one; a connection the other way was not tried")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn verdicts(info: v1::InfoResponse, probes: &[(&str, Option<&str>)]) -> Vec<Verdict> {
+        let probe = |(outbound, inbound): &(&str, Option<&str>)| v1::PeerProbe {
+            hostname: "h2".into(),
+            outbound_error: (*outbound).to_owned(),
+            inbound_error: inbound.map(str::to_owned),
+        };
+        let check = v1::HostCheck { probes: probes.iter().map(probe).collect(), ..Default::default() };
+        let findings = Daemon::Running(Box::new(info), Ok(Box::new(check))).findings();
+        findings.iter().filter(|finding| finding.subject == "cluster").map(|finding| finding.verdict).collect()
+    }
+
+    #[test]
+    fn only_a_connection_that_was_made_is_ok() {
+        let member = || v1::InfoResponse { cluster_id: vec![1; 16].into(), connected: true, ..Default::default() };
+        let probes = [("", Some("")), ("", None), ("timed out", None), ("", Some("refused"))];
+        assert_eq!(verdicts(member(), &probes), [Verdict::Ok, Verdict::Ok, Verdict::Unknown, Verdict::Warning, Verdict::Error]);
+        assert_eq!(verdicts(v1::InfoResponse { connected: false, ..member() }, &[]), [Verdict::Error]);
+        assert_eq!(verdicts(v1::InfoResponse { locked: true, ..member() }, &[]), [Verdict::Error]);
+        assert_eq!(verdicts(v1::InfoResponse { cluster_error: "removed".into(), ..member() }, &[]), [Verdict::Error]);
+    }
+}
