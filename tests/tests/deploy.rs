@@ -42,6 +42,7 @@ fn the_tools_that_deploy_is_for_understand_it() {
 
     let scripts = [
         "package.sh",
+        "beside-docker.sh",
         "debian/postinst",
         "debian/prerm",
         "debian/postrm",
@@ -91,4 +92,15 @@ fn the_cloud_opens_three_ports_among_its_hosts_and_fills_every_name_of_the_user_
             assert!(given.contains(&name), "{template}: `{name}` is not among {given:?}");
         }
     }
+}
+
+#[test]
+fn the_cloud_keeps_each_join_token_from_hosts_of_other_roles_and_lets_ping_through() {
+    let [plan, first] = ["main.tf", "first.yaml"].map(|name| fs::read_to_string(file("deploy/cloud").join(name)).unwrap());
+    assert!(!plan.contains("iam::aws:policy"), "managed policies can read every parameter");
+    assert!(first.contains("--key-id '${key}'") && plan.contains("key = aws_kms_key.tokens.arn"));
+    let readers = Regex::new(r#"(\w+) += \{ actions = \["ssm:GetParameter"\].* token = "(.*)""#).unwrap();
+    let readers: Vec<[&str; 2]> = readers.captures_iter(&plan).map(|found| found.extract().1).collect();
+    assert_eq!(readers, [["manager", "manager"], ["worker", "worker"]]);
+    assert!(plan.contains(r#"protocol = "icmp", type = 8"#) && plan.contains("merge(local.ports, local.echo)"));
 }

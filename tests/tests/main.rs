@@ -16,6 +16,7 @@ mod docker_scripts;
 mod doctor;
 mod features;
 mod files;
+mod firewalls;
 mod fitness;
 mod forwarding;
 mod garbage;
