@@ -16,7 +16,7 @@ const QUERY: &[u8] = b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x07examp
 
 fn question() -> Question {
     let snapshot = DnsSnapshot { upstreams: vec!["192.0.2.1:53".parse().unwrap()], ..DnsSnapshot::default() };
-    let container = DnsContainer { namespace: "".into(), networks: vec![], search: vec![], upstreams: None };
+    let container = DnsContainer { namespace: "".into(), networks: vec![], inside: vec![], upstreams: None };
     match decide(&View::new(&snapshot, &container, &BTreeMap::new()), QUERY, Transport::Udp, &mut SmallRng::seed_from_u64(1)) {
         Decision::Forward(question) => question,
         other => panic!("{other:?}"),

@@ -15,7 +15,7 @@ use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsSnapshot};
 fn view() -> View {
     let addresses = (0..100).map(|last| [10, 0, 0, last].into()).chain(["fd00::2".parse().unwrap()]).collect();
     let network = DnsNetwork { name: "n".into(), hosts: vec![DnsHost { names: vec!["a".into(), "b".into()], addresses }] };
-    let container = DnsContainer { namespace: "".into(), networks: vec!["n".into()], search: vec!["s".into()], upstreams: None };
+    let container = DnsContainer { namespace: "".into(), networks: vec!["n".into()], inside: vec![], upstreams: None };
     let snapshot = DnsSnapshot { upstreams: vec!["192.0.2.1:53".parse().unwrap()], ..DnsSnapshot::default() };
     View::new(&snapshot, &container, &BTreeMap::from([("n".into(), Arc::new(Zone::new(&network)))]))
 }

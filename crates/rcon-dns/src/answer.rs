@@ -15,10 +15,8 @@ use crate::{limits, zone::View};
 
 /// The fixed part of every message, in bytes (RFC 1035 §4.1.1).
 const HEADER: usize = 12;
-/// The most bytes that one of our address records takes: a pointer to the name, the fixed part and an IPv6 address.
-const RECORD: usize = 28;
-/// The bytes of an SRV record besides the text of its target, which is never compressed (RFC 2782).
-const SRV_RECORD: usize = 20;
+/// The smallest record, in bytes: a pointer to the name, the fixed part and an IPv4 address.
+const SMALLEST_RECORD: usize = 16;
 
 /// How a query came, and so how large its answer may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +88,11 @@ fn local(view: &View, query: &Query) -> Option<Vec<Record>> {
     if query.query_type() == RecordType::SRV {
         let records = view.targets(&text(name)?)?.iter().filter_map(|target| Some(SRV::new(0, 1, target.port, absolute(&target.host)?)));
         return Some(records.map(|srv| Record::from_rdata(name.clone(), limits::TTL_S, RData::SRV(srv))).collect());
+    }
+    // An alias such as `example.com` must not hide that domain's TXT, SOA or CAA records, which ACME clients read.
+    let is_address_query = matches!(query.query_type(), RecordType::A | RecordType::AAAA | RecordType::ANY | RecordType::MX);
+    if !is_address_query && name.num_labels() > 1 && !view.upstreams.is_empty() {
+        return None;
     }
     let found = view.addresses(&text(name)?)?;
     let wanted = |address: &&IpAddr| match query.query_type() {
@@ -218,32 +221,28 @@ fn reply(query: &Message, code: ResponseCode) -> Message {
 /// The bytes of a reply, with as many answers as fit.
 fn finish(mut response: Message, limit: usize) -> Vec<u8> {
     let encode = |response: &Message| response.to_vec().unwrap_or_default();
-    let record = response.answers.iter().map(record_bytes).max().unwrap_or(RECORD);
-    let most = limit / record;
-    if response.answers.len() <= most {
+    let upper_bound = limit / SMALLEST_RECORD;
+    if response.answers.len() <= upper_bound {
         let bytes = encode(&response);
-        if bytes.len() <= limit {
+        if (1..=limit).contains(&bytes.len()) {
             return bytes;
         }
     }
-    let answers = std::mem::take(&mut response.answers);
     response.metadata.truncation = true;
-    let room = limit.saturating_sub(encode(&response).len()) / record;
-    response.answers = answers.into_iter().take(room).collect();
-    let bytes = encode(&response);
-    if bytes.len() <= limit {
-        return bytes;
+    let answers = std::mem::take(&mut response.answers);
+    // Name compression decides the size, so the number of records that fit is found by bisection.
+    let (mut fitting, mut too_many) = (0, answers.len().min(upper_bound));
+    while fitting + 1 < too_many {
+        let count = fitting.midpoint(too_many);
+        response.answers = answers[..count].to_vec();
+        if (1..=limit).contains(&encode(&response).len()) {
+            fitting = count;
+        } else {
+            too_many = count;
+        }
     }
-    response.answers.clear();
+    response.answers = answers[..fitting].to_vec();
     encode(&response)
-}
-
-/// The most bytes that one of our records takes.
-fn record_bytes(record: &Record) -> usize {
-    match &record.data {
-        RData::SRV(srv) => SRV_RECORD + srv.target.len(),
-        _ => RECORD,
-    }
 }
 
 /// A reply to a message whose question could not be read: its id, and the error.

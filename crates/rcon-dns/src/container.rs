@@ -15,6 +15,7 @@ use crate::{
     forward::{self, Silent},
     limits,
     namespace::{NamespaceId, Sockets},
+    opener::Opener,
     tcp, udp,
     zone::View,
 };
@@ -43,11 +44,12 @@ pub(crate) struct Asker {
 #[derive(Debug)]
 pub(crate) struct Everyones {
     places: Arc<Semaphore>,
+    opener: Opener,
 }
 
-impl Default for Everyones {
-    fn default() -> Self {
-        Self { places: Arc::new(Semaphore::new(limits::MAX_FORWARDED)) }
+impl Everyones {
+    pub(crate) fn new(opener: Opener) -> Self {
+        Self { places: Arc::new(Semaphore::new(limits::MAX_FORWARDED)), opener }
     }
 }
 
@@ -74,6 +76,7 @@ pub(crate) struct Pending {
     question: crate::answer::Question,
     view: Arc<View>,
     silent: Arc<Silent>,
+    opener: Opener,
     transport: Transport,
     _permit: Permit,
 }
@@ -134,8 +137,8 @@ impl Asker {
             Decision::Drop => Outcome::Silence,
             Decision::Forward(question) => match self.permit() {
                 Some(permit) => {
-                    let silent = Arc::clone(&self.silent);
-                    Outcome::Pending(Box::new(Pending { question, view, silent, transport, _permit: permit }))
+                    let (silent, opener) = (Arc::clone(&self.silent), self.everyones.opener.clone());
+                    Outcome::Pending(Box::new(Pending { question, view, silent, opener, transport, _permit: permit }))
                 }
                 None => Outcome::Busy(question.failed()),
             },
@@ -152,6 +155,6 @@ impl Asker {
 impl Pending {
     /// The reply, in the end.
     pub(crate) async fn reply(self) -> Vec<u8> {
-        forward::ask(&self.question, &self.view.upstreams, &self.silent, self.transport).await
+        forward::ask(&self.question, &self.view, &self.opener, &self.silent, self.transport).await
     }
 }

@@ -17,6 +17,9 @@ pub enum DnsError {
         #[source]
         source: io::Error,
     },
+    /// The thread that opens sockets in containers' namespaces could not be started.
+    #[error("could not start the DNS server's socket thread")]
+    Thread(#[source] io::Error),
     /// The control socket could not be made.
     #[error("could not listen on `{}`", path.display())]
     Listen {
@@ -61,6 +64,7 @@ impl From<DnsError> for Failure {
             DnsError::Snapshot { .. } | DnsError::Refused { .. } => {
                 (FailureKind::Internal, "rcond writes the snapshot anew with the next change")
             }
+            DnsError::Thread(_) => (FailureKind::Internal, "check the limit on tasks of rcond.service"),
             DnsError::Listen { .. } | DnsError::TakeOver { .. } => (FailureKind::Internal, "check that the run directory belongs to root"),
         };
         Failure::from_error(kind, &error).hint(hint)

@@ -1,4 +1,4 @@
-//! Asking the upstreams, from the host's namespace.
+//! Asking the upstreams, from the container's namespace or the host's.
 //!
 //! The question goes out as it came, under a random id and from a random port; the answer comes back as it is, under the
 //! asker's id. What DNS may learn tomorrow passes through untouched.
@@ -7,6 +7,7 @@ use std::{
     collections::HashMap,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::Path,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
@@ -14,13 +15,15 @@ use std::{
 use hickory_proto::op::ResponseCode;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, UdpSocket},
+    net::{TcpSocket, UdpSocket},
     time::timeout,
 };
 
 use crate::{
     answer::{Question, Transport},
     limits,
+    opener::Opener,
+    zone::View,
 };
 
 /// Upstreams that did not answer one container in time a moment ago: one that is down would otherwise cost every query its seconds.
@@ -66,13 +69,14 @@ struct Answer {
 }
 
 /// The reply to a question: of the first upstream that answers; of one that failed or refused where none does better.
-pub(crate) async fn ask(question: &Question, upstreams: &[SocketAddr], silent: &Silent, transport: Transport) -> Vec<u8> {
+pub(crate) async fn ask(question: &Question, view: &View, opener: &Opener, silent: &Silent, transport: Transport) -> Vec<u8> {
     let mut unhappy = None;
-    for upstream in silent.last(upstreams) {
+    for upstream in silent.last(&view.upstreams) {
+        let namespace = view.inside.contains(&upstream).then_some(view.namespace.as_path());
         let asking = async {
             match transport {
-                Transport::Udp => ask_udp(question, upstream).await,
-                Transport::Tcp => ask_tcp(question, upstream).await,
+                Transport::Udp => ask_udp(question, upstream, opener, namespace).await,
+                Transport::Tcp => ask_tcp(question, upstream, opener, namespace).await,
             }
         };
         let begin = Instant::now();
@@ -108,9 +112,11 @@ fn renumbered(question: &Question) -> (u16, Vec<u8>) {
     (id, bytes)
 }
 
-async fn ask_udp(question: &Question, upstream: SocketAddr) -> io::Result<Answer> {
+async fn ask_udp(question: &Question, upstream: SocketAddr, opener: &Opener, namespace: Option<&Path>) -> io::Result<Answer> {
     let any: IpAddr = if upstream.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
+    let socket = opener.open(namespace, move || std::net::UdpSocket::bind((any, 0))).await?;
+    socket.set_nonblocking(true)?;
+    let socket = UdpSocket::from_std(socket)?;
     socket.connect(upstream).await?;
     let (id, bytes) = renumbered(question);
     socket.send(&bytes).await?;
@@ -125,8 +131,9 @@ async fn ask_udp(question: &Question, upstream: SocketAddr) -> io::Result<Answer
     }
 }
 
-async fn ask_tcp(question: &Question, upstream: SocketAddr) -> io::Result<Answer> {
-    let mut stream = TcpStream::connect(upstream).await?;
+async fn ask_tcp(question: &Question, upstream: SocketAddr, opener: &Opener, namespace: Option<&Path>) -> io::Result<Answer> {
+    let socket = opener.open(namespace, move || if upstream.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }).await?;
+    let mut stream = socket.connect(upstream).await?;
     let (id, bytes) = renumbered(question);
     let length = u16::try_from(bytes.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
     let framed = [&length.to_be_bytes()[..], &bytes].concat();

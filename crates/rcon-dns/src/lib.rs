@@ -17,6 +17,7 @@ mod forward;
 pub mod handover;
 pub mod limits;
 mod namespace;
+mod opener;
 mod server;
 mod snapshot;
 mod tcp;

@@ -46,7 +46,7 @@ fn of(metadata: &std::fs::Metadata) -> io::Result<NamespaceId> {
 }
 
 /// Listens on 127.0.0.11 in the namespace at a path. Blocks for the life of a short thread, which alone changes its namespace:
-/// this process and all its other sockets, those to the upstreams among them, stay in the host's.
+/// this process and all its other sockets stay in the host's.
 pub(crate) fn listen(path: &Path) -> io::Result<(NamespaceId, Sockets)> {
     let path: PathBuf = path.to_owned();
     let helper = thread::Builder::new().name("dns-namespace".to_owned()).spawn(move || {

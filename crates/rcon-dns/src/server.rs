@@ -24,6 +24,7 @@ use crate::{
     handover::{self, Handed, Taken},
     limits,
     namespace::{self, NamespaceId, Sockets},
+    opener::Opener,
     snapshot::{self, Stamp},
     zone::{View, Zone},
 };
@@ -47,7 +48,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
     let listen_failed = |source| DnsError::Listen { path: options.socket.clone(), source };
     let lock = Starting::lock(&options.socket).await.map_err(listen_failed)?;
     let (predecessor, taken) = take_over(&options.socket).await?;
-    let mut server = Server::new(options.snapshot.clone());
+    let mut server = Server::new(options.snapshot.clone(), Opener::start().map_err(DnsError::Thread)?);
     server.load(taken).await?;
     let (sender, mut commands) = mpsc::channel(limits::MAX_CONTROL_CLIENTS);
     let listener = socket::listen(&options.socket).map_err(listen_failed)?;
@@ -99,7 +100,7 @@ struct Server {
 }
 
 impl Server {
-    fn new(path: PathBuf) -> Self {
+    fn new(path: PathBuf, opener: Opener) -> Self {
         Self {
             path,
             stamp: None,
@@ -107,7 +108,7 @@ impl Server {
             revision: 0,
             served: BTreeMap::new(),
             failed: BTreeMap::new(),
-            everyones: Arc::default(),
+            everyones: Arc::new(Everyones::new(opener)),
         }
     }
 

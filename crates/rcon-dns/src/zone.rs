@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, SocketAddr},
+    path::PathBuf,
     sync::Arc,
 };
 
@@ -36,9 +37,12 @@ pub struct SrvTarget {
 #[derive(Debug, Default)]
 pub struct View {
     zones: Vec<Arc<Zone>>,
-    search: Vec<String>,
     /// Who is asked for every other name, in this order; none on an internal network.
     pub upstreams: Vec<SocketAddr>,
+    /// The upstreams that are queried from the container's namespace.
+    pub(crate) inside: Vec<SocketAddr>,
+    /// The file of that namespace.
+    pub(crate) namespace: PathBuf,
 }
 
 impl Zone {
@@ -47,7 +51,7 @@ impl Zone {
     pub fn new(network: &DnsNetwork) -> Self {
         let mut zone = Self { name: normal(&network.name), entries: HashMap::new(), names: HashMap::new() };
         for host in &network.hosts {
-            let Some(first) = host.names.first() else { continue };
+            let Some(first) = host.names.iter().find(|name| fits_dns(name, &zone.name)).or(host.names.first()) else { continue };
             let full_name: Arc<str> = format!("{}.{}", normal(first), zone.name).into();
             for name in host.names.iter().map(|name| normal(name)) {
                 if let Some((port, service)) = parse_srv_name(&name).filter(|_| !host.addresses.is_empty()) {
@@ -77,13 +81,14 @@ impl View {
     pub fn new(snapshot: &DnsSnapshot, container: &DnsContainer, zones: &BTreeMap<String, Arc<Zone>>) -> Self {
         Self {
             zones: container.networks.iter().filter_map(|key| zones.get(key)).map(Arc::clone).collect(),
-            search: container.search.iter().map(|domain| normal(domain)).filter(|domain| !domain.is_empty()).collect(),
+            inside: container.inside.clone(),
+            namespace: container.namespace.clone(),
             upstreams: snapshot.upstreams_of(container).to_vec(),
         }
     }
 
-    /// The addresses of a name, of both families: as it is, without its network's name, or without a search domain, which a
-    /// resolver in the container may have put behind it. `None` for a name that is none of ours; empty for one without addresses.
+    /// The addresses of a name, of both families: as it is, or without its network's name.
+    /// `None` for a name that is none of ours; empty for one without addresses.
     #[must_use]
     pub fn addresses(&self, name: &str) -> Option<&[IpAddr]> {
         self.entry(name).map(|entry| entry.addresses.as_slice())
@@ -97,12 +102,8 @@ impl View {
 
     fn entry(&self, name: &str) -> Option<&Entry> {
         let name = normal(name);
-        self.plain(&name).or_else(|| self.search.iter().find_map(|domain| self.plain(below(&name, domain)?)))
-    }
-
-    fn plain(&self, name: &str) -> Option<&Entry> {
-        let exact = self.zones.iter().find_map(|zone| zone.entries.get(name));
-        exact.or_else(|| self.zones.iter().find_map(|zone| zone.entries.get(below(name, &zone.name)?)))
+        let exact = self.zones.iter().find_map(|zone| zone.entries.get(&name));
+        exact.or_else(|| self.zones.iter().find_map(|zone| zone.entries.get(below(&name, &zone.name)?)))
     }
 
     /// The name of an address, as `web.backend`. `None` for an address that is none of ours.
@@ -110,6 +111,11 @@ impl View {
     pub fn name(&self, address: IpAddr) -> Option<&str> {
         self.zones.iter().find_map(|zone| zone.names.get(&address)).map(String::as_str)
     }
+}
+
+/// Whether `name.network` can be sent: labels of 1 to 63 bytes, and 253 in all (RFC 1035 §2.3.4).
+fn fits_dns(name: &str, network: &str) -> bool {
+    name.len() + network.len() < 253 && name.split('.').all(|label| (1..=63).contains(&label.len()))
 }
 
 /// Lower case, without the dot at the end: names are compared so (RFC 4343 §3).
@@ -155,7 +161,7 @@ mod tests {
         let container = DnsContainer {
             namespace: "".into(),
             networks: networks.iter().map(|n| (*n).to_owned()).collect(),
-            search: vec!["Corp.Example.".to_owned(), String::new()],
+            inside: Vec::new(),
             upstreams: None,
         };
         View::new(&snapshot, &container, &zones)
@@ -169,8 +175,7 @@ mod tests {
     fn names_are_found_in_the_ways_people_write_them() {
         let view = view(&["a", "b"]);
         let web = Some(vec!["10.0.0.2".to_owned(), "fd00::2".to_owned()]);
-        for name in ["web", "WEB", "web.", "www", "0123456789ab", "web.front", "Web.Front.", "web.corp.example", "web.front.corp.example."]
-        {
+        for name in ["web", "WEB", "web.", "www", "0123456789ab", "web.front", "Web.Front."] {
             assert_eq!(found(&view, name), web, "{name}");
         }
         assert_eq!(found(&view, "my_app-1.2"), Some(vec!["10.0.0.5".to_owned()]));
@@ -181,7 +186,7 @@ mod tests {
     #[test]
     fn other_names_are_none_of_ours() {
         let view = view(&["a", "b"]);
-        for name in ["", ".", "we", "web2", "front", ".front", "web.example", "corp.example", ".corp.example", "web.frontx", "webfront"] {
+        for name in ["", ".", "we", "web2", "front", ".front", "web.example", "web.corp.example", "web.frontx", "webfront"] {
             assert_eq!(found(&view, name), None, "{name}");
         }
     }

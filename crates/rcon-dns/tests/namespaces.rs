@@ -138,6 +138,27 @@ async fn other_names_are_asked_of_the_hosts_resolvers_until_one_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_upstream_is_queried_from_the_namespace_that_the_snapshot_names() {
+    if !namespaces_work() {
+        return;
+    }
+    let (with_server, without) = (Namespace::new(), Namespace::new());
+    let own = with_server.inside(|| Upstream::start(Manner::Answer([192, 0, 2, 7]))).address;
+    let of_host = Upstream::start(Manner::Answer([192, 0, 2, 1]));
+    let inside = |namespace: &Namespace, upstream| rcon_netplan::dns::DnsContainer {
+        inside: vec![upstream],
+        ..container(&namespace.path(), &["front"], &[upstream])
+    };
+    let place = Place::new(two_networks(), vec![(1, inside(&with_server, own)), (2, inside(&without, of_host.address))]);
+    let server = place.start().await;
+    assert_eq!(with_server.resolve("example.com."), [Ipv4Addr::new(192, 0, 2, 7)]);
+    assert_eq!(common::addresses(&with_server.ask_tcp("example.com.", RecordType::A)), [Ipv4Addr::new(192, 0, 2, 7)]);
+    assert_eq!(without.ask("example.com.", RecordType::A).metadata.response_code, ResponseCode::ServFail);
+    assert_eq!(of_host.asked(), 0, "no query leaves through the host");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_upstream_that_is_silent_costs_its_seconds_once() {
     if !namespaces_work() {
         return;

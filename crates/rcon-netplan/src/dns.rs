@@ -26,7 +26,7 @@ pub const SOCKET_FILE: &str = "dns.sock";
 pub struct DnsSnapshot {
     /// Counts the snapshots that were written; `rcond dns` tells which one it serves.
     pub revision: u64,
-    /// The resolvers of the host, asked from the host's namespace, so that those on its loopback work too.
+    /// The resolvers of the host.
     pub upstreams: Vec<SocketAddr>,
     /// The networks that containers of this host are on, by any unique key.
     pub networks: BTreeMap<String, DnsNetwork>,
@@ -57,14 +57,14 @@ pub struct DnsHost {
 
 /// A container that asks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct DnsContainer {
     /// Its network namespace's file.
     pub namespace: PathBuf,
     /// Keys of [`DnsSnapshot::networks`]; where two have a name, the first one counts.
     pub networks: Vec<String>,
-    /// The domains in its `/etc/resolv.conf`; a name below one of them is looked up without it as well.
-    pub search: Vec<String>,
+    /// The upstreams that are queried from its own namespace, through its routes and firewall. The others are queried from the host's.
+    #[serde(default)]
+    pub inside: Vec<SocketAddr>,
     /// Its own resolvers; empty asks none (`--internal`); absent asks those of the host.
     pub upstreams: Option<Vec<SocketAddr>>,
 }
@@ -138,7 +138,7 @@ mod tests {
                 DnsContainer {
                     namespace: format!("/run/rcond/netns/{id}").into(),
                     networks: vec!["n1".to_owned()],
-                    search: vec!["example.com".to_owned()],
+                    inside: vec!["10.0.0.53:53".parse().unwrap()],
                     upstreams: None,
                 },
             )]),
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn a_container_asks_its_own_resolvers_those_of_the_host_or_none() {
         let mut snapshot = DnsSnapshot { upstreams: vec!["10.0.0.1:53".parse().unwrap(); 5], ..DnsSnapshot::default() };
-        let mut container = DnsContainer { namespace: PathBuf::new(), networks: vec![], search: vec![], upstreams: None };
+        let mut container = DnsContainer { namespace: PathBuf::new(), networks: vec![], inside: vec![], upstreams: None };
         assert_eq!(snapshot.upstreams_of(&container).len(), MAX_UPSTREAMS);
         container.upstreams = Some(vec![]);
         assert!(snapshot.upstreams_of(&container).is_empty());

@@ -20,7 +20,7 @@ fn ask(tasks: u16, name: &str, kind: RecordType, transport: Transport) -> Messag
         DnsHost { names: vec!["web".to_owned()], addresses: vec![IpAddr::from([10, 0, 0, 2])] },
     ];
     let network = DnsNetwork { name: "backend".to_owned(), hosts: service.into_iter().chain((1..=tasks).map(task)).collect() };
-    let container = DnsContainer { namespace: "".into(), networks: vec!["n".to_owned()], search: vec![], upstreams: None };
+    let container = DnsContainer { namespace: "".into(), networks: vec!["n".to_owned()], inside: vec![], upstreams: None };
     let view = View::new(&DnsSnapshot::default(), &container, &BTreeMap::from([("n".to_owned(), Arc::new(Zone::new(&network)))]));
     let mut query = Message::new(1, MessageType::Query, OpCode::Query);
     query.add_query(Query::query(Name::from_str(name).unwrap(), kind));

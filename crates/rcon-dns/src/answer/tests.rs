@@ -20,11 +20,13 @@ fn view(upstreams: &[&str]) -> View {
             DnsHost { names: vec!["a_b.-c".to_owned()], addresses: vec!["10.0.0.9".parse().unwrap()] },
             DnsHost { names: vec!["six".to_owned()], addresses: vec!["fd00::6".parse().unwrap()] },
             DnsHost { names: vec!["few".to_owned()], addresses: (1..=8).map(|i| IpAddr::from([10, 0, 1, i])).collect() },
+            DnsHost { names: vec!["thirty".to_owned()], addresses: (1..=30).map(|i| IpAddr::from([10, 0, 2, i])).collect() },
+            DnsHost { names: vec!["n".repeat(64), "short".to_owned()], addresses: vec!["10.0.0.64".parse().unwrap()] },
             DnsHost { names: vec!["many".to_owned()], addresses: many },
         ],
     };
     let snapshot = DnsSnapshot { upstreams: upstreams.iter().map(|u| u.parse().unwrap()).collect(), ..DnsSnapshot::default() };
-    let container = DnsContainer { namespace: "".into(), networks: vec!["n".to_owned()], search: vec![], upstreams: None };
+    let container = DnsContainer { namespace: "".into(), networks: vec!["n".to_owned()], inside: vec![], upstreams: None };
     View::new(&snapshot, &container, &BTreeMap::from([("n".to_owned(), Arc::new(Zone::new(&network)))]))
 }
 
@@ -138,6 +140,32 @@ fn an_answer_fits_the_askers_datagram_or_says_that_it_does_not() {
 }
 
 #[test]
+fn an_answer_is_truncated_only_when_it_exceeds_the_limit() {
+    // The header, the question and 30 records of 16 bytes make 504.
+    let whole = ask(&query("thirty.", RecordType::A), Transport::Udp);
+    assert_eq!((whole.metadata.truncation, whole.answers.len()), (false, 30));
+    let cut = ask(&query("many.", RecordType::A), Transport::Udp);
+    assert_eq!((cut.metadata.truncation, cut.answers.len()), (true, 30));
+}
+
+#[test]
+fn a_reverse_lookup_skips_names_that_dns_cannot_carry() {
+    let reply = ask(&query("64.0.0.10.in-addr.arpa.", RecordType::PTR), Transport::Udp);
+    assert_eq!(reply.answers[0].data, RData::PTR(PTR(Name::from_str("short.backend.").unwrap())));
+}
+
+#[test]
+fn other_record_types_of_a_dotted_name_come_from_the_upstreams() {
+    let is_forwarded = |name, kind| {
+        let bytes = query(name, kind).to_vec().unwrap();
+        matches!(decide(&view(&["192.0.2.1:53"]), &bytes, Transport::Udp, &mut StdRng::seed_from_u64(1)), Decision::Forward(_))
+    };
+    assert!(is_forwarded("web.backend.", RecordType::TXT) && is_forwarded("web.backend.", RecordType::SOA));
+    assert!(!is_forwarded("web.backend.", RecordType::AAAA) && !is_forwarded("web.backend.", RecordType::MX));
+    assert!(!is_forwarded("web.", RecordType::TXT));
+}
+
+#[test]
 fn what_is_no_ordinary_question_gets_its_error() {
     let mut newer = query("web.", RecordType::A);
     let mut edns = Edns::new();
@@ -247,6 +275,6 @@ fn check(bytes: &[u8], tcp: bool) {
 
 fn view_small(upstreams: &[&str]) -> View {
     let snapshot = DnsSnapshot { upstreams: upstreams.iter().map(|u| u.parse().unwrap()).collect(), ..DnsSnapshot::default() };
-    let container = DnsContainer { namespace: "".into(), networks: vec![], search: vec!["a".to_owned()], upstreams: None };
+    let container = DnsContainer { namespace: "".into(), networks: vec![], inside: vec![], upstreams: None };
     View::new(&snapshot, &container, &BTreeMap::new())
 }

@@ -151,7 +151,7 @@ pub fn container(namespace: &Path, networks: &[&str], upstreams: &[SocketAddr]) 
     DnsContainer {
         namespace: namespace.to_owned(),
         networks: networks.iter().map(|n| (*n).to_owned()).collect(),
-        search: vec![],
+        inside: vec![],
         upstreams: Some(upstreams.to_vec()),
     }
 }
