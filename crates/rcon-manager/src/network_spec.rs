@@ -6,7 +6,11 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use rcon_proto::{convert, v1};
+use rcon_proto::{
+    convert,
+    network_dns::{InvalidDns, NetworkDns},
+    v1,
+};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 use thiserror::Error;
@@ -48,6 +52,12 @@ pub enum SpecError {
     /// An MTU that leaves no room for the overheads, or for IPv6.
     #[error("an MTU of {0} is out of range: {MTU_MIN} to {MTU_MAX}")]
     Mtu(u32),
+    /// Overlay addresses are allocated by the managers.
+    #[error("an overlay cannot have an IPAM driver or IPAM options")]
+    Ipam,
+    /// DNS settings that no `resolv.conf` could hold.
+    #[error(transparent)]
+    Dns(InvalidDns),
 }
 
 impl From<SpecError> for Failure {
@@ -56,7 +66,8 @@ impl From<SpecError> for Failure {
         match error {
             SpecError::Driver(_) => failure.hint("use `--driver overlay`; networks of one host are made on that host"),
             SpecError::UnknownOption(_) => failure.hint(format!("it has `{ENCRYPTED_OPTION}` and `{MTU_OPTION}`")),
-            SpecError::Missing | SpecError::OptionValue { .. } | SpecError::Mtu(_) => failure,
+            SpecError::Ipam => failure.hint("the managers allocate its addresses; choose them with --subnet, --ip-range and --aux-address"),
+            SpecError::Missing | SpecError::OptionValue { .. } | SpecError::Mtu(_) | SpecError::Dns(_) => failure,
         }
     }
 }
@@ -73,6 +84,10 @@ pub fn normalise(spec: Option<v1::NetworkSpec>) -> Result<v1::NetworkSpec, SpecE
     if spec.driver != OVERLAY {
         return Err(SpecError::Driver(spec.driver));
     }
+    if !matches!(std::mem::take(&mut spec.ipam_driver).as_str(), "" | "default") || !spec.ipam_options.is_empty() {
+        return Err(SpecError::Ipam);
+    }
+    NetworkDns::of(&spec).map_err(SpecError::Dns)?;
     for (option, value) in &spec.options {
         match option.as_str() {
             ENCRYPTED_OPTION => spec.encrypted = encrypted(spec.encrypted, value)?,
@@ -124,7 +139,7 @@ pub fn warnings(network: &v1::Network, state: &State, underlay: Underlay) -> Vec
     if spec.internal && spec.subnets.iter().any(|s| !s.gateway.is_empty()) {
         out.push("an internal network has no gateway: the one given is not used".to_owned());
     }
-    out.extend(prefixes(network).filter_map(|net| out_of_reach(net, state)));
+    out.extend(prefixes(network).filter_map(|net| out_of_reach(net, state).or_else(|| shadowed_routes(net, state))));
     if spec.encrypted {
         out.extend(keyless(state));
     }
@@ -148,6 +163,21 @@ fn out_of_reach(net: IpNet, state: &State) -> Option<String> {
         .collect();
     let list = hosts.join(", ");
     (!hosts.is_empty()).then(|| format!("subnet {net} holds addresses of hosts, which will be out of its containers' reach: {list}"))
+}
+
+/// Subnets of the hosts that overlap with `net`: its containers cannot reach the overlapping part.
+fn shadowed_routes(net: IpNet, state: &State) -> Option<String> {
+    let routes: Vec<String> = state
+        .nodes()
+        .filter_map(|(_, node)| node.description.as_ref())
+        .filter_map(|node| {
+            let mut routed = node.routed_subnets.iter().filter_map(|wire| convert::prefix("routed_subnets", wire).ok());
+            routed.find(|subnet| subnet.contains(&net) || net.contains(subnet)).map(|subnet| format!("{subnet} on {}", node.hostname))
+        })
+        .take(NAMED_IN_WARNING)
+        .collect();
+    (!routes.is_empty())
+        .then(|| format!("subnet {net} overlaps with routes of hosts, which its containers cannot use: {}", routes.join(", ")))
 }
 
 fn keyless(state: &State) -> Option<String> {
@@ -181,13 +211,15 @@ mod tests {
 
     #[test]
     fn what_is_not_understood_is_refused() {
-        let refused: [(v1::NetworkSpec, &str); 7] = [
+        let refused: [(v1::NetworkSpec, &str); 9] = [
             (spec(&[("encripted", "")]), "no option `encripted`"),
             (spec(&[("encrypted", "perhaps")]), "cannot be `perhaps`"),
             (v1::NetworkSpec { encrypted: true, ..spec(&[("encrypted", "false")]) }, "cannot be `false`"),
             (spec(&[(MTU_OPTION, "9k")]), "cannot be `9k`"),
             (spec(&[(MTU_OPTION, "576")]), "cannot be `576`"),
             (v1::NetworkSpec { mtu: 65_535, ..spec(&[]) }, "out of range"),
+            (v1::NetworkSpec { ipam_driver: "dhcp".to_owned(), ..spec(&[]) }, "IPAM driver"),
+            (v1::NetworkSpec { dns_search: vec!["a b".to_owned()], ..spec(&[]) }, "--dns-search"),
             (v1::NetworkSpec { driver: "bridge".to_owned(), ..spec(&[]) }, "no driver of cluster-wide"),
         ];
         for (spec, expected) in refused {

@@ -10,6 +10,7 @@ pub mod fingerprint;
 pub mod levels;
 pub mod limits;
 pub mod mounts;
+pub mod network_dns;
 pub mod pieces;
 pub mod ports;
 mod redacted;

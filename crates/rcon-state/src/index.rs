@@ -32,7 +32,7 @@ pub(crate) struct Index {
     network_nodes: OrdMap<(NetworkId, NodeId), u32>,
     node_networks: OrdSet<(NodeId, NetworkId)>,
     /// Names on a network in lower case, since DNS does not tell cases apart (RFC 4343).
-    pub(crate) endpoint_names: OrdMap<(NetworkId, String), EndpointId>,
+    pub(crate) endpoint_names: OrdSet<(NetworkId, String, EndpointId)>,
     pub(crate) addresses: OrdMap<(NetworkId, IpAddr), EndpointId>,
 }
 
@@ -114,7 +114,7 @@ impl Index {
         self.node_endpoints.insert((node, id));
         *self.network_nodes.entry((network, node)).or_insert(0) += 1;
         self.node_networks.insert((node, network));
-        self.endpoint_names.insert((network, endpoint.name.to_ascii_lowercase()), id);
+        self.endpoint_names.insert((network, endpoint.name.to_ascii_lowercase(), id));
         for address in addresses(endpoint) {
             self.addresses.insert((network, address), id);
         }
@@ -131,7 +131,7 @@ impl Index {
                 self.node_networks.remove(&(node, network));
             }
         }
-        self.endpoint_names.remove(&(network, endpoint.name.to_ascii_lowercase()));
+        self.endpoint_names.remove(&(network, endpoint.name.to_ascii_lowercase(), id));
         for address in addresses(endpoint) {
             self.addresses.remove(&(network, address));
         }
@@ -139,6 +139,11 @@ impl Index {
 
     pub(crate) fn of_network(&self, network: NetworkId) -> impl Iterator<Item = EndpointId> + '_ {
         self.network_endpoints.range((network, first())..=(network, last())).map(|(_, id)| *id)
+    }
+
+    pub(crate) fn named(&self, network: NetworkId, name: &str) -> impl Iterator<Item = EndpointId> + '_ {
+        let name = name.to_ascii_lowercase();
+        self.endpoint_names.range((network, name.clone(), first())..=(network, name, last())).map(|(_, _, id)| *id)
     }
 
     pub(crate) fn of_node(&self, node: NodeId) -> impl Iterator<Item = EndpointId> + '_ {

@@ -64,6 +64,10 @@ pub const MAX_MTU: u32 = 65_535;
 /// The feature level from which overlays have several subnets of a family, auxiliary addresses and fixed MAC addresses, and are given
 /// subnets without hosts in them.
 pub const ADDRESSING_LEVEL: u32 = 2;
+/// The feature level from which overlays have DNS settings, and a container's name may be long and exist on several nodes.
+pub const NAMES_LEVEL: u32 = 4;
+/// Routed subnets in one node's description.
+pub const MAX_ROUTED_SUBNETS: usize = 64;
 /// Most subnets of a network: each is a route in each of its containers.
 pub const MAX_SUBNETS: usize = 16;
 /// Most auxiliary addresses of a subnet.

@@ -64,6 +64,9 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
     text("kernel", &description.kernel)?;
     text("engine_version", &description.engine_version)?;
     convert::ip("data_address", &description.data_address)?;
+    if description.routed_subnets.len() > crate::limits::MAX_ROUTED_SUBNETS {
+        return Err(Refusal::invalid(format!("a node reports at most {} routed subnets", crate::limits::MAX_ROUTED_SUBNETS)));
+    }
     labels("engine_labels", &description.engine_labels)?;
     let generic = description.resources.iter().flat_map(|resources| resources.generic.keys());
     for (position, name) in description.volume_drivers.iter().chain(&description.log_drivers).chain(generic).enumerate() {
@@ -97,14 +100,15 @@ pub(crate) fn availability(wire: i32) -> Result<(), Refusal> {
 }
 
 /// Names of an endpoint, and its container.
-pub(crate) fn endpoint_names(endpoint: &v1::Endpoint) -> Result<(), Refusal> {
-    endpoint.name.parse::<ContainerName>().map_err(|e| Refusal::invalid(e.to_string()))?;
+pub(crate) fn endpoint_names(endpoint: &v1::Endpoint, may_be_long: bool) -> Result<(), Refusal> {
+    let parse = |name: &str| if may_be_long { ContainerName::parse_long(name) } else { name.parse() };
+    parse(&endpoint.name).map_err(|e| Refusal::invalid(e.to_string()))?;
     endpoint.container_id.parse::<ContainerId>().map_err(|e| Refusal::invalid(e.to_string()))?;
     if endpoint.aliases.len() > MAX_ALIASES {
         return Err(Refusal::invalid(format!("{} aliases are given, at most {MAX_ALIASES} are allowed", endpoint.aliases.len())));
     }
     for alias in &endpoint.aliases {
-        alias.parse::<ContainerName>().map_err(|e| Refusal::invalid(format!("alias: {e}")))?;
+        parse(alias).map_err(|e| Refusal::invalid(format!("alias: {e}")))?;
     }
     Ok(())
 }

@@ -214,6 +214,17 @@ fn a_name_is_unique_on_its_network_and_aliases_may_repeat() {
 }
 
 #[test]
+fn a_long_name_may_exist_on_several_nodes_of_a_network() {
+    let mut world = World::new();
+    world.apply([Op::CreateNetwork(network(1, "one", &[])), Op::CreateNode(node(2))]).unwrap();
+    let name = "n".repeat(100);
+    world.apply([Op::CreateEndpoint(endpoint(1, 1, 1, &name)), Op::CreateEndpoint(endpoint(2, 1, 2, &name))]).unwrap();
+    world.apply([Op::RemoveEndpoint(id(1))]).unwrap();
+    assert!(world.refuse(Op::CreateEndpoint(endpoint(3, 1, 2, &name))).message.ends_with("by a container on h2"));
+    world.apply([Op::CreateEndpoint(endpoint(3, 1, 1, &name))]).unwrap();
+}
+
+#[test]
 fn a_network_in_use_names_who_and_where() {
     let mut world = World::new();
     world.apply([Op::CreateNetwork(network(1, "backend", &[])), Op::CreateNode(node(2))]).unwrap();

@@ -45,8 +45,8 @@ fn check(what: &'static str, max: usize, text: &str) -> Result<(), NameError> {
 #[serde(transparent)]
 pub struct NetworkName(String);
 
-/// The name of a container, and so a DNS label on its networks: up to 63 characters (RFC 1035 §2.3.4). Only the containers of
-/// tasks have longer ones.
+/// The name of a container. Parsing takes up to 63 characters, a DNS label (RFC 1035 §2.3.4); [`ContainerName::parse_long`] takes
+/// all names that a container may have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct ContainerName(String);
@@ -76,12 +76,20 @@ impl NetworkName {
     }
 }
 impl ContainerName {
-    /// Parses a name that may be a task's, `SERVICE.SLOT.TASK`: up to 115 characters.
+    /// Parses a name of up to 255 characters, which need not fit a DNS label.
     ///
     /// # Errors
     /// When it is longer, or has characters that no name has.
     pub fn parse_long(text: &str) -> Result<Self, NameError> {
-        check("container name", 115, text).map(|()| Self(text.to_owned()))
+        check("container name", 255, text).map(|()| Self(text.to_owned()))
+    }
+
+    /// As [`ContainerName::parse_long`], for what a user typed: Docker prints names with a leading `/`, and takes them back so.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn parse_typed(text: &str) -> Result<Self, NameError> {
+        Self::parse_long(text.strip_prefix('/').unwrap_or(text))
     }
 
     /// The name as text.
@@ -178,9 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_a_task_may_be_longer() {
-        assert!(ContainerName::parse_long(&"n".repeat(115)).is_ok());
-        assert!(ContainerName::parse_long(&"n".repeat(116)).is_err() && ContainerName::parse_long("a/b").is_err());
+    fn the_name_of_a_container_may_be_longer_than_a_label() {
+        assert!(ContainerName::parse_long(&"n".repeat(255)).is_ok());
+        assert_eq!(ContainerName::parse_typed("/web").unwrap().as_str(), "web");
+        assert!(ContainerName::parse_long(&"n".repeat(256)).is_err() && ContainerName::parse_long("a/b").is_err());
     }
 
     #[test]

@@ -48,6 +48,7 @@ pub fn show(view: &mut v1::ContainerView, notes: &Notes) {
         ipv4: address(wish.ipv4.map(Into::into)),
         ipv6: address(wish.ipv6.map(Into::into)),
         mac: wish.mac.map(|mac| mac.0.to_vec().into()).unwrap_or_default(),
+        ..Default::default()
     };
     view.networks = notes.networks.iter().map(wire).collect();
     view.names = Some(notes.names.to_wire());

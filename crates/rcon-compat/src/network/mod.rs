@@ -6,4 +6,4 @@ mod view;
 
 pub use filter::Filter;
 pub use scope::{cluster_spec, details, merge, spans_hosts};
-pub use view::{object, of_cluster, row};
+pub use view::{object, of_cluster, row, services};

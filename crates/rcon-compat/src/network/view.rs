@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_types::id::{EndpointKind, NetworkKind, NodeKind};
 use serde_json::{Value, json};
 
@@ -29,6 +29,18 @@ pub fn object(details: &v1::NetworkDetails) -> Value {
         "Driver": named.driver,
         "Scope": named.scope,
         "Encrypted": named.encrypted,
+        "Created": time_text(named.created_ms),
+        "EnableIPv4": true,
+        "EnableIPv6": named.ipv6,
+        "Internal": named.internal,
+        "Attachable": false,
+        "Ingress": false,
+        "ConfigOnly": false,
+        "ConfigFrom": {"Network": ""},
+        "IPAM": ipam(&v1::NetworkSpec::default(), &[]),
+        "Containers": {},
+        "Options": {},
+        "Labels": map_json(&named.labels),
         "Host": host.map(host_object),
     })
 }
@@ -78,11 +90,6 @@ fn cluster_object(view: &v1::NetworkView) -> Value {
         .zip(view.applied_revisions.iter().copied().chain(std::iter::repeat(0)))
         .map(|(node, revision)| json!({"ID": id_text::<NodeKind>(&node.id), "Hostname": hostnames.get(&node.id[..]), "AppliedRevision": revision}))
         .collect();
-    let subnets: Vec<Value> = network
-        .subnets
-        .iter()
-        .map(|subnet| json!({"Subnet": prefix_text(subnet.prefix.as_ref()), "Gateway": ip_text(&subnet.gateway)}))
-        .collect();
     json!({
         "Name": spec.name,
         "Id": id_text::<NetworkKind>(&network.id),
@@ -95,7 +102,12 @@ fn cluster_object(view: &v1::NetworkView) -> Value {
         "Encrypted": spec.encrypted,
         "VNI": network.vni,
         "MTU": view.mtu,
-        "IPAM": {"Config": subnets},
+        "IPAM": ipam(&spec, &network.subnets),
+        "DNS": dns(&spec),
+        "EnableIPv4": true,
+        "Ingress": network.id[..] == INGRESS_NETWORK.to_bytes(),
+        "ConfigOnly": false,
+        "ConfigFrom": {"Network": ""},
         "Labels": map_json(&spec.labels),
         "Options": map_json(&spec.options),
         "Revision": view.revision,
@@ -108,6 +120,34 @@ fn cluster_object(view: &v1::NetworkView) -> Value {
 fn local_object(view: &v1::HostNetworkView) -> Value {
     let network = view.description.clone().unwrap_or_default();
     let spec = network.spec.unwrap_or_default();
+    let mut object = json!({
+        "Name": spec.name,
+        "Id": id_text::<NetworkKind>(&network.id),
+        "Created": time_text(network.created_ms),
+        "Scope": "local",
+        "Driver": spec.driver,
+        "EnableIPv6": spec.ipv6,
+        "Internal": spec.internal,
+        "MTU": view.mtu,
+        "IPAM": ipam(&spec, &network.subnets),
+        "DNS": dns(&spec),
+        "EnableIPv4": true,
+        "Attachable": false,
+        "Ingress": false,
+        "ConfigOnly": false,
+        "ConfigFrom": {"Network": ""},
+        "Labels": map_json(&spec.labels),
+        "Options": map_json(&spec.options),
+        "Containers": containers(&view.endpoints, &network.subnets, |_| None),
+        "Host": {"Device": view.device, "Problems": view.problems},
+    });
+    if !view.plugins.is_empty() {
+        object["CNI"] = serde_json::from_str(&view.plugins).unwrap_or_default();
+    }
+    object
+}
+
+fn ipam(spec: &v1::NetworkSpec, subnets: &[v1::Subnet]) -> Value {
     let subnet = |subnet: &v1::Subnet| {
         let mut object = json!({"Subnet": prefix_text(subnet.prefix.as_ref()), "Gateway": ip_text(&subnet.gateway)});
         if subnet.range.is_some() {
@@ -119,25 +159,35 @@ fn local_object(view: &v1::HostNetworkView) -> Value {
         }
         object
     };
-    let mut object = json!({
-        "Name": spec.name,
-        "Id": id_text::<NetworkKind>(&network.id),
-        "Created": time_text(network.created_ms),
-        "Scope": "local",
-        "Driver": spec.driver,
-        "EnableIPv6": spec.ipv6,
-        "Internal": spec.internal,
-        "MTU": view.mtu,
-        "IPAM": {"Config": network.subnets.iter().map(subnet).collect::<Vec<_>>()},
-        "Labels": map_json(&spec.labels),
-        "Options": map_json(&spec.options),
-        "Containers": containers(&view.endpoints, &network.subnets, |_| None),
-        "Host": {"Device": view.device, "Problems": view.problems},
+    let driver = if spec.ipam_driver.is_empty() { "default" } else { spec.ipam_driver.as_str() };
+    json!({"Driver": driver, "Options": map_json(&spec.ipam_options), "Config": subnets.iter().map(subnet).collect::<Vec<_>>()})
+}
+
+fn dns(spec: &v1::NetworkSpec) -> Value {
+    let servers: Vec<String> = spec.dns_servers.iter().map(|server| ip_text(server)).collect();
+    json!({"Nameservers": servers, "Search": spec.dns_search, "Options": spec.dns_options})
+}
+
+/// The field `Services` of `network inspect --verbose`: the services on an overlay by name, with their VIPs and tasks.
+#[must_use]
+pub fn services(view: &v1::NetworkView, services: &[v1::ServiceView]) -> Value {
+    let task = |endpoint: &v1::Endpoint| {
+        let node = view.nodes.iter().find(|node| node.id == endpoint.node_id).and_then(|node| node.description.as_ref());
+        json!({
+            "Name": endpoint.name,
+            "EndpointID": id_text::<EndpointKind>(&endpoint.id),
+            "EndpointIP": ip_text(&endpoint.ipv4),
+            "Info": {"Host IP": node.map(|node| ip_text(&node.data_address))},
+        })
+    };
+    let addresses = services.iter().flat_map(|service| &service.service).flat_map(|service| &service.addresses);
+    let here = addresses.filter(|address| view.network.as_ref().is_some_and(|network| network.id == address.network_id));
+    let entries = here.map(|address| {
+        let tasks: Vec<Value> = view.endpoints.iter().filter(|endpoint| endpoint.service_id == address.service_id).map(task).collect();
+        let ports: Vec<String> = address.ports.iter().map(|port| format!("Target: {}, Publish: {}", port.target, port.published)).collect();
+        (address.name.clone(), json!({"VIP": ip_text(&address.ipv4), "Ports": ports, "Tasks": tasks}))
     });
-    if !view.plugins.is_empty() {
-        object["CNI"] = serde_json::from_str(&view.plugins).unwrap_or_default();
-    }
-    object
+    Value::Object(entries.collect())
 }
 
 /// Who is on a network, by the id of the container; `node` names the host of each.

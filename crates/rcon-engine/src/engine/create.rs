@@ -73,7 +73,7 @@ impl Inner {
 
     fn reserve_name(&self, asked: &str, id: ContainerId) -> Result<ContainerName, EngineError> {
         if !asked.is_empty() {
-            let name = if id.task().is_some() { ContainerName::parse_long(asked)? } else { asked.parse()? };
+            let name = ContainerName::parse_typed(asked)?;
             return self.table().reserve(&name, id).map(|()| name);
         }
         for attempt in 0.. {

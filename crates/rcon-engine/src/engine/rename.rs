@@ -12,7 +12,7 @@ impl Engine {
     pub async fn rename(&self, id: ContainerId, name: &str) -> Result<(), EngineError> {
         let inner = &self.inner;
         let container = inner.container(id)?;
-        let name: ContainerName = name.parse()?;
+        let name = ContainerName::parse_typed(name)?;
         let _noting = container.noting.lock().await;
         // It may have been removed while we waited.
         inner.container(id)?;

@@ -79,7 +79,7 @@ impl Table {
 
     /// By name, id, or start of an id.
     pub(super) fn resolve(&self, text: &str) -> Result<ContainerId, EngineError> {
-        let by_name = ContainerName::parse_long(text).ok().and_then(|name| self.names.get(&name));
+        let by_name = ContainerName::parse_typed(text).ok().and_then(|name| self.names.get(&name));
         if let Some(id) = by_name.filter(|id| self.containers.contains_key(id)) {
             return Ok(*id);
         }

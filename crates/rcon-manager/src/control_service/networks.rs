@@ -3,7 +3,10 @@
 use std::time::SystemTime;
 
 use rcon_proto::{convert, v1};
-use rcon_state::{State, limits::ADDRESSING_LEVEL};
+use rcon_state::{
+    State,
+    limits::{ADDRESSING_LEVEL, NAMES_LEVEL},
+};
 use rcon_types::{Failure, FailureKind, NetworkId, NodeId};
 
 use crate::{
@@ -21,6 +24,9 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let spec = normalise(request.spec)?;
     if spec.subnets.iter().any(|subnet| !subnet.reserved.is_empty()) {
         requires_level(&shared.replica.state(), ADDRESSING_LEVEL, "keep auxiliary addresses")?;
+    }
+    if !(spec.dns_servers.is_empty() && spec.dns_search.is_empty() && spec.dns_options.is_empty()) {
+        requires_level(&shared.replica.state(), NAMES_LEVEL, "keep DNS settings of a network")?;
     }
     let id: NetworkId = random::id().map_err(RandomError::failure)?;
     let network =

@@ -145,6 +145,9 @@ fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>) -> Result<
         let name = attachment.network.escape_debug().to_string();
         let has_address = !(attachment.ipv4.is_empty() && attachment.ipv6.is_empty() && attachment.mac.is_empty());
         check(!has_address, FLAG, "tasks cannot have fixed addresses")?;
+        let plain =
+            v1::NetworkAttachment { network: attachment.network.clone(), aliases: attachment.aliases.clone(), ..Default::default() };
+        check(*attachment == plain, FLAG, "tasks cannot have link-local addresses, driver options, gateway priorities or links")?;
         if ["host", "none", "bridge"].contains(&name.as_str()) {
             check(is_alone && attachment.aliases.is_empty(), FLAG, format!("`{name}` cannot be combined with other networks or aliases"))?;
             continue;

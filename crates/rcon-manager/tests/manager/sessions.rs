@@ -122,7 +122,7 @@ async fn a_node_gets_its_set_and_then_what_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attaching_is_idempotent_and_names_are_unique() {
+async fn attaching_is_idempotent_and_names_are_unique_on_a_node() {
     let host = Host::init().await;
     with_network(&host, true).await;
     let (two, three) = (host.join("h2", &host.worker_token).await.unwrap(), host.join("h3", &host.worker_token).await.unwrap());
@@ -130,7 +130,8 @@ async fn attaching_is_idempotent_and_names_are_unique() {
     let again = two.sessions().attach(attach(1, "web")).await.unwrap().into_inner();
     assert_eq!((&again.endpoint, again.revision), (&first.endpoint, first.revision));
     assert_eq!(failure(three.sessions().attach(attach(1, "web")).await).kind, FailureKind::AlreadyExists);
-    let taken = failure(three.sessions().attach(attach(2, "web")).await);
+    let another = v1::AttachRequest { container_id: "cd".repeat(32), ..attach(2, "web") };
+    let taken = failure(two.sessions().attach(another).await);
     assert_eq!(taken.kind, FailureKind::AlreadyExists);
     assert!(taken.message.contains("`web` is taken on network `backend`") && taken.message.contains("h2"), "{taken}");
     let unknown = v1::AttachRequest { network: "nowhere".to_owned(), ..attach(3, "x") };

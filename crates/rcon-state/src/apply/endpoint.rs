@@ -8,12 +8,19 @@ use rcon_proto::{convert, v1};
 use rcon_types::{EndpointId, MacAddr, NetworkId};
 
 use super::{Done, Transition, removed};
-use crate::{ObjectKey, allocate::AddressSpace, error::Refusal, index::EndpointIds, limits::ADDRESSING_LEVEL, validate};
+use crate::{
+    ObjectKey,
+    allocate::AddressSpace,
+    error::Refusal,
+    index::EndpointIds,
+    limits::{ADDRESSING_LEVEL, NAMES_LEVEL},
+    validate,
+};
 
 impl Transition {
     pub(super) fn create_endpoint(&mut self, endpoint: &v1::Endpoint) -> Done {
         let ids = EndpointIds::of(endpoint)?;
-        validate::endpoint_names(endpoint)?;
+        validate::endpoint_names(endpoint, self.has_level(NAMES_LEVEL))?;
         let network = self.state.networks.get(&ids.network).cloned();
         let network = network.ok_or_else(|| Refusal::not_found(format!("there is no network {}", ids.network)))?;
         if !self.state.nodes.contains_key(&ids.node) {
@@ -22,7 +29,7 @@ impl Transition {
         if self.state.endpoints.contains_key(&ids.endpoint) {
             return Err(Refusal::already_exists(format!("endpoint {} exists already", ids.endpoint)).into());
         }
-        self.check_name(ids.network, &network, &endpoint.name)?;
+        self.check_name(ids.network, &network, endpoint)?;
         let ipv4: Option<IpAddr> = convert::ipv4("endpoint.ipv4", &endpoint.ipv4)?.map(Into::into);
         let ipv6: Option<IpAddr> = convert::ipv6("endpoint.ipv6", &endpoint.ipv6)?.map(Into::into);
         let ipv4 = self.address(ids.network, &network, Family::V4(ipv4))?;
@@ -71,9 +78,13 @@ impl Transition {
         Ok(v1::Endpoint { ipv4, ipv6, mac: Bytes::copy_from_slice(&mac.0), ..v1::Endpoint::default() })
     }
 
-    fn check_name(&self, id: NetworkId, network: &v1::Network, name: &str) -> Result<(), Refusal> {
-        let Some(other) = self.state.index.endpoint_names.get(&(id, name.to_ascii_lowercase())) else { return Ok(()) };
-        let node = self.state.endpoint(*other).and_then(|e| convert::id("node_id", &e.node_id).ok()).and_then(|node| self.state.node(node));
+    fn check_name(&self, id: NetworkId, network: &v1::Network, endpoint: &v1::Endpoint) -> Result<(), Refusal> {
+        let name = &endpoint.name;
+        let conflicts = |other: &&v1::Endpoint| other.node_id == endpoint.node_id || !self.has_level(NAMES_LEVEL);
+        let Some(other) = self.state.index.named(id, name).filter_map(|other| self.state.endpoint(other)).find(conflicts) else {
+            return Ok(());
+        };
+        let node = convert::id("node_id", &other.node_id).ok().and_then(|node| self.state.node(node));
         let hostname = node.and_then(|n| n.description.as_ref()).map_or("?", |d| d.hostname.as_str());
         let network = network.spec.as_ref().map_or("", |s| s.name.as_str());
         let refusal = Refusal::already_exists(format!("the name `{name}` is taken on network `{network}` by a container on {hostname}"));

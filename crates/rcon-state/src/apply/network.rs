@@ -1,6 +1,6 @@
 //! Operations on networks.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
 use rcon_proto::{convert, v1};
@@ -148,14 +148,20 @@ impl Transition {
         let hosts: Vec<IpNet> = described.filter_map(|node| Some(convert::ip("data_address", &node.data_address).ok()??.into())).collect();
         // A subnet with hosts in it would hide them, and their LAN, from its containers: those are given out last.
         let hiding = |candidate: IpNet| taken(candidate).or_else(|| hosts.iter().copied().find(|host| candidate.contains(host)));
-        let (pools, length) = if ipv4 {
+        let (pools, length): (Vec<IpNet>, u8) = if ipv4 {
             let pools = cluster.default_address_pools.iter().map(|wire| validate::prefix("default_address_pools", Some(wire)));
             (pools.collect::<Result<_, _>>()?, u8::try_from(cluster.subnet_length).unwrap_or(u8::MAX))
         } else {
             (vec![validate::prefix("ipv6_pool", cluster.ipv6_pool.as_ref())?], IPV6_SUBNET_LENGTH)
         };
+        let routed = self.state.nodes().filter_map(|(_, node)| node.description.as_ref()).flat_map(|node| &node.routed_subnets);
+        // A route that covers a whole pool, such as 10.0.0.0/8 through a VPN, does not tell which part is in use.
+        let is_specific = |subnet: &IpNet| !pools.iter().any(|pool| subnet.contains(pool));
+        let routed: BTreeSet<IpNet> = routed.filter_map(|wire| convert::prefix("routed_subnets", wire).ok()).filter(is_specific).collect();
+        let shadowing =
+            |candidate| hiding(candidate).or_else(|| routed.iter().copied().find(|subnet| validate::overlap(*subnet, candidate)));
         let find = |in_the_way: &dyn Fn(IpNet) -> Option<IpNet>| pools.iter().find_map(|pool| allocate::subnet(*pool, length, in_the_way));
-        find(&hiding).or_else(|| find(&taken)).ok_or_else(|| {
+        find(&shadowing).or_else(|| find(&hiding)).or_else(|| find(&taken)).ok_or_else(|| {
             Refusal::exhausted("no subnet is left in the cluster's address pools").hint("name one with --subnet, or remove unused networks")
         })
     }

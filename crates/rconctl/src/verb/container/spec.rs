@@ -38,7 +38,7 @@ pub struct ContainerFlags {
     #[arg(long, alias = "net", value_name = "NETWORK")]
     network: Vec<String>,
     /// One more name on every network (repeatable)
-    #[arg(long)]
+    #[arg(long, alias = "net-alias")]
     network_alias: Vec<String>,
     /// IPv4 address on the one network
     #[arg(long)]
@@ -49,6 +49,9 @@ pub struct ContainerFlags {
     /// MAC address on the one network
     #[arg(long)]
     mac_address: Option<MacAddr>,
+    /// Further address from 169.254.0.0/16 or fe80::/10, on the first network (repeatable)
+    #[arg(long, value_name = "ADDRESS")]
+    link_local_ip: Vec<std::net::IpAddr>,
     #[command(flatten)]
     names: NameFlags,
     /// KEY=VALUE, or KEY to pass this shell's value on (repeatable)
@@ -124,7 +127,7 @@ impl ContainerFlags {
         }
         let mut networks = Vec::new();
         let wishes = self.ip.is_some() || self.ip6.is_some() || self.mac_address.is_some() || !self.network_alias.is_empty();
-        let default = (self.network.is_empty() && wishes).then(|| DEFAULT_NETWORK.to_owned());
+        let default = (self.network.is_empty() && (wishes || !self.link_local_ip.is_empty())).then(|| DEFAULT_NETWORK.to_owned());
         for text in self.network.iter().chain(&default) {
             let mut network = attachment(text)?;
             network.aliases.extend(self.network_alias.iter().cloned());
@@ -136,6 +139,9 @@ impl ContainerFlags {
             }
             if self.mac_address.is_some() {
                 network.mac = optional_mac(self.mac_address);
+            }
+            if networks.is_empty() {
+                network.link_local_ips.extend(self.link_local_ip.iter().map(|address| optional_ip(Some(*address))));
             }
             networks.push(network);
         }
@@ -254,7 +260,15 @@ pub fn attachment(text: &str) -> Result<v1::NetworkAttachment, Report> {
             "mac" | "mac-address" => {
                 attachment.mac = optional_mac(Some(value.parse().map_err(|error| invalid(format!("--network: {error}")))?));
             }
-            _ => return Err(invalid(format!("--network: `{key}` is not known; there are name, alias, ip, ip6 and mac-address"))),
+            "link-local-ip" => attachment.link_local_ips.push(optional_ip(Some(address()?))),
+            "driver-opt" => attachment.driver_options.extend(crate::reference::parse_pairs::<Vec<_>>(&[value.to_owned()])),
+            "gw-priority" => {
+                attachment.gateway_priority = value.parse().map_err(|_| invalid(format!("--network: `{option}` is not a number")))?
+            }
+            _ => {
+                let known = "name, alias, ip, ip6, mac-address, link-local-ip, driver-opt and gw-priority";
+                return Err(invalid(format!("--network: `{key}` is not known; there are {known}")));
+            }
         }
     }
     if attachment.network.is_empty() {

@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
+use rcon_proto::{convert, v1};
 use rcon_types::MacAddr;
 
 use crate::{
     connect::{Agent, answer},
     output::warnings,
-    reference::{optional_ip, optional_mac},
+    reference::{optional_ip, optional_mac, parse_pairs},
     report::Outcome,
 };
 
@@ -32,6 +32,18 @@ pub struct Args {
     /// MAC address
     #[arg(long)]
     mac_address: Option<MacAddr>,
+    /// Further address from 169.254.0.0/16 or fe80::/10 (repeatable)
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    link_local_ip: Vec<std::net::IpAddr>,
+    /// Endpoint option for a network plugin (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    driver_opt: Vec<String>,
+    /// The network with the highest priority provides the default route
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, allow_negative_numbers = true)]
+    gw_priority: i32,
+    /// Find a container on that network by one more name: CONTAINER[:ALIAS] (repeatable)
+    #[arg(long, value_name = "CONTAINER")]
+    link: Vec<String>,
 }
 
 /// Runs the verb.
@@ -42,6 +54,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         ipv4: optional_ip(args.ip.map(Into::into)),
         ipv6: optional_ip(args.ip6.map(Into::into)),
         mac: optional_mac(args.mac_address),
+        link_local_ips: args.link_local_ip.into_iter().map(convert::ip_bytes).collect(),
+        driver_options: parse_pairs(&args.driver_opt),
+        gateway_priority: args.gw_priority,
+        links: args.link,
     };
     let asked = v1::NetworkConnectRequest { container: args.container, attachment: Some(attachment) };
     let connected = answer(agent.containers().network_connect(asked)).await?;

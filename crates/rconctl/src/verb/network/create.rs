@@ -20,7 +20,7 @@ use crate::{
 pub struct Args {
     /// Name of the network
     name: String,
-    /// bridge, macvlan or cni (plugins), on this host alone; overlay, between all hosts of the cluster
+    /// bridge, macvlan, cni or the name of a network plugin, on this host alone; overlay, between all hosts of the cluster
     #[arg(short, long, default_value = "bridge")]
     driver: String,
     /// local or swarm; follows from the driver
@@ -53,6 +53,54 @@ pub struct Args {
     /// KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
+    /// DNS server for containers that set none (repeatable)
+    #[arg(long, value_name = "ADDRESS")]
+    dns: Vec<std::net::IpAddr>,
+    /// Search domain for containers that set none; `.` for none (repeatable)
+    #[arg(long, value_name = "DOMAIN")]
+    dns_search: Vec<String>,
+    /// Option of /etc/resolv.conf for containers that set none (repeatable)
+    #[arg(long, alias = "dns-opt", value_name = "OPTION")]
+    dns_option: Vec<String>,
+    /// Who assigns addresses: default, null or the name of an IPAM plugin
+    #[arg(long, value_name = "DRIVER")]
+    ipam_driver: Option<String>,
+    /// Option of the IPAM plugin (repeatable)
+    #[arg(long, value_name = "KEY=VALUE")]
+    ipam_opt: Vec<String>,
+    #[command(flatten)]
+    unsupported: Unsupported,
+}
+
+/// Flags of Docker that are parsed so that they can be refused with the reason.
+#[derive(Debug, ClapArgs)]
+struct Unsupported {
+    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    ipv4: Option<bool>,
+    #[arg(long, hide = true)]
+    ingress: bool,
+    #[arg(long, hide = true)]
+    config_only: bool,
+    #[arg(long, hide = true)]
+    config_from: Option<String>,
+}
+
+impl Unsupported {
+    fn refuse(&self) -> Result<(), Report> {
+        let per_host = "networks of the cluster have no per-host configuration; create a local network with these settings on each host";
+        let (flag, reason) = if self.ipv4 == Some(false) {
+            ("--ipv4=false", "every network has an IPv4 subnet; --ipv6 adds IPv6 to it")
+        } else if self.ingress {
+            ("--ingress", "the routing mesh has a built-in network, which is created on demand and always encrypted")
+        } else if self.config_only {
+            ("--config-only", per_host)
+        } else if self.config_from.is_some() {
+            ("--config-from", per_host)
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!("{flag} is not supported: {reason}")))
+    }
 }
 
 /// How far a network reaches.
@@ -66,6 +114,7 @@ enum Scope {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    args.unsupported.refuse()?;
     let is_overlay = network::spans_hosts(&args.driver);
     if args.scope.is_some_and(|scope| is_overlay != (scope == Scope::Swarm)) {
         return Err(invalid(format!("a network of driver `{}` has the other scope", args.driver)));
@@ -80,6 +129,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         internal: args.internal,
         ipv6: args.ipv6,
         subnets,
+        dns_servers: args.dns.into_iter().map(convert::ip_bytes).collect(),
+        dns_search: args.dns_search,
+        dns_options: args.dns_option,
+        ipam_driver: args.ipam_driver.unwrap_or_default(),
+        ipam_options: parse_pairs(&args.ipam_opt),
         ..Default::default()
     };
     let created = agent.networks().create(v1::CreateNetworkRequest { spec: Some(spec.clone()) }).await.map(|reply| reply.into_inner());
