@@ -31,9 +31,10 @@ use crate::{
         cni::Plugs,
         helpers::tunnel_helper,
         lingering::Lingering,
-        local::LocalNetworks,
+        local::{BridgeMtu, LocalNetworks},
         names::NameServer,
         networking::{Networking, NetworkingParts},
+        plugin::Journal,
         ports::Ports,
         reconcile::{Pass, Reconciler, TunnelWish},
         tunnel_watch::TunnelWatch,
@@ -88,6 +89,8 @@ pub struct AgentOptions {
     pub recall: RecallService,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
+    /// The MTU of bridge networks that set none; `None` follows the host's default route.
+    pub bridge_mtu: Option<BridgeMtu>,
     /// Where Prometheus reads the figures; none: nowhere.
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may seal several packets at once with our own code, where the processor can.
@@ -291,6 +294,9 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
     let locals = LocalNetworks::open(data_dir.join("agent/networks.json"));
     let locals = Arc::new(locals.map_err(|e| internal("could not read this host's networks", &e))?);
     let plugs = Plugs::open(data_dir.join("agent/cni")).map_err(|e| internal("could not read what CNI plugins have made", &e))?;
+    let journal = Journal::open(data_dir.join("agent/network-plugins"));
+    let journal = journal.map_err(|e| internal("could not read the records of network plugins", &e))?;
+    let names = Arc::new(NameServer::new(data_dir, run_dir, attachments.clone()));
     let tunnel = Arc::new(tunnel_helper(data_dir, run_dir, options.batch_cipher));
     let ports = Arc::new(Ports::new(run_dir, attachments.clone(), options.publish_address));
     let passes = watch::Sender::new(Pass::default());
@@ -306,6 +312,9 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         tunnel_wish: tunnel_wish.clone(),
         events: events.clone(),
         ports: ports.clone(),
+        names: names.clone(),
+        journal,
+        bridge_mtu: options.bridge_mtu,
     });
     let reconciler = Reconciler {
         net: net.clone(),
@@ -315,7 +324,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         attachments,
         tunnel,
         private_key_file: data_dir.join("identity/wireguard.key"),
-        names: Arc::new(NameServer::new(data_dir, run_dir)),
+        names,
         ports,
         passes,
         applied: watch::Sender::new(Revision(0)),
@@ -339,5 +348,10 @@ fn until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'stat
 /// Now and then, and first of all after a start: what belongs to no living container goes.
 async fn tidy(engine: Engine, networking: Arc<Networking>) {
     let alive = |id: &ContainerId| engine.inspect(*id).is_ok_and(|record| record.is_alive()) || engine.is_running_without_record(*id);
-    tokio::join!(networking.tidy(alive, limits::TIDY), networking.tidy_plugs(limits::TIDY));
+    tokio::join!(
+        networking.tidy(alive, limits::TIDY),
+        networking.tidy_plugs(limits::TIDY),
+        networking.tidy_plugins(limits::TIDY),
+        networking.restore_leases(limits::TIDY)
+    );
 }

@@ -14,6 +14,7 @@ use crate::{
         local::LocalTable,
         name_settings::Resolvers,
         names,
+        plugin::wire::Agreed,
     },
     session::ledger::Ledger,
 };
@@ -59,6 +60,14 @@ pub fn cni(list: &str, result: &str) {
     }
 }
 
+/// Reads a network plugin's answers to `CreateEndpoint` and `Join`.
+pub fn network_plugin(created: &[u8], joined: &[u8]) {
+    let (Ok(created), Ok(joined)) = (rcon_types::go_json::from_slice(created), rcon_types::go_json::from_slice(joined)) else { return };
+    if let Ok(agreed) = Agreed::default().complete(&created, &joined) {
+        assert!(agreed.addresses.len() <= 2);
+    }
+}
+
 /// As if a container held each endpoint of this node.
 fn holding_everything(set: &Assignments) -> Table {
     let mut table = Table::new();
@@ -76,7 +85,7 @@ fn holding_everything(set: &Assignments) -> Table {
             names: Default::default(),
             asks: true,
         });
-        let request = Requested { network: String::new(), aliases: Vec::new(), ipv4: None, ipv6: None, mac: None, reach: None };
+        let request = Requested::default();
         let interface = u8::try_from(networks.attached.len()).unwrap_or(u8::MAX);
         networks.attached.push(Attached { network_id, network_name: String::new(), endpoint_id, interface, request, lease: None });
     }

@@ -27,7 +27,7 @@ pub use cluster::{
     recall::RecallService,
     settings::{self, NodeSettings},
 };
-pub use network::{lingering, ports::holder_of_port};
+pub use network::{lingering, local::BridgeMtu, ports::holder_of_port};
 pub use observe::doctor::DiagnosisService;
 pub use operations::{Operations, SetLogFilter};
 pub use peers::blobs::BlobsService;

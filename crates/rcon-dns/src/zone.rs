@@ -109,7 +109,8 @@ impl View {
     /// The name of an address, as `web.backend`. `None` for an address that is none of ours.
     #[must_use]
     pub fn name(&self, address: IpAddr) -> Option<&str> {
-        self.zones.iter().find_map(|zone| zone.names.get(&address)).map(String::as_str)
+        // Links come first, and are not what an address is called.
+        self.zones.iter().rev().find_map(|zone| zone.names.get(&address)).map(String::as_str)
     }
 }
 

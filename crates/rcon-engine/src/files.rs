@@ -23,10 +23,31 @@ pub(crate) fn hosts(files: &NetworkFiles, of_host: &str) -> String {
     text
 }
 
+/// `/etc/hosts` after a change of networks or links. Lines with other names stay: the container may have added them.
+pub(crate) fn updated_hosts(files: &NetworkFiles, current: &str) -> String {
+    let generated = || files.hosts.iter().map(|(_, names)| names).chain([&files.own_names]).filter(|names| !names.is_empty());
+    // `--hostname localhost` must not remove the loopback's line.
+    let is_stale = |line: &str| !line.starts_with("127.0.0.1\t") && generated().any(|names| line.split_whitespace().skip(1).eq(names));
+    let mut text = current.lines().filter(|line| !is_stale(line)).fold(String::new(), |text, line| text + line + "\n");
+    for (address, names) in &files.hosts {
+        let line = format!("{address}\t{}", names.join(" "));
+        if text.lines().all(|known| known != line) {
+            let _ = writeln!(text, "{line}");
+        }
+    }
+    text
+}
+
+/// A text file of the system, in any encoding of its comments; `None` if it is missing or longer than 16 MiB, which fits block lists.
+pub(crate) fn read(path: &Path) -> Option<String> {
+    let bytes = std::fs::File::open(path).and_then(|file| rcon_types::text::read_bytes(file, 16 << 20)).ok()?;
+    Some(rcon_types::text::decode_lossy(&bytes))
+}
+
 /// The text of `/etc/resolv.conf`; without name servers of its own, the host's, but for those on loopback, which a container in a network
 /// of its own cannot reach.
 pub(crate) fn resolv_conf(files: &NetworkFiles, of_host: &str) -> String {
-    if files.nameservers.is_empty() {
+    if files.nameservers.is_empty() && (files.of_host || (files.search.is_empty() && files.options.is_empty())) {
         let reachable = |line: &&str| {
             let server = line.split_whitespace().nth(1).filter(|_| line.trim_start().starts_with("nameserver"));
             files.of_host || !server.and_then(|server| server.parse::<IpAddr>().ok()).is_some_and(|server| server.is_loopback())
@@ -62,6 +83,15 @@ mod tests {
             NetworkFiles { hosts: vec![("10.0.0.2".parse().unwrap(), vec!["web".into(), "abc".into()])], ..NetworkFiles::default() };
         let text = hosts(&files, "192.0.2.1 host");
         assert!(text.starts_with("127.0.0.1\tlocalhost\n") && text.ends_with("10.0.0.2\tweb abc\n"));
+    }
+
+    #[test]
+    fn an_update_of_hosts_replaces_generated_lines_and_keeps_the_others() {
+        let current = "127.0.0.1\tlocalhost\n10.0.0.2\tweb\n192.0.2.1 added\n";
+        let mut files = NetworkFiles { own_names: vec!["web".into()], ..NetworkFiles::default() };
+        assert_eq!(updated_hosts(&files, current), "127.0.0.1\tlocalhost\n192.0.2.1 added\n");
+        files.hosts.push(("10.0.1.2".parse().unwrap(), vec!["web".into()]));
+        assert_eq!(updated_hosts(&files, current), "127.0.0.1\tlocalhost\n192.0.2.1 added\n10.0.1.2\tweb\n");
     }
 
     #[test]

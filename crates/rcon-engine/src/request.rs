@@ -93,6 +93,10 @@ pub struct NetworkNamespace {
 pub struct NetworkFiles {
     /// Addresses with their names, for `/etc/hosts`; loopback is added by the engine.
     pub hosts: Vec<(IpAddr, Vec<String>)>,
+    /// The container's own names. An update drops their lines from `/etc/hosts` even if it has no address left.
+    pub own_names: Vec<String>,
+    /// An update leaves `/etc/resolv.conf` as it is: the settings have not changed, and the container may have edited the file.
+    pub keep_resolv_conf: bool,
     /// `nameserver` lines; empty: the host's own file is copied.
     pub nameservers: Vec<IpAddr>,
     /// `search` line.

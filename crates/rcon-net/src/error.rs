@@ -40,6 +40,16 @@ pub enum NetError {
         /// Why.
         source: io::Error,
     },
+    /// A one-time change to a container's interface failed.
+    #[error("could not {action} the container's `{name}`")]
+    Interface {
+        /// What was attempted.
+        action: String,
+        /// The interface's name in the container.
+        name: String,
+        /// Why.
+        source: io::Error,
+    },
     /// A netlink socket could not be opened.
     #[error("could not open a netlink socket for {what}")]
     Socket {
@@ -170,6 +180,7 @@ impl NetError {
             | Self::CreateNamespace { source, .. }
             | Self::EnterNamespace { source, .. }
             | Self::RemoveNamespace { source, .. }
+            | Self::Interface { source, .. }
             | Self::Socket { source, .. }
             | Self::Observe { source, .. }
             | Self::Step { source, .. }

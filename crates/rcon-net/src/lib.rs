@@ -19,6 +19,7 @@ mod flows;
 mod foreign;
 mod handle;
 mod host_net;
+mod interface;
 mod link_up;
 mod listing;
 mod marked_routes;
@@ -50,6 +51,7 @@ mod worker;
 pub use capability::{Capabilities, MissingCapability, probe};
 pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
+pub use interface::{ContainerInterface, InterfaceSettings};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
 pub use rcon_packet::control::{DropReason as TunnelDrop, Status as TunnelStatus, Tables as TunnelTables};
 pub use rcon_packet::{

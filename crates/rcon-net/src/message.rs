@@ -156,6 +156,11 @@ pub(crate) fn rename(index: u32, name: &str) -> Message {
     set_link(LinkUnspec::new_with_index(index).name(name))
 }
 
+/// Moves an interface to another namespace, where it is down and has this name.
+pub(crate) fn move_link(index: u32, namespace: RawFd, name: &str) -> Message {
+    set_link(LinkUnspec::new_with_index(index).name(name).setns_by_fd(namespace))
+}
+
 /// Changes an interface's MTU.
 pub(crate) fn set_mtu(index: u32, mtu: u32) -> Message {
     set_link(LinkUnspec::new_with_index(index).mtu(mtu))
@@ -282,6 +287,13 @@ fn destination(address: IpAddr) -> NeighbourAddress {
 /// Makes or corrects a route.
 pub(crate) fn add_route(index: u32, route: &Route) -> Message {
     message(&RouteNetlinkMessage::NewRoute(route_of(index, route)), CREATE | REPLACE)
+}
+
+/// Makes a route that those with a lower metric take precedence over.
+pub(crate) fn add_route_with_metric(index: u32, route: &Route, metric: u32) -> Message {
+    let mut request = route_of(index, route);
+    request.attributes.push(rtnetlink::packet_route::route::RouteAttribute::Priority(metric));
+    message(&RouteNetlinkMessage::NewRoute(request), CREATE | APPEND)
 }
 
 /// Removes a route.

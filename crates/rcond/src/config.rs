@@ -59,6 +59,9 @@ pub struct Flags {
     /// Default host address of published ports; all addresses if not set
     #[arg(long, value_name = "ADDRESS")]
     publish_address: Option<IpAddr>,
+    /// MTU of bridge networks that set none; by default the smaller of 1500 and the default route's
+    #[arg(long, value_name = "BYTES")]
+    bridge_mtu: Option<rcon_agent::BridgeMtu>,
     /// Serve Prometheus metrics at /metrics on this address
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_address: Option<SocketAddr>,
@@ -112,6 +115,7 @@ struct File {
     registry_certificates: Option<PathBuf>,
     #[serde(default, deserialize_with = "unless_empty")]
     publish_address: Option<IpAddr>,
+    bridge_mtu: Option<rcon_agent::BridgeMtu>,
     #[serde(default, deserialize_with = "unless_empty")]
     metrics_address: Option<SocketAddr>,
     batch_cipher: Option<bool>,
@@ -150,6 +154,8 @@ pub struct Config {
     pub registries: RegistrySettings,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
+    /// The MTU of bridge networks that set none; `None` follows the host's default route.
+    pub bridge_mtu: Option<rcon_agent::BridgeMtu>,
     /// Where metrics are served; none: nowhere.
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may use our own code of the cipher beside ring's.
@@ -193,6 +199,7 @@ impl Config {
                 insecure: file.insecure_registries,
                 certificates: file.registry_certificates.unwrap_or_else(|| "/etc/docker/certs.d".into()),
             },
+            bridge_mtu: flags.bridge_mtu.or(file.bridge_mtu),
             publish_address: flags.publish_address.or(file.publish_address),
             metrics_address: flags.metrics_address.or(file.metrics_address),
             batch_cipher: flags.batch_cipher.or(file.batch_cipher).unwrap_or(false),

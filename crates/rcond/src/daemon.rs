@@ -87,6 +87,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         volumes,
         containers,
         recall,
+        bridge_mtu: config.bridge_mtu,
         publish_address: config.publish_address,
         set_log_filter,
         metrics_address: config.metrics_address,

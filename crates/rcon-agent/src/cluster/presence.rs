@@ -13,7 +13,7 @@ use crate::{
     cluster::{duplicate::answers_as_this_node, moving::moved, parts::Parts, settings::NodeSettings},
     host::{Attributes, Facts},
     limits,
-    network::underlay::underlay_mtu,
+    network::{host_routes, name_settings::Resolvers, underlay::underlay_mtu},
     session::{address, ledger::Ledger},
 };
 
@@ -152,6 +152,10 @@ impl Presence {
         };
         let mut says = facts.describe(settings.advertised, settings.data_address, mtu, key.public_bytes());
         says.local_address = settings.local_address.map(convert::ip_bytes).unwrap_or_default();
+        if let Ok(host) = self.net.surroundings().await {
+            let subnets = host_routes::routed_subnets(&host, &Resolvers::of_host().servers);
+            says.routed_subnets = subnets.into_iter().map(convert::prefix_to_wire).collect();
+        }
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
         (says.volume_drivers, says.log_drivers) = (rcon_engine::volume_drivers(), rcon_engine::log_drivers());

@@ -22,7 +22,10 @@ use tracing::warn;
 
 use crate::{
     file::{self, Durability},
-    network::{attachments::arrivals::Arrivals, name_settings::NameSettings},
+    network::{
+        attachments::arrivals::Arrivals,
+        name_settings::{Link, NameSettings},
+    },
 };
 
 /// Whose network a name stands for, decided when it was named: what others make later under that name changes nothing.
@@ -52,6 +55,18 @@ pub struct Requested {
     /// Absent: it was not decided.
     #[serde(default)]
     pub reach: Option<Reach>,
+    /// Further addresses of the interface, with their prefixes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub link_local: Vec<IpNet>,
+    /// Endpoint options for a network plugin.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub driver_options: BTreeMap<String, String>,
+    /// The network with the highest one provides the default route.
+    #[serde(default)]
+    pub gateway_priority: i32,
+    /// Links on this network only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<Link>,
 }
 
 /// Whose network namespace a container runs in.
@@ -185,7 +200,7 @@ impl Attached {
 pub struct ContainerNetworks {
     /// The container's name, found on all its networks.
     pub name: ContainerName,
-    /// In the order of joining; the first one that has a gateway gives the default route.
+    /// By gateway priority, then in the order of joining; the first one that has a gateway gives the default route.
     pub attached: Vec<Attached>,
     /// Ports of this host that are its own while it runs.
     #[serde(default)]

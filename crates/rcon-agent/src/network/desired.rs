@@ -54,7 +54,7 @@ pub fn desired(set: &v1::Assignments, attachments: &Table, locals: &LocalTable, 
     let of = |driver| locals.iter().filter(move |(_, network)| network.driver == driver);
     out.network.bridges = of(Driver::Bridge).map(|(id, network)| (*id, network.bridge(attachments))).collect();
     out.network.macvlans = of(Driver::Macvlan).map(|(id, network)| (*id, network.macvlan(attachments))).collect();
-    out.network.plugged = of(Driver::Cni).map(|(id, network)| (*id, network.local(attachments))).collect();
+    out.network.plugged = of(Driver::Cni).chain(of(Driver::Plugin)).map(|(id, network)| (*id, network.local(attachments))).collect();
     let here = out.network.containers();
     out.network.askers = attachments.iter().filter(|(container, held)| held.asks && here.contains(container)).map(|(id, _)| *id).collect();
     default_routes(&mut out.network, attachments);

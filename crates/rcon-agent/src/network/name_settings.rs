@@ -1,7 +1,7 @@
 //! What a container finds in `/etc/hosts` and `/etc/resolv.conf`: as Docker writes them. Pure, but for reading the host's file.
 
 use std::{
-    fs,
+    fs::File,
     net::{IpAddr, SocketAddr, SocketAddrV6},
 };
 
@@ -9,8 +9,10 @@ use nix::net::if_::if_nametoindex;
 use rcon_engine::NetworkFiles;
 use rcon_netplan::DNS_ADDRESS;
 use rcon_proto::{convert, v1};
-use rcon_types::{ContainerId, Failure, FailureKind};
+use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, text};
 use serde::{Deserialize, Serialize};
+
+use crate::network::{dns_settings::DnsSettings, host_routes};
 
 /// The host's resolvers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -27,6 +29,8 @@ const MOST: usize = 256;
 pub struct NameSettings {
     /// The host name that it was given, if any: others find it by that, too. Not so by the default one, or a rename would free no name.
     pub hostname: String,
+    /// Its domain name, which completes the host name in `/etc/hosts`.
+    pub domainname: String,
     /// Resolvers instead of the host's.
     pub servers: Vec<IpAddr>,
     /// Domains instead of the host's.
@@ -42,10 +46,48 @@ pub struct NameSettings {
 /// Another container, and what this one calls it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
-    /// The other one.
-    pub container: ContainerId,
+    /// The other one, if this host had it when the link was made. The default network has no other way to find it.
+    pub container: Option<ContainerId>,
+    /// Its name, which other networks look up at each query.
+    #[serde(default)]
+    pub name: String,
+    /// Its host name, for `/etc/hosts` on the default network.
+    #[serde(default)]
+    pub hostname: String,
     /// Its name here.
     pub alias: String,
+}
+
+impl Link {
+    /// Parses `NAME[:ALIAS]`, also as Docker prints it: `/NAME:/PARENT/ALIAS`.
+    ///
+    /// # Errors
+    /// When either part is no name.
+    pub fn parse(text: &str) -> Result<Self, Failure> {
+        let (name, alias) = text.split_once(':').unwrap_or((text, text));
+        let parse = |name: &str| {
+            let parsed = ContainerName::parse_long(name.rsplit('/').next().unwrap_or(name)).map(|name| name.to_string());
+            parsed.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error).during("a link is CONTAINER[:ALIAS]"))
+        };
+        Ok(Self { container: None, name: parse(name)?, hostname: String::new(), alias: parse(alias)? })
+    }
+
+    /// As the API shows it.
+    #[must_use]
+    pub fn to_wire(&self) -> String {
+        format!("{}:{}", self.container.map_or_else(|| self.name.clone(), |id| id.to_string()), self.alias)
+    }
+
+    /// The names on its line of `/etc/hosts`, in Docker's order.
+    fn hosts_names(&self) -> Vec<String> {
+        let mut names: Vec<String> = Vec::new();
+        for name in [&self.alias, &self.hostname, &self.name] {
+            if !name.is_empty() && !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        names
+    }
 }
 
 /// What a `resolv.conf` says (`resolv.conf(5)`).
@@ -57,6 +99,8 @@ pub struct Resolvers {
     pub search: Vec<String>,
     /// Options.
     pub options: Vec<String>,
+    /// The servers that run on this host, at one of its addresses.
+    pub on_this_host: Vec<SocketAddr>,
 }
 
 /// A container's place, as far as its files need it.
@@ -70,14 +114,16 @@ pub struct Place<'a> {
     pub asks: bool,
     /// What `host-gateway` means.
     pub host: Option<IpAddr>,
+    /// The containers that it links to on the default network, with their addresses there.
+    pub linked: &'a [(ContainerId, IpAddr)],
 }
 
 impl NameSettings {
-    /// Understands what a user asked for; `resolve` finds other containers.
+    /// Understands what a user asked for; `resolve` completes each link.
     ///
     /// # Errors
     /// When a name or an address is none.
-    pub fn parse(wire: v1::NameSettings, resolve: impl Fn(&str) -> Result<ContainerId, Failure>) -> Result<Self, Failure> {
+    pub fn parse(wire: v1::NameSettings, resolve: impl Fn(Link) -> Result<Link, Failure>) -> Result<Self, Failure> {
         let invalid = |message: String| Failure::new(FailureKind::InvalidArgument, message);
         if [wire.servers.len(), wire.search.len(), wire.options.len(), wire.extra_hosts.len(), wire.links.len()]
             .iter()
@@ -97,25 +143,17 @@ impl NameSettings {
             }
             Ok((name.to_owned(), known))
         };
-        let link = |text: &String| {
-            let (container, alias) = text.split_once(':').unwrap_or((text, text));
-            let alias = alias.to_owned();
-            if is_word(&alias) {
-                Ok(Link { container: resolve(container)?, alias })
-            } else {
-                Err(invalid(format!("link `{text}` has no name")))
-            }
-        };
         if let Some(word) = wire.search.iter().chain(&wire.options).find(|word| !is_word(word)) {
             return Err(invalid(format!("`{word}` is not a single word")));
         }
         Ok(Self {
             hostname: String::new(),
+            domainname: String::new(),
             servers: wire.servers.iter().map(|bytes| server(bytes)).collect::<Result<_, _>>()?,
             search: wire.search,
             options: wire.options,
             extra_hosts: wire.extra_hosts.iter().map(host).collect::<Result<_, _>>()?,
-            links: wire.links.iter().map(link).collect::<Result<_, _>>()?,
+            links: wire.links.iter().map(|text| resolve(Link::parse(text)?)).collect::<Result<_, _>>()?,
         })
     }
 
@@ -131,8 +169,23 @@ impl NameSettings {
             search: self.search.clone(),
             options: self.options.clone(),
             extra_hosts: self.extra_hosts.iter().map(host).collect(),
-            links: self.links.iter().map(|link| format!("{}:{}", link.container, link.alias)).collect(),
+            links: self.links.iter().map(Link::to_wire).collect(),
         }
+    }
+
+    /// These settings, with each of servers, search domains and options that is unset taken from `inherited`.
+    #[must_use]
+    pub fn inheriting(&self, inherited: DnsSettings) -> Self {
+        let own = DnsSettings { servers: self.servers.clone(), search: self.search.clone(), options: self.options.clone() };
+        let DnsSettings { servers, search, options } = own.or(inherited);
+        Self { servers, search, options, ..self.clone() }
+    }
+
+    /// The fully qualified host name, then its first label if it has several: `hostname -f` relies on that order.
+    fn own_names(&self, hostname: &str) -> Vec<String> {
+        let full = if self.domainname.is_empty() { hostname.to_owned() } else { format!("{hostname}.{}", self.domainname) };
+        let short = full.split_once('.').map(|(short, _)| short.to_owned());
+        [full].into_iter().chain(short).collect()
     }
 
     /// The domains that a container completes names with. A single dot is none.
@@ -145,7 +198,12 @@ impl NameSettings {
     /// The files of a container.
     #[must_use]
     pub fn files(&self, place: Place<'_>, host: &Resolvers) -> NetworkFiles {
-        let own = place.addresses.iter().map(|address| (*address, vec![place.hostname.to_owned()]));
+        let own_names = self.own_names(place.hostname);
+        let own = place.addresses.iter().map(|address| (*address, own_names.clone()));
+        let linked = self.links.iter().flat_map(|link| {
+            let addresses = place.linked.iter().filter(|(container, _)| link.container == Some(*container));
+            addresses.map(|(_, address)| (*address, link.hosts_names()))
+        });
         let extra = self.extra_hosts.iter().filter_map(|(name, address)| Some((address.or(place.host)?, vec![name.clone()])));
         let mut options = if self.options.is_empty() { host.options.clone() } else { self.options.clone() };
         let nameservers = if place.asks {
@@ -158,7 +216,8 @@ impl NameSettings {
         } else {
             self.servers.clone()
         };
-        NetworkFiles { hosts: extra.chain(own).collect(), nameservers, search: self.search_or(host), options, ..NetworkFiles::default() }
+        let hosts = extra.chain(linked).chain(own).collect();
+        NetworkFiles { hosts, own_names, nameservers, search: self.search_or(host), options, ..NetworkFiles::default() }
     }
 }
 
@@ -167,7 +226,10 @@ impl Resolvers {
     #[must_use]
     pub fn of_host() -> Self {
         let index = |name: &str| if_nametoindex(name).ok();
-        fs::read_to_string(RESOLV_CONF).map(|text| Self::parse(&text, index)).unwrap_or_default()
+        let bytes = File::open(RESOLV_CONF).and_then(|file| text::read_bytes(file, text::FILE_LIMIT_BYTES)).unwrap_or_default();
+        let mut found = Self::parse(&text::decode_lossy(&bytes), index);
+        found.on_this_host = found.servers.iter().copied().filter(|server| host_routes::is_local(*server)).collect();
+        found
     }
 
     /// Reads a `resolv.conf` as the resolver library does; `index` is that of one of the host's interfaces.
@@ -228,7 +290,7 @@ mod tests {
     const ADDRESSES: [IpAddr; 1] = [IpAddr::V4(std::net::Ipv4Addr::new(172, 17, 0, 2))];
 
     fn place(asks: bool) -> Place<'static> {
-        Place { hostname: "abc", addresses: &ADDRESSES, asks, host: "172.17.0.1".parse().ok() }
+        Place { hostname: "abc", addresses: &ADDRESSES, asks, host: "172.17.0.1".parse().ok(), linked: &[] }
     }
 
     #[test]
@@ -283,13 +345,24 @@ mod tests {
             links: vec!["other:db2".into()],
         };
         let id = ContainerId::from_bytes([1; 32]);
-        let settings = NameSettings::parse(wire, |name| if name == "other" { Ok(id) } else { unreachable!() }).unwrap();
+        let settings = NameSettings::parse(wire, |link| Ok(Link { container: Some(id), ..link })).unwrap();
         let files = settings.files(place(false), &host());
         assert_eq!(files.nameservers, ["9.9.9.9".parse::<IpAddr>().unwrap()]);
         assert!(files.search.is_empty() && files.options == ["ndots:3"]);
         let hosts: Vec<String> = files.hosts.iter().map(|(address, names)| format!("{address} {}", names.join(" "))).collect();
         assert_eq!(hosts, ["10.0.0.9 db", "172.17.0.1 host", "fd00::9 six", "172.17.0.2 abc"]);
-        assert_eq!(settings.links, [Link { container: id, alias: "db2".into() }]);
+        assert_eq!(settings.links, [Link { container: Some(id), name: "other".into(), hostname: String::new(), alias: "db2".into() }]);
+    }
+
+    #[test]
+    fn hosts_has_links_and_the_qualified_name_in_dockers_order() {
+        let id = ContainerId::from_bytes([1; 32]);
+        let link = Link { container: Some(id), hostname: "dbhost".into(), ..Link::parse("/db:/web/store").unwrap() };
+        let settings = NameSettings { domainname: "corp.test".into(), links: vec![link], ..NameSettings::default() };
+        let linked = [(id, "172.17.0.9".parse().unwrap())];
+        let files = settings.files(Place { linked: &linked, ..place(false) }, &host());
+        let hosts: Vec<String> = files.hosts.iter().map(|(address, names)| format!("{address} {}", names.join(" "))).collect();
+        assert_eq!(hosts, ["172.17.0.9 store dbhost db", "172.17.0.2 abc.corp.test abc"]);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::{
 };
 
 use rcon_net::HostNet;
+use rcon_netplan::DNS_ADDRESS;
 use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsReply, DnsRequest, DnsSnapshot, SNAPSHOT_FILE, SOCKET_FILE};
 use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_types::{ContainerId, Failure, FailureKind, NetworkId};
@@ -27,11 +28,13 @@ use tracing::debug;
 use crate::{
     file::{self, Durability},
     network::{
-        attachments::{Attached, ContainerNetworks, Table},
+        attachments::{Attached, Attachments, ContainerNetworks, Table},
         helpers::Helper,
-        local::LocalTable,
+        inherited_dns::inherited_dns,
+        local::{BRIDGE, Driver, LocalTable},
         name_settings::{DNS, Link, Resolvers},
         service_names::ServiceNames,
+        shared_names::{add_down_hosts, link_aliases},
         view::Holder,
     },
 };
@@ -44,6 +47,7 @@ const REPLY_BYTES: u64 = 1024 * 1024;
 /// The containers' name server.
 pub struct NameServer {
     helper: Arc<Helper>,
+    attachments: Arc<Attachments>,
     snapshot: PathBuf,
     served: Mutex<Option<DnsSnapshot>>,
 }
@@ -51,10 +55,10 @@ pub struct NameServer {
 impl NameServer {
     /// The name server of a host; started when a container first needs it.
     #[must_use]
-    pub fn new(data_dir: &Path, run_dir: &Path) -> Self {
+    pub fn new(data_dir: &Path, run_dir: &Path, attachments: Arc<Attachments>) -> Self {
         let (snapshot, socket) = (data_dir.join(SNAPSHOT_FILE), run_dir.join(SOCKET_FILE));
         let arguments = vec!["--snapshot".to_owned(), snapshot.display().to_string(), "--socket".to_owned(), socket.display().to_string()];
-        Self { helper: Arc::new(Helper::new("dns", arguments, socket, run_dir)), snapshot, served: Mutex::new(None) }
+        Self { helper: Arc::new(Helper::new("dns", arguments, socket, run_dir)), attachments, snapshot, served: Mutex::new(None) }
     }
 
     /// Waits until the server ends though it should run.
@@ -71,7 +75,13 @@ impl NameServer {
     /// When the snapshot cannot be written, or the server does not take it.
     pub async fn publish(&self, set: &v1::Assignments, table: &Table, locals: &LocalTable, net: &HostNet) -> Result<(), Failure> {
         let mut served = self.served.lock().await;
-        let mut snapshot = snapshot(set, table, locals, &Resolvers::of_host(), |id| net.container_namespace(id));
+        // A slow pass must not bring back a name that was withdrawn since it read the table.
+        let remaining: Option<Table> = self.attachments.read(|now| {
+            let remains = |id: &ContainerId| now.contains_key(id);
+            (!table.keys().all(remains)).then(|| table.iter().filter(|(id, _)| remains(id)).map(|(id, held)| (*id, held.clone())).collect())
+        });
+        let mut snapshot =
+            snapshot(set, remaining.as_ref().unwrap_or(table), locals, &Resolvers::of_host(), |id| net.container_namespace(id));
         snapshot.revision = match served.as_ref() {
             Some(known) => known.revision,
             None => {
@@ -147,8 +157,11 @@ pub(crate) fn snapshot(
         let mut hosts = Vec::new();
         // Unrelated services share the ingress network. It has no names, but its tasks still need the resolver.
         if id != INGRESS_NETWORK {
-            hosts.extend(assignment.endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty()).filter(lives).map(host));
+            let containers = assignment.endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty()).filter(lives);
+            let (live, down): (Vec<_>, Vec<_>) = containers.partition(|endpoint| services.is_on_live_node(endpoint));
+            hosts.extend(live.into_iter().map(host));
             hosts.extend(services.hosts(&network.id, &assignment.endpoints));
+            add_down_hosts(&mut hosts, down.into_iter().map(host).collect());
         }
         snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
     }
@@ -163,24 +176,27 @@ pub(crate) fn snapshot(
         snapshot.networks.insert(network.id.to_string(), DnsNetwork { name: network.name.to_string(), hosts: hosts.collect() });
     }
     for (container, held) in table.iter().filter(|(_, held)| held.asks) {
-        let on: Vec<NetworkId> = held.attached.iter().map(|attached| attached.network_id).collect();
-        let mut networks: Vec<String> = on.iter().map(ToString::to_string).filter(|id| snapshot.networks.contains_key(id)).collect();
+        let on = held.attached.iter().map(|attached| attached.network_id.to_string());
+        let mut networks: Vec<String> = on.filter(|id| snapshot.networks.contains_key(id)).collect();
         if networks.is_empty() && !held.attached.iter().any(|attached| attached.lease.is_some()) {
             // The cluster has not told of its network yet.
             continue;
         }
-        if let Some(links) = links(held, table) {
+        let on_named = held.attached.iter().filter_map(|attached| {
+            link_aliases(snapshot.networks.get(&attached.network_id.to_string())?, held.names.links.iter().chain(&attached.request.links))
+        });
+        let links: Vec<DnsNetwork> = default_network_links(held, table).into_iter().chain(on_named).collect();
+        for (number, aliases) in links.into_iter().enumerate() {
             // Before the networks: what a container calls others counts for it first.
-            let key = format!("links of {container}");
-            networks.insert(0, key.clone());
-            snapshot.networks.insert(key, links);
+            let key = format!("links {number} of {container}");
+            networks.insert(number, key.clone());
+            snapshot.networks.insert(key, aliases);
         }
         let own =
-            (!held.names.servers.is_empty()).then(|| held.names.servers.iter().map(|address| SocketAddr::new(*address, DNS)).collect());
-        // A container that only internal networks reach must not reach the world through its resolver.
-        let upstreams = if on.iter().all(|id| internal.contains(id)) { Some(Vec::new()) } else { own };
-        let search = held.names.search_or(resolvers);
-        snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, search, upstreams });
+            if held.names.servers.is_empty() { inherited_dns(&held.attached, set, locals).servers } else { held.names.servers.clone() };
+        let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
+        let (upstreams, inside) = upstreams(own, &external, &ipv6_overlays, locals, resolvers);
+        snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, inside, upstreams });
     }
     let used: BTreeSet<String> = snapshot.containers.values().flat_map(|container| container.networks.iter().cloned()).collect();
     snapshot.networks.retain(|id, _| used.contains(id));
@@ -194,18 +210,47 @@ fn local_host(container: ContainerId, held: &ContainerNetworks, attached: &Attac
     Some(DnsHost { names: holder.names(), addresses: lease.addresses.clone() })
 }
 
-/// What a container calls others, and where they are on the networks of this host that both are on.
-fn links(held: &ContainerNetworks, table: &Table) -> Option<DnsNetwork> {
+/// Which upstreams a container has (`None`: the host's), and which of them are queried from its own namespace.
+fn upstreams(
+    held: &ContainerNetworks,
+    mut own: Vec<IpAddr>,
+    internal: &BTreeSet<NetworkId>,
+    locals: &LocalTable,
+    resolvers: &Resolvers,
+) -> (Option<Vec<SocketAddr>>, Vec<SocketAddr>) {
+    // That is this server: each query would come back to it.
+    own.retain(|server| *server != IpAddr::V4(DNS_ADDRESS));
+    let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
+    // A container that only internal networks reach must not reach the world through the host's resolvers.
+    if !own.is_empty() || external.is_empty() {
+        let own: Vec<SocketAddr> = own.into_iter().map(|address| SocketAddr::new(address, DNS)).collect();
+        return (Some(own.clone()), own);
+    }
+    let mut addresses = external.iter().flat_map(|attached| &attached.lease).flat_map(|lease| &lease.addresses);
+    let reachable = resolvers.reachable(addresses.any(IpAddr::is_ipv6));
+    // The kernel passes nothing between a macvlan interface and its parent.
+    let is_macvlan = external.iter().all(|attached| locals.get(&attached.network_id).is_some_and(|local| local.driver == Driver::Macvlan));
+    let is_inside = |server: &SocketAddr| reachable.contains(&server.ip()) && !(is_macvlan && resolvers.on_this_host.contains(server));
+    (None, resolvers.servers.iter().copied().filter(is_inside).collect())
+}
+
+/// What a container calls others, and where they are on the default network.
+fn default_network_links(held: &ContainerNetworks, table: &Table) -> Option<DnsNetwork> {
     let shared = |other: &ContainerNetworks| -> Vec<IpAddr> {
-        let leases = held.attached.iter().flat_map(|attached| other.leases_on(attached.network_id));
+        let leases = held
+            .attached
+            .iter()
+            .filter(|attached| attached.network_name == BRIDGE)
+            .flat_map(|attached| other.leases_on(attached.network_id));
         leases.flat_map(|lease| lease.addresses.iter().copied()).collect()
     };
     let host = |link: &Link| {
-        let other = table.get(&link.container)?;
-        Some(DnsHost { names: vec![link.alias.clone(), other.name.to_string(), link.container.short()], addresses: shared(other) })
+        let (id, other) = table.get_key_value(&link.container?)?;
+        let addresses = shared(other);
+        (!addresses.is_empty()).then(|| DnsHost { names: vec![link.alias.clone(), other.name.to_string(), id.short()], addresses })
     };
     let hosts: Vec<DnsHost> = held.names.links.iter().filter_map(host).collect();
-    (!hosts.is_empty()).then(|| DnsNetwork { name: "links".to_owned(), hosts })
+    (!hosts.is_empty()).then(|| DnsNetwork { name: BRIDGE.to_owned(), hosts })
 }
 
 fn host(endpoint: &v1::Endpoint) -> DnsHost {
@@ -227,7 +272,7 @@ mod tests {
     use super::*;
     use crate::network::{
         attachments::{Lease, Requested},
-        local::{Driver, LocalNetwork},
+        local::LocalNetwork,
         name_settings::NameSettings,
     };
 
@@ -299,6 +344,9 @@ mod tests {
             pools: Vec::new(),
             makes_parent: false,
             plugins: None,
+            dns: Default::default(),
+            default_mtu: None,
+            remote: Default::default(),
         };
         LocalTable::from([(id, network)])
     }
@@ -311,7 +359,7 @@ mod tests {
         assert_eq!(host.names, ["web", "abababababab", "www"]);
         let container = snapshot.containers.values().next().unwrap();
         assert_eq!(snapshot.upstreams_of(container), ["192.0.2.1:53".parse::<SocketAddr>().unwrap()]);
-        assert_eq!(container.search, ["lan"]);
+        assert_eq!(container.inside, snapshot.upstreams);
     }
 
     #[test]
@@ -343,6 +391,23 @@ mod tests {
     }
 
     #[test]
+    fn only_the_hosts_loopback_is_queried_from_the_host() {
+        let resolvers = Resolvers::parse("nameserver 127.0.0.53\nnameserver 192.0.2.1\n", |_| None);
+        let served = |set: &v1::Assignments, table: &Table| {
+            let snapshot = snapshot(set, table, &LocalTable::new(), &resolvers, |_| PathBuf::new());
+            let container = snapshot.containers.values().next().unwrap();
+            (snapshot.upstreams_of(container).len(), container.inside.iter().map(|server| server.ip().to_string()).collect::<Vec<_>>())
+        };
+        assert_eq!(served(&set(false), &table()), (2, vec!["192.0.2.1".to_owned()]));
+        let mut with_dns = set(true);
+        with_dns.networks[0].network.as_mut().unwrap().spec.as_mut().unwrap().dns_servers = vec![vec![10, 0, 0, 53].into()];
+        assert_eq!(served(&with_dns, &table()), (1, vec!["10.0.0.53".to_owned()]));
+        let mut own = table();
+        own.values_mut().for_each(|held| held.names.servers = vec![[127, 0, 0, 1].into(), DNS_ADDRESS.into()]);
+        assert_eq!(served(&with_dns, &own), (1, vec!["127.0.0.1".to_owned()]));
+    }
+
+    #[test]
     fn containers_find_each_other_on_networks_of_this_host_but_not_on_the_default_one() {
         let [one, other] = [5, 6].map(|id| ContainerId::from_bytes([id; 32]));
         let table = Table::from([(one, on("one", attached(3, Some("172.18.0.2")))), (other, on("other", attached(3, Some("172.18.0.3"))))]);
@@ -356,8 +421,8 @@ mod tests {
     #[test]
     fn a_link_is_a_name_for_one_container_alone() {
         let [one, other] = [5, 6].map(|id| ContainerId::from_bytes([id; 32]));
-        let mut linked = on("one", attached(3, Some("172.17.0.2")));
-        linked.names.links = vec![Link { container: other, alias: "db2".into() }];
+        let mut linked = on("one", Attached { network_name: BRIDGE.into(), ..attached(3, Some("172.17.0.2")) });
+        linked.names.links = vec![Link { container: Some(other), ..Link::parse("other:db2").unwrap() }];
         let silent = ContainerNetworks { asks: false, ..on("other", attached(3, Some("172.17.0.3"))) };
         let table = Table::from([(one, linked), (other, silent)]);
         let snapshot = snapshot(&v1::Assignments::default(), &table, &local(3, "bridge"), &host_file(), |_| PathBuf::new());

@@ -1,15 +1,18 @@
 //! A container's networks: endpoints leased from the cluster, or from a network of this host ([`local`]), put into the kernel by the
 //! reconcile loop, given back at the end ([`leases`]).
 
+mod creation;
 mod joining;
 mod leases;
 mod local;
 mod plugged;
 mod published;
+mod remote;
 mod renamed;
+mod resumed;
 mod tasks;
 
-use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeSet, net::IpAddr, path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwapOption;
 use rcon_engine::{NetworkFiles, NetworkNamespace};
@@ -25,8 +28,10 @@ use crate::{
     network::{
         attachments::{Attached, Attachments, ContainerNetworks, Lease, Reach, Requested},
         cni::Plugs,
-        local::{BRIDGE, Driver, LocalNetworks},
+        local::{BRIDGE, BridgeMtu, Driver, LocalNetwork, LocalNetworks},
         name_settings::{NameSettings, Resolvers},
+        names::NameServer,
+        plugin::Journal,
         ports::Ports,
         reconcile::{Pass, TunnelWish},
         requests,
@@ -79,6 +84,12 @@ pub struct NetworkingParts {
     pub events: Arc<EventLog>,
     /// The host's published ports.
     pub ports: Arc<Ports>,
+    /// The containers' DNS server.
+    pub names: Arc<NameServer>,
+    /// What network and IPAM plugins must be told to undo.
+    pub journal: Journal,
+    /// The MTU of bridges without the option; `None` follows the host.
+    pub bridge_mtu: Option<BridgeMtu>,
 }
 
 /// The networks of this host's containers.
@@ -93,6 +104,10 @@ pub struct Networking {
     tunnel_wish: Arc<TunnelWish>,
     events: Arc<EventLog>,
     ports: Arc<Ports>,
+    names: Arc<NameServer>,
+    journal: Journal,
+    bridge_mtu: Option<BridgeMtu>,
+    resumed: resumed::Resumed,
     link: ArcSwapOption<ManagerLink>,
     /// Why there is none, on a host that has a place in a cluster.
     why_no_link: ArcSwapOption<Failure>,
@@ -117,8 +132,7 @@ impl Guest<'_> {
     /// Its entry in the table before it is on any network.
     fn without_networks(&self) -> ContainerNetworks {
         let names = self.names.clone();
-        let asks = !names.links.is_empty();
-        ContainerNetworks { name: self.name.clone(), attached: Vec::new(), names, asks, ports: Vec::new(), shared: false }
+        ContainerNetworks { name: self.name.clone(), attached: Vec::new(), names, asks: false, ports: Vec::new(), shared: false }
     }
 
     /// Whether a container with these addresses alone finds no resolver of the host by itself.
@@ -132,9 +146,41 @@ impl Networking {
     /// The networking of a host that is in no cluster yet.
     #[must_use]
     pub fn new(parts: NetworkingParts) -> Self {
-        let NetworkingParts { net, ledger, locals, attachments, plugs, passes, tunnel, tunnel_wish, events, ports } = parts;
+        let NetworkingParts {
+            net,
+            ledger,
+            locals,
+            attachments,
+            plugs,
+            passes,
+            tunnel,
+            tunnel_wish,
+            events,
+            ports,
+            names,
+            journal,
+            bridge_mtu,
+        } = parts;
         let (link, why_no_link, turns) = (ArcSwapOption::empty(), ArcSwapOption::empty(), Turns::default());
-        Self { net, ledger, locals, attachments, plugs, passes, tunnel, tunnel_wish, events, ports, link, why_no_link, turns }
+        Self {
+            net,
+            ledger,
+            locals,
+            attachments,
+            plugs,
+            passes,
+            tunnel,
+            tunnel_wish,
+            events,
+            ports,
+            names,
+            journal,
+            bridge_mtu,
+            resumed: resumed::Resumed::default(),
+            link,
+            why_no_link,
+            turns,
+        }
     }
 
     /// Says how the managers are reached from now on; or why a host that has a place in a cluster does not reach them.
@@ -175,6 +221,9 @@ impl Networking {
             let reach = self.reach(&requested.network).await?;
             requested.reach = Some(reach);
             if reach == Reach::Host {
+                if let Some(network) = self.locals.find(&requested.network) {
+                    requests::check_for_driver(requested, Some(&network))?;
+                }
                 continue;
             }
             let asked = v1::FindNetworkRequest { network: requested.network.clone() };
@@ -185,6 +234,7 @@ impl Networking {
             if !spec.attachable {
                 return Err(requests::not_attachable(&requested.network));
             }
+            requests::check_for_driver(requested, None)?;
         }
         Ok(())
     }
@@ -202,6 +252,9 @@ impl Networking {
         users: Option<PathBuf>,
     ) -> Result<SetUp, Failure> {
         let container = guest.id;
+        let mut networks = networks.to_vec();
+        networks.sort_by_key(|requested| Reverse(requested.gateway_priority));
+        let networks = &networks;
         if self.attachments.get(&container).is_some() || self.net.container_namespace(container).exists() {
             // Its last run has ended, and nobody has come to clear up yet.
             self.tear_down(container).await;
@@ -263,6 +316,7 @@ impl Networking {
         self.drop_endpoints(container, |other| other.endpoint_id == attached.endpoint_id).await;
         self.gone_from_kernel(&[attached.endpoint_id]).await;
         self.unplug(attached.endpoint_id).await;
+        self.release_to_plugins(container).await;
         if attached.lease.is_none() {
             self.release(vec![attached.endpoint_id]).await;
         }
@@ -277,6 +331,7 @@ impl Networking {
         for plug in self.plugs.of_container(container) {
             self.unplug(plug).await;
         }
+        self.return_interfaces(container).await;
         match self.net.delete_container_namespace(container, shared).await {
             Ok(()) => self.plugs.lose_namespace(container),
             Err(error) => warn!(%container, %error, "could not remove the network namespace; will try again"),
@@ -287,12 +342,9 @@ impl Networking {
         held.iter().for_each(|attached| self.tell("disconnect", container, attached));
         // Whoever asks for it after its end must not be sent to an address that is free. On the default network it has no name.
         if held.iter().any(|attached| attached.network_name != BRIDGE) {
-            let mut passes = self.passes.clone();
-            let forgotten = passes.wait_for(|pass| pass.names.as_ref().is_some_and(|names| !names.contains_key(&container)));
-            if timeout(limits::FORGOTTEN, forgotten).await.is_err() {
-                warn!(%container, "a container that has ended is still found by name");
-            }
+            self.withdraw_names(container).await;
         }
+        self.release_to_plugins(container).await;
         let leased: Vec<EndpointId> =
             held.iter().filter(|attached| attached.lease.is_none()).map(|attached| attached.endpoint_id).collect();
         if !leased.is_empty() && container.task().is_none() {
@@ -300,9 +352,26 @@ impl Networking {
         }
     }
 
+    /// Waits until the DNS server no longer has a container that has left the table.
+    ///
+    /// The reconcile loop usually sees to that. But it applies the whole host's changes to the kernel first, and may have to finish
+    /// an earlier round before, which takes seconds on a busy host. The DNS server is then told directly.
+    async fn withdraw_names(&self, container: ContainerId) {
+        let mut passes = self.passes.clone();
+        let withdrawn = passes.wait_for(|pass| pass.names.as_ref().is_some_and(|names| !names.contains_key(&container)));
+        if timeout(limits::FORGOTTEN / 8, withdrawn).await.is_ok() {
+            return;
+        }
+        let (set, table, locals) = (self.ledger.current(), self.attachments.table(), self.locals.current());
+        if let Err(failure) = self.names.publish(&set, &table, &locals, &self.net).await {
+            warn!(%container, %failure, "a container that has ended may still be found by name");
+        }
+    }
+
     /// With Docker's attributes.
     fn tell(&self, action: &str, container: ContainerId, attached: &Attached) {
-        let driver = self.locals.current().get(&attached.network_id).map_or("overlay", |network| network.driver.as_str());
+        let locals = self.locals.current();
+        let driver = locals.get(&attached.network_id).map_or("overlay", LocalNetwork::driver_name);
         let attributes = [("container", container.to_string()), ("name", attached.network_name.clone()), ("type", driver.to_owned())];
         let attributes = attributes.map(|(key, value)| (key.to_owned(), value));
         self.events.tell("network", action, attached.network_id.to_string(), attributes);

@@ -1,7 +1,8 @@
 //! What users ask of a container's networks, checked as far as that needs nobody else.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
+use ipnet::IpNet;
 use rcon_proto::{convert, v1};
 use rcon_types::{ContainerId, ContainerName, Failure, FailureKind};
 
@@ -9,7 +10,8 @@ use crate::{
     limits,
     network::{
         attachments::{NetworkMode, Requested},
-        local::BRIDGE,
+        local::{BRIDGE, Driver, LocalNetwork},
+        name_settings::Link,
     },
 };
 
@@ -19,6 +21,9 @@ const NONE: &str = "none";
 const HOST: &str = "host";
 /// Docker's other word for the network of containers that name none.
 const DEFAULT: &str = "default";
+
+/// Link-local addresses, driver options and links of one endpoint, each.
+const MAX_ENDPOINT_OPTIONS: usize = 64;
 
 fn invalid(message: String) -> Failure {
     Failure::new(FailureKind::InvalidArgument, message)
@@ -41,8 +46,10 @@ pub fn parse(
         if wire.len() > 1 {
             return Err(invalid(format!("`{name}` cannot be combined with other networks")));
         }
-        if !(alone.ipv4.is_empty() && alone.ipv6.is_empty() && alone.mac.is_empty() && alone.aliases.is_empty()) {
-            return Err(invalid(format!("with network `{name}` a container has no address or alias of its own to choose")));
+        if *alone != (v1::NetworkAttachment { network: name.clone(), ..Default::default() }) {
+            return Err(invalid(format!(
+                "with network `{name}` a container has no address or alias of its own to choose, nor any other endpoint option"
+            )));
         }
         let mode = match name.strip_prefix("container:") {
             Some(other) => NetworkMode::Container(resolve(other)?),
@@ -72,13 +79,22 @@ fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
         return Err(invalid(format!("a container has at most {} aliases on a network", limits::ALIASES_A_NETWORK)));
     }
     for alias in &wire.aliases {
-        alias.parse::<ContainerName>().map_err(|error| invalid(format!("alias: {error}")))?;
+        ContainerName::parse_long(alias).map_err(|error| invalid(format!("alias: {error}")))?;
     }
     let network = if wire.network == DEFAULT { BRIDGE.to_owned() } else { wire.network };
     if network == BRIDGE && !wire.aliases.is_empty() {
         return Err(invalid("containers do not find each other by name on the network `bridge`: an alias has no use there".to_owned())
             .hint("make a network of your own with `rconctl network create`"));
     }
+    if network == BRIDGE && !wire.links.is_empty() {
+        return Err(
+            invalid("links on the network `bridge` are set when a container is created".to_owned()).hint("use `rconctl run --link`")
+        );
+    }
+    if [wire.link_local_ips.len(), wire.driver_options.len(), wire.links.len()].iter().any(|count| *count > MAX_ENDPOINT_OPTIONS) {
+        return Err(invalid(format!("an endpoint has at most {MAX_ENDPOINT_OPTIONS} link-local addresses, driver options and links each")));
+    }
+    let link_local: BTreeSet<IpNet> = wire.link_local_ips.iter().map(|bytes| link_local(bytes)).collect::<Result<_, _>>()?;
     let malformed = |error: convert::Malformed| Failure::from_error(FailureKind::InvalidArgument, &error);
     let mac = if wire.mac.is_empty() { None } else { Some(convert::mac("mac", &wire.mac).map_err(malformed)?) };
     if let Some(mac) = mac.filter(|mac| mac.is_multicast()) {
@@ -91,7 +107,43 @@ fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
         ipv6: convert::ipv6("ip6", &wire.ipv6).map_err(malformed)?,
         mac,
         reach: None,
+        link_local: link_local.into_iter().collect(),
+        driver_options: wire.driver_options,
+        gateway_priority: wire.gateway_priority,
+        links: wire.links.iter().map(|text| Link::parse(text)).collect::<Result<_, _>>()?,
     })
+}
+
+/// With the prefix lengths of RFC 3927 §2.1 and RFC 4291 §2.5.6.
+fn link_local(bytes: &[u8]) -> Result<IpNet, Failure> {
+    match convert::ip("link_local_ips", bytes).ok().flatten() {
+        Some(address @ IpAddr::V4(v4)) if v4.is_link_local() => Ok(IpNet::new_assert(address, 16)),
+        Some(address @ IpAddr::V6(v6)) if v6.is_unicast_link_local() => Ok(IpNet::new_assert(address, 64)),
+        _ => Err(invalid("--link-local-ip takes an address from 169.254.0.0/16 or fe80::/10".to_owned())),
+    }
+}
+
+/// Refuses endpoint options that a network cannot follow. `local` is the network, unless it is an overlay.
+///
+/// # Errors
+/// With the flag and the reason.
+pub fn check_for_driver(requested: &Requested, local: Option<&LocalNetwork>) -> Result<(), Failure> {
+    let name = &requested.network;
+    if !requested.driver_options.is_empty() && local.is_none_or(|network| network.driver != Driver::Plugin) {
+        return Err(invalid(format!("--driver-opt is for network plugins, and `{name}` has a built-in driver"))
+            .hint("an interface's kernel parameters are set with --sysctl, such as net.ipv4.conf.eth0.rp_filter=2"));
+    }
+    let Some(network) = local else {
+        let refusal = || {
+            invalid(format!("--link-local-ip cannot be used on `{name}`: an overlay drops packets from addresses that it did not assign"))
+        };
+        return if requested.link_local.is_empty() { Ok(()) } else { Err(refusal()) };
+    };
+    let lacks_ipv6 = !network.pools.is_empty() && network.pools.iter().all(|pool| pool.prefix.addr().is_ipv4());
+    if lacks_ipv6 && requested.link_local.iter().any(|address| address.addr().is_ipv6()) {
+        return Err(invalid(format!("--link-local-ip: network `{name}` has no IPv6")).hint("create it with --ipv6"));
+    }
+    Ok(())
 }
 
 /// The refusal of a network that was not made for standalone containers.
@@ -134,6 +186,12 @@ mod tests {
         assert!(bad(v1::NetworkAttachment { network: "backend".into(), aliases: vec!["a b".into()], ..Default::default() }));
         assert!(bad(v1::NetworkAttachment { network: "backend".into(), ipv4: vec![1, 2].into(), ..Default::default() }));
         assert!(bad(v1::NetworkAttachment { network: "backend".into(), mac: vec![1, 0, 0, 0, 0, 1].into(), ..Default::default() }));
+        let link_local = |bytes: [u8; 4]| v1::NetworkAttachment {
+            network: "backend".into(),
+            link_local_ips: vec![bytes.to_vec().into()],
+            ..Default::default()
+        };
+        assert!(bad(link_local([10, 0, 0, 1])) && !bad(link_local([169, 254, 1, 1])));
         assert!(bad(v1::NetworkAttachment { network: "bridge".into(), aliases: vec!["db".into()], ..Default::default() }));
     }
 }

@@ -97,7 +97,7 @@ impl<'set> ServiceNames<'set> {
         serving().filter(|task| !any_live || self.is_on_live_node(task)).map(|task| &task.id).collect()
     }
 
-    fn is_on_live_node(&self, task: &v1::Endpoint) -> bool {
+    pub(super) fn is_on_live_node(&self, task: &v1::Endpoint) -> bool {
         !self.down_nodes.contains(&task.node_id)
     }
 }

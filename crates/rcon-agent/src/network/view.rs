@@ -51,10 +51,10 @@ pub fn local_endpoint(network: &LocalNetwork, lease: &Lease, holder: Holder<'_>)
         ..Default::default()
     };
     for address in &lease.addresses {
-        let pool = network.pools.iter().find(|pool| pool.prefix.contains(address)).map(|pool| (pool.prefix, Some(pool.gateway)));
+        let pool = || network.pools.iter().find(|pool| pool.prefix.contains(address)).map(|pool| (pool.prefix, Some(pool.gateway)));
         let plugged =
-            || lease.plugged.iter().find(|plugged| plugged.address.addr() == *address).map(|plugged| (plugged.address, plugged.gateway));
-        let Some((prefix, gateway)) = pool.or_else(plugged) else { continue };
+            lease.plugged.iter().find(|plugged| plugged.address.addr() == *address).map(|plugged| (plugged.address, plugged.gateway));
+        let Some((prefix, gateway)) = plugged.or_else(pool) else { continue };
         let gateway = gateway.filter(|_| !network.internal).map(convert::ip_bytes).unwrap_or_default();
         let (address, length) = (convert::ip_bytes(*address), u32::from(prefix.prefix_len()));
         if address.len() == 4 {

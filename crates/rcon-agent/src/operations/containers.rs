@@ -55,6 +55,7 @@ impl Containers {
         let security = confinement::security(asked.security, &self.engine)?;
         (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
         notes.names.hostname.clone_from(&asked.hostname);
+        notes.names.domainname.clone_from(&asked.domainname);
         notes.publish_all = asked.publish_all;
         notes.declared_options = asked.declared_options;
         places::refuse_ports(&notes)?;

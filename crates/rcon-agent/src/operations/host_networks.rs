@@ -34,7 +34,7 @@ fn row(network: &LocalNetwork) -> v1::HostNetwork {
         internal: network.internal,
         ipv6: network.pools.iter().any(|pool| pool.prefix.addr().is_ipv6()),
         created_ms: network.created_ms,
-        ..named(network.name.as_str(), network.driver.as_str())
+        ..named(network.name.as_str(), network.driver_name())
     }
 }
 
@@ -172,10 +172,10 @@ impl HostNetworks {
             network: Some(row(network)),
             problems,
             plugins,
-            backend: network.driver.as_str().to_owned(),
+            backend: network.driver_name().to_owned(),
             mtu: match network.driver {
                 Driver::Bridge => network.bridge(&Default::default()).mtu.0,
-                Driver::Cni => 0,
+                Driver::Cni | Driver::Plugin => 0,
                 Driver::Macvlan => network.macvlan(&Default::default()).mtu.map_or(0, |mtu| mtu.0),
             },
             description: Some(description),
@@ -212,11 +212,16 @@ fn description(network: &LocalNetwork) -> v1::Network {
         .collect();
     let spec = v1::NetworkSpec {
         name: network.name.to_string(),
-        driver: network.driver.as_str().to_owned(),
+        driver: network.driver_name().to_owned(),
         labels: network.labels.clone(),
         options: network.options.clone(),
         internal: network.internal,
         ipv6: network.pools.iter().any(|pool| pool.prefix.addr().is_ipv6()),
+        dns_servers: network.dns.servers.iter().map(|server| convert::ip_bytes(*server)).collect(),
+        dns_search: network.dns.search.clone(),
+        dns_options: network.dns.options.clone(),
+        ipam_driver: network.remote.ipam_driver.clone().unwrap_or_default(),
+        ipam_options: network.remote.ipam_options.clone(),
         ..Default::default()
     };
     v1::Network { id: convert::id_bytes(network.id), created_ms: network.created_ms, spec: Some(spec), subnets, ..Default::default() }

@@ -11,6 +11,7 @@ mod events;
 mod host_networks;
 mod images;
 mod life;
+mod linked;
 mod networks;
 mod places;
 mod ports;

@@ -11,7 +11,7 @@ use crate::{
     network::{
         attachments::{NetworkMode, Notes, Requested},
         local::BRIDGE,
-        name_settings::NameSettings,
+        name_settings::{Link, NameSettings},
         requests,
     },
 };
@@ -31,7 +31,16 @@ pub fn notes(engine: &Engine, mut networks: Vec<v1::NetworkAttachment>, names: O
         },
         _ => mode,
     };
-    Ok(Notes { networks, mode, names: NameSettings::parse(names.unwrap_or_default(), resolve)?, ..Notes::default() })
+    let has_names = networks.iter().any(|requested| requested.network != BRIDGE);
+    let complete = |link: Link| -> Result<Link, Failure> {
+        match engine.resolve(&link.name).and_then(|id| engine.inspect(id)) {
+            Ok(other) => Ok(Link { container: Some(other.id), name: other.name.to_string(), hostname: other.hostname.clone(), ..link }),
+            // The target may come later, be on another host or be a service.
+            Err(_) if has_names => Ok(link),
+            Err(error) => Err(error.into()),
+        }
+    };
+    Ok(Notes { networks, mode, names: NameSettings::parse(names.unwrap_or_default(), complete)?, ..Notes::default() })
 }
 
 /// The networks that a container asked for.
@@ -48,7 +57,10 @@ pub fn show(view: &mut v1::ContainerView, notes: &Notes) {
         ipv4: address(wish.ipv4.map(Into::into)),
         ipv6: address(wish.ipv6.map(Into::into)),
         mac: wish.mac.map(|mac| mac.0.to_vec().into()).unwrap_or_default(),
-        ..Default::default()
+        link_local_ips: wish.link_local.iter().map(|address| convert::ip_bytes(address.addr())).collect(),
+        driver_options: wish.driver_options.clone(),
+        gateway_priority: wish.gateway_priority,
+        links: wish.links.iter().map(Link::to_wire).collect(),
     };
     view.networks = notes.networks.iter().map(wire).collect();
     view.names = Some(notes.names.to_wire());

@@ -62,6 +62,9 @@ impl Starter {
         if started.is_err() && !self.is_alive(id) {
             self.networking.tear_down(id).await;
         }
+        if started.is_ok() {
+            super::linked::update_hosts_files(&self.engine, &self.networking, id).await;
+        }
         Ok(started.map(|()| warnings)?)
     }
 
@@ -115,8 +118,8 @@ impl Starter {
         let mut env = Vec::new();
         for link in &notes.names.links {
             // One that was removed is no link any more.
-            let Ok(other) = self.engine.inspect(link.container) else { continue };
-            let Some(address) = self.networking.default_address(link.container).filter(|_| other.is_alive()) else {
+            let Some(Ok(other)) = link.container.map(|id| self.engine.inspect(id)) else { continue };
+            let Some(address) = self.networking.default_address(other.id).filter(|_| other.is_alive()) else {
                 if other.is_alive() {
                     // They meet elsewhere, if at all.
                     continue;

@@ -231,14 +231,14 @@ impl Engine {
         Ok(users(running)? == users(starting)?)
     }
 
-    /// Rewrites `/etc/hosts` and `/etc/resolv.conf` of a container, running or not, in place.
+    /// Updates `/etc/hosts` and `/etc/resolv.conf` of a container, running or not, in place.
     ///
     /// # Errors
     /// When it is gone, or a file cannot be written.
     pub async fn set_network_files(&self, id: ContainerId, files: NetworkFiles) -> Result<(), EngineError> {
         self.inner.container(id)?;
         let paths = self.inner.paths(id);
-        blocking(move || start::write_network_files(&paths, &files)).await
+        blocking(move || start::update_network_files(&paths, &files)).await
     }
 
     /// What happens to containers from now on. Bounded: a receiver that lags is told so, and reads [`Engine::list`] again.

@@ -285,13 +285,24 @@ pub(super) fn user(root: &RootFs, wanted: &str) -> Result<ResolvedUser, EngineEr
 /// Writes `/etc/hosts` and `/etc/resolv.conf` of a container.
 pub(super) fn write_network_files(paths: &ContainerPaths, network: &NetworkFiles) -> Result<(), EngineError> {
     // A host without these files has no name servers, and no names.
-    let of_host = |path| fs::read_to_string(path).unwrap_or_default();
+    let of_host = |path: &str| files::read(path.as_ref()).unwrap_or_default();
     let hosts = files::hosts(network, &if network.of_host { of_host("/etc/hosts") } else { String::new() });
     let resolvers = files::resolv_conf(network, &of_host("/etc/resolv.conf"));
     for (path, text) in [(paths.hosts(), hosts), (paths.resolv_conf(), resolvers)] {
         files::write_in_place(&path, &text).map_err(EngineError::io("write", path))?;
     }
     Ok(())
+}
+
+/// Applies a change of networks or links to these files, and keeps what the container has written into them.
+pub(super) fn update_network_files(paths: &ContainerPaths, network: &NetworkFiles) -> Result<(), EngineError> {
+    let Some(current) = files::read(&paths.hosts()) else { return write_network_files(paths, network) };
+    files::write_in_place(&paths.hosts(), &files::updated_hosts(network, &current)).map_err(EngineError::io("write", paths.hosts()))?;
+    if network.keep_resolv_conf {
+        return Ok(());
+    }
+    let resolvers = files::resolv_conf(network, &files::read("/etc/resolv.conf".as_ref()).unwrap_or_default());
+    files::write_in_place(&paths.resolv_conf(), &resolvers).map_err(EngineError::io("write", paths.resolv_conf()))
 }
 
 fn invalid(what: &'static str, error: &dyn std::fmt::Display) -> EngineError {

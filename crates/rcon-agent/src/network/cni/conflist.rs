@@ -1,6 +1,6 @@
 //! A list of plugins, and what each of them is told (CNI specification 1.0, sections 1 and 4). Pure.
 
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, go_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use thiserror::Error;
@@ -62,7 +62,13 @@ impl Conflist {
     /// # Errors
     /// When no plugin could be run by it.
     pub fn parse(text: &str) -> Result<Self, ConflistError> {
-        let list: Self = serde_json::from_str(text).map_err(|error| ConflistError::Nonsense(error.to_string()))?;
+        let nonsense = |error: serde_json::Error| ConflistError::Nonsense(error.to_string());
+        let mut file: Value = serde_json::from_str(text).map_err(nonsense)?;
+        if file.get("type").is_some() && file.get("plugins").is_none() {
+            // A `.conf` file: the configuration of one plugin.
+            file["plugins"] = vec![file.clone()].into();
+        }
+        let list: Self = go_json::from_value(file).map_err(nonsense)?;
         if !VERSIONS.iter().any(|(version, _)| *version == list.cni_version) {
             return Err(ConflistError::Version(list.cni_version));
         }
@@ -155,6 +161,14 @@ mod tests {
             json!({"type": "portmap", "cniVersion": "1.0.0", "name": "front", "runtimeConfig": {"portMappings": [{"hostPort": 80}]}, "prevResult": {"ips": []}})
         );
         assert!(list.can("portMappings") && !list.can("bandwidth") && list.checks());
+    }
+
+    #[test]
+    fn a_file_of_one_plugin_and_keys_in_any_case_are_read_as_libcni_reads_them() {
+        let single = Conflist::parse(r#"{"cniVersion": "1.0.0", "name": "front", "type": "bridge"}"#).unwrap();
+        assert_eq!((single.len(), single.program(0)), (1, "bridge"));
+        let other_case = LIST.replace(r#""cniVersion""#, r#""disableCheck": null, "CNIVersion""#);
+        assert_eq!(Conflist::parse(&other_case), Conflist::parse(LIST));
     }
 
     #[test]

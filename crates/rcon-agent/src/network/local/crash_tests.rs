@@ -57,7 +57,14 @@ impl Host {
         let spec = v1::NetworkSpec { name: format!("n{number}"), subnets, ..Default::default() };
         let id = NetworkId::from_bytes([number; 16]);
         let interfaces = &BTreeSet::new();
-        self.networks.add(|networks| from_spec(spec, id, 0, Surrounding { routes: &[], beyond: &[], interfaces, networks, conflist: None }))
+        self.networks.add(|networks| {
+            from_spec(
+                spec,
+                id,
+                0,
+                Surrounding { routes: &[], beyond: &[], interfaces, networks, conflist: None, remote: &Default::default() },
+            )
+        })
     }
 
     fn remove(&self, number: u8) {

@@ -4,6 +4,7 @@
 //! endpoints ([`crate::network::attachments`]), which no reboot survives, since no running container does. An address is chosen and written down
 //! in one step, so none is ever given twice, wherever the agent is killed.
 
+mod bridge_mtu;
 #[cfg(test)]
 mod crash_tests;
 mod macvlan_options;
@@ -11,11 +12,14 @@ mod network;
 mod options;
 mod plugin_options;
 mod registry;
+mod remote;
 mod spec;
 
+pub use bridge_mtu::{BridgeMtu, default_bridge_mtu};
 pub use macvlan_options::MacvlanOptions;
 pub use network::{BRIDGE, Beside, Driver, LocalNetwork, LocalTable};
 pub use options::BridgeOptions;
 pub use plugin_options::PluginOptions;
 pub use registry::LocalNetworks;
-pub use spec::{Surrounding, network as from_spec};
+pub use remote::Remote;
+pub use spec::{MOST_SUBNETS, Surrounding, network as from_spec};

@@ -10,13 +10,14 @@ use rcon_netplan::{
     ipam::{self, IpamError, Pool},
     names,
 };
-use rcon_types::{EndpointId, MacAddr, NetworkId, NetworkName};
+use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId, NetworkName};
 use serde::{Deserialize, Serialize};
 
-use super::{BridgeOptions, MacvlanOptions};
+use super::{BridgeOptions, MacvlanOptions, Remote, options::DEFAULT_MTU};
 use crate::network::{
     attachments::{Lease, Requested, Table},
     cni::Conflist,
+    dns_settings::DnsSettings,
 };
 
 /// The network of containers that name none; those on it do not find each other by name.
@@ -32,6 +33,8 @@ pub enum Driver {
     Macvlan,
     /// Programs of other people.
     Cni,
+    /// A network plugin of Docker's kind.
+    Plugin,
 }
 
 /// A network of this host.
@@ -59,6 +62,15 @@ pub struct LocalNetwork {
     /// The plugins that make it, as their list was when the network was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plugins: Option<Conflist>,
+    /// What its containers inherit.
+    #[serde(default)]
+    pub dns: DnsSettings,
+    /// The MTU of a bridge without the option `mtu`, where the host needs another than 1500.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_mtu: Option<Mtu>,
+    /// The network and IPAM plugins that it uses.
+    #[serde(default)]
+    pub remote: Remote,
 }
 
 /// What a new lease must keep clear of beside those of its own network.
@@ -81,11 +93,18 @@ impl Driver {
             Self::Bridge => "bridge",
             Self::Macvlan => "macvlan",
             Self::Cni => "cni",
+            Self::Plugin => "plugin",
         }
     }
 }
 
 impl LocalNetwork {
+    /// The driver as the user named it.
+    #[must_use]
+    pub fn driver_name(&self) -> &str {
+        self.remote.driver.as_deref().unwrap_or(self.driver.as_str())
+    }
+
     /// Whether it is the network of containers that name none.
     #[must_use]
     pub fn is_default(&self) -> bool {
@@ -98,7 +117,7 @@ impl LocalNetwork {
         match self.driver {
             Driver::Bridge => {}
             Driver::Macvlan => return MacvlanOptions::parse(&self.options).ok().and_then(|options| options.parent).unwrap_or_default(),
-            Driver::Cni => return String::new(),
+            Driver::Cni | Driver::Plugin => return String::new(),
         }
         let named = BridgeOptions::parse(&self.options).ok().and_then(|options| options.device);
         named.unwrap_or_else(|| if self.is_default() { names::DEFAULT_BRIDGE.to_owned() } else { names::host_bridge(self.id) })
@@ -108,7 +127,7 @@ impl LocalNetwork {
     #[must_use]
     pub fn bridge(&self, table: &Table) -> BridgeNetwork {
         // They were checked when the network was made.
-        let options = BridgeOptions::parse(&self.options).unwrap_or_default();
+        let options = BridgeOptions::parse_with_mtu(&self.options, self.default_mtu.unwrap_or(DEFAULT_MTU)).unwrap_or_default();
         let subnet = |pool: &Pool| {
             let mode = if pool.prefix.addr().is_ipv4() { options.gateway_v4 } else { options.gateway_v6 };
             let gateway = mode.has_gateway().then_some(pool.gateway);
@@ -183,6 +202,8 @@ impl LocalNetwork {
         let mac = match requested.mac {
             Some(mac) if macs.contains(&mac) => return Err(IpamError::MacInUse(mac)),
             Some(mac) => mac,
+            // The plugin chooses all addresses.
+            None if self.pools.is_empty() => MacAddr([0; 6]),
             None => addresses.first().and_then(|address| free_mac(*address, &macs)).ok_or(IpamError::Exhausted)?,
         };
         Ok(Lease { addresses, mac, plugged: Vec::new() })
@@ -215,6 +236,9 @@ mod tests {
             pools: vec![Pool::new("192.0.2.0/24".parse().unwrap()).unwrap()],
             makes_parent: false,
             plugins: None,
+            dns: DnsSettings::default(),
+            default_mtu: None,
+            remote: Remote::default(),
         }
     }
 

@@ -7,7 +7,7 @@ use rcon_types::{Failure, FailureKind, Mtu};
 use thiserror::Error;
 
 /// What Docker gives a bridge where nothing is said.
-const DEFAULT_MTU: Mtu = Mtu(1500);
+pub(super) const DEFAULT_MTU: Mtu = Mtu(1500);
 /// What IPv4 demands at least (RFC 791 §3.2), and what an interface takes at most.
 const MTU_RANGE: std::ops::RangeInclusive<u32> = 68..=65535;
 /// `IFNAMSIZ` without the zero at the end.
@@ -95,7 +95,12 @@ impl BridgeOptions {
     /// # Errors
     /// Where one is unknown or makes no sense: none is ever ignored.
     pub fn parse(given: &BTreeMap<String, String>) -> Result<Self, OptionError> {
-        let mut options = Self::default();
+        Self::parse_with_mtu(given, DEFAULT_MTU)
+    }
+
+    /// As [`BridgeOptions::parse`], with the MTU that holds unless an option sets one.
+    pub(super) fn parse_with_mtu(given: &BTreeMap<String, String>, default: Mtu) -> Result<Self, OptionError> {
+        let mut options = Self { mtu: default, ..Self::default() };
         for (option, value) in given {
             let refuse = |expected| OptionError::Value { option: option.clone(), value: value.clone(), expected };
             let short = ["com.docker.network.bridge.", "com.docker.network.driver."].iter().find_map(|prefix| option.strip_prefix(prefix));

@@ -3,16 +3,19 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io::{self, Read},
+    io,
     path::PathBuf,
 };
 
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{
+    Failure, FailureKind,
+    text::{Comments, read_text},
+};
 
 use super::options::OptionError;
 
 /// The longest list of plugins that is read, in bytes.
-const LIST_BYTES: u64 = 256 * 1024;
+const LIST_BYTES: usize = 256 * 1024;
 
 /// Which plugins make a network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,14 +57,9 @@ impl PluginOptions {
             Failure::new(FailureKind::InvalidArgument, error.to_string())
                 .during(format!("could not read the list of CNI plugins `{}`", path.display()))
         };
-        let mut text = String::new();
         // Nobody waits for what a pipe may say one day.
         let file =
             fs::metadata(path).and_then(|found| if found.is_file() { File::open(path) } else { Err(io::ErrorKind::InvalidInput.into()) });
-        file.and_then(|file| file.take(LIST_BYTES + 1).read_to_string(&mut text)).map_err(failed)?;
-        if text.len() as u64 > LIST_BYTES {
-            return Err(Failure::new(FailureKind::InvalidArgument, format!("`{}` is too long for a list of CNI plugins", path.display())));
-        }
-        Ok(Some(text))
+        file.and_then(|file| read_text(file, LIST_BYTES, Comments::None)).map(Some).map_err(failed)
     }
 }

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use rcon_types::{Failure, FailureKind, NetworkId};
+use rcon_types::{Failure, FailureKind, Mtu, NetworkId};
 use tokio::sync::watch;
 use tracing::error;
 
@@ -92,6 +92,17 @@ impl LocalNetworks {
     pub fn remove(&self, network: NetworkId) -> Result<(), Failure> {
         self.change(|table| {
             table.remove(&network);
+            Ok(())
+        })
+    }
+
+    /// Changes the MTU that a bridge has without the option `mtu`.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn set_default_mtu(&self, network: NetworkId, mtu: Option<Mtu>) -> Result<(), Failure> {
+        self.change(|table| {
+            table.entry(network).and_modify(|network| network.default_mtu = mtu);
             Ok(())
         })
     }

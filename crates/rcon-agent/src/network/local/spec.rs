@@ -9,15 +9,16 @@ use rcon_netplan::{
 };
 use rcon_proto::{
     convert::{self, Malformed},
+    network_dns::NetworkDns,
     v1,
 };
 use rcon_types::{Failure, FailureKind, NetworkId, NetworkName};
 
-use super::{BRIDGE, BridgeOptions, Driver, LocalNetwork, LocalTable, MacvlanOptions, options::GatewayMode};
+use super::{BRIDGE, BridgeOptions, Driver, LocalNetwork, LocalTable, MacvlanOptions, Remote, options::GatewayMode};
 use crate::network::cni::Conflist;
 
 /// Subnets that one network may have.
-const MOST_SUBNETS: usize = 16;
+pub const MOST_SUBNETS: usize = 16;
 /// Names of networks that are always there.
 const PREDEFINED: [&str; 4] = [BRIDGE, "host", "none", "default"];
 
@@ -34,6 +35,8 @@ pub struct Surrounding<'a> {
     pub networks: &'a LocalTable,
     /// The text of the list of plugins that the network's options name.
     pub conflist: Option<&'a str>,
+    /// The network and IPAM plugins that were found for it.
+    pub remote: &'a Remote,
 }
 
 /// The network that `spec` describes, with addresses that nobody has.
@@ -50,9 +53,10 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
         "" | "bridge" => Driver::Bridge,
         "macvlan" => Driver::Macvlan,
         "cni" => Driver::Cni,
+        _ if around.remote.driver.is_some() => Driver::Plugin,
         other => {
             let failure = Failure::new(FailureKind::InvalidArgument, format!("`{other}` is no driver of networks of one host"));
-            return Err(failure.hint("there are `bridge`, `macvlan` and `cni`; `overlay` spans the hosts of a cluster"));
+            return Err(failure.hint("there are `bridge`, `macvlan`, `cni`, and network plugins with a socket in /run/docker/plugins; `overlay` spans the hosts of a cluster"));
         }
     };
     let (makes_parent, taken) = match driver {
@@ -63,7 +67,12 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
         // Its addresses are those of the wire, where the host may well have one, too.
         Driver::Macvlan => (check_macvlan(&spec, around)?, Vec::new()),
         Driver::Cni => (false, Vec::new()),
+        // As with macvlan, a subnet that is asked for may be that of a wire of the host.
+        Driver::Plugin if spec.subnets.iter().any(is_ipv4) => (false, taken(Surrounding { routes: &[], ..around })),
+        Driver::Plugin => (false, taken(around)),
     };
+    check_ipam(&spec, driver, around.remote)?;
+    let dns = NetworkDns::of(&spec).map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
     let plugins = if driver == Driver::Cni { Some(plugins(&spec, around)?) } else { None };
     let network = LocalNetwork {
         id,
@@ -71,13 +80,33 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
         driver,
         created_ms,
         internal: spec.internal,
-        pools: if plugins.is_some() { Vec::new() } else { pools(&spec, id, &taken, around)? },
+        pools: if plugins.is_some() || around.remote.has_null_ipam() { Vec::new() } else { pools(&spec, id, &taken, around)? },
         labels: spec.labels,
         options: spec.options,
         makes_parent,
         plugins,
+        dns: dns.into(),
+        default_mtu: None,
+        remote: around.remote.clone(),
     };
     Ok(network)
+}
+
+fn is_ipv4(subnet: &v1::Subnet) -> bool {
+    subnet.prefix.as_ref().is_some_and(|prefix| prefix.address.len() == 4)
+}
+
+fn check_ipam(spec: &v1::NetworkSpec, driver: Driver, remote: &Remote) -> Result<(), Failure> {
+    let reason = if remote.ipam_plugin().is_none() && !spec.ipam_options.is_empty() {
+        "--ipam-opt is for IPAM plugins: the built-in IPAM drivers have no options"
+    } else if remote.has_null_ipam() && (driver != Driver::Plugin || !spec.subnets.is_empty()) {
+        "--ipam-driver null leaves all addresses to a network plugin: it needs one as --driver, and takes no --subnet"
+    } else if remote.ipam_plugin().is_some() && driver == Driver::Cni {
+        "--ipam-driver cannot be used with the driver `cni`: its IPAM is set in the conflist"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::new(FailureKind::InvalidArgument, reason))
 }
 
 /// The plugins that make a network, and have the say about all of it.
@@ -126,6 +155,8 @@ fn check_macvlan(spec: &v1::NetworkSpec, around: Surrounding<'_>) -> Result<bool
 /// All addresses that the host or one of its networks has. A route into a network of ours is that network's.
 fn taken(around: Surrounding<'_>) -> Vec<Taken> {
     let pools = around.networks.values().flat_map(|network| network.pools.iter().map(move |pool| (pool.prefix, &network.name)));
+    // Some IPAM plugins name all addresses as their pool.
+    let pools = pools.filter(|(prefix, _)| prefix.prefix_len() > 0);
     let mut taken: Vec<Taken> = pools.map(|(prefix, name)| Taken { prefix, by: format!("the network `{name}`") }).collect();
     let routes = around.routes.iter().filter(|(prefix, _)| !taken.iter().any(|taken| taken.prefix == *prefix));
     let routes: Vec<Taken> =
@@ -147,7 +178,9 @@ fn pools(spec: &v1::NetworkSpec, id: NetworkId, taken: &[Taken], around: Surroun
     if spec.ipv6 && !pools.iter().any(|pool| pool.prefix.addr().is_ipv6()) {
         pools.push(Pool::new(IpNet::V6(unique_local(id))).map_err(refused)?);
     }
-    ipam::check(&pools, taken).map_err(refused)?;
+    if around.remote.driver.is_none() || around.remote.ipam_plugin().is_none() {
+        ipam::check(&pools, taken).map_err(refused)?;
+    }
     Ok(pools)
 }
 
@@ -213,7 +246,12 @@ mod tests {
         let beyond = [("10.0.0.0/8".parse().unwrap(), "tun0".to_owned()), ("172.19.0.0/16".parse().unwrap(), "tun0".to_owned())];
         let conflist = Some(r#"{"cniVersion": "1.0.0", "name": "front", "plugins": [{"type": "bridge"}]}"#);
         let interfaces = &["eth0".to_owned()].into();
-        network(spec, id(9), 7, Surrounding { routes: &routes, beyond: &beyond, interfaces, networks, conflist })
+        network(
+            spec,
+            id(9),
+            7,
+            Surrounding { routes: &routes, beyond: &beyond, interfaces, networks, conflist, remote: &Remote::default() },
+        )
     }
 
     #[test]
@@ -243,6 +281,8 @@ mod tests {
         assert!(refusal(spec("host", &[])).contains("there is a network `host`"));
         assert!(refusal(spec("a b", &[])).contains("cannot be a network name"));
         assert!(refusal(v1::NetworkSpec { driver: "ipvlan".into(), ..spec("one", &[]) }).contains("no driver"));
+        assert!(refusal(v1::NetworkSpec { ipam_options: [("a".into(), "b".into())].into(), ..spec("one", &[]) }).contains("--ipam-opt"));
+        assert!(refusal(v1::NetworkSpec { dns_options: vec!["a b".into()], ..spec("one", &[]) }).contains("--dns-option"));
         let plugged = |subnets: &[&str]| v1::NetworkSpec { driver: "cni".into(), ..spec("one", subnets) };
         assert!(refusal(plugged(&["10.0.0.0/24"])).contains("plugins' business") && make(plugged(&[]), &empty).unwrap().pools.is_empty());
         let named = |device: &str| v1::NetworkSpec { options: [("name".to_owned(), device.to_owned())].into(), ..spec("one", &[]) };

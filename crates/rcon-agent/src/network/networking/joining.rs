@@ -1,5 +1,6 @@
 //! The way into a network: an endpoint is leased, written down as the container's, and awaited in the kernel.
 
+use rcon_net::{ContainerInterface, InterfaceSettings};
 use rcon_proto::{convert, v1};
 use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId};
 use tokio::time::timeout;
@@ -9,6 +10,7 @@ use crate::{
     limits,
     network::{
         attachments::{Attached, Lease, Reach, Requested, Table},
+        requests,
         view::Holder,
     },
     session::link::ManagerLink,
@@ -27,16 +29,33 @@ impl Networking {
             return self.connect_task(task, guest, requested).await;
         }
         let here = if requested.reach == Some(Reach::Cluster) { None } else { self.local(&requested.network).await? };
-        match here {
-            Some(network) if network.plugins.is_some() => return self.plug_in(joining, &network).await,
-            Some(network) => return self.connect_here(joining, &network).await,
-            None if requested.reach == Some(Reach::Host) => {
-                let message = format!("this host has no network `{}` any more", requested.network);
-                return Err(Failure::new(FailureKind::NotFound, message)
-                    .hint(format!("`rconctl network disconnect {} {name}`, or make it again", requested.network)));
-            }
-            None => {}
+        if here.is_none() && requested.reach == Some(Reach::Host) {
+            let message = format!("this host has no network `{}` any more", requested.network);
+            return Err(Failure::new(FailureKind::NotFound, message)
+                .hint(format!("`rconctl network disconnect {} {name}`, or make it again", requested.network)));
         }
+        requests::check_for_driver(requested, here.as_ref())?;
+        let joined = match here {
+            Some(network) if network.plugins.is_some() => self.plug_in(joining, &network).await?,
+            Some(network) if network.remote.has_plugin() => Box::pin(self.connect_remote(joining, &network)).await?,
+            Some(network) => self.connect_here(joining, &network).await?,
+            None => Box::pin(self.connect_overlay(joining)).await?,
+        };
+        if !requested.link_local.is_empty() {
+            let interface = ContainerInterface { namespace: self.namespace(container), name: joined.endpoint.interface.clone() };
+            if let Err(error) =
+                interface.configure(InterfaceSettings { addresses: requested.link_local.clone(), ..Default::default() }).await
+            {
+                Box::pin(self.disconnect(container, &requested.network)).await?;
+                return Err(error.failure());
+            }
+        }
+        Ok(joined)
+    }
+
+    /// Joins an overlay with a new lease from a manager.
+    pub(super) async fn lease_overlay(&self, joining: Joining<'_>) -> Result<Joined, Failure> {
+        let Joining { guest: Guest { id: container, name, .. }, requested, .. } = joining;
         let link = self.link(&requested.network)?;
         let endpoint_id = joining.endpoint_id;
         let asked = v1::AttachRequest {
@@ -139,7 +158,8 @@ impl Networking {
             attached.lease = self.attachments.read(lease)?;
             networks.asks |= door.has_names || attached.lease.as_ref().is_some_and(|lease| joining.guest.needs_a_resolver(lease));
             attached.interface = Attached::next_interface(&networks.attached);
-            networks.attached.push(attached.clone());
+            let position = networks.attached.partition_point(|other| other.request.gateway_priority >= requested.gateway_priority);
+            networks.attached.insert(position, attached.clone());
             *entry = Some(networks);
             Ok(())
         });
@@ -150,7 +170,7 @@ impl Networking {
     }
 
     /// Waits until the endpoint is in the kernel; returns what keeps it from being useful all the same.
-    async fn applied(&self, container: ContainerId, attached: &Attached) -> Result<Vec<String>, Failure> {
+    pub(super) async fn applied(&self, container: ContainerId, attached: &Attached) -> Result<Vec<String>, Failure> {
         let mut passes = self.passes.clone();
         let there = timeout(limits::APPLY, passes.wait_for(|pass| pass.endpoints.contains(&attached.endpoint_id))).await.is_ok();
         if !there {

@@ -65,7 +65,7 @@ impl Networking {
 
     /// Gives leases back; a failure is no matter, the leases are unheld from now on. `false` while there is nobody to give them to.
     pub(super) async fn release(&self, endpoints: Vec<EndpointId>) -> bool {
-        let Some(link) = self.link.load_full() else { return endpoints.is_empty() };
+        let Some(link) = self.link.load_full().filter(|_| self.has_session()) else { return endpoints.is_empty() };
         for asked in requests(&endpoints) {
             let answer =
                 link.ask("to take addresses back", asked, |mut manager, request| async move { manager.detach(request).await }).await;

@@ -1,10 +1,6 @@
 //! The networks of this host alone: made, removed, and joined without asking anybody.
 
-use std::{
-    net::IpAddr,
-    path::PathBuf,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 use ipnet::IpNet;
 use rcon_engine::{NetworkFiles, NetworkNamespace};
@@ -15,13 +11,14 @@ use tracing::warn;
 
 use super::{
     Guest, Joined, Networking, SetUp,
-    joining::{Door, Joining, random},
+    joining::{Door, Joining},
 };
 use crate::{
     limits,
     network::{
-        attachments::{Attached, Reach},
-        local::{self, BRIDGE, Beside, Driver, LocalNetwork, PluginOptions, Surrounding},
+        attachments::{Attached, Reach, Requested},
+        inherited_dns::inherited_dns,
+        local::{BRIDGE, Beside, LocalNetwork},
         name_settings::{Place, Resolvers},
         view::{self, Holder},
     },
@@ -66,24 +63,6 @@ impl Networking {
         }
     }
 
-    async fn add_local(&self, spec: v1::NetworkSpec) -> Result<LocalNetwork, Failure> {
-        let host = self.net.surroundings().await.map_err(|error| error.failure())?;
-        let conflist = if spec.driver == Driver::Cni.as_str() { PluginOptions::parse(&spec.options)?.read()? } else { None };
-        let id = NetworkId::from_bytes(random()?);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let created_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        self.locals.add(|networks| {
-            let around = Surrounding {
-                routes: &host.routes,
-                beyond: &host.beyond,
-                interfaces: &host.interfaces,
-                networks,
-                conflist: conflist.as_deref(),
-            };
-            local::from_spec(spec, id, created_ms, around)
-        })
-    }
-
     /// Makes a network; it is in the kernel when this returns.
     ///
     /// # Errors
@@ -100,6 +79,7 @@ impl Networking {
         }
         let why = self.problems(network.id).into_iter().next();
         self.locals.remove(network.id)?;
+        self.delete_in_plugins(network.id).await;
         let why = why.unwrap_or_else(|| Failure::new(FailureKind::DeadlineExceeded, "the kernel did not have it in time"));
         Err(why.during(format!("network `{name}` could not be set up on this host")))
     }
@@ -157,6 +137,7 @@ impl Networking {
         if network.is_default() {
             return Err(Failure::new(FailureKind::FailedPrecondition, format!("network `{name}` is always there and cannot be removed")));
         }
+        let _removing = self.journal.changing_networks.read().await;
         self.attachments.still(|table| {
             let on_it = table.values().filter(|held| held.attached.iter().any(|attached| attached.network_id == network.id));
             let names: Vec<String> = on_it.map(|held| held.name.to_string()).collect();
@@ -169,28 +150,35 @@ impl Networking {
         let mut passes = self.passes.clone();
         // What stays is told of by the pass that fails.
         let _ = timeout(limits::APPLY, passes.wait_for(|pass| !pass.networks.contains(&network.id))).await;
+        self.delete_in_plugins(network.id).await;
         self.tell_of("destroy", network);
         Ok(())
     }
 
     fn tell_of(&self, action: &str, network: &LocalNetwork) {
-        let attributes = [("name", network.name.as_str()), ("type", network.driver.as_str())];
+        let attributes = [("name", network.name.as_str()), ("type", network.driver_name())];
         self.events.tell("network", action, network.id.to_string(), attributes.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
 
     /// Joins a network of this host.
     pub(super) async fn connect_here(&self, joining: Joining<'_>, network: &LocalNetwork) -> Result<Joined, Failure> {
+        let attached = self.lease_here(joining, network, joining.requested)?;
+        self.arrive(joining, &attached).await
+    }
+
+    /// Chooses and records a container's addresses on a network of this host, with the fixed ones of `wanted`.
+    pub(super) fn lease_here(&self, joining: Joining<'_>, network: &LocalNetwork, wanted: &Requested) -> Result<Attached, Failure> {
+        self.refresh_mtu(network)?;
         let door = Door { id: network.id, name: network.name.to_string(), has_names: !network.is_default() };
         let during = || format!("could not attach container `{}` to network `{}`", joining.guest.name, network.name);
-        let attached = self.keep(joining, door, |table| {
+        self.keep(joining, door, |table| {
             if !self.locals.current().contains_key(&network.id) {
                 return Err(Failure::new(FailureKind::NotFound, format!("network `{}` was removed", network.name)));
             }
             let refused = |error| Failure::from_error(FailureKind::InvalidArgument, &error).during(during());
             let beside = Beside { networks: &self.locals.current(), settling: &self.net.settling_addresses() };
-            network.lease(joining.requested, table, beside).map(Some).map_err(refused)
-        })?;
-        self.arrive(joining, &attached).await
+            network.lease(wanted, table, beside).map(Some).map_err(refused)
+        })
     }
 
     /// A container's place on a network, of whichever kind that is.
@@ -237,9 +225,22 @@ impl Networking {
     pub async fn files(&self, guest: Guest<'_>) -> NetworkFiles {
         let endpoints = self.endpoints(guest.id);
         let addresses: Vec<IpAddr> = endpoints.iter().flat_map(view::addresses).collect();
-        let asks = self.attachments.get(&guest.id).is_some_and(|held| held.asks);
-        let place = Place { hostname: guest.hostname, addresses: &addresses, asks, host: self.host_address(guest).await };
-        guest.names.files(place, &Resolvers::of_host())
+        let (asks, attached) = self.attachments.get(&guest.id).map(|held| (held.asks, held.attached)).unwrap_or_default();
+        let targets = guest.names.links.iter().filter_map(|link| link.container).filter(|_| self.default_address(guest.id).is_some());
+        let mut linked: Vec<(ContainerId, IpAddr)> = targets.filter_map(|id| Some((id, self.default_address(id)?))).collect();
+        linked.sort_unstable();
+        linked.dedup();
+        let place = Place { hostname: guest.hostname, addresses: &addresses, asks, host: self.host_address(guest).await, linked: &linked };
+        let inherited = inherited_dns(&attached, &self.ledger.current(), &self.locals.current());
+        guest.names.inheriting(inherited).files(place, &Resolvers::of_host())
+    }
+
+    /// The running containers that link to `target`.
+    pub(crate) fn linking_to(&self, target: ContainerId) -> Vec<ContainerId> {
+        self.attachments.read(|table| {
+            let linking = table.iter().filter(|(_, held)| held.names.links.iter().any(|link| link.container == Some(target)));
+            linking.map(|(id, _)| *id).collect()
+        })
     }
 
     /// What `host-gateway` means, where somebody asked for it: the host's address on the default network, as in Docker.
@@ -255,7 +256,9 @@ impl Networking {
         let mut files = self.files(guest).await;
         files.of_host = true;
         if guest.names.servers.is_empty() {
-            files.nameservers.clear();
+            // Without any setting the host's file is copied.
+            let is_copied = guest.names.search.is_empty() && guest.names.options.is_empty();
+            files.nameservers = Resolvers::of_host().servers.iter().filter(|_| !is_copied).map(std::net::SocketAddr::ip).collect();
         }
         // The host's own names for itself are in its file.
         SetUp {

@@ -1,5 +1,6 @@
 //! Connecting an existing container to a network, and disconnecting it.
 
+use rcon_engine::NetworkFiles;
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 
@@ -24,9 +25,10 @@ impl Containers {
         if record.is_alive() {
             let guest = Guest { id, name: &record.name, hostname: &record.hostname, names: &notes.names };
             wanted.reach = Some(self.networking.reach(&wanted.network).await?);
+            let before = self.networking.files(guest).await;
             let joined = self.networking.connect(guest, &wanted).await?;
             (answer.endpoint, answer.warnings) = (Some(joined.endpoint), joined.warnings);
-            self.engine.set_network_files(id, self.networking.files(guest).await).await?;
+            self.engine.set_network_files(id, changed(&before, self.networking.files(guest).await)).await?;
         } else {
             self.networking.check(std::slice::from_mut(&mut wanted)).await?;
         }
@@ -43,8 +45,11 @@ impl Containers {
         // A start or an end that is under way has its say about all of the container's networks first.
         let _turn = self.networking.turns.take(id).await;
         let record = self.engine.inspect(id)?;
-        let left = self.networking.disconnect(record.id, &asked.network).await?;
         let mut notes = Notes::parse(&record.notes);
+        let names = notes.names.clone();
+        let guest = Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &names };
+        let files = self.networking.files(guest).await;
+        let left = self.networking.disconnect(record.id, &asked.network).await?;
         let before = notes.networks.len();
         notes.networks.retain(|network| network.network != asked.network && Some(&network.network) != left.as_ref());
         if left.is_none() && notes.networks.len() == before {
@@ -53,9 +58,14 @@ impl Containers {
         }
         self.engine.set_notes(id, notes.to_text()).await?;
         if left.is_some() {
-            let guest = Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &notes.names };
-            self.engine.set_network_files(record.id, self.networking.files(guest).await).await?;
+            self.engine.set_network_files(record.id, changed(&files, self.networking.files(guest).await)).await?;
         }
         Ok(())
     }
+}
+
+/// The files to write after a change of networks. A `resolv.conf` that the change does not affect keeps the container's own edits.
+fn changed(before: &NetworkFiles, after: NetworkFiles) -> NetworkFiles {
+    let keep_resolv_conf = (&before.nameservers, &before.search, &before.options) == (&after.nameservers, &after.search, &after.options);
+    NetworkFiles { keep_resolv_conf, ..after }
 }

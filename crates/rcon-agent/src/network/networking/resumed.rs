@@ -1,0 +1,181 @@
+//! Starts a container on an overlay while no manager answers, with the lease that its last run left in the ledger.
+//!
+//! The ledger may be behind the cluster, so the managers may have released such a lease. It is then requested again as soon as the
+//! ledger shows that, with the same addresses if they are still free.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use rcon_proto::{convert, v1};
+use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId};
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::{
+    Joined, Networking,
+    joining::{Door, Joining, cluster_aliases},
+};
+use crate::{
+    network::attachments::{Attached, Requested},
+    session::ledger::Validity,
+};
+
+/// How long a daemon that has just started waits for its first session before it goes on without a manager.
+const FIRST_SESSION: Duration = Duration::from_secs(2);
+
+/// The leases that were taken from the ledger, as it had them.
+#[derive(Default)]
+pub(super) struct Resumed(Mutex<BTreeMap<EndpointId, (ContainerId, v1::Endpoint)>>);
+
+impl Resumed {
+    fn leases(&self) -> MutexGuard<'_, BTreeMap<EndpointId, (ContainerId, v1::Endpoint)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Networking {
+    /// Joins an overlay: with a new lease if a manager answers, else with the container's earlier one.
+    pub(super) async fn connect_overlay(&self, joining: Joining<'_>) -> Result<Joined, Failure> {
+        let container = joining.guest.id;
+        let Some((id, door, lease)) = earlier_lease(&self.ledger.current(), container, joining.requested) else {
+            return self.lease_overlay(joining).await;
+        };
+        let mut validity = self.ledger.validity();
+        let _ = timeout(FIRST_SESSION, validity.wait_for(|validity| *validity != Validity::Unconfirmed)).await;
+        if self.has_session() || !self.is_assigned(id) || *validity.borrow() == Validity::Revoked {
+            match self.lease_overlay(joining).await {
+                Err(failure)
+                    if matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded) && self.is_assigned(id) => {}
+                joined => return joined,
+            }
+        }
+        let joining = Joining { endpoint_id: id, ..joining };
+        let attached = self.keep(joining, door, |_| Ok(None))?;
+        self.resumed.leases().insert(id, (container, lease));
+        info!(container = %joining.guest.name, network = attached.network_name, "no manager answers; the container keeps its last address");
+        self.arrive(joining, &attached).await
+    }
+
+    /// Requests again each resumed lease that the cluster no longer has. Runs for as long as the agent.
+    pub async fn restore_leases(&self, interval: Duration) {
+        let mut sets = self.ledger.watch();
+        loop {
+            let resumed = self.resumed.leases().clone();
+            for (id, (container, lease)) in resumed {
+                let Some(_lock) = self.turns.try_take(container) else { continue };
+                let held = self.attachments.get(&container).map(|held| held.attached).unwrap_or_default();
+                let Some(attached) = held.into_iter().find(|attached| attached.endpoint_id == id) else {
+                    self.resumed.leases().remove(&id);
+                    continue;
+                };
+                if self.is_assigned(id) || !self.has_session() {
+                    continue;
+                }
+                if let Err(failure) = self.restore(container, &attached, &lease).await {
+                    warn!(container = lease.name, network = attached.network_name, %failure, "a container has lost its lease");
+                    if failure.kind == FailureKind::NotFound {
+                        self.resumed.leases().remove(&id);
+                    }
+                }
+            }
+            // A change of the ledger, or time for another attempt.
+            let _ = timeout(interval, sets.changed()).await;
+        }
+    }
+
+    async fn restore(&self, container: ContainerId, attached: &Attached, lease: &v1::Endpoint) -> Result<(), Failure> {
+        let Some(held) = self.attachments.get(&container) else { return Ok(()) };
+        let requested = &attached.request;
+        let same = v1::AttachRequest {
+            network: attached.network_id.to_string(),
+            endpoint_id: lease.id.clone(),
+            container_id: container.to_string(),
+            name: held.name.to_string(),
+            aliases: cluster_aliases(requested, container, &held.name, &held.names.hostname),
+            ipv4: lease.ipv4.clone(),
+            ipv6: lease.ipv6.clone(),
+            mac: requested.mac.map(|mac| mac.0.to_vec().into()).unwrap_or_default(),
+        };
+        let any = v1::AttachRequest {
+            ipv4: requested.ipv4.map(|address| convert::ip_bytes(address.into())).unwrap_or_default(),
+            ipv6: requested.ipv6.map(|address| convert::ip_bytes(address.into())).unwrap_or_default(),
+            ..same.clone()
+        };
+        match self.request_lease(same).await {
+            Err(failure) if failure.kind == FailureKind::AlreadyExists => {
+                warn!(container = %held.name, network = attached.network_name, "the container's address was reassigned; it gets another one");
+                self.request_lease(any).await
+            }
+            restored => restored,
+        }
+    }
+
+    async fn request_lease(&self, request: v1::AttachRequest) -> Result<(), Failure> {
+        let link = self.link(&request.network)?;
+        link.ask("for an address", request, |mut manager, request| async move { manager.attach(request).await }).await.map(drop)
+    }
+
+    pub(super) fn has_session(&self) -> bool {
+        self.link.load_full().is_some_and(|link| link.current().is_some())
+    }
+
+    fn is_assigned(&self, endpoint: EndpointId) -> bool {
+        let set = self.ledger.current();
+        set.networks.iter().flat_map(|network| &network.endpoints).any(|other| other.id[..] == endpoint.to_bytes())
+    }
+}
+
+/// The newest lease that this node has for a container on the requested network, if it has the fixed addresses that are asked for.
+fn earlier_lease(set: &v1::Assignments, container: ContainerId, requested: &Requested) -> Option<(EndpointId, Door, v1::Endpoint)> {
+    let (node, container) = (&set.node.as_ref()?.id, container.to_string());
+    let networks = || {
+        set.networks.iter().filter_map(|assignment| {
+            let network = assignment.network.as_ref()?;
+            Some((NetworkId::from_slice(&network.id).ok()?, &network.spec.as_ref()?.name, &assignment.endpoints))
+        })
+    };
+    let named = networks().find(|(_, name, _)| **name == requested.network);
+    let (id, name, endpoints) = named.or_else(|| networks().find(|(id, ..)| id.to_string().starts_with(&requested.network)))?;
+    let fits = |lease: &&v1::Endpoint| {
+        (&lease.node_id, &lease.container_id) == (node, &container)
+            && requested.ipv4.is_none_or(|address| lease.ipv4[..] == address.octets())
+            && requested.ipv6.is_none_or(|address| lease.ipv6[..] == address.octets())
+            && requested.mac.is_none_or(|mac| lease.mac[..] == mac.0)
+    };
+    let lease = endpoints.iter().filter(fits).max_by_key(|lease| lease.version)?;
+    Some((EndpointId::from_slice(&lease.id).ok()?, Door { id, name: name.clone(), has_names: true }, lease.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_nodes_lease_of_the_same_container_and_address_is_resumed() {
+        let container = ContainerId::from_bytes([5; 32]);
+        let lease = |id: u8, node: u8| v1::Endpoint {
+            id: vec![id; 16].into(),
+            node_id: vec![node; 16].into(),
+            container_id: container.to_string(),
+            ipv4: vec![10, 0, 0, id].into(),
+            ..Default::default()
+        };
+        let spec = v1::NetworkSpec { name: "backend".into(), ..Default::default() };
+        let network = v1::Network { id: vec![9; 16].into(), spec: Some(spec), ..Default::default() };
+        let set = v1::Assignments {
+            node: Some(v1::Node { id: vec![1; 16].into(), ..Default::default() }),
+            networks: vec![v1::NetworkAssignment { network: Some(network), endpoints: vec![lease(2, 1), lease(3, 7)], mtu: 1450 }],
+            ..Default::default()
+        };
+        let found = |container, network: &str, last: Option<u8>| {
+            let requested = Requested { network: network.into(), ipv4: last.map(|last| [10, 0, 0, last].into()), ..Requested::default() };
+            earlier_lease(&set, container, &requested).map(|(id, ..)| id.to_bytes()[0])
+        };
+        assert_eq!([found(container, "backend", None), found(container, "backend", Some(2))], [Some(2); 2]);
+        let other = ContainerId::from_bytes([6; 32]);
+        assert_eq!([found(container, "backend", Some(3)), found(container, "front", None), found(other, "backend", None)], [None; 3]);
+    }
+}
