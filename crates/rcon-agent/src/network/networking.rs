@@ -107,7 +107,6 @@ pub struct Networking {
     names: Arc<NameServer>,
     journal: Journal,
     bridge_mtu: Option<BridgeMtu>,
-    resumed: resumed::Resumed,
     link: ArcSwapOption<ManagerLink>,
     /// Why there is none, on a host that has a place in a cluster.
     why_no_link: ArcSwapOption<Failure>,
@@ -176,7 +175,6 @@ impl Networking {
             names,
             journal,
             bridge_mtu,
-            resumed: resumed::Resumed::default(),
             link,
             why_no_link,
             turns,

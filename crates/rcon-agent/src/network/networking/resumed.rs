@@ -1,17 +1,13 @@
 //! Starts a container on an overlay while no manager answers, with the lease that its last run left in the ledger.
 //!
-//! The ledger may be behind the cluster, so the managers may have released such a lease. It is then requested again as soon as the
-//! ledger shows that, with the same addresses if they are still free.
+//! The ledger may be behind the cluster, so the managers may have released such a lease. Managers that were restored from a backup
+//! lack leases too. A lease that a running container has lost is requested again, with the same addresses if they are still free.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use rcon_proto::{convert, v1};
 use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::{
@@ -25,22 +21,14 @@ use crate::{
 
 /// How long a daemon that has just started waits for its first session before it goes on without a manager.
 const FIRST_SESSION: Duration = Duration::from_secs(2);
-
-/// The leases that were taken from the ledger, as it had them.
-#[derive(Default)]
-pub(super) struct Resumed(Mutex<BTreeMap<EndpointId, (ContainerId, v1::Endpoint)>>);
-
-impl Resumed {
-    fn leases(&self) -> MutexGuard<'_, BTreeMap<EndpointId, (ContainerId, v1::Endpoint)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+/// The shortest time between two comparisons of the ledger with the containers' endpoints.
+const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Networking {
     /// Joins an overlay: with a new lease if a manager answers, else with the container's earlier one.
     pub(super) async fn connect_overlay(&self, joining: Joining<'_>) -> Result<Joined, Failure> {
         let container = joining.guest.id;
-        let Some((id, door, lease)) = earlier_lease(&self.ledger.current(), container, joining.requested) else {
+        let Some((id, door)) = earlier_lease(&self.ledger.current(), container, joining.requested) else {
             return self.lease_overlay(joining).await;
         };
         let mut validity = self.ledger.validity();
@@ -54,36 +42,44 @@ impl Networking {
         }
         let joining = Joining { endpoint_id: id, ..joining };
         let attached = self.keep(joining, door, |_| Ok(None))?;
-        self.resumed.leases().insert(id, (container, lease));
         info!(container = %joining.guest.name, network = attached.network_name, "no manager answers; the container keeps its last address");
         self.arrive(joining, &attached).await
     }
 
-    /// Requests again each resumed lease that the cluster no longer has. Runs for as long as the agent.
+    /// Requests again each lease that a running container holds and the cluster no longer has. Runs for as long as the agent.
     pub async fn restore_leases(&self, interval: Duration) {
         let mut sets = self.ledger.watch();
+        let mut known: BTreeMap<EndpointId, v1::Endpoint> = BTreeMap::new();
         loop {
-            let resumed = self.resumed.leases().clone();
-            for (id, (container, lease)) in resumed {
-                let Some(_lock) = self.turns.try_take(container) else { continue };
-                let held = self.attachments.get(&container).map(|held| held.attached).unwrap_or_default();
-                let Some(attached) = held.into_iter().find(|attached| attached.endpoint_id == id) else {
-                    self.resumed.leases().remove(&id);
-                    continue;
-                };
-                if self.is_assigned(id) || !self.has_session() {
-                    continue;
-                }
-                if let Err(failure) = self.restore(container, &attached, &lease).await {
-                    warn!(container = lease.name, network = attached.network_name, %failure, "a container has lost its lease");
-                    if failure.kind == FailureKind::NotFound {
-                        self.resumed.leases().remove(&id);
-                    }
+            let set = sets.borrow_and_update().clone();
+            let mut current = own_leases(&set);
+            for (id, lease) in known {
+                // A host that has joined again is another node.
+                let is_own = set.node.as_ref().is_some_and(|node| node.id == lease.node_id);
+                if is_own && !current.contains_key(&id) && self.restore_if_held(id, &lease).await {
+                    current.insert(id, lease);
                 }
             }
+            known = current;
+            sleep(COMPARE_INTERVAL).await;
             // A change of the ledger, or time for another attempt.
             let _ = timeout(interval, sets.changed()).await;
         }
+    }
+
+    /// Whether the lease is still wanted.
+    async fn restore_if_held(&self, id: EndpointId, lease: &v1::Endpoint) -> bool {
+        let Ok(container) = lease.container_id.parse::<ContainerId>() else { return false };
+        // Locked first: the lease must not come back after the container has given it up.
+        let lock = self.turns.try_take(container);
+        let held = self.attachments.get(&container).map(|held| held.attached).unwrap_or_default();
+        let Some(attached) = held.into_iter().find(|attached| attached.endpoint_id == id) else { return false };
+        if lock.is_none() || !self.has_session() {
+            return true;
+        }
+        let Err(failure) = self.restore(container, &attached, lease).await else { return true };
+        warn!(container = lease.name, network = attached.network_name, %failure, "a container has lost its lease");
+        failure.kind != FailureKind::NotFound
     }
 
     async fn restore(&self, container: ContainerId, attached: &Attached, lease: &v1::Endpoint) -> Result<(), Failure> {
@@ -128,8 +124,15 @@ impl Networking {
     }
 }
 
+/// The leases of this node's containers, without those of tasks.
+fn own_leases(set: &v1::Assignments) -> BTreeMap<EndpointId, v1::Endpoint> {
+    let is_own = |lease: &&v1::Endpoint| lease.task_id.is_empty() && set.node.as_ref().is_some_and(|node| node.id == lease.node_id);
+    let leases = set.networks.iter().flat_map(|network| &network.endpoints).filter(is_own);
+    leases.filter_map(|lease| Some((EndpointId::from_slice(&lease.id).ok()?, lease.clone()))).collect()
+}
+
 /// The newest lease that this node has for a container on the requested network, if it has the fixed addresses that are asked for.
-fn earlier_lease(set: &v1::Assignments, container: ContainerId, requested: &Requested) -> Option<(EndpointId, Door, v1::Endpoint)> {
+fn earlier_lease(set: &v1::Assignments, container: ContainerId, requested: &Requested) -> Option<(EndpointId, Door)> {
     let (node, container) = (&set.node.as_ref()?.id, container.to_string());
     let networks = || {
         set.networks.iter().filter_map(|assignment| {
@@ -146,7 +149,7 @@ fn earlier_lease(set: &v1::Assignments, container: ContainerId, requested: &Requ
             && requested.mac.is_none_or(|mac| lease.mac[..] == mac.0)
     };
     let lease = endpoints.iter().filter(fits).max_by_key(|lease| lease.version)?;
-    Some((EndpointId::from_slice(&lease.id).ok()?, Door { id, name: name.clone(), has_names: true }, lease.clone()))
+    Some((EndpointId::from_slice(&lease.id).ok()?, Door { id, name: name.clone(), has_names: true }))
 }
 
 #[cfg(test)]
@@ -172,7 +175,7 @@ mod tests {
         };
         let found = |container, network: &str, last: Option<u8>| {
             let requested = Requested { network: network.into(), ipv4: last.map(|last| [10, 0, 0, last].into()), ..Requested::default() };
-            earlier_lease(&set, container, &requested).map(|(id, ..)| id.to_bytes()[0])
+            earlier_lease(&set, container, &requested).map(|(id, _)| id.to_bytes()[0])
         };
         assert_eq!([found(container, "backend", None), found(container, "backend", Some(2))], [Some(2); 2]);
         let other = ContainerId::from_bytes([6; 32]);
