@@ -141,7 +141,7 @@ pub(crate) fn snapshot(
     namespace: impl Fn(ContainerId) -> PathBuf,
 ) -> DnsSnapshot {
     let mut snapshot = DnsSnapshot { upstreams: resolvers.servers.clone(), ..DnsSnapshot::default() };
-    let mut internal = BTreeSet::new();
+    let (mut internal, mut ipv6_overlays) = (BTreeSet::new(), BTreeSet::new());
     // The cluster hears of the end of this host's containers later, and not at all while no manager answers.
     let held: BTreeSet<_> =
         table.values().flat_map(|held| &held.attached).map(|attached| convert::id_bytes(attached.endpoint_id)).collect();
@@ -153,6 +153,9 @@ pub(crate) fn snapshot(
         let spec = network.spec.clone().unwrap_or_default();
         if spec.internal {
             internal.insert(id);
+        }
+        if spec.ipv6 {
+            ipv6_overlays.insert(id);
         }
         let mut hosts = Vec::new();
         // Unrelated services share the ingress network. It has no names, but its tasks still need the resolver.
@@ -192,8 +195,11 @@ pub(crate) fn snapshot(
             networks.insert(number, key.clone());
             snapshot.networks.insert(key, aliases);
         }
-        let own =
-            if held.names.servers.is_empty() { inherited_dns(&held.attached, set, locals).servers } else { held.names.servers.clone() };
+        let own = if held.names.servers.is_empty() {
+            DnsSettings::inherited(&held.attached, set, locals).servers
+        } else {
+            held.names.servers.clone()
+        };
         let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
         let (upstreams, inside) = upstreams(own, &external, &ipv6_overlays, locals, resolvers);
         snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, inside, upstreams });
@@ -211,23 +217,24 @@ fn local_host(container: ContainerId, held: &ContainerNetworks, attached: &Attac
 }
 
 /// Which upstreams a container has (`None`: the host's), and which of them are queried from its own namespace.
+/// `external` has its endpoints on networks that are not internal.
 fn upstreams(
-    held: &ContainerNetworks,
     mut own: Vec<IpAddr>,
-    internal: &BTreeSet<NetworkId>,
+    external: &[&Attached],
+    ipv6_overlays: &BTreeSet<NetworkId>,
     locals: &LocalTable,
     resolvers: &Resolvers,
 ) -> (Option<Vec<SocketAddr>>, Vec<SocketAddr>) {
     // That is this server: each query would come back to it.
     own.retain(|server| *server != IpAddr::V4(DNS_ADDRESS));
-    let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
     // A container that only internal networks reach must not reach the world through the host's resolvers.
     if !own.is_empty() || external.is_empty() {
         let own: Vec<SocketAddr> = own.into_iter().map(|address| SocketAddr::new(address, DNS)).collect();
         return (Some(own.clone()), own);
     }
     let mut addresses = external.iter().flat_map(|attached| &attached.lease).flat_map(|lease| &lease.addresses);
-    let reachable = resolvers.reachable(addresses.any(IpAddr::is_ipv6));
+    let has_ipv6 = addresses.any(IpAddr::is_ipv6) || external.iter().any(|attached| ipv6_overlays.contains(&attached.network_id));
+    let reachable = resolvers.reachable(has_ipv6);
     // The kernel passes nothing between a macvlan interface and its parent.
     let is_macvlan = external.iter().all(|attached| locals.get(&attached.network_id).is_some_and(|local| local.driver == Driver::Macvlan));
     let is_inside = |server: &SocketAddr| reachable.contains(&server.ip()) && !(is_macvlan && resolvers.on_this_host.contains(server));
