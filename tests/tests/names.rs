@@ -95,7 +95,7 @@ fn names_are_found_while_the_daemon_is_away_and_those_of_ended_containers_are_go
 }
 
 /// Answers every question at an address of the host, until `stop`.
-fn serve(network: &PathBuf, address: SocketAddr, stop: &AtomicBool) {
+pub(crate) fn serve(network: &PathBuf, address: SocketAddr, stop: &AtomicBool) {
     enter(network);
     let socket = UdpSocket::bind(address).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
