@@ -13,6 +13,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-types", &[]),
     ("rcon-proto", &["rcon-types"]),
     ("rcon-compat", &["rcon-types", "rcon-proto"]),
+    ("rcon-compose", &["rcon-types", "rcon-proto", "rcon-compat"]),
     ("rcon-rpc", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-state", &["rcon-types", "rcon-proto"]),
     ("rcon-planner", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-state"]),
@@ -37,7 +38,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("rcon-docker", &["rcon-types", "rcon-proto", "rcon-rpc", "rcon-engine", "rcon-agent"]),
     ("rcond", &["*"]),
-    ("rconctl", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rpc", "rcon-identity"]),
+    ("rconctl", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-compose", "rcon-rpc", "rcon-identity"]),
     ("rcon-lab", &["rcon-types", "rcon-rpc"]),
     ("xtask", &["rcon-lab"]),
     ("rcon-tests", &["*"]),
@@ -68,12 +69,23 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["axum", "bollard-stubs"], &["rcon-docker"]),
     (&["clap"], &["rcond", "rconctl", "xtask"]),
     (&["tracing-subscriber"], &["rcond"]),
+    (&["granit-parser"], &["rcon-compose"]),
     (&["indicatif"], &["rconctl"]),
 ];
 
 /// Crates below which no tokio is, however deep: what must be right is pure.
-const PURE: &[&str] =
-    &["rcon-types", "rcon-proto", "rcon-compat", "rcon-state", "rcon-planner", "rcon-oci", "rcon-netplan", "rcon-packet", "rcon-aead"];
+const PURE: &[&str] = &[
+    "rcon-types",
+    "rcon-proto",
+    "rcon-compat",
+    "rcon-compose",
+    "rcon-state",
+    "rcon-planner",
+    "rcon-oci",
+    "rcon-netplan",
+    "rcon-packet",
+    "rcon-aead",
+];
 
 /// Lines a file may have at most; 250 are usual and 500 a reason to ask.
 const MOST_LINES: usize = 1000;

@@ -1,0 +1,34 @@
+//! Names every key that the conversion did not read, and says why where that is known.
+
+use super::field::{Record, Visit};
+use crate::node::Node;
+
+/// Keys, separated by spaces; why they are ignored; and what to do instead.
+const REASONS: &[(&str, &str, &str)] = &[
+    ("build", "a deploy builds no image, and uses `image`", "build and push the image first"),
+    ("container_name", "containers are named after their tasks", "for a name in DNS, add `aliases` under the service's `networks`"),
+    ("expose", "all ports are open to the services on the same network", ""),
+    ("links external_links", "services on the same network find each other by name", "use `networks`, their `aliases`, and `depends_on`"),
+    ("ipv4_address ipv6_address mac_address link_local_ips", "tasks cannot have fixed addresses", "use the service's name"),
+    ("volumes_from", "tasks cannot share the mounts of another container", "mount the same named volumes in both services"),
+    ("pid ipc uts cgroup cgroupns_mode userns_mode", "tasks have namespaces of their own", ""),
+    ("pull_policy pull_refresh_after", "the image is pinned when the stack is deployed", "see --resolve-image"),
+    ("credential_spec isolation", "it is for Windows containers", ""),
+    ("develop attach", "it is for development with Compose", ""),
+    ("volume_driver", "each volume has a driver of its own", "set `driver` under the top-level `volumes`"),
+];
+
+pub fn warn(node: &Node, record: &Record) {
+    for (key, value) in node.entries().filter(|(key, _)| !key.starts_with("x-") || *key == "x-rcon") {
+        match record.visit(value) {
+            Some(Visit::Read) => warn(value, record),
+            Some(Visit::Reported) => {}
+            None => {
+                let known = REASONS.iter().find(|(keys, ..)| keys.split(' ').any(|known| known == key));
+                let (reason, hint) = known.map_or(("it has no effect on a stack", ""), |(_, reason, hint)| (*reason, *hint));
+                record.diagnostics.borrow_mut().warnings.insert(value.position.problem(format!("ignored: {reason}"), hint));
+            }
+        }
+    }
+    node.items().iter().filter(|item| record.visit(item) != Some(Visit::Reported)).for_each(|item| warn(item, record));
+}

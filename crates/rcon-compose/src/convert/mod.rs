@@ -1,0 +1,164 @@
+//! Converts a project into the specifications of a stack.
+
+mod container;
+mod deploy;
+mod field;
+mod ignored;
+mod logging;
+mod mounts;
+mod networks;
+mod secrets;
+mod security;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use field::{Field, Record};
+use rcon_proto::v1::{self, DependencyCondition};
+use rcon_types::ContainerName;
+
+use crate::{Diagnostics, Host, IMAGE_LABEL, Project, STACK_LABEL, Service, Stack, load::references, node::Node};
+
+/// The words by which managers name a setting in a refusal, and the keys of that setting. The first match counts.
+const SETTINGS: &[(&str, &[&str])] = &[
+    ("--constraint", &["deploy", "placement", "constraints"]),
+    ("--placement-pref", &["deploy", "placement", "preferences"]),
+    ("--replicas-max-per-node", &["deploy", "placement", "max_replicas_per_node"]),
+    ("--replicas", &["deploy", "replicas"]),
+    ("--schedule", &["deploy", "x-rcon", "schedule"]),
+    ("--max-concurrent", &["deploy", "x-rcon", "max_concurrent"]),
+    ("--update", &["deploy", "update_config"]),
+    ("--rollback", &["deploy", "rollback_config"]),
+    ("--restart", &["deploy", "restart_policy"]),
+    ("--image", &["image"]),
+    ("--network", &["networks"]),
+    ("--secret", &["secrets"]),
+    ("--config", &["configs"]),
+    ("--publish", &["ports"]),
+    ("port ", &["ports"]),
+    ("depends_on", &["depends_on"]),
+];
+
+impl Project {
+    /// The stack called `name`. It is complete only if this has added no errors to `diagnostics`.
+    pub fn convert(&self, host: &dyn Host, name: &str, diagnostics: &mut Diagnostics) -> Stack {
+        let record = Record::default();
+        let root = Field::new(&self.root, &record);
+        // The format's version changes nothing.
+        root.get("version");
+        if root.get("name").text() != Some(name) {
+            root.get("name").ignore("a stack is named on the command line");
+        }
+        let services = root.get("services");
+        let levels = services.node().and_then(|services| references::start_levels(services).ok()).unwrap_or_default();
+        let entries = services.node().into_iter().flat_map(Node::entries).flat_map(|(_, service)| references::dependencies(service));
+        let awaited = entries.filter(|(_, entry)| entry.text_of("condition") == "service_completed_successfully").map(|(name, _)| name);
+        let mut converter = Converter { host, name, root, awaited: awaited.collect(), used: BTreeSet::new() };
+        let services = services.entries().map(|(key, service)| converter.service(key, service, levels.get(key).copied().unwrap_or(0)));
+        let services: Vec<Service> = services.collect();
+        if services.is_empty() {
+            root.get("services").error("there is no service to deploy", "add one under `services`, or enable a profile with --profile");
+        }
+        converter.ignore_unused("volumes");
+        let stack = Stack { name: name.to_owned(), networks: converter.networks(), secrets: converter.secrets(), services };
+        ignored::warn(&self.root, &record);
+        let mut found = record.diagnostics.take();
+        diagnostics.errors.append(&mut found.errors);
+        diagnostics.warnings.append(&mut found.warnings);
+        stack
+    }
+}
+
+struct Converter<'a> {
+    host: &'a dyn Host,
+    /// Of the stack.
+    name: &'a str,
+    root: Field<'a>,
+    /// The services whose completion another one waits for.
+    awaited: BTreeSet<&'a str>,
+    /// The top-level section and the key of each object that a service uses.
+    used: BTreeSet<(&'a str, &'a str)>,
+}
+
+impl<'a> Converter<'a> {
+    fn service(&mut self, key: &'a str, service: Field<'a>, level: usize) -> Service {
+        let name = self.scoped(key);
+        if key.contains('.') || key.parse::<ContainerName>().is_err() || name.parse::<ContainerName>().is_err() {
+            let hint = "with the stack's name it has at most 63 letters, digits, `-` and `_`, and it starts with a letter or digit";
+            service.error(format!("`{name}` cannot be the name of a service"), hint);
+        }
+        let mut task = container::task(service, self.host);
+        let container = task.container.get_or_insert_default();
+        container.labels = self.labels(service.get("labels"));
+        container.mounts = self.mounts(service);
+        container.networks = self.attachments(key, service);
+        let mut labels = self.labels(service.get("deploy").get("labels"));
+        labels.insert(IMAGE_LABEL.to_owned(), container.image.clone());
+        let endpoint = Some(networks::endpoint(service, &container.networks));
+        task.secrets = self.secret_references(service);
+        let mut spec = v1::ServiceSpec { name, labels, task: Some(task), endpoint, ..Default::default() };
+        spec.depends_on = self.dependencies(service);
+        deploy::apply(service, self.awaited.contains(key), &mut spec);
+        // These have had their effect when the files were loaded.
+        for key in ["profiles", "env_file", "label_file"] {
+            service.get(key).items().for_each(|item| item.entries().for_each(drop));
+        }
+        let position = |keys: &[&str]| Some(keys.iter().try_fold(service.node()?, |node, key| node.get(key))?.position.clone());
+        let settings = SETTINGS.iter().filter_map(|(word, keys)| Some((*word, position(keys)?))).collect();
+        Service { position: service.position.clone(), spec, level, settings }
+    }
+
+    fn dependencies(&self, service: Field<'a>) -> Vec<v1::ServiceDependency> {
+        let field = service.get("depends_on");
+        let entries: BTreeMap<&str, Field<'a>> =
+            field.items().map(|item| (item.text().unwrap_or_default(), item)).chain(field.entries()).collect();
+        let mut dependencies = Vec::new();
+        for (key, entry) in entries {
+            let optional = entry.get("required").text() == Some("false");
+            let condition = match entry.get("condition").text() {
+                Some("service_healthy") => DependencyCondition::Healthy,
+                Some("service_completed_successfully") => DependencyCondition::CompletedSuccessfully,
+                _ => DependencyCondition::Started,
+            };
+            if entry.get("restart").is_true() {
+                entry.get("restart").ignore("a service is not restarted when its dependency is updated");
+            }
+            match self.root.get("services").peek(key) {
+                Some(_) => dependencies.push(v1::ServiceDependency { service: self.scoped(key), condition: condition.into(), optional }),
+                None if optional => entry.ignore(&format!("service `{key}` is not deployed")),
+                None => entry.error(format!("there is no service `{key}`"), "correct the name, or remove the dependency"),
+            }
+        }
+        dependencies
+    }
+
+    /// The top-level definition of what a service refers to.
+    fn definition(&mut self, section: &'a str, key: &'a str, reference: Field<'a>) -> Field<'a> {
+        let definition = self.root.get(section).get(key);
+        if !definition.is_present() && (section, key) != ("networks", "default") {
+            let hint = format!("add `{key}:` under the top-level `{section}`, with `external: true` if it exists already");
+            reference.error(format!("`{key}` is not defined"), hint);
+        }
+        self.used.insert((section, key));
+        definition
+    }
+
+    fn ignore_unused(&self, section: &'a str) {
+        let unused = self.root.get(section).entries().filter(|(key, _)| !self.used.contains(&(section, *key)));
+        unused.for_each(|(_, definition)| definition.ignore("no service uses it"));
+    }
+
+    /// The name in the cluster of a network, volume, secret or config.
+    fn object_name(&self, key: &str, definition: Field<'a>) -> String {
+        definition.get("name").text().filter(|name| !name.is_empty()).map_or_else(|| self.scoped(key), str::to_owned)
+    }
+
+    fn scoped(&self, key: &str) -> String {
+        format!("{}_{key}", self.name)
+    }
+
+    fn labels(&self, labels: Field<'a>) -> BTreeMap<String, String> {
+        let mut labels = labels.pairs();
+        labels.insert(STACK_LABEL.to_owned(), self.name.to_owned());
+        labels
+    }
+}

@@ -1,0 +1,171 @@
+//! `networks`, `network_mode` and `ports`
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use ipnet::IpNet;
+use rcon_compat::service::{ports, words};
+use rcon_proto::{
+    convert::{ip_bytes, prefix_to_wire},
+    v1::{self, EndpointMode, PublishMode},
+};
+use rcon_types::{ContainerName, Mtu, NetworkName};
+
+use super::{Converter, field::Field};
+use crate::{Network, limits::MAX_PORTS};
+
+/// The networks that every node has, on which tasks have no names.
+const PREDEFINED: [&str; 3] = ["host", "none", "bridge"];
+const MTU_OPTION: &str = "com.docker.network.driver.mtu";
+
+impl<'a> Converter<'a> {
+    /// `key` is the service's, which becomes its alias on each network.
+    pub(super) fn attachments(&mut self, key: &str, service: Field<'a>) -> Vec<v1::NetworkAttachment> {
+        let (networks, mode) = (service.get("networks"), service.get("network_mode"));
+        let mut entries: Vec<(&'a str, Field<'a>)> = networks.entries().collect();
+        match mode.text() {
+            Some(name @ ("host" | "none")) if entries.is_empty() => {
+                mode.warn(format!("tasks use the network `{name}`; Docker Swarm ignores this key"), "");
+                return vec![v1::NetworkAttachment { network: name.to_owned(), ..Default::default() }];
+            }
+            Some("host" | "none") => mode.error("the service has `networks` too", "remove one of the two"),
+            _ => mode.ignore("a stack has only `host` and `none`; the service is on its networks, or on `default`"),
+        }
+        if entries.is_empty() {
+            entries.push(("default", networks));
+        }
+        let mut attachments = Vec::new();
+        for (network, entry) in entries {
+            let definition = self.definition("networks", network, entry);
+            let mut attachment = v1::NetworkAttachment { network: self.object_name(network, definition), ..Default::default() };
+            if !PREDEFINED.contains(&attachment.network.as_str()) {
+                let name = |text: &str| text.parse::<ContainerName>().is_ok().then(|| text.to_owned());
+                let aliases =
+                    entry.get("aliases").items().filter_map(|item| item.parse("at most 63 letters, digits, `-`, `_` and `.`", name));
+                attachment.aliases = aliases.chain([key.to_owned()]).collect();
+            }
+            attachments.push(attachment);
+        }
+        attachments
+    }
+
+    /// The networks that the services use.
+    pub(super) fn networks(&self) -> Vec<Network> {
+        self.ignore_unused("networks");
+        let mut networks = BTreeMap::new();
+        for (_, key) in self.used.iter().filter(|(section, _)| *section == "networks") {
+            let definition = self.root.get("networks").get(key);
+            let (name, is_external) = (self.object_name(key, definition), definition.get("external").is_true());
+            if PREDEFINED.contains(&name.as_str()) {
+                continue;
+            }
+            let spec = if is_external { v1::NetworkSpec { name, ..Default::default() } } else { self.overlay(name, definition) };
+            let network = Network { position: definition.position.clone(), spec, is_external };
+            if networks.insert(network.spec.name.clone(), network).is_some_and(|other| !(is_external && other.is_external)) {
+                definition.error("another network has the same name", "rename one of them");
+            }
+        }
+        networks.into_values().collect()
+    }
+
+    fn overlay(&self, name: String, definition: Field<'a>) -> v1::NetworkSpec {
+        if let Err(error) = name.parse::<NetworkName>() {
+            definition.error(error.to_string(), "rename the network, or shorten the name of the stack");
+        }
+        let (driver, options, ipam) = (definition.get("driver"), definition.get("driver_opts"), definition.get("ipam"));
+        match driver.text() {
+            None | Some("" | "overlay") => {}
+            Some("bridge") => driver.ignore("the networks of a stack are overlays, which reach all nodes"),
+            Some(other) => driver.error(format!("services cannot use a network of driver `{other}`"), "use the driver overlay"),
+        }
+        for (field, default) in [(ipam.get("driver"), "default"), (definition.get("enable_ipv4"), "true")] {
+            if field.text() != Some(default) {
+                field.ignore(&format!("only `{default}` is supported"));
+            }
+        }
+        let mut spec = v1::NetworkSpec {
+            name,
+            driver: "overlay".to_owned(),
+            labels: self.labels(definition.get("labels")),
+            attachable: definition.get("attachable").is_true(),
+            internal: definition.get("internal").is_true(),
+            ipv6: definition.get("enable_ipv6").is_true(),
+            subnets: ipam.get("config").items().filter_map(subnet).collect(),
+            ..Default::default()
+        };
+        let switch = |text: &str| match text.to_ascii_lowercase().as_str() {
+            "" | "true" | "1" | "yes" => Some(true),
+            "false" | "0" | "no" => Some(false),
+            _ => None,
+        };
+        let encrypted = options.get("encrypted");
+        spec.encrypted = encrypted.parse("true or false", switch).unwrap_or(encrypted.is_present());
+        let range = Mtu::SMALLEST.0..=Mtu::LARGEST.0;
+        let expected = format!("a number from {} to {}", range.start(), range.end());
+        spec.mtu = options.get(MTU_OPTION).parse(&expected, |text| text.parse().ok().filter(|mtu| range.contains(mtu))).unwrap_or(0);
+        spec.options.extend(spec.encrypted.then(|| ("encrypted".to_owned(), String::new())));
+        spec.options.extend((spec.mtu != 0).then(|| (MTU_OPTION.to_owned(), spec.mtu.to_string())));
+        spec
+    }
+}
+
+fn subnet(config: Field<'_>) -> Option<v1::Subnet> {
+    config.require("subnet")?;
+    let prefix = |text: &str| text.parse::<IpNet>().ok().filter(|net| *net == net.trunc());
+    let net = config.get("subnet").parse("a subnet without host bits, such as 10.1.0.0/24", prefix)?;
+    let address = |field: Field<'_>| {
+        field
+            .parse(&format!("an address in {net}"), |text| text.parse::<IpAddr>().ok().filter(|address| net.contains(address)))
+            .map(ip_bytes)
+    };
+    let range = config.get("ip_range").parse(&format!("a part of {net}"), |text| prefix(text).filter(|range| net.contains(range)));
+    Some(v1::Subnet {
+        prefix: Some(prefix_to_wire(net)),
+        gateway: address(config.get("gateway")).unwrap_or_default(),
+        range: range.map(prefix_to_wire),
+        reserved: config.get("aux_addresses").entries().filter_map(|(name, field)| Some((name.to_owned(), address(field)?))).collect(),
+    })
+}
+
+pub fn endpoint(service: Field<'_>, networks: &[v1::NetworkAttachment]) -> v1::EndpointSpec {
+    let mode = service.get("deploy").get("endpoint_mode").choice(&[EndpointMode::Vip, EndpointMode::Dnsrr], words::endpoint_mode);
+    let mut endpoint = v1::EndpointSpec { mode: mode.unwrap_or_default().into(), ports: Vec::new() };
+    if networks.iter().any(|attachment| attachment.network == "host" || attachment.network == "none") {
+        service.get("ports").ignore("tasks on the network `host` or `none` have no ports to publish");
+        return endpoint;
+    }
+    for item in service.get("ports").items() {
+        for port in port_range(item) {
+            let conflicts = |other: &v1::ServicePort| {
+                port.published != 0 && (other.published, &other.protocol, &other.address) == (port.published, &port.protocol, &port.address)
+            };
+            if endpoint.ports.contains(&port) {
+                continue;
+            }
+            if endpoint.ports.len() == MAX_PORTS {
+                service.get("ports").error(format!("a service has at most {MAX_PORTS} ports"), "use the network `host` for more");
+                return endpoint;
+            }
+            if endpoint.ports.iter().any(conflicts) {
+                let hint = "remove one entry; to replace the ports of an earlier file, write `ports: !override`";
+                item.error(format!("port {}/{} is published twice", port.published, port.protocol), hint);
+            } else if mode == Some(EndpointMode::Dnsrr) && port.mode() == PublishMode::Ingress {
+                item.error("`endpoint_mode: dnsrr` has no routing mesh", "publish the port with `mode: host`, or use `endpoint_mode: vip`");
+            }
+            endpoint.ports.push(port);
+        }
+    }
+    endpoint
+}
+
+fn port_range(item: Field<'_>) -> Vec<v1::ServicePort> {
+    let Some(target) = item.require("target") else { return Vec::new() };
+    let mode = item.get("mode").choice(&[PublishMode::Ingress, PublishMode::Host], words::publish_mode).unwrap_or_default();
+    let protocol = item.get("protocol").text().unwrap_or("tcp").to_ascii_lowercase();
+    match ports::parse(&format!("{}:{}:{target}/{protocol}", item.get("host_ip").string(), item.get("published").string())) {
+        Ok(ports) => ports.into_iter().map(|port| v1::ServicePort { mode: mode.into(), ..port }).collect(),
+        Err(failure) => {
+            item.error(failure.message, "ports are from 1 to 65535, the protocols are tcp, udp and sctp, and `host_ip` is an address");
+            Vec::new()
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Compose files, by the Compose Specification: from YAML to the specifications of a stack, and to the plan of a deploy.
+//!
+//! [`load`] parses, interpolates, checks and merges files into a [`Project`]. [`Project::convert`] makes a [`Stack`] of it, and a
+//! [`Plan`] compares that with the cluster. Files and variables come in through [`Host`]; nothing here reads them itself.
+//! Each step adds all the errors and warnings that it finds to [`Diagnostics`], each with its file, line and key.
+
+mod convert;
+mod dotenv;
+mod interpolate;
+mod limits;
+mod load;
+mod merge;
+mod node;
+mod path;
+mod plan;
+mod problem;
+mod schema;
+mod stack;
+mod yaml;
+
+use std::{io, path::Path};
+
+pub use load::{Options, Project, load};
+pub use plan::{Cluster, Plan, SecretStep, ServiceStep};
+pub use problem::{Diagnostics, Position, Problem};
+pub use stack::{IMAGE_LABEL, Network, STACK_LABEL, Secret, Service, Stack};
+
+/// The files and the environment of the machine on which the user typed the command.
+pub trait Host {
+    /// The bytes of a file. `path` is absolute, or `-` for standard input.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or has more than `limit_bytes`.
+    fn read(&self, path: &Path, limit_bytes: usize) -> io::Result<Vec<u8>>;
+
+    /// The value of an environment variable.
+    fn variable(&self, name: &str) -> Option<String>;
+}

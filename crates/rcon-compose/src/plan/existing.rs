@@ -1,0 +1,86 @@
+//! Compares a stack's networks, secrets and configs with those that exist. A deploy never takes over an object of somebody else.
+
+use std::collections::BTreeMap;
+
+use ipnet::IpNet;
+use rcon_proto::{convert, v1};
+
+use super::Cluster;
+use crate::{Diagnostics, Network, Position, Problem, STACK_LABEL, Stack};
+
+/// The networks to create. An existing one is never changed.
+pub fn missing_networks(stack: &Stack, cluster: &Cluster, diagnostics: &mut Diagnostics) -> Vec<v1::NetworkSpec> {
+    let existing: Vec<(&v1::NetworkSpec, &[v1::Subnet])> =
+        cluster.networks.iter().filter_map(|network| Some((network.spec.as_ref()?, network.subnets.as_slice()))).collect();
+    let mut taken: Vec<(&str, IpNet)> =
+        existing.iter().flat_map(|(spec, subnets)| prefixes(subnets).map(|net| (spec.name.as_str(), net))).collect();
+    let mut missing = Vec::new();
+    for network @ Network { position, spec, .. } in &stack.networks {
+        let name = spec.name.as_str();
+        match (existing.iter().find(|(other, _)| other.name == name), network.is_external) {
+            (Some(_), true) => {}
+            (None, true) => {
+                let hint = format!("create it with `rconctl network create --driver overlay {name}`, or remove `external`");
+                diagnostics.errors.insert(position.problem(format!("the cluster has no overlay network `{name}`"), hint));
+            }
+            (Some((current, _)), false) => {
+                diagnostics.errors.extend(foreign(stack, "network", name, &current.labels, position));
+                compare_network(network, current, diagnostics);
+            }
+            (None, false) => {
+                for net in prefixes(&spec.subnets) {
+                    if let Some((other, _)) = taken.iter().find(|(_, other)| other.contains(&net) || net.contains(other)) {
+                        let hint = "choose another subnet, or leave it out to have one allocated";
+                        diagnostics.errors.insert(position.problem(format!("subnet {net} overlaps one of network `{other}`"), hint));
+                    }
+                    taken.push((name, net));
+                }
+                missing.push(spec.clone());
+            }
+        }
+    }
+    missing
+}
+
+pub fn check_secrets(stack: &Stack, cluster: &Cluster, diagnostics: &mut Diagnostics) {
+    for secret in &stack.secrets {
+        let (noun, name) = (secret.kind.noun(), &secret.name);
+        match (cluster.secrets.iter().find(|other| other.kind() == secret.kind && other.name == *name), secret.is_external()) {
+            (None, true) => {
+                let hint = format!("create it with `rconctl {noun} create {name} FILE`, or remove `external`");
+                diagnostics.errors.insert(secret.position.problem(format!("the cluster has no {noun} `{name}`"), hint));
+            }
+            (Some(current), false) => diagnostics.errors.extend(foreign(stack, noun, name, &current.labels, &secret.position)),
+            _ => {}
+        }
+    }
+}
+
+fn foreign(stack: &Stack, noun: &str, name: &str, labels: &BTreeMap<String, String>, position: &Position) -> Option<Problem> {
+    let message = format!("{noun} `{name}` exists, and is not part of this stack");
+    (labels.get(STACK_LABEL) != Some(&stack.name)).then(|| position.problem(message, "to use it, set `external: true`; or rename this one"))
+}
+
+/// Traffic must not stay in clear while the file says that it is encrypted, so that difference is an error.
+fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &mut Diagnostics) {
+    let wanted = &network.spec;
+    let differences = [
+        ("encrypted", wanted.encrypted != current.encrypted),
+        ("internal", wanted.internal != current.internal),
+        ("attachable", wanted.attachable != current.attachable),
+        ("enable_ipv6", wanted.ipv6 && !current.ipv6),
+        ("its MTU", wanted.mtu != current.mtu),
+        ("ipam", prefixes(&wanted.subnets).any(|net| !prefixes(&current.subnets).any(|other| other == net))),
+        ("labels", wanted.labels != current.labels),
+    ];
+    let differing: Vec<&str> = differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect();
+    if !differing.is_empty() {
+        let message = format!("network `{}` exists and cannot be changed; it differs in {}", wanted.name, differing.join(", "));
+        let problems = if wanted.encrypted && !current.encrypted { &mut diagnostics.errors } else { &mut diagnostics.warnings };
+        problems.insert(network.position.problem(message, "rename the network, or remove the stack and deploy it again"));
+    }
+}
+
+fn prefixes(subnets: &[v1::Subnet]) -> impl Iterator<Item = IpNet> {
+    subnets.iter().filter_map(|subnet| convert::prefix("subnet", subnet.prefix.as_ref()?).ok())
+}

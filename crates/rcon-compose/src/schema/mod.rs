@@ -1,0 +1,252 @@
+//! Checks a document against the keys of the specification, and brings it into the long syntax, in which documents can be merged.
+
+mod keys;
+mod scalars;
+mod short;
+
+use scalars::Checked;
+
+use crate::{
+    Diagnostics, Host, Problem,
+    limits::Budget,
+    merge::names_to_map,
+    node::{Map, Node, Tag, Value},
+    path,
+};
+
+/// What a key may hold. Null is allowed for any key, and means that it is absent.
+enum Kind {
+    /// Not examined: only printed, or named as ignored.
+    Any,
+    Scalar(fn(&Node, &str) -> Checked),
+    Choice(&'static [&'static str]),
+    /// A path, which is made absolute.
+    Path,
+    /// A scalar stands for a list of one.
+    List(&'static Kind),
+    /// Known keys, separated by spaces where they have the same kind, and extensions.
+    Object(&'static [(&'static str, Kind)]),
+    /// Names of the user's choice.
+    Named(&'static Kind),
+    /// The same, or a list of names alone.
+    Names(&'static Kind),
+    /// A mapping, or a list of `KEY=VALUE`. A key without a value has an empty one.
+    Pairs,
+    /// The same, but a key without a value stays without.
+    Variables,
+    /// A mapping of names to addresses, or a list of `NAME:ADDRESS`.
+    Hosts,
+    /// The second kind for a mapping, else the first.
+    Either(&'static Kind, &'static Kind),
+    /// The function expands a scalar into the kind.
+    Short(fn(&Node, &str) -> Checked, &'static Kind),
+    /// A list in which a scalar expands to several items.
+    Ports(&'static Kind),
+    /// An item of a service's `volumes`.
+    Volume(&'static Kind),
+}
+
+pub struct Normaliser<'a> {
+    pub host: &'a dyn Host,
+    /// If not, a scalar with a `$` is left as it is.
+    pub is_interpolated: bool,
+    pub budget: &'a mut Budget,
+    pub diagnostics: &'a mut Diagnostics,
+}
+
+impl Normaliser<'_> {
+    /// Fails only when the budget is spent; other errors are recorded.
+    pub fn document(&mut self, document: &mut Node) -> Result<(), Problem> {
+        self.check(document, &keys::FILE);
+        self.budget.spend(0, &document.position)
+    }
+
+    fn check(&mut self, node: &mut Node, kind: &Kind) {
+        if node.tag == Tag::Reset || node.is_null() || self.awaits_interpolation(node) {
+            return;
+        }
+        let result = self.normalise(node, kind);
+        self.diagnostics.check(result);
+    }
+
+    fn awaits_interpolation(&self, node: &Node) -> bool {
+        !self.is_interpolated && node.text().is_some_and(|text| text.contains('$'))
+    }
+
+    fn normalise(&mut self, node: &mut Node, kind: &Kind) -> Result<(), Problem> {
+        match kind {
+            Kind::Any => {}
+            Kind::Scalar(check) => {
+                self.warn_of_decimal_mode(node);
+                node.value = check(node, scalar(node)?)?;
+            }
+            Kind::Choice(words) if words.contains(&scalar(node)?) => {}
+            Kind::Choice(words) => {
+                return Err(node
+                    .position
+                    .problem(format!("unknown value `{}`", scalar(node)?), format!("use one of {}", words.join(", "))));
+            }
+            Kind::Path => node.value = Value::Text(path::resolve(self.host, &node.position, scalar(node)?)?.display().to_string()),
+            Kind::List(item) => list(node)?.iter_mut().for_each(|node| self.check(node, item)),
+            Kind::Object(keys) => self.object(node, keys)?,
+            Kind::Named(value) => map(node)?.values_mut().for_each(|node| self.check(node, value)),
+            Kind::Names(value) => {
+                if !node.is_map() {
+                    list(node)?.iter().try_for_each(|name| scalar(name).map(drop))?;
+                    names_to_map(node);
+                }
+                map(node)?.values_mut().for_each(|node| self.check(node, value));
+            }
+            Kind::Pairs | Kind::Variables => self.pairs(node, matches!(kind, Kind::Variables))?,
+            Kind::Hosts => hosts(node)?,
+            Kind::Either(_, mapping) if node.is_map() => self.normalise(node, mapping)?,
+            Kind::Either(other, _) => self.normalise(node, other)?,
+            Kind::Short(expand, long) => {
+                if let Some(text) = node.text() {
+                    node.value = expand(node, text)?;
+                }
+                self.normalise(node, long)?;
+            }
+            Kind::Ports(item) => self.ports(node, item)?,
+            Kind::Volume(long) => self.volume(node, long)?,
+        }
+        Ok(())
+    }
+
+    fn object(&mut self, node: &mut Node, keys: &[(&str, Kind)]) -> Result<(), Problem> {
+        let known = || keys.iter().flat_map(|(names, kind)| names.split(' ').map(move |name| (name, kind)));
+        let is_document = node.position.key.is_empty();
+        let map = map(node)?;
+        for (key, value) in map.iter_mut() {
+            match known().find(|(name, _)| name == key) {
+                Some((_, kind)) => self.check(value, kind),
+                None if key.starts_with("x-") => {}
+                None => drop(self.diagnostics.errors.insert(unknown_key(key, value, known().map(|(name, _)| name), is_document))),
+            }
+            // This is how a later file restores the image's command.
+            if value.is_null() && (key == "command" || key == "entrypoint") {
+                value.tag = Tag::Reset;
+            }
+        }
+        map.retain(|key, value| !value.is_null() || value.tag != Tag::None || key.starts_with("x-"));
+        Ok(())
+    }
+
+    fn pairs(&self, node: &mut Node, keeps_null: bool) -> Result<(), Problem> {
+        if !node.is_map() {
+            let mut pairs = Map::new();
+            for item in list(node)?.iter() {
+                let hint = "write KEY=VALUE, or leave out the dashes to write KEY: VALUE; quote a value that has `: `";
+                let text = item.text().ok_or_else(|| item.position.problem("expected KEY=VALUE", hint))?;
+                let (key, value) = text.split_once('=').map_or((text, Value::Null), |(key, value)| (key, Value::Text(value.to_owned())));
+                // The keys of a mapping are not interpolated, so this must stay a list.
+                if !self.is_interpolated && key.contains('$') {
+                    return Ok(());
+                }
+                pairs.insert(key.to_owned(), Node { tag: item.tag, ..item.derive(value) });
+            }
+            node.value = Value::Map(pairs);
+        }
+        for (key, value) in node.entries_mut().filter(|(_, value)| value.tag != Tag::Reset) {
+            if key.is_empty() {
+                return Err(value.position.problem("the key is empty", "write KEY=VALUE"));
+            }
+            if !(value.is_null() && keeps_null) {
+                value.value = Value::Text(if value.is_null() { "" } else { scalar(value)? }.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn ports(&mut self, node: &mut Node, kind: &Kind) -> Result<(), Problem> {
+        let items = list(node)?;
+        for item in std::mem::take(items) {
+            let mut entries = match item.text().filter(|_| !self.awaits_interpolation(&item)) {
+                Some(text) => self.diagnostics.check(short::port_entries(&item, text)).unwrap_or_default(),
+                None => vec![item],
+            };
+            for entry in &mut entries {
+                self.budget.spend(entry.size(), &entry.position)?;
+                self.check(entry, kind);
+            }
+            items.extend(entries);
+        }
+        Ok(())
+    }
+
+    fn volume(&mut self, node: &mut Node, kind: &Kind) -> Result<(), Problem> {
+        if let Some(text) = node.text() {
+            node.value = short::volume(node, text, self.diagnostics)?;
+        }
+        self.normalise(node, kind)?;
+        let source = node.text_of("source");
+        let is_relative = node.text_of("type") == "bind" && !source.starts_with(['/', '{']) && !source.contains('\\');
+        if is_relative && let Some(source) = node.get_mut("source") {
+            self.check(source, &Kind::Path);
+        }
+        Ok(())
+    }
+
+    /// `mode: 440` is the number 440, as in Docker, but seldom what was meant.
+    fn warn_of_decimal_mode(&mut self, node: &Node) {
+        let Some(text) = node.text().filter(|text| node.position.key.ends_with(".mode") && scalars::is_decimal(node, text)) else { return };
+        if let Ok(mode @ 400..) = text.parse::<u32>()
+            && text.trim_start_matches('1').chars().all(|digit| "04567".contains(digit))
+        {
+            let problem =
+                node.position.problem(format!("{text} is a decimal number, and means 0{mode:o}"), format!("for octal, write 0{text}"));
+            self.diagnostics.warnings.insert(problem);
+        }
+    }
+}
+
+fn unknown_key<'a>(key: &str, value: &Node, known: impl Iterator<Item = &'a str>, is_document: bool) -> Problem {
+    let nearest = known.map(|name| (strsim::jaro_winkler(&key.to_lowercase(), name), name)).max_by(|a, b| a.0.total_cmp(&b.0));
+    let hint = match nearest.filter(|(similarity, _)| *similarity > 0.85) {
+        Some((_, name)) => format!("did you mean `{name}`?"),
+        None if is_document && value.get("image").or(value.get("build")).is_some() => "services belong under `services:`".to_owned(),
+        None => "check its indentation or remove it; a key of your own must start with `x-`".to_owned(),
+    };
+    value.position.problem("unknown key", hint)
+}
+
+fn hosts(node: &mut Node) -> Result<(), Problem> {
+    let mut lines = Vec::new();
+    if node.is_map() {
+        for (name, addresses) in node.entries_mut() {
+            for address in list(addresses)?.iter() {
+                lines.push(address.derive_text(format!("{name}:{}", scalar(address)?)));
+            }
+        }
+    } else {
+        for line in list(node)?.iter() {
+            lines.push(line.derive_text(scalar(line)?));
+        }
+    }
+    node.value = Value::List(lines);
+    Ok(())
+}
+
+fn scalar(node: &Node) -> Result<&str, Problem> {
+    node.text().ok_or_else(|| {
+        node.position.problem("expected a single value", "check the indentation; quote a value that has `: ` or starts with { or [")
+    })
+}
+
+fn map(node: &mut Node) -> Result<&mut Map, Problem> {
+    let problem = node.position.problem("expected a mapping", "write indented lines of KEY: VALUE below it, without dashes");
+    node.map_mut().ok_or(problem)
+}
+
+fn list(node: &mut Node) -> Result<&mut Vec<Node>, Problem> {
+    if node.text().is_some() {
+        node.value = Value::List(vec![node.derive(node.value.clone())]);
+    }
+    if let Some(empty) = node.items().iter().find(|item| item.is_null() && item.tag != Tag::Reset) {
+        return Err(empty.position.problem("the item is empty", "remove it, or write \"\" for an empty text"));
+    }
+    match &mut node.value {
+        Value::List(items) => Ok(items),
+        _ => Err(node.position.problem("expected a list", "start each item with `- `")),
+    }
+}

@@ -1,0 +1,113 @@
+//! A stack as the files describe it: the objects that the cluster is to have.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use rcon_proto::{Bytes, v1};
+
+use crate::{Diagnostics, Host, Position, path};
+
+/// The label that makes an object part of a stack; its value is the stack's name.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of a service that holds its image as the file names it.
+pub const IMAGE_LABEL: &str = "com.docker.stack.image";
+
+/// The result of [`Project::convert`](crate::Project::convert).
+pub struct Stack {
+    /// The value of [`STACK_LABEL`].
+    pub name: String,
+    /// Only those that a service uses.
+    pub networks: Vec<Network>,
+    /// Secrets and configs; external ones only if a service uses them.
+    pub secrets: Vec<Secret>,
+    /// By name.
+    pub services: Vec<Service>,
+}
+
+/// An overlay network.
+pub struct Network {
+    /// Where it is defined.
+    pub position: Position,
+    /// Only the name, if it is external.
+    pub spec: v1::NetworkSpec,
+    /// Whether it must exist already.
+    pub is_external: bool,
+}
+
+/// A secret or a config.
+pub struct Secret {
+    /// Where it is defined.
+    pub position: Position,
+    /// Which of the two it is.
+    pub kind: v1::SecretKind,
+    /// Its name in the cluster.
+    pub name: String,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) template_driver: String,
+    pub(crate) source: Source,
+}
+
+pub(crate) enum Source {
+    External,
+    File(PathBuf),
+    Text(String),
+}
+
+/// A service.
+pub struct Service {
+    /// Where it is defined.
+    pub position: Position,
+    /// With the image as the file names it, and without the defaults that managers fill in.
+    pub spec: v1::ServiceSpec,
+    /// The length of its longest chain of dependencies.
+    pub(crate) level: usize,
+    /// Where the settings are that managers name by a flag or a word.
+    pub(crate) settings: Vec<(&'static str, Position)>,
+}
+
+impl Secret {
+    /// Whether it must exist already.
+    #[must_use]
+    pub const fn is_external(&self) -> bool {
+        matches!(self.source, Source::External)
+    }
+
+    /// Reads its data into the request that creates or replaces it. There is none for an external one, or after an error.
+    pub fn request(&self, host: &dyn Host, diagnostics: &mut Diagnostics) -> Option<v1::PutSecretRequest> {
+        let data = match &self.source {
+            Source::External => return None,
+            Source::Text(text) => text.clone().into_bytes(),
+            Source::File(file) => {
+                let data = host.read(file, self.kind.max_bytes());
+                diagnostics.check(data.map_err(|error| path::unreadable(&self.position, file, &error)))?
+            }
+        };
+        if data.is_empty() || data.len() > self.kind.max_bytes() {
+            let hint = format!("a {} has from 1 byte to {} KiB", self.kind.noun(), self.kind.max_bytes() >> 10);
+            diagnostics.errors.insert(self.position.problem(if data.is_empty() { "it is empty" } else { "it is too large" }, hint));
+            return None;
+        }
+        Some(v1::PutSecretRequest {
+            kind: self.kind.into(),
+            name: self.name.clone(),
+            data: Some(Bytes::from(data)),
+            template_driver: Some(self.template_driver.clone()),
+            labels: self.labels.clone(),
+            ..Default::default()
+        })
+    }
+}
+
+impl Service {
+    /// The image as the file names it.
+    #[must_use]
+    pub fn image(&self) -> &str {
+        self.spec.labels.get(IMAGE_LABEL).map_or("", String::as_str)
+    }
+
+    /// Where the setting is that a message names by its flag; the service's own position if it names none.
+    #[must_use]
+    pub fn position_of(&self, message: &str) -> &Position {
+        let subject = message.split('`').next().unwrap_or_default();
+        self.settings.iter().find(|(word, _)| subject.contains(word)).map_or(&self.position, |(_, position)| position)
+    }
+}
