@@ -60,6 +60,9 @@ enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(Box<verb::service::Service>),
+    /// Manage stacks of Compose files
+    #[command(subcommand)]
+    Stack(Box<verb::stack::Stack>),
     /// Manage secrets
     #[command(subcommand)]
     Secret(Box<verb::secret::Secret>),
@@ -153,6 +156,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Swarm(verb) => verb.run(&agent).await,
         Command::Node(verb) => verb.run(&agent).await,
         Command::Service(verb) => Box::pin(verb.run(&agent)).await,
+        Command::Stack(verb) => Box::pin(verb.run(&agent)).await,
         Command::Secret(verb) => verb.run(rcon_proto::v1::SecretKind::Secret, &agent).await,
         Command::Config(verb) => verb.run(rcon_proto::v1::SecretKind::Config, &agent).await,
         Command::Network(verb) => verb.run(&agent).await,

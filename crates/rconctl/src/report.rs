@@ -39,6 +39,11 @@ impl Report {
         self.failure.causes.last().unwrap_or(&self.failure.message)
     }
 
+    /// What failed, why, and the remedy.
+    pub const fn failure(&self) -> &Failure {
+        &self.failure
+    }
+
     /// The kind of the failure.
     pub fn kind(&self) -> FailureKind {
         self.failure.kind

@@ -17,17 +17,17 @@ use crate::{
 pub struct ImageFlags {
     /// Do not pin the image to its current digest and platforms
     #[arg(long)]
-    no_resolve_image: bool,
+    pub no_resolve_image: bool,
     /// Store your login for the image's registry in the cluster, so that nodes can pull with it
     #[arg(long)]
-    with_registry_auth: bool,
+    pub with_registry_auth: bool,
 }
 
 /// An image as a specification names it.
 #[derive(Debug)]
 pub struct Image {
-    reference: String,
-    platforms: Vec<String>,
+    pub reference: String,
+    pub platforms: Vec<String>,
 }
 
 impl Image {
@@ -84,7 +84,7 @@ impl ImageFlags {
 }
 
 /// Adds `:latest` to a name without a tag or digest. An image id stays as it is.
-fn with_default_tag(image: &str) -> String {
+pub fn with_default_tag(image: &str) -> String {
     let is_id = image.len() >= 12 && image.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_tagged = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
     if is_id || is_tagged { image.to_owned() } else { format!("{image}:latest") }

@@ -10,7 +10,8 @@ use crate::{
     report::Outcome,
 };
 
-const COLUMNS: [Column; 6] = [
+/// The table of services.
+pub const COLUMNS: [Column; 6] = [
     Column("ID", "ID"),
     Column("NAME", "Name"),
     Column("MODE", "Mode"),

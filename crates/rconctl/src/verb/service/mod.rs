@@ -3,10 +3,10 @@
 pub mod client;
 mod create;
 mod exec;
-mod image;
+pub mod image;
 pub mod inspect;
-mod logs;
-mod ls;
+pub mod logs;
+pub mod ls;
 pub mod ps;
 mod rebalance;
 mod rm;

@@ -30,15 +30,15 @@ const COLUMNS: [Column; 8] = [
 pub struct Args {
     /// Names or ids
     #[arg(required = true)]
-    services: Vec<String>,
+    pub services: Vec<String>,
     /// KEY=VALUE (repeatable): id, name, node, desired-state
     #[arg(short, long, value_name = "KEY=VALUE")]
-    filter: Vec<String>,
+    pub filter: Vec<String>,
     /// Show the ids of services and nodes instead of their names
     #[arg(long)]
-    no_resolve: bool,
+    pub no_resolve: bool,
     #[command(flatten)]
-    format: ListFormat,
+    pub format: ListFormat,
 }
 
 /// Runs the verb.

@@ -37,6 +37,13 @@ pub struct Args {
     /// A service, SERVICE.SLOT, SERVICE.NODE or a task's id
     #[arg(value_name = "SERVICE|TASK")]
     service: String,
+    #[command(flatten)]
+    flags: LogFlags,
+}
+
+/// Which lines are printed, and how.
+#[derive(Debug, ClapArgs)]
+pub struct LogFlags {
     /// Keep printing new lines, also those of new tasks
     #[arg(short, long)]
     follow: bool,
@@ -60,19 +67,27 @@ fn tail(text: &str) -> Result<Tail, &'static str> {
 
 /// Runs the verb. It fails only if logs were to be read and none could be.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let since_ms = args.since.as_ref().map_or(Ok(0), |time| clock::parse("--since", time))?;
-    let request = v1::LogsRequest { follow: args.follow, tail: args.tail, since_ms, details: args.format.details, ..Default::default() };
     let selection = target::selection(agent, &args.service).await?;
     let tasks = client::tasks(agent, selection.clone()).await?;
     if tasks.is_empty() && args.service.contains('.') {
         return Err(target::no_such_task(&args.service));
     }
-    let mut sources = Sources::new(request, &args.format);
-    sources.update(&tasks);
-    let output = Output::start();
-    let copied = copy(agent, &mut sources, args.follow.then_some(selection), &output).await;
-    output.finish().await?;
-    copied.map(|()| if sources.have_all_failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    args.flags.print(agent, selection, &tasks).await
+}
+
+impl LogFlags {
+    /// Prints the logs of `tasks`, and with `--follow` those of all that `selection` lists later.
+    pub async fn print(&self, agent: &Agent, selection: v1::ListTasksRequest, tasks: &[v1::TaskView]) -> Outcome {
+        let since_ms = self.since.as_ref().map_or(Ok(0), |time| clock::parse("--since", time))?;
+        let request =
+            v1::LogsRequest { follow: self.follow, tail: self.tail, since_ms, details: self.format.details, ..Default::default() };
+        let mut sources = Sources::new(request, &self.format);
+        sources.update(tasks);
+        let output = Output::start();
+        let copied = copy(agent, &mut sources, self.follow.then_some(selection), &output).await;
+        output.finish().await?;
+        copied.map(|()| if sources.have_all_failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    }
 }
 
 /// Prints the logs of `sources`. While there is a `selection`, its tasks are listed again and again.

@@ -42,6 +42,11 @@ pub struct WaitFlags {
 }
 
 impl WaitFlags {
+    /// The flags of a verb that waits.
+    pub const fn waiting(quiet: bool) -> Self {
+        Self { detach: false, quiet }
+    }
+
     /// Waits for services as the managers returned them after a change, unless the flags say not to.
     pub async fn until_converged(&self, agent: &Agent, changed: Vec<v1::ServiceView>) -> Outcome {
         if self.detach || changed.is_empty() {

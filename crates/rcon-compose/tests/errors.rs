@@ -1,0 +1,121 @@
+//! What is refused, and what is named as ignored.
+
+use crate::files::{assert_has, compose, lines, web};
+
+#[test]
+fn an_error_gives_file_line_key_and_remedy() {
+    for (keys, key, parts) in [
+        ("enviroment: []", "enviroment", ["unknown key", "did you mean `environment`?"]),
+        ("ports: [99999]", "ports[0]", ["99999", "8080:80"]),
+        ("ports: ['80:80', '80:81']", "ports[1]", ["published twice", "!override"]),
+        ("ports: [{published: 80}]", "ports[0]", ["`target` is missing", "add"]),
+        ("ports: [80], deploy: {endpoint_mode: dnsrr}", "ports[0]", ["no routing mesh", "mode: host"]),
+        ("volumes: [':/data']", "volumes[0]", ["empty part", "[SOURCE:]TARGET"]),
+        ("volumes: ['data:/data']", "volumes[0]", ["`data` is not defined", "top-level `volumes`"]),
+        ("volumes: ['/a:b']", "volumes[0]", ["'b'", "absolute"]),
+        ("networks: [back]", "networks[0]", ["`back` is not defined", "top-level `networks`"]),
+        ("secrets: [key]", "secrets[0]", ["`key` is not defined", "top-level `secrets`"]),
+        ("depends_on: [db]", "depends_on[0]", ["no service `db`", "remove"]),
+        ("environment: [{A: b}]", "environment[0]", ["KEY=VALUE", "dashes"]),
+        ("environment: {A: '{{.Nothing}}'}", "environment.A", ["Nothing", "hint"]),
+        ("command: 'echo \"a'", "command", ["quote", "list"]),
+        ("deploy: {replicas: -1}", "deploy.replicas", ["`-1`", "0 or more"]),
+        ("deploy: {mode: globl}", "deploy.mode", ["`globl`", "global-job"]),
+        ("deploy: []", "deploy", ["expected a mapping", "KEY: VALUE"]),
+        ("healthcheck: {interval: 5}", "healthcheck.interval", ["not a duration", "unit"]),
+        ("healthcheck: {test: [curl, x]}", "healthcheck.test", ["CMD", "shell"]),
+        ("logging: {driver: gelf}", "logging.driver", ["`gelf`", "journald"]),
+        ("user: !secret x", "user", ["unknown tag", "!override"]),
+        ("image: b", "image", ["already on line 2", "remove"]),
+    ] {
+        let error = web(keys).error();
+        assert_has(&error, &[&format!("compose.yaml:2: services.web.{key}: "), parts[0], parts[1], "\n  hint: "]);
+    }
+}
+
+#[test]
+fn what_is_no_compose_file_is_refused() {
+    for (text, part) in [
+        ("", "empty"),
+        ("just words", "not a Compose file"),
+        ("web: {image: a}", "belong under `services:`"),
+        ("services:\n\tweb: {}", "spaces"),
+        ("services: {web: {image: *other}}", "anchor"),
+        ("services: &a {web: *a}", "contains it"),
+        ("volumes: {}", "no service"),
+        ("services: {a.b: {image: a}}", "cannot be the name"),
+        ("services: {web: {build: .}}", "name it with `image`"),
+        ("services: {web: {image: a}}\nsecrets: {key: {file: key}}", "compose.yaml:2: secrets.key: could not read `/app/key`"),
+        ("services: {web: {image: a}}\nconfigs: {c: {content: ''}}", "compose.yaml:2: configs.c: it is empty"),
+    ] {
+        assert_has(&compose(text).error(), &["compose.yaml", part]);
+    }
+}
+
+#[test]
+fn all_errors_of_all_files_are_found_in_one_run() {
+    let files = web("tty: maybe, colour: red").overridden("services:\n  web:\n\n    init: 2\n");
+    let places: Vec<_> =
+        files.diagnostics().errors.into_iter().map(|error| format!("{}:{} {}", error.file, error.line, error.key)).collect();
+    assert_eq!(places, ["compose.yaml:2 services.web.colour", "compose.yaml:2 services.web.tty", "override.yaml:4 services.web.init"]);
+}
+
+#[test]
+fn each_ignored_key_is_named_with_its_line() {
+    let text = "name: other
+services:
+  web:
+    image: nginx
+    build: .
+    container_name: web
+    x-mine: 1
+    networks:
+      front: {ipv4_address: 10.0.0.5}
+    volumes:
+      - /a:/a:z
+      - {type: bind, source: /b, target: /b, volume: {nocopy: true}}
+    deploy:
+      resources: {reservations: {devices: []}}
+networks:
+  front: {driver: bridge, driver_opts: {colour: red}}
+  spare:
+";
+    let found = compose(text).diagnostics();
+    assert!(found.errors.is_empty() && found.warnings.iter().all(|warning| warning.message.contains("ignored")), "{found:#?}");
+    let places: Vec<String> = found.warnings.iter().map(|warning| format!("{} {}", warning.line, warning.key)).collect();
+    let expected = [
+        "1 name",
+        "5 services.web.build",
+        "6 services.web.container_name",
+        "9 services.web.networks.front.ipv4_address",
+        "11 services.web.volumes[0]",
+        "12 services.web.volumes[1].volume",
+        "14 services.web.deploy.resources.reservations.devices",
+        "16 networks.front.driver",
+        "16 networks.front.driver_opts.colour",
+        "17 networks.spare",
+    ];
+    assert_eq!(places, expected);
+}
+
+#[test]
+fn what_expands_without_bounds_is_refused() {
+    let aliases: String = (1..30).map(|n| format!("x-{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(9))).collect();
+    assert_has(&compose(format!("x-0: &a0 lol\n{aliases}")).error(), &["expands to more than 32 MiB"]);
+    let variables = format!("A=lol\n{}", "A=$A$A$A$A\n".repeat(40));
+    assert_has(&web("").file(".env", variables).error(), &["/app/.env:", "more than 1 MiB"]);
+    let includes = (0..20).fold(compose("include: [0.yaml]").file("20.yaml", "x-end: 1"), |files, n| {
+        files.file(&format!("{n}.yaml"), format!("include: [{0}.yaml, {0}.yaml]", n + 1))
+    });
+    assert_has(&includes.error(), &["more than 1000 files"]);
+    assert_has(&compose(format!("x-a: {}{}", "[".repeat(100), "]".repeat(100))).error(), &["nested more than 64"]);
+    assert_has(&web(&format!("user: '{}{}'", "${A:-".repeat(50), "}".repeat(50))).error(), &["nested more than 32"]);
+    assert_has(&web("ports: [1-65535]").error(), &["at most 1024 ports"]);
+    assert_has(&compose("#".repeat((1 << 20) + 1)).error(), &["could not read", "MiB"]);
+}
+
+#[test]
+fn control_characters_of_a_file_do_not_reach_the_terminal() {
+    let shown = lines(&web(r#""\e[2J": 1, tty: "a\nerror: \e""#).diagnostics().errors);
+    assert!(shown.len() == 2 && shown.iter().all(|error| !error.contains('\u{1b}') && error.lines().count() == 2), "{shown:?}");
+}

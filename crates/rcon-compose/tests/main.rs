@@ -1,0 +1,9 @@
+//! Tests of Compose files from their text to the plan of a deploy, as one program.
+
+mod conversion;
+mod errors;
+mod files;
+mod merging;
+mod plans;
+mod syntax;
+mod variables;

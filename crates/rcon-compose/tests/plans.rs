@@ -1,0 +1,109 @@
+//! Stacks compared with a cluster.
+
+use rcon_compose::{Cluster, Diagnostics, Plan, STACK_LABEL};
+use rcon_proto::v1;
+
+use crate::files::{Files, assert_has, compose, lines, web};
+
+/// A cluster in which the files were deployed.
+fn deployed(files: &Files) -> Cluster {
+    let stack = files.stack();
+    let network = |spec: v1::NetworkSpec| v1::Network { subnets: spec.subnets.clone(), spec: Some(spec), ..Default::default() };
+    Cluster {
+        networks: stack.networks.into_iter().map(|defined| network(defined.spec)).collect(),
+        secrets: Vec::new(),
+        services: stack.services.into_iter().map(|service| service.spec).collect(),
+    }
+}
+
+/// The plan with `--prune`, where the managers store specifications as they are.
+fn plan(files: &Files, cluster: &Cluster) -> (Plan, Diagnostics) {
+    let (mut stack, mut diagnostics) = (files.stack(), Diagnostics::default());
+    let mut plan = Plan::new(&mut stack, cluster, true, &mut diagnostics);
+    for service in &stack.services {
+        let current = cluster.service(&service.spec.name);
+        let view = |spec: &v1::ServiceSpec| v1::ServiceView {
+            service: Some(v1::Service { spec: Some(spec.clone()), ..Default::default() }),
+            ..Default::default()
+        };
+        let (spec, changed) = (Some(service.spec.clone()), current != Some(&service.spec));
+        plan.add_service(
+            service,
+            v1::ValidatedService { spec, current: current.map(view), changed, ..Default::default() },
+            &mut diagnostics,
+        );
+    }
+    (plan, diagnostics)
+}
+
+#[test]
+fn an_unchanged_stack_has_no_steps_even_after_a_forced_update() {
+    let mut cluster = deployed(&web(""));
+    cluster.services[0].task.as_mut().unwrap().force_update = 3;
+    assert_eq!(plan(&web(""), &cluster).0.to_string(), "No changes.\n");
+}
+
+#[test]
+fn a_plan_prints_its_objects_and_the_fields_that_differ() {
+    let before = compose("services: {web: {image: a, environment: [A=1, B=2]}, db: {image: a}, old: {image: a}}");
+    let after = compose(
+        "services: {web: {image: a, environment: [A=1, B=3]}, db: {image: a, scale: 2}, new: {image: a, networks: [back]}}\nnetworks: {back: }",
+    );
+    let expected = r#"- service shop_old
++ network shop_back
+~ service shop_db
+    ~ Mode.Replicated.Replicas: 1 -> 2
+~ service shop_web (replaces its tasks)
+    - TaskTemplate.ContainerSpec.Env: "B=2"
+    + TaskTemplate.ContainerSpec.Env: "B=3"
++ service shop_new
+"#;
+    assert_eq!(plan(&after, &deployed(&before)).0.to_string(), expected);
+}
+
+#[test]
+fn services_are_stored_together_unless_one_depends_on_another_or_frees_a_port() {
+    let before = compose("services: {b: {image: a, ports: ['80:80']}, c: {image: a}}");
+    let after = compose("services: {a: {image: a, depends_on: [d]}, b: {image: a}, c: {image: a}, d: {image: a}, e: {image: a}}");
+    let (plan, _) = plan(&after, &deployed(&before));
+    let groups: Vec<String> = plan.service_groups().map(|group| group.iter().map(|step| &step.spec.name[5..]).collect()).collect();
+    assert_eq!(groups, ["b", "c", "de", "a"]);
+}
+
+#[test]
+fn objects_of_others_are_not_taken_over_and_external_ones_must_exist() {
+    let mut cluster = deployed(&web(""));
+    cluster.services[0].labels.remove(STACK_LABEL);
+    cluster.networks[0].spec.as_mut().unwrap().labels.clear();
+    cluster.secrets.push(v1::Secret { name: "shop_key".into(), ..Default::default() });
+    let files = compose(
+        "services: {web: {image: a, networks: [default, edge], configs: [site]}}\n\
+         networks: {edge: {external: true}}\nsecrets: {key: {file: key}}\nconfigs: {site: {external: true}}",
+    );
+    assert_has(
+        &lines(&plan(&files, &cluster).1.errors).concat(),
+        &[
+            "service `shop_web` exists, and is not part",
+            "network `shop_default` exists, and is not part",
+            "compose.yaml:2: networks.edge: the cluster has no overlay network `edge`",
+            "compose.yaml:3: secrets.key: secret `shop_key` exists, and is not part",
+            "compose.yaml:4: configs.site: the cluster has no config `site`",
+        ],
+    );
+}
+
+#[test]
+fn what_cannot_be_changed_is_said_before_anything_is() {
+    let with_network = |keys: &str| web("").overridden(&format!("networks: {{default: {{{keys}}}}}"));
+    let cluster = deployed(&with_network("ipam: {config: [{subnet: 10.9.0.0/16}]}"));
+    let found = plan(&with_network("internal: true"), &cluster).1;
+    assert!(found.errors.is_empty());
+    assert_has(&lines(&found.warnings).concat(), &["cannot be changed; it differs in internal"]);
+    for (files, part) in [
+        (with_network("driver_opts: {encrypted: true}"), "differs in encrypted"),
+        (with_network("name: other, ipam: {config: [{subnet: 10.9.1.0/24}]}"), "overlaps one of network `shop_default`"),
+        (web("deploy: {mode: global}"), "rconctl service rm shop_web"),
+    ] {
+        assert_has(&lines(&plan(&files, &cluster).1.errors).concat(), &[part]);
+    }
+}

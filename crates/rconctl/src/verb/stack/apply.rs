@@ -1,0 +1,80 @@
+//! Carries out the plan of a deploy. What does not depend on each other is sent at the same time, so the managers log it together.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use rcon_compose::{IMAGE_LABEL, Plan, SecretStep, ServiceStep};
+use rcon_proto::{services::registry_host, v1};
+
+use crate::{
+    connect::{Agent, answer},
+    output::{line, warnings},
+    report::Report,
+    verb::{each::MANY, secret, service::client},
+};
+
+/// The logins to store, by registry.
+pub type Logins = BTreeMap<String, v1::RegistryLogin>;
+
+/// Returns the services that there is a reason to wait for.
+pub async fn run(agent: &Agent, plan: &Plan, logins: &Logins) -> Result<Vec<v1::ServiceView>, Report> {
+    concurrently(plan.removals.iter().map(|name| remove_service(agent, name))).await?;
+    // A subnet that is allocated could otherwise be one that another network asks for.
+    let (fixed, allocated): (Vec<_>, Vec<_>) = plan.networks.iter().partition(|network| !network.subnets.is_empty());
+    concurrently(fixed.into_iter().map(|network| create_network(agent, network))).await?;
+    tokio::try_join!(
+        concurrently(allocated.into_iter().map(|network| create_network(agent, network))),
+        concurrently(plan.secrets.iter().map(|step| put_secret(agent, step))),
+    )?;
+    let mut unsettled = Vec::new();
+    for group in plan.service_groups() {
+        unsettled.extend(concurrently(group.iter().map(|step| put_service(agent, step, logins))).await?.into_iter().flatten());
+    }
+    Ok(unsettled)
+}
+
+/// Runs steps at the same time, and stops at the first failure.
+pub async fn concurrently<T>(steps: impl Iterator<Item = impl Future<Output = Result<T, Report>>>) -> Result<Vec<T>, Report> {
+    stream::iter(steps).buffered(MANY).try_collect().await
+}
+
+/// Removes a service; its tasks stop in the background.
+pub async fn remove_service(agent: &Agent, name: &str) -> Result<(), Report> {
+    line(format!("Removing service {name}"))?;
+    client::call(agent.services().remove(v1::ServiceReference { service: name.to_owned() })).await.map(drop)
+}
+
+async fn create_network(agent: &Agent, spec: &v1::NetworkSpec) -> Result<(), Report> {
+    line(format!("Creating network {}", spec.name))?;
+    let created = answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec.clone()) })).await?;
+    warnings(&created.warnings);
+    Ok(())
+}
+
+async fn put_secret(agent: &Agent, step: &SecretStep) -> Result<(), Report> {
+    let verb = if step.effect.created { "Creating" } else { "Updating" };
+    line(format!("{verb} {} {}", step.request.kind().noun(), step.request.name))?;
+    for service in secret::client::put(agent, step.request.clone()).await?.updated_services {
+        line(format!("Updating service {service}, which uses {}", step.request.name))?;
+    }
+    Ok(())
+}
+
+/// Returns the service, unless it is unchanged and has converged.
+async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Result<Option<v1::ServiceView>, Report> {
+    let (name, spec) = (&step.spec.name, Some(step.spec.clone()));
+    let login = step.spec.labels.get(IMAGE_LABEL).and_then(|image| logins.get(registry_host(image))).cloned();
+    let Some(current) = &step.validated.current else {
+        line(format!("Creating service {name}"))?;
+        return client::call(agent.services().create(v1::CreateServiceRequest { spec, login })).await.map(Some);
+    };
+    let (id, is_changed) = (client::id(current), step.validated.changed);
+    line(if is_changed { format!("Updating service {name} (id: {id})") } else { format!("Service {name} is up to date") })?;
+    let view = if is_changed || login.is_some() {
+        let request = v1::UpdateServiceRequest { service: id, spec_version: 0, spec, login, skip_unchanged: true };
+        client::call(agent.services().update(request)).await?
+    } else {
+        current.clone()
+    };
+    Ok((is_changed || !view.converged).then_some(view))
+}

@@ -1,0 +1,130 @@
+//! `rconctl stack deploy`: checks everything and plans, and only then lets [`apply`](super::apply) change the cluster.
+
+use std::process::ExitCode;
+
+use clap::Args as ClapArgs;
+use futures::{StreamExt, TryStreamExt, stream};
+use rcon_compose::{Cluster, Diagnostics, Plan, Stack};
+use rcon_proto::v1::{self, SecretKind};
+use rcon_types::FailureKind;
+
+use super::{
+    apply,
+    files::{FileFlags, ThisMachine, report},
+    images::ImageOptions,
+    label_filter, stack_name,
+};
+use crate::{
+    connect::Agent,
+    listing,
+    output::print,
+    report::{Outcome, Report},
+    verb::{
+        each::MANY,
+        secret,
+        service::{client, wait::WaitFlags},
+    },
+};
+
+/// Example: rconctl stack deploy -c compose.yaml --detach=false shop
+///
+/// Only what differs is changed, so an interrupted deploy is finished by running it again.
+#[derive(Debug, ClapArgs)]
+pub struct Args {
+    /// Name of the stack
+    #[arg(value_parser = stack_name)]
+    stack: String,
+    #[command(flatten)]
+    files: FileFlags,
+    #[command(flatten)]
+    images: ImageOptions,
+    /// Remove the stack's services that the files no longer have
+    #[arg(long)]
+    prune: bool,
+    /// Check everything and show what would change, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Return at once (default); with --detach=false, wait for the services to converge
+    #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    detach: Option<bool>,
+    /// Do not show progress while waiting
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+/// Runs the verb.
+pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let mut diagnostics = Diagnostics::default();
+    let mut stack = args.files.load(Some(&args.stack), false)?.convert(&ThisMachine, &args.stack, &mut diagnostics);
+    let secrets = stack.secrets.iter().map(|secret| secret.request(&ThisMachine, &mut diagnostics)).collect();
+    report(&mut diagnostics)?;
+
+    let cluster = Box::pin(observe(agent, &args.stack)).await?;
+    let mut plan = Plan::new(&mut stack, &cluster, args.prune, &mut diagnostics);
+    Box::pin(plan_secrets(agent, &stack, secrets, &mut plan, &mut diagnostics)).await?;
+    Box::pin(args.images.pin(agent, &mut stack, &cluster, &mut diagnostics)).await?;
+    let logins = Box::pin(args.images.logins(&stack)).await?;
+    report(&mut diagnostics)?;
+
+    for (service, validated) in stack.services.iter().zip(client::validate(agent, plan.validation(&stack)).await?) {
+        plan.add_service(service, validated, &mut diagnostics);
+    }
+    report(&mut diagnostics)?;
+    if args.dry_run {
+        return print(&plan.to_string());
+    }
+
+    let again = |report: Report| match report.kind() {
+        FailureKind::Unavailable | FailureKind::DeadlineExceeded | FailureKind::Conflict => {
+            report.with_hint("the stack may be partly deployed; run the same command again to finish it".to_owned())
+        }
+        _ => report,
+    };
+    let unsettled = Box::pin(apply::run(agent, &plan, &logins)).await.map_err(again)?;
+    if args.detach == Some(false) { WaitFlags::waiting(args.quiet).until_converged(agent, unsettled).await } else { Ok(ExitCode::SUCCESS) }
+}
+
+async fn observe(agent: &Agent, stack: &str) -> Result<Cluster, Report> {
+    let (services, networks, secrets, configs) = tokio::try_join!(
+        client::list(agent, vec![label_filter(stack)]),
+        listing::cluster_networks(agent),
+        secret::client::list(agent, SecretKind::Secret, Vec::new()),
+        secret::client::list(agent, SecretKind::Config, Vec::new()),
+    )?;
+    Ok(Cluster {
+        networks,
+        secrets: secrets.into_iter().chain(configs).filter_map(|view| view.secret).collect(),
+        services: services.iter().map(client::spec).collect(),
+    })
+}
+
+/// Asks the managers what storing each secret and config would change. `requests` has an entry for each of the stack's.
+async fn plan_secrets(
+    agent: &Agent,
+    stack: &Stack,
+    requests: Vec<Option<v1::PutSecretRequest>>,
+    plan: &mut Plan,
+    diagnostics: &mut Diagnostics,
+) -> Result<(), Report> {
+    // The stack's services get the new versions with their own update, so that their tasks are replaced once.
+    let own: Vec<String> = stack.services.iter().map(|service| service.spec.name.clone()).chain(plan.removals.clone()).collect();
+    let requests = stack.secrets.iter().zip(requests).filter_map(|(secret, request)| Some((secret, request?)));
+    let dry_runs = stream::iter(requests).map(|(defined, request)| {
+        let request = v1::PutSecretRequest { skip_services: own.clone(), ..request };
+        async move {
+            match secret::client::put(agent, v1::PutSecretRequest { dry_run: true, ..request.clone() }).await {
+                Ok(effect) => Ok(Ok((request, effect))),
+                Err(refusal) if refusal.kind() == FailureKind::InvalidArgument => Ok(Err(defined.position.refusal(refusal.failure()))),
+                Err(failure) => Err(failure),
+            }
+        }
+    });
+    for answer in dry_runs.buffered(MANY).try_collect::<Vec<_>>().await? {
+        match answer {
+            Ok((request, effect)) => plan.add_secret(request, effect),
+            Err(problem) => diagnostics.errors.extend([problem]),
+        }
+    }
+    Ok(())
+}
