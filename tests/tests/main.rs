@@ -49,6 +49,7 @@ mod readme;
 mod remote_containers;
 mod resources;
 mod returning;
+mod runtime;
 mod secrets;
 mod service_commands;
 mod service_images;

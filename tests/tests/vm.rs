@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use rcon_lab::capture::Ports;
-use rcon_lab::{Binaries, HostOptions, Machine, VirtualMachine};
+use rcon_lab::{Binaries, Daemon, HostOptions, Machine, VirtualMachine, debian};
 use rcon_tests::{Cluster, IMAGE, eventually_within, machine_can};
 
 /// What takes a second on a host takes ten in software, and more while others use the processors.
@@ -151,6 +151,48 @@ fn a_port_of_sctp_leads_to_its_container_and_is_not_taken_from_anybody() {
     let id = h1.run(&["run", "-d", "-p", "9001:9000/sctp", IMAGE, "sleep", "10000"]).unwrap();
     shell(&format!("nsenter --net=/run/rcond/netns/{id} {serve}"));
     assert_eq!(shell(&perl("connect S, sockaddr_in(9001, inet_aton(q(10.99.0.11))) or die $!; sysread S, $_, 5; print")), "hello");
+}
+
+#[test]
+#[ignore = "boots a virtual machine in software; `./dev test --only vm` runs it"]
+fn under_systemd_containers_are_confined_by_apparmor_and_stopped_before_a_shutdown() {
+    let Some(_turn) = turn() else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let file = debian::package(&Binaries::find().unwrap(), "0.1.0", directory.path()).unwrap();
+    let (daemon, machine) = (Daemon::Package { file, settings: String::new() }, Machine::Virtual(VirtualMachine::default()));
+    let cluster = Cluster::hosts_with(vec![HostOptions { daemon, machine, ..HostOptions::default() }]);
+    cluster.import_image("h1");
+    let shell = |line: &str| cluster.lab.run_within("h1", &["sh", "-ec", line], PATIENCE).unwrap().success().unwrap().trim().to_owned();
+
+    // It takes longer to stop than the unit's TimeoutStopSec, and notes whether its network is still there.
+    let server = "trap \"sleep 35; ip route > /routes; exit 0\" USR1; while :; do sleep 1000 & wait; done";
+    let flags = "--stop-signal USR1 --stop-timeout 300 --restart on-failure --cap-add SYS_ADMIN";
+    shell(&format!("rconctl run -d --name db {flags} --device-write-bps /dev/vda:100m {IMAGE} sh -c '{server}'"));
+    apparmor_confines_db(&shell);
+    assert!(shell("rconctl exec db cat /sys/fs/cgroup/io.max").contains("wbps=104857600"));
+
+    let pid = shell("rconctl inspect -f '{{.State.Pid}}' db");
+    assert_eq!(shell("systemctl restart rcond; rconctl inspect -f '{{.State.Pid}}' db"), pid, "a restart of the daemon stops nothing");
+    shell("rconctl exec db test ! -e /routes; systemctl --no-block halt");
+    eventually_within(PATIENCE, "the host has halted", || {
+        ensure!(String::from_utf8_lossy(&std::fs::read(cluster.lab.directory().join("h1/console.log"))?).contains("System halted"));
+        Ok(())
+    });
+    cluster.lab.off("h1").unwrap();
+    cluster.lab.on("h1").unwrap();
+    let routes = eventually_within(PATIENCE, "it runs again", || cluster.rconctl("h1").run(&["exec", "db", "cat", "/routes"]));
+    assert!(routes.contains("default via"), "{routes}");
+}
+
+fn apparmor_confines_db(shell: &dyn Fn(&str) -> String) {
+    let inside = "cat /proc/1/attr/current /proc/self/attr/current; mount -t tmpfs tmpfs /tmp 2>/dev/null || echo refused; \
+                  sleep 1000 & kill $! && echo signalled";
+    assert_eq!(shell(&format!("rconctl exec db sh -c '{inside}'")), "rcon-default (enforce)\nrcon-default (enforce)\nrefused\nsignalled");
+    assert_eq!(shell("rconctl inspect -f '{{.AppArmorProfile}}' db"), "rcon-default");
+    let profile = |flags: &str| shell(&format!("rconctl run --rm --network none {flags} {IMAGE} cat /proc/self/attr/current"));
+    assert_eq!(profile("--security-opt apparmor=unconfined"), "unconfined");
+    shell("printf rcon-default > /sys/kernel/security/apparmor/.remove");
+    assert_eq!(profile("--security-opt no-new-privileges"), "rcon-default (enforce)", "a profile that was unloaded is loaded again");
 }
 
 /// What `wg` says of the encrypted networks of a host: our own process is asked on h1, the kernel on h2.
