@@ -5,6 +5,7 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 use rcon_lab::{Binaries, Finished, Lab};
@@ -82,6 +83,11 @@ impl<'a> Laptop<'a> {
     /// Runs a shell command and gives what it printed; its failure is an error with all it said.
     pub fn run(&self, line: &str) -> anyhow::Result<String> {
         Ok(self.finish(line).success()?.trim_end().to_owned())
+    }
+
+    /// As [`Laptop::run`], for a command that may take longer than usual.
+    pub fn run_within(&self, line: &str, deadline: Duration) -> anyhow::Result<String> {
+        Ok(self.lab.run_within("fabric", &["sh", "-c", &self.script(line)], deadline)?.success()?.trim_end().to_owned())
     }
 
     /// Runs a command at a terminal.

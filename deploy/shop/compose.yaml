@@ -1,0 +1,88 @@
+# A shop that takes orders: nginx -> app -> Redis (a queue) -> worker -> PostgreSQL. docs/stacks.md deploys it.
+
+x-rolling: &rolling
+  replicas: 2
+  # A new task must be healthy before an old one stops, and the old one finishes its requests.
+  update_config: {order: start-first, failure_action: rollback, monitor: 2s}
+  x-rcon: {stop_drain: 5s}
+
+x-probes: &probes
+  interval: 10s
+  start_period: 2m
+  start_interval: 1s
+
+x-database-client: &database-client
+  image: &postgres postgres:17-alpine
+  user: postgres
+  environment: {PGHOST: db, PGUSER: shop, PGDATABASE: shop}
+  secrets: [db_password]
+  networks: [back]
+
+services:
+  web:
+    image: nginx:1.27-alpine
+    ports: ["${PORT:-8080}:80"]
+    configs: [{source: site, target: /etc/nginx/conf.d/default.conf}]
+    networks: [front]
+    healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1/health"}
+    depends_on: {app: {condition: service_healthy}}
+    deploy: *rolling
+
+  app:
+    image: busybox:1.37
+    command: httpd -f -p 8000 -h /www
+    user: nobody
+    init: true
+    configs: [{source: app, target: /www/cgi-bin/shop, mode: 0555}]
+    networks: [front, back]
+    healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1:8000/cgi-bin/shop/health"}
+    depends_on: {redis: {condition: service_healthy}}
+    deploy: *rolling
+
+  worker:
+    <<: *database-client
+    entrypoint: sh /worker
+    init: true
+    configs: [worker]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+
+  migrate:
+    <<: *database-client
+    entrypoint: sh -c
+    command:
+      - >-
+        PGPASSWORD=$$(cat /run/secrets/db_password)
+        psql -c 'CREATE TABLE IF NOT EXISTS orders (id uuid PRIMARY KEY, item text NOT NULL)'
+    depends_on: {db: {condition: service_healthy}}
+
+  redis:
+    image: redis:7-alpine
+    command: redis-server --appendonly yes --protected-mode no
+    volumes: ["queue:/data"]
+    networks: [back]
+    healthcheck: {<<: *probes, test: "redis-cli ping | grep -q PONG"}
+
+  db:
+    image: *postgres
+    environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD_FILE: /run/secrets/db_password}
+    secrets: [db_password]
+    volumes: ["orders:/var/lib/postgresql/data"]
+    networks: [back]
+    healthcheck: {<<: *probes, test: "pg_isready -q -h 127.0.0.1 -U shop"}
+
+networks:
+  front: {driver_opts: {encrypted: "true"}}
+  back: {driver_opts: {encrypted: "true"}, internal: true}
+
+# A task with a volume stays on the node that has it.
+volumes:
+  orders:
+  queue:
+
+secrets:
+  db_password: {file: ./db_password}
+
+configs:
+  site: {file: ./nginx.conf}
+  app: {file: ./app.sh}
+  worker: {file: ./worker.sh}

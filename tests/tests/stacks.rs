@@ -1,0 +1,217 @@
+//! `rconctl stack` on a real cluster.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::ensure;
+use rcon_tests::{Cluster, IMAGE, Task, eventually, machine_can};
+
+const FILE: &str = "
+x-task: &task
+  image: $IMAGE
+  stop_grace_period: 0s
+  deploy: {update_config: {monitor: 100ms}}
+services:
+  web:
+    <<: *task
+    command: sh -c 'echo serving; exec httpd -f -p 80 -h /srv'
+    ports: ['8080:80']
+    configs: [{source: page, target: /srv/index.html}]
+  db:
+    <<: *task
+    command: sh -c 'cat /run/secrets/key >>/data/starts; echo storing $MODE; exec sleep 1000'
+    secrets: [key]
+    volumes: ['data:/data']
+volumes: {data: }
+secrets: {key: {file: key}}
+configs: {page: {file: page}}
+";
+
+/// A manager with the image, and a directory for the files of the stack `shop`.
+struct Site {
+    cluster: Cluster,
+    directory: PathBuf,
+}
+
+impl Site {
+    fn new(compose: &str) -> Option<Self> {
+        let cluster = machine_can().then(|| Cluster::up(1))?;
+        cluster.import_image("h1");
+        let site = Self { directory: cluster.lab.directory().join("project"), cluster };
+        fs::create_dir(&site.directory).unwrap();
+        for (name, text) in [("compose.yaml", compose), (".env", &format!("IMAGE={IMAGE}\nMODE=a")), ("key", "k\n"), ("page", "first\n")] {
+            site.write(name, text);
+        }
+        Some(site)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.directory.join(name), text).unwrap();
+    }
+
+    fn deploy_line(&self, flags: &str) -> String {
+        format!("stack deploy -c {}/compose.yaml {flags} shop", self.directory.display())
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str) -> String {
+        self.cluster.rconctl("h1").line(line).unwrap()
+    }
+
+    #[track_caller]
+    fn deploy(&self, flags: &str) -> String {
+        self.run(&self.deploy_line(flags))
+    }
+
+    #[track_caller]
+    fn refused(&self) -> String {
+        self.cluster.rconctl("h1").fail(&self.deploy_line("").split_whitespace().collect::<Vec<_>>()).unwrap()
+    }
+
+    fn tasks(&self, service: &str) -> Vec<Task> {
+        self.cluster.rconctl("h1").tasks(&format!("shop_{service}")).unwrap()
+    }
+
+    /// The names of all services, overlays, secrets and configs.
+    fn objects(&self) -> String {
+        let lists = ["service ls", "network ls --filter driver=overlay", "secret ls", "config ls"];
+        let names = lists.map(|list| self.run(&format!("{list} --format {{{{.Name}}}}"))).join(" ");
+        names.split_whitespace().filter(|name| !name.contains("ingress")).collect::<Vec<_>>().join(" ")
+    }
+
+    #[track_caller]
+    fn wait_for_page(&self, expected: &str) {
+        eventually("the page is served", || {
+            let page = self.cluster.page("h1")?;
+            ensure!(page.trim() == expected, "{page}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_stack_is_deployed_listed_removed_and_deployed_again_at_once_with_its_volume() {
+    let Some(site) = Site::new(FILE) else { return };
+    site.deploy("--detach=false");
+    site.wait_for_page("first");
+    assert_eq!(site.objects(), "shop_db shop_web shop_default shop_key shop_page");
+    assert_eq!(site.run("stack ls --format '{{.Name}} {{.Services}}'"), "shop 2");
+    assert_eq!(site.run("stack services --format '{{.Name}} {{.Replicas}}' shop"), "shop_db 1/1\nshop_web 1/1");
+    assert_eq!(site.run("stack ps --filter name=shop_web --format {{.Name}} shop"), "shop_web.1");
+    assert_eq!(site.run("service exec shop_db.1 wget -qO- http://web/"), "first");
+    let logs = site.run("stack logs shop");
+    assert!(logs.contains("| serving") && logs.contains("| storing a"), "{logs}");
+    assert_eq!(site.run("stack logs --raw shop db"), "storing a");
+
+    site.run("stack rm shop");
+    assert_eq!(site.objects(), "");
+    site.deploy("--detach=false");
+    site.wait_for_page("first");
+    assert_eq!(site.run("service exec shop_db.1 cat /data/starts"), "k\nk");
+    assert!(site.cluster.rconctl("h1").fail(&["stack", "ps", "other"]).unwrap().contains("nothing found in stack: other"));
+}
+
+#[test]
+fn a_deploy_changes_what_its_dry_run_shows_and_an_unchanged_one_writes_nothing() {
+    let Some(site) = Site::new(FILE) else { return };
+    assert_eq!(
+        site.deploy("--dry-run"),
+        "+ network shop_default\n+ secret shop_key\n+ config shop_page\n+ service shop_db\n+ service shop_web"
+    );
+    assert_eq!(site.objects(), "");
+    site.deploy("--detach=false");
+    site.run("service update --quiet --force shop_web");
+    let (db, web) = (site.tasks("db"), site.tasks("web"));
+    let revision = || site.run("network inspect --format {{.Revision}} shop_default");
+    // The node may still report the end of the replaced task.
+    eventually("a deploy leaves the log alone", || {
+        let before = revision();
+        assert_eq!(site.deploy(""), "Service shop_db is up to date\nService shop_web is up to date");
+        ensure!(revision() == before, "it was at {before}");
+        Ok(())
+    });
+    assert_eq!(site.deploy("--dry-run"), "No changes.");
+
+    site.write("page", "second\n");
+    site.write("compose.yaml", &FILE.replace("    ports:", "    environment: [A=1]\n    ports:"));
+    let plan = site.deploy("--dry-run");
+    assert!(plan.starts_with("~ config shop_page (new version)\n~ service shop_web (replaces its tasks)\n"), "{plan}");
+    assert!(plan.contains("+ TaskTemplate.ContainerSpec.Env: \"A=1\"") && !plan.contains("shop_db"), "{plan}");
+    site.deploy("--detach=false");
+    site.wait_for_page("second");
+    assert_eq!((site.tasks("db"), site.tasks("web").len()), (db, web.len() + 1));
+
+    // The port passes to a service of another name.
+    site.write("compose.yaml", &FILE.replace("  web:", "  www:"));
+    let refusal = site.refused();
+    assert!(refusal.contains("compose.yaml:10: services.www.ports: ") && refusal.contains("8080"), "{refusal}");
+    site.deploy("--prune");
+    assert_eq!(site.objects(), "shop_db shop_www shop_default shop_key shop_page");
+}
+
+#[test]
+fn a_deploy_that_is_refused_anywhere_changes_nothing() {
+    let Some(site) = Site::new(FILE) else { return };
+    let other = |keys: &str| FILE.replace("volumes: {data: }", &format!("  zzz: {{image: $IMAGE, {keys}}}\nvolumes: {{data: }}"));
+    for (text, complaint) in [
+        (other("deploy: {placement: {constraints: [colour==red]}}"), "compose.yaml:17: services.zzz.deploy.placement.constraints: "),
+        (other("ports: ['8080:81']"), "compose.yaml:17: services.zzz.ports: "),
+        (other("networks: [edge]") + "networks: {edge: {external: true}}", "no overlay network `edge`"),
+        (FILE.replace("{file: key}", "{file: key, name: 'no name'}"), "compose.yaml:18: secrets.key: "),
+        (FILE.replace("$IMAGE", "Not/An:Image:"), "compose.yaml:3: x-task.image: "),
+    ] {
+        site.write("compose.yaml", &text);
+        let refusal = site.refused();
+        assert!(refusal.contains(complaint) && refusal.contains("hint: "), "{refusal}");
+        assert_eq!(site.objects(), "");
+    }
+}
+
+#[test]
+fn an_interrupted_deploy_is_finished_by_running_it_again() {
+    let Some(site) = Site::new(FILE) else { return };
+    let pid = site.directory.join("pid").display().to_string();
+    let deploy = site.deploy_line("--detach=false");
+    let killed = format!("sh -c 'echo $$ >{pid}; exec rconctl {deploy}' | {{ grep -q 'Creating service' && kill -9 $(cat {pid}); }}");
+    site.cluster.lab.run("h1", &["sh", "-c", &killed]).unwrap();
+    site.deploy("--detach=false");
+    site.wait_for_page("first");
+    assert_eq!(site.deploy("--dry-run"), "No changes.");
+}
+
+#[test]
+fn services_wait_visibly_for_health_and_completion_after_the_command_has_returned() {
+    let file = "
+services:
+  db:
+    image: $IMAGE
+    command: sleep 1000
+    volumes: ['data:/data']
+    healthcheck: {test: test -e /data/ready, interval: 100ms, start_period: 1h, start_interval: 100ms}
+  early: {image: $IMAGE, command: sleep 1000, depends_on: [db], volumes: ['data:/data']}
+  migrate: {image: $IMAGE, command: 'true', depends_on: {db: {condition: service_healthy}}}
+  web: {image: $IMAGE, command: sleep 1000, depends_on: {migrate: {condition: service_completed_successfully}}}
+volumes: {data: }
+";
+    let Some(site) = Site::new(file) else { return };
+    let h1 = site.cluster.rconctl("h1");
+    site.deploy("");
+    h1.wait_for_tasks("shop_early", 1);
+    h1.wait_for_task_error("shop_migrate", "waiting for service shop_db to be healthy");
+    h1.wait_for_task_error("shop_web", "waiting for service shop_migrate to complete");
+
+    site.run("service exec shop_early.1 touch /data/ready");
+    h1.wait_for_tasks("shop_web", 1);
+    site.deploy("");
+    assert_eq!(site.tasks("migrate").iter().map(|task| task.state.as_str()).collect::<Vec<_>>(), ["Complete"]);
+}
+
+#[test]
+fn config_reads_standard_input_and_needs_no_daemon() {
+    let script = r#"echo 'services: {a: {image: "${TAG:-x}", expose: [80]}}' | TAG=y "$0" -H /nonexistent stack config -c -"#;
+    let rconctl = rcon_lab::Binaries::find().unwrap().program("rconctl");
+    let directory = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new("sh").args(["-c", script]).arg(rconctl).current_dir(&directory).output().unwrap();
+    let (printed, warned) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert_eq!(printed, "version: \"3.13\"\nservices:\n  a:\n    expose:\n      - \"80\"\n    image: \"y\"\n", "{warned}");
+    assert!(warned.starts_with("warning: standard input:1: services.a.expose: ignored"), "{warned}");
+}
