@@ -95,12 +95,17 @@ impl Engine {
         self.shell(site, &format!("{} {words} </dev/null", self.client)).with_context(|| format!("{} {words}", self.name))
     }
 
-    /// Milliseconds of a whole `run --rm` with these flags, timed by the shell that starts it.
-    pub fn start(&self, site: &Site, flags: &str) -> anyhow::Result<f64> {
-        let command = format!("{} run --rm {flags} {IMAGE} true", self.client);
+    /// Seconds of its command line, timed by the shell that starts it.
+    pub fn seconds(&self, site: &Site, words: &str) -> anyhow::Result<f64> {
+        let command = format!("{} {words}", self.client);
         let script = format!("a=${{EPOCHREALTIME/./}}; {command} </dev/null >/dev/null || exit; echo $((${{EPOCHREALTIME/./}} - a))");
         let printed = self.shell(site, &script)?;
-        Ok(printed.parse::<f64>().with_context(|| format!("`{printed}` is no time"))? / 1e3)
+        Ok(printed.parse::<f64>().with_context(|| format!("`{printed}` is no time"))? / 1e6)
+    }
+
+    /// Milliseconds of a whole `run --rm` with these flags, timed by the shell that starts it.
+    pub fn start(&self, site: &Site, flags: &str) -> anyhow::Result<f64> {
+        Ok(self.seconds(site, &format!("run --rm {flags} {IMAGE} true"))? * 1e3)
     }
 
     /// A container that does nothing, with these flags, and where it is on its first network.

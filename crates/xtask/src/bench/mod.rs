@@ -24,6 +24,7 @@ mod report;
 mod revoke;
 mod services;
 mod site;
+mod stacks;
 mod start;
 
 use std::path::PathBuf;
@@ -90,6 +91,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "services.lifecycle", run: services::lifecycle },
     Bench { name: "services.balancing", run: services::balancing },
     Bench { name: "services.scheduling", run: services::scheduling },
+    Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
 ];
 

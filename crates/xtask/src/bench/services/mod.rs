@@ -24,7 +24,7 @@ const DEADLINE: Duration = Duration::from_secs(300);
 
 /// Polls until `is_done`, and gives the seconds since `begin`. The pause between polls is a thirtieth of the time so far: polling
 /// starts a program, which competes with what is measured.
-fn seconds_until(what: &str, begin: Instant, mut is_done: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<f64> {
+pub fn seconds_until(what: &str, begin: Instant, mut is_done: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<f64> {
     loop {
         let outcome = is_done();
         if matches!(outcome, Ok(true)) {
