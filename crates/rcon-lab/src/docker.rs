@@ -46,6 +46,8 @@ impl DockerEngine {
         let mut command = lab.command(host, "dockerd")?;
         command.arg("--config-file").arg(&config).args(["--data-root", &format!("{place}/root"), "--exec-root", &format!("{place}/exec")]);
         command.args(["-H", &format!("unix://{place}/docker.sock"), "-p", &format!("{place}/pid")]);
+        // Else Swarm asks Docker Hub before each task, and the time-out of that would be measured.
+        command.env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
         command.args(options).stdin(Stdio::null()).stdout(output).stderr(errors);
         let process = command.spawn().map_err(|source| LabError::Spawn { command: "dockerd".to_owned(), source })?;
         let mut engine = Self { process, client: format!("docker -H unix://{place}/docker.sock") };
