@@ -3,6 +3,7 @@
 //! While the ruleset's generation shows that nobody else has changed a namespace, an update is a few map elements. Otherwise, as after a
 //! restart, the table is replaced. Either is one transaction, and conntrack keeps open connections on their backends.
 
+mod handshakes;
 mod table;
 mod udp_flows;
 
@@ -48,7 +49,11 @@ impl Hands {
         let messages: Vec<Message> = messages.into_iter().chain(table::restore_udp_used(wanted, &inherited)).collect();
         self.commit_balancer(namespace, &messages, target)?;
 
-        let socket = &mut self.handle(namespace).ok_or_else(not_there)?.netfilter;
+        let handle = self.handle(namespace).ok_or_else(not_there)?;
+        if stale.is_none() && *wanted != Balancer::Absent {
+            handle.run(handshakes::expire_unanswered)?;
+        }
+        let socket = &mut handle.netfilter;
         let is_udp = |frontend: &Frontend| matches!(frontend.port, Some((Protocol::Udp, _)));
         let suspects = match stale {
             None if is_mesh => wanted.pools().into_keys().filter(is_udp).collect(),

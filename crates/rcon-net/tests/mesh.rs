@@ -15,7 +15,7 @@ use rcon_types::{Mtu, Protocol};
 
 use crate::support::{
     Lab, World, addresses, eventually, inside, lab, network, run,
-    servers::{Client, Dial, answers, client_of, serve, tcp, udp},
+    servers::{Client, Dial, answers, client_of, pending_tcp, serve, tcp, udp},
     switch::Switch,
 };
 
@@ -166,6 +166,19 @@ fn a_withdrawn_task_serves_lagging_nodes_and_finishes_its_connections() {
     cluster.serve_with(&[0], "c");
     assert_eq!(answers(&cluster.outside, tcp, ENTRY_V4), "c<10.77.0.100");
     assert_eq!([connection.ask(), flow.ask()], ["b<10.77.0.100", "c<10.77.0.100"]);
+}
+
+#[test]
+fn a_handshake_with_a_dead_node_moves_to_a_live_one() {
+    let Some(cluster) = Cluster::start() else { return };
+    cluster.serve_with(&[0], "b");
+    run(
+        &cluster.lab.overlay(1),
+        "nft add table inet dead; nft 'add chain inet dead early { type filter hook prerouting priority -400; policy drop; }'",
+    );
+    let client = pending_tcp(&cluster.outside, ENTRY_V4);
+    cluster.serve_with(&[0], "c");
+    assert_eq!(client.ask(), "c<10.77.0.100");
 }
 
 #[test]

@@ -17,7 +17,7 @@ use rcon_types::NetworkId;
 
 use crate::support::{
     Lab, World, addresses, lab, network, run,
-    servers::{Dial, answers, client_of, serve, tcp, udp},
+    servers::{Dial, answers, client_of, pending_tcp, serve, tcp, udp},
 };
 
 const VIP_V4: &str = "10.10.1.100:80";
@@ -107,6 +107,19 @@ fn a_withdrawn_backend_keeps_its_tcp_connections_and_loses_its_udp_flows() {
     assert!(flows.iter().all(|flow| flow.ask().starts_with(['a', 'c'])));
     assert_eq!(other_flow.ask(), "c<10.10.1.10");
     assert!(!run(&service.client, "nft list ruleset").contains("pick_3"));
+}
+
+#[test]
+fn a_handshake_with_a_dead_backend_moves_to_a_live_one() {
+    let Some(service) = Service::start(network(1, false)) else { return };
+    service.balance(&[12]);
+    run(
+        &service.lab.container(1, 12),
+        "nft add table inet dead; nft 'add chain inet dead input { type filter hook input priority 0; policy drop; }'",
+    );
+    let client = pending_tcp(&service.client, VIP_V4);
+    service.balance(&[13]);
+    assert_eq!(client.ask(), "c<10.10.1.10");
 }
 
 #[test]

@@ -4,9 +4,15 @@ use std::{
     collections::BTreeSet,
     io::{self, BufRead, BufReader, Write},
     net::{SocketAddr, TcpListener, TcpStream, UdpSocket},
+    os::fd::AsRawFd,
     path::Path,
     thread,
     time::Duration,
+};
+
+use nix::{
+    errno::Errno,
+    sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, connect, socket},
 };
 
 use super::inside;
@@ -47,6 +53,17 @@ pub fn tcp(address: SocketAddr) -> io::Result<Client> {
     let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     Ok(Client::Tcp(stream))
+}
+
+/// A connection whose first SYN has been sent. Its first question waits for the handshake.
+pub fn pending_tcp(namespace: &Path, address: &str) -> Client {
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let stream = TcpStream::from(inside(namespace, || socket(AddressFamily::Inet, SockType::Stream, flags, None).unwrap()));
+    assert_eq!(connect(stream.as_raw_fd(), &address.parse::<SockaddrIn>().unwrap()), Err(Errno::EINPROGRESS));
+    stream.set_nonblocking(false).unwrap();
+    stream.set_write_timeout(Some(Duration::from_secs(30))).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    Client::Tcp(stream)
 }
 
 pub fn udp(address: SocketAddr) -> io::Result<Client> {
