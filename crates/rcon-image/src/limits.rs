@@ -46,6 +46,26 @@ pub const TRUSTED_FAULTS: u32 = 3;
 pub const REGISTRY_CONNECT: Duration = Duration::from_secs(10);
 /// How long a registry may say nothing within an answer.
 pub const REGISTRY_SILENCE: Duration = Duration::from_secs(30);
+/// How long an upload may make no progress, and how long its answer may take: a registry may copy or scan a blob first.
+pub const UPLOAD_SILENCE: Duration = Duration::from_secs(300);
+/// Attempts at a request that a registry answers with 429 or 5xx, or that breaks off.
+pub const REGISTRY_ATTEMPTS: u32 = 6;
+/// The same for a mirror.
+pub const MIRROR_ATTEMPTS: u32 = 3;
+/// How long after the first attempt at a request another one may begin.
+pub const RETRY_TIME: Duration = Duration::from_secs(120);
+/// The longest `Retry-After` that is waited for.
+pub const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// Largest answer of a token service, in bytes.
+pub const TOKEN_BYTES: u64 = 1024 * 1024;
+/// Largest body of an error that is read for its message, in bytes.
+pub const ERROR_BYTES: u64 = 64 * 1024;
+/// Most tags of a repository that are listed.
+pub const TAGS: usize = 10_000;
+/// Most repositories from which a push tries to mount a blob; Docker tries as many.
+pub const MOUNT_SOURCES: usize = 3;
+/// Most memory of an xz decoder, in KiB. `xz -9` needs 65 MiB.
+pub const XZ_MEMORY_KIB: u32 = 256 * 1024;
 /// How long a registry may take to resolve a name that the cluster has an image for.
 pub const RESOLVE_KNOWN: Duration = Duration::from_secs(3);
 /// The same for a name that no node has.

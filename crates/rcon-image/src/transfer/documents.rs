@@ -2,7 +2,6 @@
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
-use oci_client::RegistryOperation;
 use tokio::time::timeout;
 
 use crate::{
@@ -16,45 +15,65 @@ use crate::{
     },
 };
 
+/// The manifest or index that a name means.
+pub(super) struct NamedDocument {
+    pub(super) registry: Registry,
+    /// The registry's place among the addresses for the name.
+    pub(super) position: usize,
+    pub(super) bytes: Bytes,
+    pub(super) digest: Digest,
+}
+
 impl Inner {
+    /// A document that this node has undamaged.
+    pub(super) async fn local_document(&self, digest: Digest) -> Option<Bytes> {
+        let store = self.store.clone();
+        let bytes = blocking(move || store.content().document(&digest)).await.ok()?;
+        (Digest::of(&bytes) == digest).then(|| bytes.into())
+    }
+
     /// A document that this node or a peer has.
     pub(super) async fn cluster_document(&self, digest: Digest) -> Option<Bytes> {
-        let store = self.store.clone();
-        if let Ok(bytes) = blocking(move || store.content().document(&digest)).await {
-            return Some(bytes.into());
+        if let Some(bytes) = self.local_document(digest).await {
+            return Some(bytes);
         }
         let peers = self.peers.get()?;
         timeout(PEER_DOCUMENT, async { read_document(peers.stored_blob(digest).await?, digest).await }).await.ok()?
     }
 
-    /// The manifest or index that a name means and its digest, from the first registry or mirror that has it.
+    /// What a name means, by the first registry or mirror that has it, from the position `first` on.
     pub(super) async fn named_document(
         &self,
         name: &ImageName,
         credentials: Option<&Credentials>,
-    ) -> Result<(Registry, Bytes, Digest), ImageError> {
+        first: usize,
+    ) -> Result<NamedDocument, ImageError> {
         let repository = name.reference.repository();
         let which = name.digest.as_ref().map_or(Which::Tag(name.reference.tag()), Which::Digest);
-        let mut first = None;
-        for registry in self.registries(repository, credentials)? {
-            let asked = async {
-                registry.authenticate(RegistryOperation::Pull).await?;
-                registry.manifest(&which).await
-            };
-            match asked.await {
-                Ok((bytes, digest)) => return Ok((registry, bytes, digest)),
-                Err(error) => {
-                    tracing::debug!(?registry, %error, "a registry did not give a manifest");
-                    // What the registry itself says counts more than a mirror, and an answer more than none.
-                    let counts = !registry.endpoint().mirror && first.as_ref().is_none_or(RegistryError::is_passing);
-                    if counts || first.is_none() {
-                        first = Some(error);
-                    }
-                }
+        let mut last = RegistryError::Unreachable("it has no address".into());
+        for (position, registry) in self.registries(repository, credentials).await?.into_iter().enumerate().skip(first) {
+            match self.document_at(&registry, which).await {
+                Ok((bytes, digest)) => return Ok(NamedDocument { registry, position, bytes, digest }),
+                Err(error) => last = error,
+            }
+            if registry.endpoint().mirror {
+                tracing::warn!(?registry, error = %last, "a mirror did not give a manifest; the next address is tried");
+            } else if registry.has_answered() {
+                break;
             }
         }
-        let error = first.unwrap_or_else(|| RegistryError::Unreachable("it has no address".into()));
-        Err(ImageError::Pull { image: name.to_string(), host: repository.host().to_owned(), source: error })
+        Err(ImageError::Pull { image: name.to_string(), host: repository.host().to_owned(), source: last })
+    }
+
+    /// Downloads a manifest only if this node does not have it: registries count downloads against their rate limits.
+    async fn document_at(&self, registry: &Registry, which: Which<'_>) -> Result<(Bytes, Digest), RegistryError> {
+        registry.connect().await?;
+        if let Some(digest) = registry.manifest_digest(which).await?
+            && let Some(bytes) = self.local_document(digest).await
+        {
+            return Ok((bytes, digest));
+        }
+        registry.manifest(which).await
     }
 }
 

@@ -1,44 +1,50 @@
 //! Where the images of a host's name are asked for, in which order, and how much is trusted there.
 
 use std::{
-    fmt, fs, io,
-    net::IpAddr,
-    path::{Path, PathBuf},
+    fmt,
+    net::{IpAddr, ToSocketAddrs},
+    path::PathBuf,
 };
 
 use ipnet::IpNet;
 
-use crate::{error::ImageError, repository::DEFAULT_HOST};
+use crate::{error::ImageError, repository::DEFAULT_HOST, transfer::certificates::Certificates};
+
+/// Docker Hub answers under another name than its images have.
+const DOCKER_HUB: &str = "registry-1.docker.io";
 
 /// What `rcond.toml` says of registries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistrySettings {
-    /// `http[s]://HOST[:PORT]` of mirrors of Docker Hub, asked before it.
+    /// `http[s]://HOST[:PORT][/PATH]` of mirrors of Docker Hub, asked before it.
     pub mirrors: Vec<String>,
     /// HOST[:PORT] or networks in CIDR form whose certificates are not checked, and which may speak plain HTTP.
     pub insecure: Vec<String>,
-    /// `DIR/HOST[:PORT]/*.crt` are further authorities for that host, as in Docker's `/etc/docker/certs.d`.
+    /// `DIR/HOST[:PORT]/*.crt` are further authorities for that host, and `*.cert` with `*.key` its client certificate, as in
+    /// Docker's `/etc/docker/certs.d`.
     pub certificates: PathBuf,
 }
 
 /// An address of a registry.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub(crate) struct Endpoint {
     /// HOST[:PORT].
     pub(crate) host: String,
+    /// What comes before `/v2/`: empty, or a path that starts with a slash.
+    pub(crate) prefix: String,
     /// HTTP without TLS.
     pub(crate) plain: bool,
     /// Whether its certificate is checked.
     pub(crate) verify: bool,
     /// Another host's images: it gets no credentials.
     pub(crate) mirror: bool,
-    /// PEM of further authorities.
-    pub(crate) authorities: Vec<Vec<u8>>,
+    /// Further authorities, and the certificate that we present.
+    pub(crate) certificates: Certificates,
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", if self.plain { "http" } else { "https" }, self.host)
+        write!(f, "{}://{}{}", if self.plain { "http" } else { "https" }, self.host, self.prefix)
     }
 }
 
@@ -68,80 +74,71 @@ impl RegistrySettings {
         Ok(())
     }
 
-    /// The addresses to try for a name's host, in order.
+    /// The addresses to try for a name's host, in order. Blocks.
     ///
     /// # Errors
-    /// When the authorities of the host cannot be read.
+    /// When the certificates of the host cannot be read.
     pub(crate) fn endpoints(&self, host: &str) -> Result<Vec<Endpoint>, ImageError> {
+        self.endpoints_with(host, &|name| (name, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip()).collect())
+    }
+
+    fn endpoints_with(&self, host: &str, resolve: &Resolver) -> Result<Vec<Endpoint>, ImageError> {
+        let endpoint = |host: &str| {
+            let (verify, certificates) = (!self.is_insecure(host, resolve), Certificates::read(&self.certificates.join(host))?);
+            Ok::<_, ImageError>(Endpoint {
+                host: host.to_owned(),
+                prefix: String::new(),
+                plain: false,
+                verify,
+                mirror: false,
+                certificates,
+            })
+        };
         let mut endpoints = Vec::new();
         if host == DEFAULT_HOST {
-            for (plain, mirror) in self.mirrors.iter().filter_map(|mirror| split_mirror(mirror)) {
-                let verify = !self.is_insecure(mirror);
-                endpoints.push(Endpoint { host: mirror.to_owned(), plain, verify, mirror: true, authorities: self.authorities(mirror)? });
+            for (plain, mirror, prefix) in self.mirrors.iter().filter_map(|mirror| split_mirror(mirror)) {
+                endpoints.push(Endpoint { prefix: prefix.to_owned(), plain, mirror: true, ..endpoint(mirror)? });
             }
         }
-        // Docker Hub answers under another name than its images have.
-        let host = if host == DEFAULT_HOST { "registry-1.docker.io" } else { host };
-        let verify = !self.is_insecure(host);
-        endpoints.push(Endpoint { host: host.to_owned(), plain: false, verify, mirror: false, authorities: self.authorities(host)? });
-        if !verify {
-            endpoints.push(Endpoint { host: host.to_owned(), plain: true, verify, mirror: false, authorities: Vec::new() });
-        }
+        let secure = endpoint(if host == DEFAULT_HOST { DOCKER_HUB } else { host })?;
+        let plain = (!secure.verify).then(|| Endpoint { plain: true, ..secure.clone() });
+        endpoints.extend([secure].into_iter().chain(plain));
         Ok(endpoints)
     }
 
-    /// This host itself is always allowed to be insecure, as with Docker.
-    fn is_insecure(&self, host: &str) -> bool {
+    /// This host itself is always allowed to be insecure, as with Docker. A network also covers the names that resolve into it.
+    fn is_insecure(&self, host: &str, resolve: &Resolver) -> bool {
         let name = match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((address, _)) => address,
             None => host.split_once(':').map_or(host, |(name, _)| name),
         };
-        let address = name.parse::<IpAddr>().ok();
-        let within = |text: &String| text.parse::<IpNet>().is_ok_and(|net| address.is_some_and(|address| net.contains(&address)));
-        name == "localhost"
-            || address.is_some_and(|address| address.is_loopback())
-            || self.insecure.iter().any(|text| text == host || text == name || within(text))
-    }
-
-    fn authorities(&self, host: &str) -> Result<Vec<Vec<u8>>, ImageError> {
-        let dir = self.certificates.join(host);
-        let entries = match fs::read_dir(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            other => other.map_err(ImageError::io("read", &dir))?,
-        };
-        let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-        files.sort();
-        if files.iter().any(|path| has_extension(path, "cert")) {
-            tracing::warn!(host, dir = %dir.display(), "client certificates for registries are not supported; use `rconctl login`");
+        let literal = name.parse::<IpAddr>().ok();
+        let is_loopback = name == "localhost" || literal.is_some_and(|address| address.is_loopback());
+        if is_loopback || self.insecure.iter().any(|text| text == host || text == name) {
+            return true;
         }
-        let mut authorities = Vec::new();
-        for path in files.iter().filter(|path| has_extension(path, "crt")) {
-            authorities.extend(certificates(&fs::read_to_string(path).map_err(ImageError::io("read", path))?));
+        let networks: Vec<IpNet> = self.insecure.iter().filter_map(|text| text.parse().ok()).collect();
+        if networks.is_empty() || host == DOCKER_HUB {
+            return false;
         }
-        Ok(authorities)
+        let addresses = literal.map_or_else(|| resolve(name), |address| vec![address]);
+        addresses.iter().any(|address| networks.iter().any(|network| network.contains(address)))
     }
 }
 
-fn has_extension(path: &Path, extension: &str) -> bool {
-    path.extension().is_some_and(|found| found == extension)
-}
+/// The addresses of a name; none if it does not resolve.
+type Resolver = dyn Fn(&str) -> Vec<IpAddr>;
 
-/// The certificates of a PEM file, one by one.
-fn certificates(pem: &str) -> Vec<Vec<u8>> {
-    const END: &str = "-----END CERTIFICATE-----";
-    let parts = pem.split_inclusive(END).filter(|part| part.ends_with(END));
-    parts.filter_map(|part| part.find("-----BEGIN").map(|start| part.as_bytes()[start..].to_vec())).collect()
-}
-
-/// Whether a mirror speaks plain HTTP, and its host.
-fn split_mirror(text: &str) -> Option<(bool, &str)> {
-    let (plain, host) = match text.split_once("://") {
-        Some(("http", host)) => (true, host),
-        Some(("https", host)) => (false, host),
+/// Whether a mirror speaks plain HTTP, its host, and its path.
+fn split_mirror(text: &str) -> Option<(bool, &str, &str)> {
+    let (plain, rest) = match text.split_once("://") {
+        Some(("http", rest)) => (true, rest),
+        Some(("https", rest)) => (false, rest),
         _ => return None,
     };
-    let host = host.trim_end_matches('/');
-    (!host.is_empty() && !host.contains(['/', '@', '?', ' '])).then_some((plain, host))
+    let rest = rest.trim_end_matches('/');
+    let (host, prefix) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    (!host.is_empty() && !rest.contains(['@', '?', '#', ' '])).then_some((plain, host, prefix))
 }
 
 #[cfg(test)]
@@ -149,7 +146,8 @@ mod tests {
     use super::*;
 
     fn tried(settings: &RegistrySettings, host: &str) -> Vec<String> {
-        settings.endpoints(host).unwrap().iter().map(ToString::to_string).collect()
+        let resolve = |name: &str| Vec::from_iter((name == "inside.test").then(|| IpAddr::from([192, 0, 2, 7])));
+        settings.endpoints_with(host, &resolve).unwrap().iter().map(ToString::to_string).collect()
     }
 
     #[test]
@@ -180,22 +178,21 @@ mod tests {
             RegistrySettings { mirrors: list(mirror), insecure: list(insecure), ..RegistrySettings::default() }.check()
         };
         assert!(check("https://mirror.lan", "10.0.0.0/8").is_ok());
-        for (mirror, insecure) in [("mirror.lan", ""), ("ftp://x", ""), ("https://x/path", ""), ("", "http://x"), ("", "10.0.0.0/99")] {
+        for (mirror, insecure) in [("mirror.lan", ""), ("ftp://x", ""), ("https://x/?query", ""), ("", "http://x"), ("", "10.0.0.0/99")] {
             assert!(check(mirror, insecure).is_err(), "{mirror} {insecure}");
         }
     }
 
     #[test]
-    fn further_authorities_are_read_one_by_one() {
-        let dir = tempfile::tempdir().unwrap();
-        let host = dir.path().join("registry.lan:5000");
-        fs::create_dir(&host).unwrap();
-        let pem = "a remark\n-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
-        fs::write(host.join("ca.crt"), format!("{pem}{pem}")).unwrap();
-        fs::write(host.join("other.txt"), pem).unwrap();
-        let settings = RegistrySettings { certificates: dir.path().to_owned(), ..RegistrySettings::default() };
-        let endpoints = settings.endpoints("registry.lan:5000").unwrap();
-        assert_eq!(endpoints[0].authorities.len(), 2);
-        assert!(endpoints[0].authorities[1].starts_with(b"-----BEGIN"));
+    fn a_network_covers_the_names_that_resolve_into_it() {
+        let settings = RegistrySettings { insecure: vec!["192.0.2.0/24".into()], ..RegistrySettings::default() };
+        assert_eq!(tried(&settings, "inside.test:5000"), ["https://inside.test:5000", "http://inside.test:5000"]);
+        assert_eq!(tried(&settings, "unknown.test:5000"), ["https://unknown.test:5000"]);
+    }
+
+    #[test]
+    fn a_mirror_may_be_below_a_path() {
+        let settings = RegistrySettings { mirrors: vec!["https://cache.test/docker/hub/".into()], ..RegistrySettings::default() };
+        assert_eq!(tried(&settings, "docker.io")[0], "https://cache.test/docker/hub");
     }
 }

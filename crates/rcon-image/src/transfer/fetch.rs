@@ -12,7 +12,7 @@ use crate::{
     pins::Pins,
     transfer::{
         Duty, Inner, Offer, PartStep, Peers, Progress, RegistryError, blocking,
-        registry::{BlobStream, Registry, pause},
+        registry::{BlobStream, Registry, backoff},
         sink::Sink,
     },
 };
@@ -26,6 +26,8 @@ pub(super) struct Wanted {
 
 /// How an attempt ended that did not bring the blob.
 enum Broken {
+    /// Nobody gave the blob, though the request was repeated where that could help.
+    Refused(RegistryError),
     /// The way or the sender failed; what came stays.
     Transfer(RegistryError),
     /// This host failed, or the content is not what was promised.
@@ -84,17 +86,18 @@ impl Inner {
                     continue;
                 }
                 Err((Broken::Here(error), _)) => return Err(error),
+                Err((Broken::Refused(error), _)) => return Err(ImageError::registry("fetch a blob from", route.name(), error)),
                 Err((Broken::Transfer(error), reached)) => {
                     // Only attempts that bring nothing count.
                     attempt = if reached > before { 0 } else { attempt + 1 };
                     error
                 }
             };
-            if (!error.is_passing() || attempt >= FETCH_ATTEMPTS) && !route.leave_peers() {
+            if attempt >= FETCH_ATTEMPTS && !route.leave_peers() {
                 return Err(ImageError::registry("fetch a blob from", route.name(), error));
             }
             tracing::info!(blob = %digest, from = %route.name(), %error, "a transfer broke off and goes on");
-            sleep(pause(attempt)).await;
+            sleep(backoff(attempt)).await;
         }
     }
 }
@@ -138,7 +141,7 @@ impl Route<'_> {
     async fn attempt(&mut self, mut sink: Sink, wanted: Wanted, progress: &Progress) -> Result<(), (Broken, u64)> {
         if sink.offset() < wanted.bytes {
             let opened = self.open(wanted.digest, sink.offset()).await;
-            let (goes_on, stream, step) = opened.map_err(|error| (Broken::Transfer(error), sink.offset()))?;
+            let (goes_on, stream, step) = opened.map_err(|error| (Broken::Refused(error), sink.offset()))?;
             if !goes_on {
                 sink.restart().await.map_err(|error| (Broken::Here(error), 0))?;
             }

@@ -3,6 +3,7 @@
 //! Whoever asks for a blob that is on its way waits for it; a transfer that broke off goes on where it ended; nothing is seen of an image
 //! before all of it is here and has the digests that its name promises.
 
+mod certificates;
 mod documents;
 mod endpoint;
 mod ensure;
@@ -124,33 +125,60 @@ impl Transfers {
     /// # Errors
     /// When it does not, or cannot be reached.
     pub async fn log_in(&self, host: &str, credentials: &Credentials) -> Result<Option<String>, ImageError> {
-        // Any path will do: the registry is asked for its own start page.
+        // Only the host of this name is used.
         let repository: Repository = format!("{host}/login").parse()?;
         if repository.host() != host && host != "index.docker.io" {
             // A name without a dot would mean Docker Hub, which these credentials are not for.
             return Err(ReferenceError::Part { text: host.to_owned(), part: "host" }.into());
         }
-        let mut last = None;
-        for endpoint in self.inner.settings.endpoints(repository.host())?.iter().filter(|endpoint| !endpoint.mirror) {
-            let asked = async { Registry::new(endpoint, &repository, Some(credentials))?.log_in().await };
-            match asked.await {
-                Ok(identity) => return Ok(identity),
-                Err(error) if error.is_passing() => last = last.or(Some(error)),
-                Err(error) => return Err(ImageError::registry("log in to", host, error)),
-            }
-        }
-        Err(ImageError::registry("log in to", host, last.unwrap_or_else(|| RegistryError::Unreachable("it has no address".into()))))
+        let failed = |error| ImageError::registry("log in to", host, error);
+        let registry = self.inner.connect(&repository, Some(credentials), "log in to").await?;
+        registry.log_in().await.map_err(failed)
+    }
+
+    /// The tags of a repository at its registry. Mirrors are not asked: they list only what they have cached.
+    ///
+    /// # Errors
+    /// When the registry cannot be reached or refuses.
+    pub async fn tags(&self, repository: &Repository, credentials: Option<&Credentials>) -> Result<Vec<String>, ImageError> {
+        let registry = self.inner.connect(repository, credentials, "list tags at").await?;
+        registry.tags().await.map_err(|error| ImageError::registry("list tags at", repository.host(), error))
     }
 }
 
 impl Inner {
     /// The registries that may have a repository, ours to speak to, in order.
-    fn registries(&self, repository: &Repository, credentials: Option<&Credentials>) -> Result<Vec<Registry>, ImageError> {
-        let endpoints = self.settings.endpoints(repository.host())?;
-        let registry = |endpoint| {
-            Registry::new(endpoint, repository, credentials).map_err(|error| ImageError::registry("prepare for", repository.host(), error))
-        };
-        endpoints.iter().map(registry).collect()
+    async fn registries(&self, repository: &Repository, credentials: Option<&Credentials>) -> Result<Vec<Registry>, ImageError> {
+        let (settings, repository, credentials) = (self.settings.clone(), repository.clone(), credentials.cloned());
+        blocking(move || {
+            let failed = |error| ImageError::registry("prepare for", repository.host(), error);
+            let registry = |endpoint| Registry::new(endpoint, &repository, credentials.as_ref()).map_err(failed);
+            settings.endpoints(repository.host())?.into_iter().map(registry).collect()
+        })
+        .await
+    }
+
+    /// A repository's own registry, not a mirror, at the first address that answers.
+    async fn connect(
+        &self,
+        repository: &Repository,
+        credentials: Option<&Credentials>,
+        action: &'static str,
+    ) -> Result<Registry, ImageError> {
+        let mut last = RegistryError::Unreachable("it has no address".into());
+        for registry in self.registries(repository, credentials).await? {
+            if registry.endpoint().mirror {
+                continue;
+            }
+            match registry.connect().await {
+                Ok(()) => return Ok(registry),
+                Err(error) => last = error,
+            }
+            if registry.has_answered() {
+                break;
+            }
+        }
+        Err(ImageError::registry(action, repository.host(), last))
     }
 }
 

@@ -22,7 +22,8 @@ use crate::{
     reference::{ImageName, RepositoryDigest},
     store::{Names, is_index, platforms},
     transfer::{
-        Credentials, Inner, PartStep, Progress, Reach, Transfers, blocking,
+        Credentials, Inner, PartStep, Progress, Reach, RegistryError, Transfers, blocking,
+        documents::NamedDocument,
         fetch::Wanted,
         registry::{Registry, Which},
     },
@@ -57,6 +58,8 @@ pub struct Pulled {
 struct Found {
     /// None where other nodes have all of it.
     registry: Option<Registry>,
+    /// The position of the address to go on with if the blobs do not all come; none if this was the last resort.
+    fallback: Option<usize>,
     /// What the name means.
     digest: Digest,
     manifest: Bytes,
@@ -79,14 +82,15 @@ impl Transfers {
         let what = name.digest.map_or_else(|| name.reference.tag().to_owned(), |digest| digest.to_string());
         let whence = if found.registry.is_some() { "" } else { " on another node" };
         progress.note(format!("{what}: Pulling from {}{whence}", name.reference.repository())).await;
-        let manifest = match inner.bring(&pins, &found, progress).await {
-            // A node promised more than the nodes could give: a registry may have it all.
-            Err(error) if found.registry.is_none() && error.is_senders_fault() => {
-                tracing::warn!(image = %name, %error, "other nodes did not give all of an image; its registry is asked");
-                found = inner.find_at_registries(request).await.map_err(|_| error)?;
-                inner.bring(&pins, &found, progress).await?
-            }
-            other => other?,
+        let manifest = loop {
+            let error = match inner.bring(&pins, &found, progress).await {
+                Ok(manifest) => break manifest,
+                Err(error) => error,
+            };
+            // Nodes and mirrors may have a manifest without all of its blobs.
+            let Some(next) = found.fallback.filter(|_| error.is_senders_fault()) else { return Err(error) };
+            tracing::warn!(image = %name, from = ?found.registry, %error, "not all of an image came; the next address is tried");
+            found = inner.find_at_registries(request, next).await.map_err(|_| error)?;
         };
         let names = Names {
             // A name that was pinned is no tag of its own, as with Docker.
@@ -115,7 +119,7 @@ impl Inner {
         {
             return Ok(found);
         }
-        match self.find_at_registries(request).await {
+        match self.find_at_registries(request, 0).await {
             Err(error @ ImageError::Pull { .. }) if !request.cluster_first => {
                 self.find_on_nodes(pins, request, Reach::All).await.ok_or(error)
             }
@@ -129,7 +133,7 @@ impl Inner {
         if let Some(found) = self.find_on_nodes(pins, request, Reach::Few).await {
             return Ok(found);
         }
-        let mut from_registry = pin!(self.find_at_registries(request));
+        let mut from_registry = pin!(self.find_at_registries(request, 0));
         match timeout(REGISTRY_HEAD_START, &mut from_registry).await {
             Ok(Ok(found)) => Ok(found),
             Ok(Err(error)) => self.find_on_nodes(pins, request, Reach::All).await.ok_or(error),
@@ -162,7 +166,7 @@ impl Inner {
         match read {
             Ok(manifest) => {
                 let digest = request.name.digest.unwrap_or(wanted.digest);
-                Some(Found { registry: None, digest, manifest: manifest.into(), index, digests: image.digests })
+                Some(Found { registry: None, fallback: Some(0), digest, manifest: manifest.into(), index, digests: image.digests })
             }
             Err(error) => {
                 tracing::warn!(image = %request.name, %error, "a node has an image but does not give it");
@@ -171,14 +175,44 @@ impl Inner {
         }
     }
 
-    /// Asks the registries for a name's manifest, one after the other.
-    async fn find_at_registries(&self, request: &PullRequest) -> Result<Found, ImageError> {
+    /// Asks the registries for a name's manifest, one after the other, from the position `first` on.
+    async fn find_at_registries(&self, request: &PullRequest, mut first: usize) -> Result<Found, ImageError> {
         let PullRequest { name, platform, credentials, .. } = request;
-        let (registry, document, digest) = self.named_document(name, credentials.as_ref()).await?;
-        let index = is_index(&document).then(|| document.clone());
-        let manifest = select(&registry, name, platform, document).await?;
-        let digests = vec![RepositoryDigest { repository: name.reference.repository().clone(), digest }];
-        Ok(Found { registry: Some(registry), digest, manifest, index, digests })
+        loop {
+            let NamedDocument { registry, position, bytes, digest } = self.named_document(name, credentials.as_ref(), first).await?;
+            let fallback = registry.endpoint().mirror.then_some(position + 1);
+            let index = is_index(&bytes).then(|| bytes.clone());
+            match (self.select(&registry, name, platform, bytes).await, fallback) {
+                (Ok(manifest), _) => {
+                    let digests = vec![RepositoryDigest { repository: name.reference.repository().clone(), digest }];
+                    return Ok(Found { registry: Some(registry), fallback, digest, manifest, index, digests });
+                }
+                (Err(ImageError::Pull { .. }), Some(next)) => first = next,
+                (Err(error), _) => return Err(error),
+            }
+        }
+    }
+
+    /// The manifest for a platform, where a document is an index.
+    async fn select(&self, registry: &Registry, name: &ImageName, platform: &Platform, mut bytes: Bytes) -> Result<Bytes, ImageError> {
+        let failed = |source| ImageError::Pull { image: name.to_string(), host: registry.endpoint().host.clone(), source };
+        if is_index(&bytes) {
+            let index: ImageIndex = parse(&bytes, || format!("the index of {name}"))?;
+            let chosen = platform.choose(index.manifests()).ok_or_else(|| ImageError::Platform {
+                image: name.to_string(),
+                wanted: platform.to_string(),
+                there: platforms(index.manifests()),
+            })?;
+            let digest = parse_digest(chosen.digest())?;
+            bytes = match self.local_document(digest).await {
+                Some(bytes) => bytes,
+                None => registry.manifest(Which::Digest(&digest)).await.map_err(failed)?.0,
+            };
+        }
+        match why_not_an_image(&bytes) {
+            Some(reason) => Err(failed(RegistryError::Other(reason))),
+            None => Ok(bytes),
+        }
     }
 
     /// Fetches all blobs of a manifest, a few at a time, and unpacks each layer as soon as it is here. Returns the manifest's digest.
@@ -231,20 +265,31 @@ fn lists(index: &[u8], manifest: &Digest) -> bool {
     parse(index, String::new).is_ok_and(entries)
 }
 
-/// The manifest for a platform, where a document is an index.
-async fn select(registry: &Registry, name: &ImageName, platform: &Platform, bytes: Bytes) -> Result<Bytes, ImageError> {
-    if !is_index(&bytes) {
-        return Ok(bytes);
+/// Registries also hold charts, signatures and manifests of the obsolete schema 1.
+fn why_not_an_image(manifest: &[u8]) -> Option<String> {
+    let Ok(manifest) = serde_json::from_slice::<serde_json::Value>(manifest) else {
+        return Some("its answer is not JSON; is this the address of a registry?".to_owned());
+    };
+    if manifest["schemaVersion"] == 1 {
+        return Some("its manifest has the obsolete schema 1; copy the image with `skopeo copy --format v2s2`".to_owned());
     }
-    let index: ImageIndex = parse(&bytes, || format!("the index of {name}"))?;
-    let chosen = platform.choose(index.manifests()).ok_or_else(|| ImageError::Platform {
-        image: name.to_string(),
-        wanted: platform.to_string(),
-        there: platforms(index.manifests()),
-    })?;
-    let digest = parse_digest(chosen.digest())?;
-    let asked = registry.manifest(&Which::Digest(&digest)).await;
-    let (manifest, _) =
-        asked.map_err(|source| ImageError::Pull { image: name.to_string(), host: registry.endpoint().host.clone(), source })?;
-    Ok(manifest)
+    // Old registries left the type of a configuration empty or generic.
+    let media_type = manifest["config"]["mediaType"].as_str().filter(|media_type| media_type.starts_with("application/vnd."))?;
+    let is_image = matches!(media_type, "application/vnd.oci.image.config.v1+json" | "application/vnd.docker.container.image.v1+json");
+    (!is_image).then(|| format!("it is not a container image but an artifact of type `{}`", media_type.escape_debug()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_no_image_is_named() {
+        let of_type = |media_type: &str| why_not_an_image(format!(r#"{{"config": {{"mediaType": "{media_type}"}}}}"#).as_bytes());
+        assert_eq!(of_type("application/vnd.docker.container.image.v1+json"), None);
+        assert_eq!(of_type("application/octet-stream"), None);
+        assert!(of_type("application/vnd.cncf.helm.config.v1+json").unwrap().contains("helm"));
+        assert!(why_not_an_image(br#"{"schemaVersion": 1, "fsLayers": []}"#).unwrap().contains("schema 1"));
+        assert!(why_not_an_image(b"<html>").unwrap().contains("not JSON"));
+    }
 }

@@ -1,24 +1,18 @@
 //! An image to a registry, byte by byte as it is here, so that its digests stay the same.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::BytesMut;
 use futures::{StreamExt, TryStreamExt, stream};
-use oci_client::RegistryOperation;
-use tokio::{fs::File, io::AsyncReadExt, time::sleep};
 
 use crate::{
     digest::Digest,
     documents::{blobs, parse_digest, read_manifest},
     error::ImageError,
-    image::Image,
-    limits::{COPY_BYTES, FETCH_ATTEMPTS},
+    limits::MOUNT_SOURCES,
     reference::{Reference, RepositoryDigest},
-    transfer::{
-        Credentials, Inner, PartStep, Progress, RegistryError, Transfers, blocking,
-        progress::Counter,
-        registry::{BlobStream, Registry, pause},
-    },
+    repository::Repository,
+    store::ImageStore,
+    transfer::{Credentials, Inner, PartStep, Progress, RegistryError, Transfers, blocking, registry::Registry},
 };
 
 /// An image that a registry has now.
@@ -39,10 +33,10 @@ impl Transfers {
         let inner = &self.inner;
         let image = inner.store.resolve(&name.canonical())?;
         progress.note(format!("The push refers to repository [{}]", name.repository().canonical())).await;
-        let registry = inner.writable(name, credentials).await?;
+        let registry = inner.connect(name.repository(), credentials, "push to").await?;
         let pins = Arc::new(inner.store.pins());
-        let (store, manifest, ours) = (inner.store.clone(), image.manifest, pins.clone());
-        let (document, media_type, parts) = blocking(move || {
+        let (store, manifest, ours, target) = (inner.store.clone(), image.manifest, pins.clone(), name.repository().clone());
+        let (document, media_type, parts, sources) = blocking(move || {
             let parsed = read_manifest(store.content(), &manifest)?;
             let media_type =
                 parsed.media_type().as_ref().map_or("application/vnd.oci.image.manifest.v1+json".to_owned(), ToString::to_string);
@@ -52,35 +46,38 @@ impl Transfers {
                 let is_layer = blob != parse_digest(parsed.config().digest())?;
                 parts.push(Outgoing { digest: blob, bytes: store.content().size(&blob)?, is_layer });
             }
-            Ok((store.content().document(&manifest)?, media_type, parts))
+            Ok((store.content().document(&manifest)?, media_type, parts, mount_sources(&store, &target)))
         })
         .await?;
-        let push = Push { inner, registry, image: &image, progress };
+        let push = Push { inner, registry, sources, progress };
         let count = parts.len().max(1);
         stream::iter(parts).map(|part| push.send(part)).buffer_unordered(count).try_collect::<Vec<()>>().await?;
         let registry = push.registry;
         let pushed = Pushed { digest: image.manifest, bytes: document.len() as u64 };
         let failed = |error| ImageError::registry("push to", registry.endpoint().host.clone(), error);
-        registry.push_manifest(name.tag(), document, &media_type).await.map_err(failed)?;
+        registry.push_manifest(name.tag(), document.into(), &media_type).await.map_err(failed)?;
         let (store, noted) = (inner.store.clone(), RepositoryDigest { repository: name.repository().clone(), digest: image.manifest });
         blocking(move || store.note_digest(&image.id, noted)).await?;
         Ok(pushed)
     }
 }
 
-impl Inner {
-    /// The registry of a name, at the first address where somebody answers.
-    async fn writable(&self, name: &Reference, credentials: Option<&Credentials>) -> Result<Registry, ImageError> {
-        let mut last = RegistryError::Unreachable("it has no address".into());
-        for registry in self.registries(name.repository(), credentials)?.into_iter().filter(|registry| !registry.endpoint().mirror) {
-            match registry.authenticate(RegistryOperation::Push).await {
-                Ok(()) => return Ok(registry),
-                Err(error) if error.is_passing() => last = error,
-                Err(error) => return Err(ImageError::registry("push to", registry.endpoint().host.clone(), error)),
+/// By blob: the other repositories of the target's registry that this host has pulled it from or pushed it to. Blocks.
+fn mount_sources(store: &ImageStore, target: &Repository) -> BTreeMap<Digest, Vec<Repository>> {
+    let mut sources = BTreeMap::<Digest, Vec<Repository>>::new();
+    for image in store.list() {
+        for source in
+            image.digests.iter().map(|known| &known.repository).filter(|source| source.host() == target.host() && *source != target)
+        {
+            for blob in read_manifest(store.content(), &image.manifest).iter().flat_map(blobs) {
+                let known = sources.entry(blob).or_default();
+                if known.len() < MOUNT_SOURCES && !known.contains(source) {
+                    known.push(source.clone());
+                }
             }
         }
-        Err(ImageError::registry("push to", name.repository().host(), last))
     }
+    sources
 }
 
 /// A blob that a registry is to have.
@@ -96,7 +93,7 @@ struct Outgoing {
 struct Push<'push> {
     inner: &'push Inner,
     registry: Registry,
-    image: &'push Image,
+    sources: BTreeMap<Digest, Vec<Repository>>,
     progress: &'push Progress,
 }
 
@@ -105,21 +102,9 @@ impl Push<'_> {
     async fn send(&self, blob: Outgoing) -> Result<(), ImageError> {
         self.tell(blob, PartStep::Waiting).await;
         let _transfer = self.inner.transfers.acquire().await.map_err(|_| ImageError::Stopping)?;
-        for attempt in 0.. {
-            let error = match self.send_once(blob).await {
-                Ok(step) => {
-                    self.tell(blob, step).await;
-                    return Ok(());
-                }
-                Err(error) => error,
-            };
-            if !error.is_passing() || attempt >= FETCH_ATTEMPTS {
-                return Err(ImageError::registry("push to", self.registry.endpoint().host.clone(), error));
-            }
-            tracing::info!(blob = %blob.digest, registry = ?self.registry, %error, "a transfer broke off and is begun again");
-            sleep(pause(attempt)).await;
-        }
-        unreachable!("the loop has no end")
+        let step = self.place(blob).await.map_err(|error| ImageError::registry("push to", self.registry.endpoint().host.clone(), error))?;
+        self.tell(blob, step).await;
+        Ok(())
     }
 
     async fn tell(&self, blob: Outgoing, step: PartStep) {
@@ -128,31 +113,17 @@ impl Push<'_> {
         }
     }
 
-    async fn send_once(&self, blob: Outgoing) -> Result<PartStep, RegistryError> {
-        let Outgoing { digest, bytes, is_layer } = blob;
+    async fn place(&self, Outgoing { digest, is_layer, .. }: Outgoing) -> Result<PartStep, RegistryError> {
         if self.registry.has_blob(&digest).await? {
             return Ok(PartStep::ExistsThere);
         }
-        for known in &self.image.digests {
-            if self.registry.is_neighbour(&known.repository) && self.registry.mount(&digest, &known.repository).await {
+        for source in self.sources.get(&digest).map_or(&[][..], Vec::as_slice) {
+            if self.registry.mount(&digest, source).await {
                 return Ok(PartStep::ExistsThere);
             }
         }
-        let file = File::open(self.inner.store.content().path(&digest)).await;
-        let file = file.map_err(|error| RegistryError::Other(error.to_string()))?;
         let progress = if is_layer { self.progress.clone() } else { Progress::default() };
-        self.registry.push_blob(&digest, bytes, read(file, progress.counter(digest, PartStep::Pushing, 0, bytes))).await?;
+        self.registry.push_blob(&digest, &self.inner.store.content().path(&digest), &progress).await?;
         Ok(PartStep::Pushed)
     }
-}
-
-/// A file's bytes, counted as they are taken.
-fn read(file: File, counter: Counter) -> BlobStream {
-    stream::try_unfold((file, counter), |(mut file, mut counter)| async move {
-        let mut piece = BytesMut::with_capacity(COPY_BYTES);
-        let read = file.read_buf(&mut piece).await?;
-        counter.add(read);
-        Ok((read > 0).then(|| (piece.freeze(), (file, counter))))
-    })
-    .boxed()
 }

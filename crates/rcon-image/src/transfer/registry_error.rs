@@ -1,12 +1,10 @@
 //! What a registry, or the way to it, had against a request.
 
-use std::error::Error;
-
-use oci_client::errors::{OciDistributionError, OciErrorCode};
-use rcon_types::FailureKind;
+use rcon_types::{FailureKind, go_json};
+use serde::Deserialize;
 use thiserror::Error;
 
-/// A refusal or a failure, told without the client library's words.
+/// A refusal or a failure.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RegistryError {
     /// It wants to know who asks, or does not let that one.
@@ -21,6 +19,9 @@ pub enum RegistryError {
     /// Nobody answers as a registry does.
     #[error("no answer: {0}")]
     Unreachable(String),
+    /// Its TLS certificate was refused.
+    #[error("its certificate is not trusted: {0}")]
+    Untrusted(String),
     /// Anything else.
     #[error("{0}")]
     Other(String),
@@ -49,64 +50,93 @@ impl RegistryError {
                 FailureKind::Unavailable,
                 Some("check the name and this host's network; a registry without TLS is named in insecure_registries of rcond.toml"),
             ),
+            Self::Untrusted(_) => (
+                FailureKind::Unavailable,
+                Some("put its authority's certificate into HOST[:PORT]/ca.crt below registry_certificates (/etc/docker/certs.d)"),
+            ),
             Self::Other(_) => (FailureKind::Unavailable, None),
         }
     }
 
-    fn of_status(code: u16, message: String) -> Self {
-        match code {
-            401 | 403 => Self::Denied(message),
-            404 => Self::Missing(message),
-            429 => Self::Busy(message),
-            500..=599 => Self::Unreachable(format!("HTTP status {code}{}", reason(&message))),
-            _ => Self::Other(format!("HTTP status {code}{}", reason(&message))),
-        }
-    }
-}
-
-impl From<OciDistributionError> for RegistryError {
-    fn from(error: OciDistributionError) -> Self {
-        use OciDistributionError as E;
-        match error {
-            E::UnauthorizedError { .. } => Self::Denied(String::new()),
-            E::AuthenticationFailure(message) => Self::Denied(short(&message)),
-            E::ImageManifestNotFoundError(message) => Self::Missing(short(&message)),
-            E::ServerError { code, message, .. } => Self::of_status(code, short(&message)),
-            E::RegistryError { envelope, .. } => {
-                let told = short(&envelope.errors.iter().map(|error| error.message.as_str()).collect::<Vec<_>>().join("; "));
-                match envelope.errors.first().map(|error| &error.code) {
-                    Some(OciErrorCode::Unauthorized | OciErrorCode::Denied) => Self::Denied(told),
-                    Some(OciErrorCode::Toomanyrequests) => Self::Busy(told),
-                    Some(
-                        OciErrorCode::ManifestUnknown
-                        | OciErrorCode::NameUnknown
-                        | OciErrorCode::NotFound
-                        | OciErrorCode::BlobUnknown
-                        | OciErrorCode::ManifestBlobUnknown,
-                    ) => Self::Missing(told),
-                    _ => Self::Other(told),
-                }
+    /// What a response with an error status says.
+    pub(crate) fn of_response(status: u16, body: &[u8]) -> Self {
+        let (code, message) = match go_json::from_slice::<ErrorBody>(body) {
+            Ok(ErrorBody { errors, details }) => {
+                let messages = errors.iter().map(|error| error.message.as_str()).chain([details.as_str()]).filter(|text| !text.is_empty());
+                (errors.first().map(|error| error.code.clone()).unwrap_or_default(), one_line(&Vec::from_iter(messages).join("; ")))
             }
-            E::RequestError(error) => match error.status() {
-                Some(status) => Self::of_status(status.as_u16(), String::new()),
-                None => Self::Unreachable(root(&error)),
-            },
-            E::IoError(error) => Self::Unreachable(root(&error)),
-            other => Self::Other(short(&other.to_string())),
+            // The error page of a web server says no more than its status.
+            Err(_) if body.trim_ascii_start().starts_with(b"<") => (String::new(), String::new()),
+            Err(_) => (String::new(), one_line(&String::from_utf8_lossy(body))),
+        };
+        match (status, code.as_str()) {
+            (429, _) | (_, "TOOMANYREQUESTS") => Self::Busy(message),
+            (408 | 500..=599, _) => Self::Unreachable(format!("HTTP status {status}{}", reason(&message))),
+            (401 | 403, _) | (_, "UNAUTHORIZED" | "DENIED") => Self::Denied(message),
+            (404, _) | (_, "MANIFEST_UNKNOWN" | "NAME_UNKNOWN" | "BLOB_UNKNOWN") => Self::Missing(message),
+            (413, _) => Self::Other("HTTP status 413: the registry, or a proxy in front of it, limits the size of uploads".to_owned()),
+            _ => Self::Other(format!("HTTP status {status}{}", reason(&message))),
         }
+    }
+
+    /// The same error, said of the registry's token service.
+    pub(crate) fn of_token_service(self, host: &str) -> Self {
+        let error = match self {
+            // It is not the image that is missing.
+            Self::Missing(message) => Self::Other(format!("HTTP status 404{}", reason(&message))),
+            other => other,
+        };
+        error.with_note(&format!("from the token service {}", host.rsplit('@').next().unwrap_or_default()))
+    }
+
+    /// Adds a circumstance to the message.
+    pub(crate) fn with_note(mut self, note: &str) -> Self {
+        let (Self::Denied(text)
+        | Self::Missing(text)
+        | Self::Busy(text)
+        | Self::Unreachable(text)
+        | Self::Untrusted(text)
+        | Self::Other(text)) = &mut self;
+        *text = if text.is_empty() { note.to_owned() } else { format!("{text} ({note})") };
+        self
     }
 }
 
-/// The innermost cause says what happened; the outer ones repeat the URL.
-fn root(error: &dyn Error) -> String {
-    let mut last = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    short(&last.to_string())
+/// The body of an error: `errors` by the distribution specification, `details` from token services.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ErrorBody {
+    errors: Vec<ErrorEntry>,
+    details: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ErrorEntry {
+    code: String,
+    message: String,
 }
 
 /// A registry may say as much as it likes, and whatever it likes.
-fn short(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(300).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_and_body_decide_the_kind_and_the_message() {
+        for (status, body, expected) in [
+            (401, r#"{"errors": [{"code": "UNAUTHORIZED", "message": "log in", "detail": null}]}"#, "access is denied: log in"),
+            (401, r#"{"details": "wrong password"}"#, "access is denied: wrong password"),
+            (400, r#"{"errors": [{"code": "NAME_UNKNOWN", "message": "no such name"}]}"#, "it is not there: no such name"),
+            (403, r#"{"errors": [{"code": "TOOMANYREQUESTS"}]}"#, "it takes no more requests for now"),
+            (502, "<html>Bad Gateway</html>", "no answer: HTTP status 502"),
+            (400, "plain\x1b text\n", "HTTP status 400: plain  text"),
+        ] {
+            assert_eq!(RegistryError::of_response(status, body.as_bytes()).to_string(), expected);
+        }
+    }
 }

@@ -14,7 +14,11 @@ use crate::{
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
     store::is_index,
-    transfer::{Credentials, Inner, Reach, RegistryError, Transfers, documents::read_document, registry::Registry},
+    transfer::{
+        Credentials, Inner, Reach, RegistryError, Transfers,
+        documents::{NamedDocument, read_document},
+        registry::Registry,
+    },
 };
 
 /// What an image name means now.
@@ -74,8 +78,8 @@ impl Inner {
     }
 
     async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {
-        let (registry, document, digest) = self.named_document(name, credentials).await?;
-        let platforms = self.platforms_of(&document, Some(&registry)).await.unwrap_or_default();
+        let NamedDocument { registry, bytes, digest, .. } = self.named_document(name, credentials, 0).await?;
+        let platforms = self.platforms_of(&bytes, Some(&registry)).await.unwrap_or_default();
         Ok(Resolved { digest: Some(digest), platforms, registry_error: None })
     }
 
