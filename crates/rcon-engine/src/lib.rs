@@ -55,6 +55,7 @@ mod summary;
 mod unrecorded;
 mod usage;
 mod volume;
+mod zfs;
 
 pub use archive::{ArchiveInput, ArchiveOutput};
 pub use diff::{ChangeKind, FileChange};

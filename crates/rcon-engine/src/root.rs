@@ -1,5 +1,5 @@
 //! The root file system of a container: what its image has, and what it has changed itself. Either overlayfs lays the one over the other, or
-//! it is a snapshot of the image's subvolume (btrfs).
+//! it is a snapshot of the image's subvolume (btrfs) or a clone of its dataset (ZFS).
 
 use std::{
     fs::{self, File},
@@ -37,6 +37,8 @@ pub enum StorageDriver {
     Overlayfs,
     /// Snapshots of subvolumes.
     Btrfs,
+    /// Clones of datasets.
+    Zfs,
 }
 
 impl StorageDriver {
@@ -52,6 +54,7 @@ impl std::fmt::Display for StorageDriver {
         f.pad(match self {
             Self::Overlayfs => "overlayfs",
             Self::Btrfs => "btrfs",
+            Self::Zfs => "zfs",
         })
     }
 }
@@ -81,7 +84,7 @@ pub(crate) fn try_remap(data_dir: &Path, driver: StorageDriver, remap: &Remap) -
             StorageDriver::Overlayfs => {
                 Overlay { layers: &[layer], upper: &upper, work: &work, merged: &merged, fleeting: false }.mount_for(remap, &own)?;
             }
-            StorageDriver::Btrfs => bind(&upper, &merged, Some(remap))?,
+            StorageDriver::Btrfs | StorageDriver::Zfs => bind(&upper, &merged, Some(remap))?,
         }
         let root = fs::metadata(&merged).map_err(EngineError::io("look at", &merged))?.uid();
         let expected = remap.ids.users.first;
@@ -135,6 +138,14 @@ impl ContainerRoot {
                 None => Ok(()),
             };
         }
+        if self.storage.driver == StorageDriver::Zfs {
+            // The link resolves once the dataset has been mounted.
+            if upper.exists() {
+                return Ok(());
+            }
+            self.snapshots.datasets.ensure_layers(&self.layers, &self.dirs)?;
+            return self.snapshots.datasets.create_container(&upper, self.top_layer()?, self.storage.size_bytes);
+        }
         if !upper.exists() {
             self.snapshots.ensure(&self.layers, &self.dirs)?;
             btrfs::snapshot(&self.image_subvolume()?, &upper).map_err(EngineError::io("make the subvolume", &upper))?;
@@ -145,10 +156,20 @@ impl ContainerRoot {
         }
     }
 
+    fn top_layer(&self) -> Result<&Digest, EngineError> {
+        self.layers.last().ok_or_else(|| EngineError::io("find the image of", self.paths.dir())(io::ErrorKind::NotFound.into()))
+    }
+
+    /// The subvolume or the dataset that the container's was made of.
     fn image_subvolume(&self) -> Result<PathBuf, EngineError> {
-        let top =
-            self.layers.last().ok_or_else(|| EngineError::io("find the image of", self.paths.dir())(io::ErrorKind::NotFound.into()))?;
-        Ok(self.snapshots.path(top))
+        let top = self.top_layer()?;
+        if self.storage.driver == StorageDriver::Zfs { self.snapshots.datasets.layer_dir(top) } else { Ok(self.snapshots.path(top)) }
+    }
+
+    /// Where the container's own files are.
+    fn own_dir(&self) -> Result<PathBuf, EngineError> {
+        let upper = self.paths.upper();
+        if self.storage.driver == StorageDriver::Zfs { self.snapshots.datasets.container_dir(&upper) } else { Ok(upper) }
     }
 
     fn with_overlay<T>(&self, work: impl FnOnce(&Overlay<'_>) -> T) -> T {
@@ -160,7 +181,7 @@ impl ContainerRoot {
     pub(crate) fn mount(&self) -> Result<(), EngineError> {
         match self.storage.driver {
             StorageDriver::Overlayfs => self.with_overlay(|overlay| overlay.mount()),
-            StorageDriver::Btrfs => self.bind(None),
+            StorageDriver::Btrfs | StorageDriver::Zfs => self.bind(None),
         }
     }
 
@@ -168,14 +189,14 @@ impl ContainerRoot {
     pub(crate) fn mount_for(&self, remap: &Remap) -> Result<(), EngineError> {
         match self.storage.driver {
             StorageDriver::Overlayfs => self.with_overlay(|overlay| overlay.mount_for(remap, self.paths.dir())),
-            StorageDriver::Btrfs => self.bind(Some(remap)),
+            StorageDriver::Btrfs | StorageDriver::Zfs => self.bind(Some(remap)),
         }
     }
 
     fn bind(&self, remap: Option<&Remap>) -> Result<(), EngineError> {
         let merged = self.paths.merged();
         unmount(&merged)?;
-        bind(&self.paths.upper(), &merged, remap)
+        bind(&self.own_dir()?, &merged, remap)
     }
 
     /// Whether it was mounted as a fleeting one, and is not known to be on disk.
@@ -193,13 +214,13 @@ impl ContainerRoot {
     pub(crate) fn image(&self, at: &Path) -> Result<PathBuf, EngineError> {
         match self.storage.driver {
             StorageDriver::Overlayfs => mount_layers(&self.dirs, at),
-            StorageDriver::Btrfs => self.image_subvolume(),
+            StorageDriver::Btrfs | StorageDriver::Zfs => self.image_subvolume(),
         }
     }
 
     /// Looks at what the container has changed, as the upper directory of an overlay has it.
     pub(crate) fn with_changes<T>(&self, look: impl FnOnce(&Path) -> Result<T, EngineError>) -> Result<T, EngineError> {
-        let upper = self.paths.upper();
+        let upper = self.own_dir()?;
         if self.storage.driver == StorageDriver::Overlayfs {
             return look(&upper);
         }
@@ -214,7 +235,7 @@ impl ContainerRoot {
 
     /// Room that the container's changes take, bytes.
     pub(crate) fn size(&self) -> u64 {
-        let upper = self.paths.upper();
+        let Ok(upper) = self.own_dir() else { return 0 };
         if self.storage.driver == StorageDriver::Overlayfs {
             return size_of(&upper);
         }

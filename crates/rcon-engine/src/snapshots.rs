@@ -16,7 +16,7 @@ use std::{
 
 use rcon_image::Digest;
 
-use crate::{btrfs, error::EngineError, volume::copy_layer};
+use crate::{btrfs, error::EngineError, volume::copy_layer, zfs::Datasets};
 
 const NEW: &str = ".new-";
 
@@ -26,11 +26,13 @@ pub(crate) struct Snapshots {
     dir: PathBuf,
     /// Held while one is made: others wait for it rather than make it twice.
     making: Mutex<()>,
+    /// The same for the driver `zfs`.
+    pub(crate) datasets: Datasets,
 }
 
 impl Snapshots {
     pub(crate) fn new(data_dir: &Path) -> Self {
-        Self { dir: data_dir.join("snapshots"), making: Mutex::default() }
+        Self { dir: data_dir.join("snapshots"), making: Mutex::default(), datasets: Datasets::new(data_dir) }
     }
 
     /// Where the layers up to one are, there or not.
@@ -62,6 +64,7 @@ impl Snapshots {
 
     /// Removes those whose layers are gone, and what is half made. Blocks.
     pub(crate) fn sweep(&self, has_layer: impl Fn(&Digest) -> bool) -> Result<(), EngineError> {
+        self.datasets.sweep(&has_layer)?;
         let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
         let entries = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

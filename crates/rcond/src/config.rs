@@ -85,9 +85,13 @@ pub struct Flags {
 pub enum StorageSetting {
     /// Layers on top of each other, on any file system
     #[default]
+    #[value(alias = "overlay2")]
+    #[serde(alias = "overlay2")]
     Overlayfs,
     /// Snapshots, where the data directory is on btrfs
     Btrfs,
+    /// A dataset for each container, where the data directory is on ZFS
+    Zfs,
     /// btrfs where the data directory is on it, else overlayfs
     Auto,
 }

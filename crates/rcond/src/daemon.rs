@@ -146,6 +146,7 @@ fn engine_options(config: &Config) -> anyhow::Result<EngineOptions> {
         storage: match config.storage_driver {
             StorageSetting::Overlayfs => StorageDriver::Overlayfs,
             StorageSetting::Btrfs => StorageDriver::Btrfs,
+            StorageSetting::Zfs => StorageDriver::Zfs,
             StorageSetting::Auto => StorageDriver::of(&config.data_dir),
         },
         unpacker: Unpacker::Process { program: "/proc/self/exe".into(), args: vec!["unpack".into()] },

@@ -278,6 +278,7 @@ impl Inner {
 
 /// Removes a directory with all in it; one that is not there is no error.
 pub(super) fn remove_all(path: &Path) -> Result<(), EngineError> {
+    crate::zfs::Datasets::remove_container(&path.join("upper"))?;
     // Few have a limit, and one that stays is in nobody's way.
     let _ = quota::release(&path.join("upper"));
     // With btrfs, all of a container's files go at once; where they do not, they go like others.

@@ -69,6 +69,9 @@ impl Inner {
             let reason = format!("btrfs needs a data directory on btrfs, and `{}` is not", data_dir.display());
             return Err(EngineError::Invalid { what: "storage driver", reason });
         }
+        if options.storage == StorageDriver::Zfs {
+            crate::zfs::Datasets::prepare(data_dir)?;
+        }
         if let Some(remap) = &options.remap {
             check_remap(&options, remap)?;
         }
@@ -89,6 +92,7 @@ impl Inner {
         }
         let snapshots = Snapshots::new(data_dir);
         sweep(&snapshots, &images);
+        snapshots.datasets.mount_all();
         let inner = Self {
             host: host::facts(),
             shim,

@@ -160,9 +160,9 @@ fn directory(
     Ok(true)
 }
 
-/// Snapshots keep a file's number and the time of its last change.
+/// Snapshots keep a file's number and the time of its last change. The rest is for file systems whose times are coarse.
 fn is_untouched(was: &Stat, is: &Stat) -> bool {
-    let identity = |stat: &Stat| (stat.st_ino, stat.st_ctime, stat.st_ctime_nsec, stat.st_mode);
+    let identity = |stat: &Stat| (stat.st_ino, stat.st_ctime, stat.st_ctime_nsec, stat.st_mode, stat.st_size, stat.st_mtime);
     identity(was) == identity(is)
 }
 
