@@ -7,6 +7,7 @@
 //! The store blocks (call it from a thread that may), never mounts, and knows nothing of
 //! containers: whether an image is in use is answered by a callback.
 
+mod acl;
 pub mod changes;
 mod compression;
 mod content;

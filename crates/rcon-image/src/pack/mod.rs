@@ -256,12 +256,15 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
-    fn entry(&self, kind: Kind, path: &[u8], stat: &Stat, attributes: Attributes) -> Entry {
+    fn entry(&self, kind: Kind, path: &[u8], stat: &Stat, mut attributes: Attributes) -> Entry {
+        if let Some(ids) = self.ids {
+            crate::acl::map_ids(&mut attributes, |user| ids.users.inside(user), |group| ids.groups.inside(group));
+        }
         let exact = self.style == PackStyle::Exact;
         let nanoseconds = if exact { i64::try_from(stat.st_mtime_nsec).unwrap_or(0) } else { 0 };
         let travels = |name: &[u8]| {
             let is_overlays = name.starts_with(b"trusted.overlay.") || name.starts_with(b"user.overlay.");
-            !is_overlays && (exact || name == b"security.capability" || name.starts_with(b"user."))
+            !is_overlays && (exact || name == b"security.capability" || crate::acl::is_acl(name) || name.starts_with(b"user."))
         };
         Entry {
             kind,

@@ -71,10 +71,10 @@ pub(super) fn marker(name: &[u8]) -> Result<Option<Marker<'_>>, &'static str> {
     }
 }
 
-/// Whether an extended attribute of an archive may be set: file capabilities and the user's own, but none that
-/// overlayfs takes for its own.
+/// Whether an extended attribute of an archive may be set: file capabilities, access control lists and the user's own, but
+/// none that overlayfs takes for its own.
 pub(super) fn is_allowed_attribute(name: &[u8]) -> bool {
-    name == b"security.capability" || (name.starts_with(b"user.") && !name.starts_with(b"user.overlay."))
+    name == b"security.capability" || crate::acl::is_acl(name) || (name.starts_with(b"user.") && !name.starts_with(b"user.overlay."))
 }
 
 #[cfg(test)]
@@ -96,9 +96,8 @@ mod tests {
     fn only_harmless_attributes_are_kept() {
         assert!(is_allowed_attribute(b"security.capability"));
         assert!(is_allowed_attribute(b"user.note"));
-        for name in
-            [&b"trusted.overlay.redirect"[..], b"user.overlay.redirect", b"security.selinux", b"security.ima", b"system.posix_acl_access"]
-        {
+        assert!(is_allowed_attribute(b"system.posix_acl_access"));
+        for name in [&b"trusted.overlay.redirect"[..], b"user.overlay.redirect", b"security.selinux", b"security.ima"] {
             assert!(!is_allowed_attribute(name));
         }
     }

@@ -9,12 +9,13 @@ use std::{
 use rustix::{
     fs::{
         AtFlags, FileType, Gid, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, Uid, XattrFlags, chownat, fchmod, fchown, fgetxattr,
-        flistxattr, fsetxattr, fstat, ftruncate, futimens, linkat, makedev, mknodat, openat, statat, symlinkat, utimensat,
+        flistxattr, fremovexattr, fsetxattr, fstat, ftruncate, futimens, linkat, makedev, mknodat, openat, statat, symlinkat, utimensat,
     },
     io::Errno,
 };
 
 use crate::{
+    acl,
     limits::{COPY_BYTES, PATH_BYTES, UnpackLimits, XATTR_BYTES},
     pack::extents::Extents,
     room::Room,
@@ -62,12 +63,14 @@ pub(super) fn extract(
         directories: Vec::new(),
         remembered_bytes: 0,
         size_bytes: 0,
+        has_default_acls: false,
         buffer: vec![0; COPY_BYTES],
         most_bytes: limits.unpacked_bytes,
         room: (*limits != UnpackLimits::NONE).then(Room::default),
     };
     while let Some(mut entry) = archive.next_entry()? {
         (entry.uid, entry.gid) = purpose.owner(&entry);
+        purpose.map_acls(&mut entry);
         extractor.write(&entry, &mut archive)?;
     }
     extractor.set_directory_times()?;
@@ -83,6 +86,8 @@ struct Extractor<'task> {
     directories: Vec<(Vec<u8>, Timespec)>,
     remembered_bytes: usize,
     size_bytes: u64,
+    /// Whether new files may inherit access control lists from a directory of the archive.
+    has_default_acls: bool,
     buffer: Vec<u8>,
     /// Most bytes of files: links to files below bring more than the archive has.
     most_bytes: u64,
@@ -112,7 +117,7 @@ impl Extractor<'_> {
         match entry.kind {
             Kind::Directory => {
                 let directory = self.tree.make_directory(place.parent, place.name).map_err(failed("make directory"))?;
-                set_metadata(directory.as_fd(), entry, self.purpose)?;
+                self.set_metadata(directory.as_fd(), entry)?;
                 self.remember(&path, entry)
             }
             Kind::File if matches!(self.purpose, Purpose::Copy { .. }) => self.replace_file(place, entry, archive),
@@ -121,6 +126,18 @@ impl Extractor<'_> {
             Kind::Symlink => self.symlink(place, entry),
             Kind::CharDevice | Kind::BlockDevice | Kind::Fifo => self.node(place, entry).map_err(failed("make node")),
         }
+    }
+
+    /// A file of a layer or a volume has the lists that the archive gives it, not those that it has inherited.
+    fn set_metadata(&mut self, file: BorrowedFd<'_>, entry: &Entry) -> Result<(), UnpackError> {
+        if self.has_default_acls && !matches!(self.purpose, Purpose::Copy { .. }) {
+            for name in [acl::ACCESS, acl::DEFAULT] {
+                // It fails where there is no such list.
+                let _ = fremovexattr(file, name);
+            }
+        }
+        self.has_default_acls |= has_default_acl(entry);
+        set_metadata(file, entry, self.purpose)
     }
 
     /// Docker's rule for files that come to others.
@@ -141,6 +158,7 @@ impl Extractor<'_> {
             return Err(UnpackError::refused(&entry.path, "the root can only be a directory"));
         }
         set_metadata(self.tree.root(), entry, self.purpose)?;
+        self.has_default_acls |= has_default_acl(entry);
         self.remember(b"", entry)
     }
 
@@ -172,7 +190,7 @@ impl Extractor<'_> {
             // Nobody shall take it for a whole one; and where the disk is full, it has the last room.
             let _ = self.tree.clear(place.parent, place.name);
         })?;
-        set_metadata(file.as_fd(), entry, self.purpose)?;
+        self.set_metadata(file.as_fd(), entry)?;
         let times = Timestamps { last_access: OMIT, last_modification: entry.modified };
         futimens(&file, &times).map_err(|error| UnpackError::write("set the time of", &entry.path, error.into()))
     }
@@ -283,7 +301,7 @@ impl Extractor<'_> {
             attributes: attributes(&source).map_err(failed)?,
             sparse: None,
         };
-        set_metadata(copy.as_fd(), &entry, self.purpose)?;
+        self.set_metadata(copy.as_fd(), &entry)?;
         futimens(&copy, &Timestamps { last_access: OMIT, last_modification: entry.modified }).map_err(failed)
     }
 
@@ -354,6 +372,10 @@ impl Extractor<'_> {
     }
 }
 
+fn has_default_acl(entry: &Entry) -> bool {
+    entry.attributes.iter().any(|(name, _)| name == acl::DEFAULT)
+}
+
 const OMIT: Timespec = Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT as _ };
 
 /// Owner, mode and attributes of an open file or directory. In this order: a change of owner takes set-user-id and
@@ -367,8 +389,8 @@ fn set_metadata(file: BorrowedFd<'_>, entry: &Entry, purpose: &Purpose) -> Resul
             return Err(UnpackError::refused(&entry.path, "an extended attribute cannot be one"));
         }
         match fsetxattr(file, &name[..], value, XattrFlags::empty()) {
-            // The file system has no attributes of users'.
-            Err(Errno::NOTSUP) if name.starts_with(b"user.") => {}
+            // The file system has no attributes of users', or no access control lists.
+            Err(Errno::NOTSUP) if name.starts_with(b"user.") || acl::is_acl(name) => {}
             other => other.map_err(failed("set an attribute of"))?,
         }
     }

@@ -56,6 +56,17 @@ impl Purpose {
         }
     }
 
+    /// Gives the users and groups of an entry's access control lists the numbers that they have here.
+    pub(super) fn map_acls(&self, entry: &mut Entry) {
+        if let Self::Copy { ids: Some(ids), .. } = self {
+            crate::acl::map_ids(
+                &mut entry.attributes,
+                |user| ids.users.on_host_or_nobody(user),
+                |group| ids.groups.on_host_or_nobody(group),
+            );
+        }
+    }
+
     pub(super) fn keeps_attribute(&self, name: &[u8]) -> bool {
         match self {
             Self::Volume => !name.starts_with(b"trusted.overlay.") && !name.starts_with(b"user.overlay."),
