@@ -2,7 +2,10 @@
 
 use std::io::{self, BufRead, Read};
 
-use crate::limits::ZSTD_WINDOW_LOG;
+use crate::limits::{XZ_MEMORY_KIB, ZSTD_WINDOW_LOG};
+
+/// Bytes that tell the compression.
+const MAGIC_BYTES: usize = 10;
 
 /// How an archive is packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,13 +13,16 @@ pub(crate) enum Compression {
     None,
     Gzip,
     Zstd,
+    Bzip2,
+    Xz,
 }
 
 impl Compression {
-    /// The media type of a layer packed so (OCI image specification, layer.md).
+    /// The media type of a layer packed so (OCI image specification, layer.md). It has none for bzip2 and xz: such a layer is stored
+    /// decompressed.
     pub(crate) fn media_type(self) -> &'static str {
         match self {
-            Self::None => "application/vnd.oci.image.layer.v1.tar",
+            Self::None | Self::Bzip2 | Self::Xz => "application/vnd.oci.image.layer.v1.tar",
             Self::Gzip => "application/vnd.oci.image.layer.v1.tar+gzip",
             Self::Zstd => "application/vnd.oci.image.layer.v1.tar+zstd",
         }
@@ -24,19 +30,25 @@ impl Compression {
 
     /// How a file is packed.
     pub(crate) fn of(file: &std::fs::File) -> io::Result<Self> {
-        let mut start = [0; 6];
+        let mut start = [0; MAGIC_BYTES];
         let read = std::os::unix::fs::FileExt::read_at(file, &mut start, 0)?;
-        Self::detect(&start[..read]).map_err(unsupported)
+        Ok(Self::detect(&start[..read]))
     }
 
-    /// Tells by the first bytes (RFC 1952 §2.3.1, RFC 8878 §3.1). A compression that we have not got is named.
-    fn detect(start: &[u8]) -> Result<Self, &'static str> {
+    /// Whether registries and other tools can be given a layer that is packed so.
+    pub(crate) fn has_media_type(self) -> bool {
+        !matches!(self, Self::Bzip2 | Self::Xz)
+    }
+
+    /// Tells by the first bytes (RFC 1952 §2.3.1, RFC 8878 §3.1).
+    fn detect(start: &[u8]) -> Self {
         match start {
-            [0x1f, 0x8b, ..] => Ok(Self::Gzip),
-            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Ok(Self::Zstd),
-            [b'B', b'Z', b'h', ..] => Err("bzip2"),
-            [0xfd, b'7', b'z', b'X', b'Z', ..] => Err("xz"),
-            _ => Ok(Self::None),
+            [0x1f, 0x8b, ..] => Self::Gzip,
+            [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Self::Zstd,
+            // With the magic number of the first block, because a plain archive starts with a file's name.
+            [b'B', b'Z', b'h', b'1'..=b'9', 0x31, 0x41, 0x59, 0x26, 0x53, 0x59, ..] => Self::Bzip2,
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => Self::Xz,
+            _ => Self::None,
         }
     }
 }
@@ -44,12 +56,18 @@ impl Compression {
 /// The plain stream of a packed one, and how it was packed.
 ///
 /// # Errors
-/// When nothing can be read, or it is packed in a way that is not supported.
+/// When nothing can be read.
 pub(crate) fn decompress<'input>(mut input: impl BufRead + 'input) -> io::Result<(Compression, Box<dyn Read + 'input>)> {
-    let compression = Compression::detect(input.fill_buf()?).map_err(unsupported)?;
+    // A pipe may give fewer bytes at a time than it takes to tell.
+    let mut start = Vec::new();
+    input.by_ref().take(MAGIC_BYTES as u64).read_to_end(&mut start)?;
+    let compression = Compression::detect(&start);
+    let input = io::Cursor::new(start).chain(input);
     let plain: Box<dyn Read> = match compression {
         Compression::None => Box::new(input),
         Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
+        Compression::Bzip2 => Box::new(bzip2::bufread::MultiBzDecoder::new(input)),
+        Compression::Xz => Box::new(lzma_rust2::XzReader::new_mem_limit(input, true, XZ_MEMORY_KIB)),
         Compression::Zstd => {
             let mut decoder = zstd::stream::read::Decoder::with_buffer(input)?;
             decoder.window_log_max(ZSTD_WINDOW_LOG)?;
@@ -57,10 +75,6 @@ pub(crate) fn decompress<'input>(mut input: impl BufRead + 'input) -> io::Result
         }
     };
     Ok((compression, plain))
-}
-
-fn unsupported(name: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::Unsupported, format!("it is compressed with {name}; only gzip and zstd are supported"))
 }
 
 #[cfg(test)]
@@ -87,8 +101,13 @@ mod tests {
     }
 
     #[test]
-    fn other_compressions_are_named() {
-        let error = decompress(&b"\xfd7zXZ\0"[..]).err().unwrap();
-        assert!(error.to_string().contains("xz"), "{error}");
+    fn bzip2_and_xz_are_read_also_in_several_streams() {
+        // `printf text | bzip2`, and `| xz`.
+        let bzip2 = "425a6839314159265359cb28d32d0000008180020004402000219819832c2ee48a70a1219651a65a";
+        let xz = "fd377a585a000004e6d6b4460200210116000000742fe5a3010003746578740055cde833ff4a0c1700011c046f2c9cc11fb6f37d010000000004595a";
+        for (compression, packed) in [(Compression::Bzip2, bzip2), (Compression::Xz, xz)] {
+            assert_eq!(plain(&hex::decode(packed).unwrap().repeat(2)), (compression, b"texttext".to_vec()));
+        }
+        assert_eq!(plain(b"BZh9 is a file").0, Compression::None);
     }
 }

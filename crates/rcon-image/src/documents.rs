@@ -1,12 +1,15 @@
 //! The JSON documents of images, read back and made: only what parses and names its parts by SHA-256 is handed on.
 
 use oci_spec::image::{ImageConfiguration, ImageManifest};
+use rcon_types::go_json;
+use serde_json::Value;
 
 use crate::{
     content::ContentStore,
     digest::{Digest, ImageId},
     error::ImageError,
     limits::LAYERS,
+    platform::Platform,
 };
 
 pub(crate) fn read_manifest(content: &ContentStore, digest: &Digest) -> Result<ImageManifest, ImageError> {
@@ -14,12 +17,27 @@ pub(crate) fn read_manifest(content: &ContentStore, digest: &Digest) -> Result<I
 }
 
 pub(crate) fn read_configuration(content: &ContentStore, digest: &ImageId) -> Result<ImageConfiguration, ImageError> {
-    parse(&content.document(digest)?, || format!("configuration {digest}"))
+    parse_configuration(&content.document(digest)?)
+        .map_err(|source| ImageError::Damaged { what: format!("configuration {digest}"), source })
 }
 
-/// Parses a document; `what` names it in the error.
+/// Docker takes a configuration without a platform to be for its own.
+fn parse_configuration(bytes: &[u8]) -> Result<ImageConfiguration, serde_json::Error> {
+    let mut document: Value = serde_json::from_slice(bytes)?;
+    if let Some(fields) = document.as_object_mut() {
+        let host = Platform::host();
+        for (name, default) in [("os", host.os()), ("architecture", host.architecture())] {
+            if !fields.iter().any(|(key, value)| key.eq_ignore_ascii_case(name) && value.as_str().is_some_and(|text| !text.is_empty())) {
+                fields.insert(name.to_owned(), default.into());
+            }
+        }
+    }
+    go_json::from_value(document)
+}
+
+/// Parses a document as the Go programs that wrote it would; `what` names it in the error.
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8], what: impl FnOnce() -> String) -> Result<T, ImageError> {
-    serde_json::from_slice(bytes).map_err(|source| ImageError::Damaged { what: what(), source })
+    go_json::from_slice(bytes).map_err(|source| ImageError::Damaged { what: what(), source })
 }
 
 /// The digests of a configuration's layers after decompression, bottom first.

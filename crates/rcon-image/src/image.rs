@@ -116,14 +116,15 @@ pub(crate) fn with_docker_fields(configuration: &ImageConfiguration, defaults: &
 pub(crate) fn defaults(configuration: &ImageConfiguration) -> Defaults {
     let Some(config) = configuration.config() else { return Defaults::default() };
     Defaults {
-        entrypoint: config.entrypoint().clone().unwrap_or_default(),
+        // `ENTRYPOINT [""]` takes away that of the base image.
+        entrypoint: config.entrypoint().clone().filter(|words| *words != [""]).unwrap_or_default(),
         command: config.cmd().clone().unwrap_or_default(),
         env: config.env().clone().unwrap_or_default(),
         workdir: config.working_dir().clone().unwrap_or_default(),
         user: config.user().clone().unwrap_or_default(),
         labels: config.labels().clone().unwrap_or_default().into_iter().collect(),
         exposed_ports: config.exposed_ports().clone().unwrap_or_default(),
-        volumes: config.volumes().clone().unwrap_or_default(),
+        volumes: config.volumes().iter().flatten().map(|path| format!("/{}", path.trim_start_matches('/'))).collect(),
         stop_signal: config.stop_signal().clone().unwrap_or_default(),
         health: None,
         on_build: Vec::new(),

@@ -77,6 +77,15 @@ impl LayerStore {
     /// Unpacks an archive; nobody sees it before [`LayerStore::commit`].
     /// Its hard links may lead to files of the layers `below`, bottom first.
     pub(crate) fn unpack(&self, archive: File, below: &[Digest]) -> Result<Unpacked, ImageError> {
+        self.make(Some(archive), below)
+    }
+
+    /// The layer of an archive of no bytes, which `tar` refuses and Docker takes.
+    pub(crate) fn empty(&self) -> Result<Unpacked, ImageError> {
+        self.make(None, &[])
+    }
+
+    fn make(&self, archive: Option<File>, below: &[Digest]) -> Result<Unpacked, ImageError> {
         let dir = self.temporary.join(self.next.fetch_add(1, Ordering::Relaxed).to_string());
         let root = dir.join("fs");
         make_private_dir(&dir).map_err(ImageError::io("make", &dir))?;
@@ -85,7 +94,9 @@ impl LayerStore {
         let mut unpacked = Unpacked { dir, report: empty };
         make_root(&root).map_err(ImageError::io("make", &root))?;
         let below: Vec<PathBuf> = below.iter().rev().map(|chain_id| self.dir(chain_id)).collect();
-        unpacked.report = self.unpacker.unpack_onto(archive, &root, &below, &self.limits)?;
+        if let Some(archive) = archive {
+            unpacked.report = self.unpacker.unpack_onto(archive, &root, &below, &self.limits)?;
+        }
         let note = LayerNote { diff_id: unpacked.report.diff_id, size_bytes: unpacked.report.size_bytes };
         let path = unpacked.dir.join("layer.json");
         let text = serde_json::to_vec(&note).map_err(|error| UnpackError::Process(error.to_string()))?;

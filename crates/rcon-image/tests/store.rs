@@ -25,7 +25,7 @@ fn archive(content: &str) -> Vec<u8> {
 
 fn request(name: &str, changes: &[&str]) -> ImportRequest {
     let reference = (!name.is_empty()).then(|| name.to_owned());
-    ImportRequest { reference, changes: changes.iter().map(|&change| change.to_owned()).collect(), message: String::new() }
+    ImportRequest { reference, changes: changes.iter().map(|&change| change.to_owned()).collect(), ..ImportRequest::default() }
 }
 
 /// No container is there.

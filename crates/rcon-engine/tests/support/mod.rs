@@ -111,7 +111,7 @@ impl Host {
         let request = ImportRequest {
             reference: Some("busybox".into()),
             changes: vec!["CMD [\"sh\"]".into(), "ENV PATH=/bin".into()],
-            message: String::new(),
+            ..ImportRequest::default()
         };
         engine.import_image(request, std::io::Cursor::new(root_file_system())).await.unwrap();
         engine

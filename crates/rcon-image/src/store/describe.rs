@@ -6,7 +6,7 @@ use oci_spec::image::ImageConfiguration;
 
 use crate::{
     digest::Digest,
-    documents::{diff_ids, parse},
+    documents::{diff_ids, read_configuration},
     error::ImageError,
     image::{Image, time_ms},
     platform::Platform,
@@ -47,7 +47,7 @@ impl ImageStore {
     pub fn describe(&self, image: &str, platform: Option<&Platform>) -> Result<ImageDetails, ImageError> {
         let image = self.resolve_for(image, platform)?;
         let bytes = self.content.document(&image.id)?;
-        let configuration: ImageConfiguration = parse(&bytes, || format!("configuration {}", image.id))?;
+        let configuration = read_configuration(&self.content, &image.id)?;
         let size = |chain_id: &Digest| self.layers.note(chain_id).map_or(0, |note| note.size_bytes);
         let sizes = image.layers.iter().map(size).collect();
         let diff_ids = diff_ids(&configuration)?;

@@ -13,6 +13,7 @@ use std::{
 };
 
 use oci_spec::image::{Descriptor, ImageIndex};
+use rcon_types::{go_json, text::decode_lossy};
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, open, openat2};
 use serde::Deserialize;
 
@@ -32,6 +33,9 @@ use crate::{
         save::{NAME, REF_NAME, blob_path},
     },
 };
+
+/// Annotations of a manifest that describes another one, as BuildKit and containerd write them.
+const ATTESTATION_KEYS: [&str; 2] = ["vnd.docker.reference.type", "io.containerd.manifest.subject"];
 
 /// An image that an archive brought.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +68,7 @@ struct Loading<'store> {
 }
 
 impl ImageStore {
-    /// Brings the images of an archive (plain, gzip or zstd). Of an image for several machines, the one for `platform` is taken.
+    /// Brings the images of an archive (plain, gzip, zstd, bzip2 or xz). Of an image for several machines, the one for `platform` is taken.
     ///
     /// # Errors
     /// When the archive is bad or has no images, or the disk is full; no image is kept then that was not there.
@@ -113,11 +117,12 @@ impl Loading<'_> {
     /// Takes the blobs of all images that the archive names, in whichever way.
     fn take_all(&mut self) -> Result<(), ImageError> {
         if let Some(index) = self.archive.document("index.json")? {
-            let index: ImageIndex = parse(&index, || "index.json of the archive".into())?;
-            limited(index.manifests())?.iter().try_for_each(|entry| self.take_oci(entry))?;
+            let index: ImageIndex = parse_listing(&index, "index.json")?;
+            let (entries, platform) = (limited(index.manifests())?, self.platform);
+            entries.iter().filter(|entry| is_wanted(entry, entries, platform)).try_for_each(|entry| self.take_oci(entry))?;
         }
         if let Some(images) = self.archive.document("manifest.json")? {
-            let images: Vec<DockerImage> = parse(&images, || "manifest.json of the archive".into())?;
+            let images: Vec<DockerImage> = parse_listing(&images, "manifest.json")?;
             limited(&images)?.iter().try_for_each(|image| self.take_docker(image))?;
         }
         if self.found.is_empty() {
@@ -163,7 +168,8 @@ impl Loading<'_> {
         for path in &image.layers {
             let file = self.archive.file(path)?;
             let compression = Compression::of(&file).map_err(ImageError::io("read", path))?;
-            let (digest, bytes) = self.take_file(&file, None)?;
+            let (digest, bytes) =
+                if compression.has_media_type() { self.take_file(&file, None)? } else { self.store.put_decompressed(&self.pins, &file)? };
             layers.push(descriptor(compression.media_type(), &digest, bytes).map_err(spec_error)?);
         }
         let config = descriptor("application/vnd.oci.image.config.v1+json", &id, configuration.len() as u64).map_err(spec_error)?;
@@ -176,6 +182,23 @@ impl Loading<'_> {
         let blob = self.store.content.adopt(file.try_clone().map_err(ImageError::io("open", "a file of the archive"))?)?;
         self.store.commit(&self.pins, blob, expected)
     }
+}
+
+/// Parses a file that lists the images of an archive. It has no digest, so it may have been through an editor.
+fn parse_listing<T: serde::de::DeserializeOwned>(bytes: &[u8], name: &str) -> Result<T, ImageError> {
+    go_json::from_slice(decode_lossy(bytes).as_bytes()).map_err(|error| ImageError::Archive(format!("its {name} is malformed: {error}")))
+}
+
+/// Whether an entry of `index.json` is an image to load: not an attestation, and not one for another machine where the name also has one
+/// for ours.
+fn is_wanted(entry: &Descriptor, entries: &[Descriptor], platform: &Platform) -> bool {
+    let is_attestation = entry.annotations().iter().flatten().any(|(key, _)| ATTESTATION_KEYS.contains(&key.as_str()));
+    if is_attestation || entry.platform().is_none() {
+        return !is_attestation;
+    }
+    let name = name_of(entry);
+    let fits = |entry: &Descriptor| platform.choose(std::slice::from_ref(entry)).is_some();
+    fits(entry) || !entries.iter().any(|other| fits(other) && name_of(other) == name)
 }
 
 fn limited<T>(images: &[T]) -> Result<&[T], ImageError> {

@@ -54,6 +54,9 @@ impl ImageStore {
         if self.layers.note(&layer.chain_id).is_some() {
             return Ok(true);
         }
+        if layer.diff_id == Digest::of(b"") {
+            return self.layers.commit(self.layers.empty()?, &layer.chain_id).map(|()| true);
+        }
         let unpacked = match self.layers.unpack(self.content.open_blob(&layer.blob)?, below.unwrap_or_default()) {
             Err(ImageError::Unpack(UnpackError::MissingTarget { .. })) if below.is_none() => return Ok(false),
             other => other?,

@@ -48,7 +48,7 @@ pub fn unindexed_images(data_dir: &Path) -> Result<Vec<UnindexedImage>, ImageErr
     // In the order in which a pull writes them, so that a pull in progress is found in one of the latter two.
     let stored = content.list()?;
     let mut accounted = DiscardIntents::new(data_dir).list()?;
-    accounted.extend(IndexFile::new(data_dir.join("images.json")).load()?.iter().map(|entry| entry.manifest));
+    accounted.extend(IndexFile::new(data_dir.join("images.json")).peek()?.iter().map(|entry| entry.manifest));
     let candidates = stored.into_iter().filter(|blob| !accounted.contains(blob));
     let mut images: Vec<_> = candidates.filter_map(|blob| describe(&content, blob)).collect();
     images.sort_by_key(|image| image.id);
@@ -66,7 +66,7 @@ fn describe(content: &ContentStore, digest: Digest) -> Option<UnindexedImage> {
 
 /// The manifest in a file, if it is one. A layer archive fails at its first bytes.
 pub(super) fn parse_manifest(path: &Path) -> Option<ImageManifest> {
-    serde_json::from_reader(BufReader::new(File::open(path).ok()?.take(DOCUMENT_BYTES))).ok()
+    rcon_types::go_json::from_value(serde_json::from_reader(BufReader::new(File::open(path).ok()?.take(DOCUMENT_BYTES))).ok()?).ok()
 }
 
 impl ImageStore {

@@ -28,8 +28,7 @@ impl Inner {
     /// A document that this node has undamaged.
     pub(super) async fn local_document(&self, digest: Digest) -> Option<Bytes> {
         let store = self.store.clone();
-        let bytes = blocking(move || store.content().document(&digest)).await.ok()?;
-        (Digest::of(&bytes) == digest).then(|| bytes.into())
+        blocking(move || store.content().document(&digest)).await.ok().map(Bytes::from)
     }
 
     /// A document that this node or a peer has.

@@ -19,7 +19,7 @@ use crate::{
 pub struct Args {
     /// Name of the volume, which is new or empty
     volume: String,
-    /// A tar archive (plain, gzip or zstd), or - for standard input
+    /// A tar archive (plain, gzip, zstd, bzip2 or xz), or - for standard input
     #[arg(default_value = "-")]
     file: String,
     /// KEY=VALUE (repeatable)
