@@ -46,6 +46,14 @@ pub enum ImageError {
         #[source]
         source: serde_json::Error,
     },
+    /// The index was written by a later release.
+    #[error("`{}` has version {version}, which this rcond does not know", path.display())]
+    IndexVersion {
+        /// The file.
+        path: PathBuf,
+        /// Its version.
+        version: u32,
+    },
     /// A name that is none.
     #[error("bad image name")]
     Reference(#[from] ReferenceError),
@@ -169,6 +177,9 @@ impl ImageError {
             Self::Output(_) => (FailureKind::Unavailable, Some("the reader has gone; save the images again")),
             Self::Digest { .. } | Self::Damaged { .. } => {
                 (FailureKind::Internal, Some("the disk or somebody else changed it; remove the image and import it again"))
+            }
+            Self::IndexVersion { .. } => {
+                (FailureKind::FailedPrecondition, Some("run the release that wrote it; or move the file away, and tag the images again"))
             }
             Self::Layers { .. } => (FailureKind::InvalidArgument, None),
             Self::Platform { .. } => {

@@ -30,6 +30,12 @@ struct Document {
     images: Vec<IndexEntry>,
 }
 
+/// What every version of the file has.
+#[derive(Deserialize)]
+struct Header {
+    version: u32,
+}
+
 /// `images.json`.
 #[derive(Debug)]
 pub(crate) struct IndexFile(PathBuf);
@@ -39,21 +45,35 @@ impl IndexFile {
         Self(path)
     }
 
-    /// What the file says; nothing when there is none, or it is empty.
+    /// What the file says; nothing when there is none, or it is empty. A damaged file is moved to `images.json.damaged` and counts as
+    /// lost: its images stay on disk as unindexed ones.
     pub(crate) fn load(&self) -> Result<Vec<IndexEntry>, ImageError> {
+        self.read()?.or_else(|error| {
+            let kept = self.0.with_extension("json.damaged");
+            fs::rename(&self.0, &kept).map_err(ImageError::io("move away", &self.0))?;
+            tracing::error!(%error, kept = %kept.display(), "the index of images is damaged; `rconctl doctor` says how to get each image back");
+            Ok(Vec::new())
+        })
+    }
+
+    /// The same, without changing anything.
+    pub(crate) fn peek(&self) -> Result<Vec<IndexEntry>, ImageError> {
+        Ok(self.read()?.unwrap_or_default())
+    }
+
+    /// The inner error is damage.
+    fn read(&self) -> Result<Result<Vec<IndexEntry>, serde_json::Error>, ImageError> {
         let bytes = match fs::read(&self.0) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             other => other.map_err(ImageError::io("read", &self.0))?,
         };
         if bytes.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Ok(Vec::new()));
         }
-        let damaged = |source| ImageError::Damaged { what: self.0.display().to_string(), source };
-        let document: Document = serde_json::from_slice(&bytes).map_err(damaged)?;
-        if document.version != VERSION {
-            return Err(damaged(serde::de::Error::custom(format!("its version is {}, this rcond knows {VERSION}", document.version))));
+        match serde_json::from_slice::<Header>(&bytes) {
+            Ok(Header { version }) if version > VERSION => Err(ImageError::IndexVersion { path: self.0.clone(), version }),
+            _ => Ok(serde_json::from_slice::<Document>(&bytes).map(|document| document.images)),
         }
-        Ok(document.images)
     }
 
     /// Replaces the file, durably.

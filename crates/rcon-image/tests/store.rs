@@ -357,3 +357,25 @@ fn an_image_that_never_reached_the_index_is_garbage() {
     assert_eq!(store.collect_garbage(&[]).unwrap().layers.len(), 1);
     assert_empty(dir.path());
 }
+
+#[test]
+fn a_damaged_index_is_moved_away_and_its_images_are_kept() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let id = open(dir.path()).import(&request("web", &[]), &mut &archive("1")[..]).unwrap().id;
+    let index = dir.path().join("images.json");
+    let sound = fs::read(&index).unwrap();
+    for damaged in [sound[..sound.len() / 2].to_vec(), vec![0; sound.len()], b"[]".to_vec()] {
+        fs::write(&index, &damaged).unwrap();
+        let store = open(dir.path());
+        assert_eq!(fs::read(dir.path().join("images.json.damaged")).unwrap(), damaged);
+        assert_eq!(store.collect_garbage(&[]).unwrap(), Default::default());
+        store.tag(&id.short(), "web").unwrap();
+        assert_eq!(open(dir.path()).resolve("web").unwrap().id, id);
+    }
+    fs::write(&index, r#"{"version": 2}"#).unwrap();
+    let options = ImageStoreOptions { data_dir: dir.path().to_owned(), unpacker: Unpacker::Thread, limits: UnpackLimits::default() };
+    assert!(matches!(ImageStore::open(options), Err(ImageError::IndexVersion { version: 2, .. })));
+}

@@ -85,7 +85,7 @@ impl ImageStore {
     /// An image whose documents are damaged is left out, with an error in the log; its entry stays.
     ///
     /// # Errors
-    /// When the directories cannot be made, or the index is damaged.
+    /// When the directories cannot be made, or the index is of a later release.
     pub fn open(options: ImageStoreOptions) -> Result<Self, ImageError> {
         let ImageStoreOptions { data_dir, unpacker, limits } = options;
         let content = ContentStore::open(&data_dir.join("content"))?;
