@@ -300,6 +300,11 @@ impl EngineError {
             Self::Limit { .. } => {
                 "a limit above it, of the cgroups that the container is in, may be in the way; nothing was changed".into()
             }
+            Self::Store { action: "open", .. } => {
+                "restore engine.redb in the data directory, or move it away: volumes and containers are then kept, and `rconctl doctor` says \
+                 how to get them back"
+                    .into()
+            }
             Self::Locked { .. } => "stop it first, or give this one another --data-dir and --run-dir".into(),
             Self::Unknown(_) => "`rconctl ps -a` lists the containers of this host".into(),
             Self::Ambiguous { .. } => "give more digits of the id".into(),

@@ -90,6 +90,7 @@ impl Inner {
         fill: impl FnOnce(&std::path::Path) -> Result<(), EngineError> + Send + 'static,
     ) -> Result<VolumeName, EngineError> {
         let was_there = request.name.as_ref().is_some_and(|name| self.volumes.table.get(name).is_some() || self.is_volume_set_aside(name));
+        let was_there = was_there || Driver::has_volume(&request).await?;
         let volume = self.ensure_volume(request).await?;
         let name = volume.record.name.clone();
         let held = self.hold_for_backup(name.as_str())?;

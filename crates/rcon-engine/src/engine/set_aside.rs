@@ -120,7 +120,8 @@ impl Inner {
     }
 
     pub(super) fn is_volume_set_aside(&self, name: &VolumeName) -> bool {
-        self.unrecorded.volumes.contains(name) && self.volumes.table.get(name).is_none() && self.volumes.paths.dir(name).exists()
+        // Also a directory that was restored from a backup while the daemon ran.
+        self.volumes.table.get(name).is_none() && fs::symlink_metadata(self.volumes.paths.data(name)).is_ok()
     }
 
     /// Gives a volume that is set aside a new record; its files stay. The caller holds the lock for changes of volumes.

@@ -12,7 +12,7 @@ use crate::{
     error::EngineError,
     overlay::unmount,
     plugin::Plugin,
-    volume::{LOCAL, VolumeRecord},
+    volume::{LOCAL, VolumeRecord, VolumeRequest},
 };
 use local::LocalMount;
 use plugin::VolumePlugin;
@@ -49,6 +49,14 @@ impl Driver {
             return Ok(());
         }
         VolumePlugin(name.to_owned()).activate().await.map(drop)
+    }
+
+    /// Whether a plugin has the volume already, so that its files are not ours to remove.
+    pub(crate) async fn has_volume(request: &VolumeRequest) -> Result<bool, EngineError> {
+        match &request.name {
+            Some(name) if !request.driver.is_empty() && request.driver != LOCAL => VolumePlugin(request.driver.clone()).has(name).await,
+            _ => Ok(false),
+        }
     }
 
     /// The driver of a volume.

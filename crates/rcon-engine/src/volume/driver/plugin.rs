@@ -30,17 +30,21 @@ impl VolumePlugin {
         Plugin::activate(&self.0, "VolumeDriver").await.map_err(|error| self.engine_error(error))
     }
 
+    pub(crate) async fn has(&self, volume: &VolumeName) -> Result<bool, EngineError> {
+        match self.activate().await?.call::<Answer>("VolumeDriver.Get", &json!({"Name": volume})).await {
+            Ok(answer) => Ok(answer.volume.is_some()),
+            // The protocol has no particular error for an unknown volume.
+            Err(PluginError::Refused { .. } | PluginError::NotImplemented { .. }) => Ok(false),
+            Err(error) => Err(self.engine_error(error)),
+        }
+    }
+
     /// Creates a volume unless the plugin has it already, as on shared storage that another host has used.
     pub(crate) async fn create(&self, volume: &VolumeName, options: &BTreeMap<String, String>) -> Result<(), EngineError> {
-        let plugin = self.activate().await?;
-        match plugin.call::<Answer>("VolumeDriver.Get", &json!({"Name": volume})).await {
-            Ok(Answer { volume: Some(_), .. }) => return Ok(()),
-            // The protocol has no particular error for an unknown volume.
-            Ok(_) | Err(PluginError::Refused { .. } | PluginError::NotImplemented { .. }) => {}
-            Err(error) => return Err(self.engine_error(error)),
+        if !self.has(volume).await? {
+            self.call("VolumeDriver.Create", json!({"Name": volume, "Opts": options})).await?;
         }
-        let created = plugin.call::<Answer>("VolumeDriver.Create", &json!({"Name": volume, "Opts": options})).await;
-        created.map(drop).map_err(|error| self.engine_error(error))
+        Ok(())
     }
 
     pub(crate) async fn remove(&self, volume: &VolumeName) -> Result<(), EngineError> {
