@@ -119,7 +119,7 @@ fn a_full_disk_stops_what_needs_room_and_nothing_else() {
     let create = ["network", "create", "--driver", "overlay", "backend"];
     eventually("the manager refuses to write", || {
         let complaint = h1.fail(&create)?;
-        ensure!(complaint.contains("disk") && complaint.contains("full") && complaint.contains("hint:"), "{complaint}");
+        ensure!(complaint.contains("disk") && complaint.contains("full") && complaint.contains("hint: free some space"), "{complaint}");
         Ok(())
     });
     assert_eq!(h1.nodes().unwrap().len(), 2, "it still answers");

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use rcon_compat::image::Shown;
 use rcon_engine::Engine;
-use rcon_image::{Image, ImageName, ImportRequest, Platform, PruneFilter, PullRequest, Reference, Removed, Transfers};
+use rcon_image::{
+    Image, ImageName, ImportRequest, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository, Transfers,
+};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
@@ -258,6 +260,9 @@ fn unavailable(name: &ImageName, error: &rcon_image::ImageError) -> Failure {
     }
     let hint = if failure.kind == FailureKind::PermissionDenied {
         "check the name; for a private image, run `rconctl login` and then `rconctl service update --with-registry-auth`"
+    } else if let rcon_image::ImageError::Pull { source: RegistryError::Busy(_) | RegistryError::Untrusted(_), .. } = error {
+        // The name is not at fault, and the error has its own remedy.
+        return failure.during(format!("no node has image `{name}`"));
     } else {
         "check the name and the tag, or put the image on any node with `rconctl image load` or `rconctl image import`"
     };

@@ -35,7 +35,8 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let state = shared.replica.state();
     let created = shared.replica.propose(Change::new(vec![v1::op::Op::CreateNetwork(network)]), &state).await;
     let applied = created.map_err(|failure| match failure.kind {
-        FailureKind::ResourceExhausted => {
+        // A full disk has the same kind, and its own remedy.
+        FailureKind::ResourceExhausted if failure.hint.as_ref().is_some_and(|hint| hint.contains("--subnet")) => {
             failure.hint("give the cluster more: `rconctl swarm update --add-addr-pool SUBNET`; or name a subnet with --subnet")
         }
         _ => failure,
