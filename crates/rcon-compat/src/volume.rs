@@ -18,6 +18,10 @@ pub fn row(volume: &v1::VolumeView) -> Value {
         "Labels": labels_text(&volume.labels),
         "Links": volume.users.len(),
         "Node": volume.node,
+        "Availability": "N/A",
+        "Group": "N/A",
+        "Size": "N/A",
+        "Status": "N/A",
     })
 }
 

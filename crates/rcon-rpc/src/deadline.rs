@@ -47,7 +47,7 @@ pub fn of(path: &str) -> Option<Duration> {
         | "CertificateAuthority/Join" => Some(MEMBERSHIP),
         "Control/UpdateNode" | "Control/RemoveNode" | "Control/TransferLeader" | "NodeSession/Leave" => Some(MEMBERSHIP),
         // Registries may be far away; an answer's first byte comes before the first of the image.
-        "Images/LogIn" | "Images/Resolve" => Some(MEMBERSHIP),
+        "Images/LogIn" | "Images/ListTags" | "Images/Resolve" => Some(MEMBERSHIP),
         // They wait for whoever brings content, and remove much at once.
         "Images/Remove" | "Images/Prune" | "Images/StreamPrune" => Some(CONTAINER),
         // Many ways, each with its probes.

@@ -51,6 +51,10 @@ impl Images for ImagesService {
         reply_stream(self.0.push(request.into_inner()))
     }
 
+    async fn list_tags(&self, request: Request<v1::ListTagsRequest>) -> Reply<v1::ListTagsResponse> {
+        reply(self.0.list_tags(request.into_inner()).await)
+    }
+
     async fn log_in(&self, request: Request<v1::LogInRequest>) -> Reply<v1::LogInResponse> {
         reply(self.0.log_in(request.into_inner()).await)
     }

@@ -37,6 +37,7 @@ impl Images {
             reference: Some(head.reference).filter(|reference| !reference.is_empty()),
             changes: head.changes,
             message: head.message,
+            platform: platform(&head.platform)?,
         };
         let imported = archive::with_reader(upload, |reader| self.engine.import_image(asked, reader)).await?;
         let name = imported.reference.as_ref().map_or_else(|| imported.id.to_string(), ToString::to_string);
@@ -156,6 +157,13 @@ impl Images {
                 ..Default::default()
             })
         }))
+    }
+
+    /// The tags of a repository at its registry.
+    pub async fn list_tags(&self, asked: v1::ListTagsRequest) -> Result<v1::ListTagsResponse, Failure> {
+        let repository: Repository = asked.repository.parse().map_err(bad_name)?;
+        let tags = self.transfers.tags(&repository, transfers::credentials(asked.credentials).as_ref()).await;
+        Ok(v1::ListTagsResponse { tags: tags.map_err(|error| error.failure())? })
     }
 
     /// Checks credentials with a registry.

@@ -27,6 +27,10 @@ fn row(image: &v1::ImageView, (repository, tag): (&str, &str), no_trunc: bool, n
         "CreatedAt": time_text(image.created_ms),
         "CreatedSince": age_text(image.created_ms, now_ms),
         "Size": ByteSize(image.size_bytes).decimal(),
+        "VirtualSize": ByteSize(image.size_bytes).decimal(),
+        "Containers": "N/A",
+        "SharedSize": "N/A",
+        "UniqueSize": "N/A",
         "Bytes": image.size_bytes,
     })
 }

@@ -20,7 +20,10 @@ pub async fn get(name: &str, key: &str) -> Result<Option<RegistryCredentials>, R
     }
     let answer: Value = serde_json::from_slice(&succeeded(name, output)?)
         .map_err(|error| invalid(format!("the credential helper `{name}` answered with something else than JSON: {error}")))?;
-    let text = |field: &str| answer.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let text = |field: &str| {
+        let found = answer.as_object().into_iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case(field));
+        found.and_then(|(_, value)| value.as_str()).unwrap_or_default().to_owned()
+    };
     Ok(Some(RegistryCredentials { user: text("Username"), secret: text("Secret") }))
 }
 

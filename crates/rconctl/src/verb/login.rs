@@ -1,9 +1,10 @@
 //! `rconctl login` and `rconctl logout`
 
-use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1::{LogInRequest, RegistryCredentials};
+use rcon_types::text::read_bytes;
 
 use crate::{
     connect::{Agent, answer},
@@ -12,6 +13,9 @@ use crate::{
     report::{Outcome, Report, invalid, local},
     secret::silently,
 };
+
+/// Longest password on standard input. Some registries take a whole key file as one.
+const PASSWORD_BYTES: usize = 64 * 1024;
 
 /// Example: rconctl login -u ann --password-stdin registry.example.org < password
 #[derive(Debug, ClapArgs)]
@@ -48,9 +52,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let secret = match args.password {
         Some(password) => password,
         None if args.password_stdin => {
-            let mut text = String::new();
-            io::stdin().lock().read_to_string(&mut text).map_err(|e| local("could not read the password", &e))?;
-            text.trim_end_matches(['\r', '\n']).to_owned()
+            let text = read_bytes(io::stdin().lock(), PASSWORD_BYTES).map_err(|e| local("could not read the password", &e))?;
+            let text = String::from_utf8(text).map_err(|_| invalid("the password is not UTF-8: save its file as UTF-8"))?;
+            text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()
         }
         None => silently(|| ask("Password: "))?,
     };

@@ -16,13 +16,20 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     images: Vec<String>,
+    /// Fail unless the image is for this machine, e.g. linux/arm64
+    #[arg(long)]
+    platform: Option<String>,
     #[command(flatten)]
     format: InspectFormat,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    inspect_each(&args.format, args.images, async |image| object(image, agent).await).await
+    inspect_each(&args.format, args.images, async |image: String| {
+        super::platform::require(agent, &image, args.platform.as_slice()).await?;
+        object(image, agent).await
+    })
+    .await
 }
 
 /// All of an image.

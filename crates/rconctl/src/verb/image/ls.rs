@@ -9,7 +9,7 @@ use crate::{
     connect::Agent,
     listing,
     output::{Column, ListFormat, list},
-    report::Outcome,
+    report::{Outcome, invalid},
 };
 
 /// Example: rconctl images --format '{{.Repository}}:{{.Tag}}'
@@ -26,12 +26,18 @@ pub struct Args {
     /// dangling=true|false, reference=PATTERN, label=KEY[=VALUE], before=IMAGE, since=IMAGE or until=AGE (repeatable)
     #[arg(short, long)]
     filter: Vec<String>,
+    /// Not supported: a host stores one platform of an image
+    #[arg(long, hide = true)]
+    tree: bool,
     #[command(flatten)]
     format: ListFormat,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    if args.tree {
+        return Err(invalid("--tree is not supported: a host stores one platform of an image, which `rconctl image inspect` shows"));
+    }
     let mut filters = clock::with_absolute_times(&args.filter)?;
     filters.extend(args.name.map(|name| format!("reference={name}")));
     let now_ms = clock::now_ms();

@@ -5,6 +5,7 @@ mod import;
 pub mod inspect;
 mod load;
 mod ls;
+mod platform;
 mod progress;
 mod prune;
 mod pull;

@@ -8,7 +8,7 @@ use crate::{
     connect::{Agent, answer},
     credentials,
     output::line,
-    report::{Outcome, Report},
+    report::{Outcome, Report, invalid},
 };
 
 /// Example: rconctl pull --platform linux/arm64 busybox:1.36
@@ -16,6 +16,9 @@ use crate::{
 pub struct Args {
     /// NAME[:TAG][@DIGEST]
     image: String,
+    /// Pull all tags of the repository
+    #[arg(short, long)]
+    all_tags: bool,
     /// Machine that the image is for, e.g. linux/arm64; this one's if none is given
     #[arg(long, default_value = "")]
     platform: String,
@@ -26,13 +29,25 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let done = pull_image(
-        agent,
-        Wanted { image: &args.image, platform: &args.platform, cluster_first: false },
-        if args.quiet { To::Nobody } else { To::Stdout },
-    )
-    .await?;
-    line(done.reference)
+    let to = if args.quiet { To::Nobody } else { To::Stdout };
+    let images = if args.all_tags { all_tags(agent, &args.image).await? } else { vec![args.image.clone()] };
+    for image in &images {
+        line(pull_image(agent, Wanted { image, platform: &args.platform, cluster_first: false }, to).await?.reference)?;
+    }
+    Ok(std::process::ExitCode::SUCCESS)
+}
+
+/// `NAME:TAG` for each tag that the registry has.
+async fn all_tags(agent: &Agent, repository: &str) -> Result<Vec<String>, Report> {
+    if repository.rsplit('/').next().is_some_and(|name| name.contains([':', '@'])) {
+        return Err(invalid("with --all-tags the name has no tag or digest"));
+    }
+    let credentials = credentials::find(credentials::host_of(repository)).await?;
+    let listed = answer(agent.images().list_tags(v1::ListTagsRequest { repository: repository.to_owned(), credentials })).await?;
+    if listed.tags.is_empty() {
+        return Err(invalid(format!("the repository `{repository}` has no tags")));
+    }
+    Ok(listed.tags.iter().map(|tag| format!("{repository}:{tag}")).collect())
 }
 
 /// What to pull.

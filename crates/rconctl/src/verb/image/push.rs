@@ -19,6 +19,9 @@ pub struct Args {
     /// Push all tags of the name
     #[arg(short, long)]
     all_tags: bool,
+    /// Fail unless the image is for this machine, e.g. linux/arm64
+    #[arg(long)]
+    platform: Option<String>,
     /// Print only the image's name
     #[arg(short, long)]
     quiet: bool,
@@ -29,6 +32,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let names = if args.all_tags { tags(agent, &args.image).await? } else { vec![args.image.clone()] };
     let credentials = credentials::find(credentials::host_of(&args.image)).await?;
     for image in names {
+        super::platform::require(agent, &image, args.platform.as_slice()).await?;
         let asked = v1::PushImageRequest { image, credentials: credentials.clone() };
         let updates = answer(agent.images().push(asked)).await?;
         let done = follow(updates, if args.quiet { To::Nobody } else { To::Stdout }).await?;
@@ -42,7 +46,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     Ok(std::process::ExitCode::SUCCESS)
 }
 
-async fn tags(agent: &Agent, name: &str) -> Result<Vec<String>, Report> {
+/// The names that images of this host have in a repository.
+pub(super) async fn tags(agent: &Agent, name: &str) -> Result<Vec<String>, Report> {
     let images = listing::images(agent, Vec::new()).await?;
     let all = images.into_iter().flat_map(|image| image.references);
     let names: Vec<_> = all.filter(|reference| reference.rsplit_once(':').is_some_and(|(repository, _)| repository == name)).collect();

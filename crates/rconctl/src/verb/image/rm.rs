@@ -18,12 +18,21 @@ pub struct Args {
     /// Remove an image also when a stopped container uses it; one that is not there is no failure
     #[arg(short, long)]
     force: bool,
+    /// Keep untagged parents; accepted for Docker's scripts, as images have no parents here
+    #[arg(long)]
+    no_prune: bool,
+    /// Fail unless each image is for one of these machines, e.g. linux/arm64 (repeatable)
+    #[arg(long, value_delimiter = ',')]
+    platform: Vec<String>,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     // One after the other: what one leaves of shared layers goes with the next.
-    each_said(args.images, 1, async |image| {
+    each_said(args.images, 1, async |image: String| {
+        if let Err(report) = super::platform::require(agent, &image, &args.platform).await {
+            return unless_missing(Err(report), args.force);
+        }
         let removed = answer(agent.images().remove(v1::RemoveImageRequest { image, force: args.force })).await.map(|removed| {
             let untagged = removed.untagged.iter().map(|reference| format!("Untagged: {reference}"));
             untagged.chain(removed.deleted.iter().map(|id| format!("Deleted: {id}"))).collect::<Vec<_>>().join("\n")

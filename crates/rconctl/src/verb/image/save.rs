@@ -23,12 +23,20 @@ pub struct Args {
     /// Write to this file instead of standard output
     #[arg(short, long)]
     output: Option<PathBuf>,
+    /// Fail unless each image is for one of these machines, e.g. linux/arm64 (repeatable)
+    #[arg(long, value_delimiter = ',')]
+    platform: Vec<String>,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.output.is_none() && std::io::stdout().is_terminal() {
         return Err(invalid("an archive is nothing for a terminal: name a file with --output, or redirect the output"));
+    }
+    for name in args.images.iter().filter(|_| !args.platform.is_empty()) {
+        for image in super::push::tags(agent, name).await.unwrap_or_else(|_| vec![name.clone()]) {
+            super::platform::require(agent, &image, &args.platform).await?;
+        }
     }
     let pieces = answer(agent.images().save(v1::SaveRequest { images: args.images })).await?;
     match &args.output {

@@ -28,10 +28,13 @@ pub struct Args {
     /// KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
+    #[command(flatten)]
+    csi: super::csi::Flags,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    args.csi.refuse()?;
     let asked = v1::CreateVolumeRequest {
         name: args.named.unwrap_or(args.name),
         driver: args.driver,

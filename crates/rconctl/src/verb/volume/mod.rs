@@ -2,6 +2,7 @@
 
 mod clone;
 mod create;
+mod csi;
 mod export;
 mod import;
 pub mod inspect;
@@ -38,6 +39,9 @@ pub enum Volume {
     Move(relocate::Args),
     /// Remove anonymous volumes that no container uses
     Prune(prune::Args),
+    /// Not supported: it changes cluster volumes (CSI)
+    #[command(hide = true)]
+    Update(csi::UpdateArgs),
 }
 
 impl Volume {
@@ -53,6 +57,7 @@ impl Volume {
             Self::Clone(args) => clone::run(args, agent).await,
             Self::Move(args) => relocate::run(args, agent).await,
             Self::Prune(args) => prune::run(args, agent).await,
+            Self::Update(args) => csi::update(&args),
         }
     }
 }
