@@ -305,6 +305,8 @@ fn a_pull_that_breaks_off_goes_on_and_a_damaged_blob_is_fetched_again() {
     assert!(complaint.contains("digest"), "{complaint}");
     assert!(h1.rows(&["images"]).unwrap().is_empty(), "nothing is seen of it");
 
+    // A manifest that is still here would not be downloaded.
+    h1.run(&["image", "prune", "--force"]).unwrap();
     trouble.make(&[Trouble::Endless]);
     let complaint = h1.fail(&["pull", &name]).unwrap();
     assert!(complaint.contains("more than 4194304 bytes"), "{complaint}");

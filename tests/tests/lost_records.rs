@@ -50,3 +50,41 @@ fn the_doctor_reports_what_an_empty_store_sets_aside_and_the_right_store_brings_
     assert_eq!(interface(), interface_before, "the container kept its network");
     assert_eq!(h1.run(&["exec", "db", "cat", "/own", "/data/file"]).unwrap(), "own\nshared");
 }
+
+#[test]
+fn a_volume_directory_that_is_restored_under_a_running_daemon_is_used_with_its_files() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    cluster.import_image("h1");
+    let files = cluster.lab.status().unwrap().hosts[0].data_dir.join("volumes/restored/_data");
+    fs::create_dir_all(&files).unwrap();
+    fs::write(files.join("file"), "kept").unwrap();
+    let read = ["run", "--rm", "--network", "none", "-v", "restored:/data", IMAGE, "cat", "/data/file"];
+    assert_eq!(cluster.rconctl("h1").run(&read).unwrap(), "kept");
+}
+
+#[test]
+fn a_damaged_store_names_a_remedy_that_keeps_volumes_and_images() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    let image = h1.run(&["images", "--quiet"]).unwrap();
+    let shell = |line: &str| h1.run(&["run", "--rm", "--network", "none", "--pull", "never", "-v", "vol:/data", IMAGE, "sh", "-c", line]);
+    shell("echo kept > /data/file").unwrap();
+    let data = cluster.lab.status().unwrap().hosts[0].data_dir.clone();
+    cluster.lab.kill("h1", None).unwrap();
+    fs::write(data.join("images.json"), r#"{"version": 1, "ima"#).unwrap();
+    fs::write(data.join("engine.redb"), [b'x'; 8192]).unwrap();
+    let refused = cluster.lab.run("h1", &["rcond", "--data-dir", data.to_str().unwrap(), "--run-dir", "/run/rcond"]).unwrap();
+    assert!(refused.stderr.contains("move it away"), "{refused:?}");
+
+    fs::rename(data.join("engine.redb"), data.join("engine.damaged")).unwrap();
+    cluster.lab.start("h1").unwrap();
+    eventually("the daemon answers", || h1.run(&["tag", &image, IMAGE]));
+    assert_eq!(shell("cat /data/file").unwrap(), "kept");
+}

@@ -1,6 +1,12 @@
 //! Volumes whose files are elsewhere: what the kernel mounts, and what plugins bring.
 
-use std::path::Path;
+use std::{
+    io::{self, BufRead, BufReader, Write},
+    os::unix::net::{UnixListener, UnixStream},
+    path::Path,
+    sync::mpsc::{self, Sender},
+    thread,
+};
 
 use rcon_tests::{Cluster, IMAGE, Rconctl, eventually, machine_can};
 
@@ -122,4 +128,40 @@ fn rclone_keeps_volumes_plain_and_encrypted() {
     for volume in ["open", "closed"] {
         h1.run(&["volume", "rm", volume]).unwrap();
     }
+}
+
+/// Serves one request as a plugin of shared storage does: it has the volume `old`, refuses to create that again, and mounts nothing.
+fn serve_as_shared_storage(stream: UnixStream, methods: &Sender<String>) -> io::Result<()> {
+    let mut request = Vec::new();
+    BufReader::new(&stream).read_until(b'}', &mut request)?;
+    let request = String::from_utf8_lossy(&request);
+    let method = request.split(['.', ' ']).nth(2).unwrap_or_default();
+    let answer = match (method, request.contains(r#""Name":"old""#)) {
+        ("Activate", _) => r#"{"implements": ["VolumeDriver"]}"#,
+        ("Get", true) => r#"{"Volume": {"Name": "old"}, "Err": null}"#,
+        ("Get", false) | ("Create", true) | ("Mount", _) => r#"{"Err": "not possible"}"#,
+        _ => r#"{"Err": null}"#,
+    };
+    methods.send(method.to_owned()).map_err(io::Error::other)?;
+    write!(&stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{answer}", answer.len())?;
+    io::copy(&mut &stream, &mut io::sink()).map(drop)
+}
+
+#[test]
+fn a_volume_that_a_plugin_has_already_is_not_created_again() {
+    let Some(cluster) = host() else { return };
+    let (h1, dir) = (cluster.rconctl("h1"), tempfile::tempdir().unwrap());
+    let socket = dir.path().join("shared.sock");
+    let listener = UnixListener::bind(&socket).unwrap();
+    let (sender, methods) = mpsc::channel();
+    thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(serve_as_shared_storage(stream, &sender))));
+    on_host(&cluster, &format!("mkdir -p /run/docker/plugins; ln -s {} /run/docker/plugins", socket.display()));
+    let called = || methods.try_iter().filter(|method| method != "Activate").collect::<Vec<_>>();
+
+    h1.run(&["volume", "create", "-d", "shared", "new"]).unwrap();
+    assert_eq!(called(), ["Get", "Create"]);
+    h1.run(&["volume", "create", "-d", "shared", "old"]).unwrap();
+    assert_eq!(called(), ["Get"]);
+    let complaint = h1.fail(&["run", "--rm", "--network", "none", "-v", "old:/data", IMAGE, "true"]).unwrap();
+    assert!(complaint.contains("the volume plugin `shared` failed: not possible"), "{complaint}");
 }

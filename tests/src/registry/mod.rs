@@ -32,6 +32,8 @@ pub enum Security {
     Password,
     /// Everybody, with a certificate of an authority that nobody knows yet.
     Tls,
+    /// Who has the certificate `client.cert` beside [`Registry::authority`]. The registry's own is self-signed, as its manual makes it.
+    ClientCertificate,
     /// Who has a token of a service ([`Registry::tokens`]), which gives them to the same account; without TLS.
     Tokens,
 }
@@ -96,6 +98,11 @@ impl Registry {
                 );
                 tokens = Some(service);
             }
+            Security::ClientCertificate => {
+                let [certificate, key, client] = self_sign(&directory, address.split(':').next().unwrap());
+                http += &format!("  tls: {{certificate: {}, key: {}, clientcas: [{}]}}\n", text(&certificate), text(&key), text(&client));
+                authority = Some(certificate);
+            }
             Security::Tls => {
                 let [ca, certificate, key] = certify(&directory, address.split(':').next().unwrap());
                 http += &format!("  tls: {{certificate: {}, key: {}}}\n", text(&certificate), text(&key));
@@ -126,6 +133,18 @@ impl Drop for Registry {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Certificates that are their own authorities, for a server and for a client: the files of the server's, its key, and the client's.
+fn self_sign(directory: &Path, address: &str) -> [PathBuf; 3] {
+    for (name, certificate, key) in [(address, "ca.crt", "server.key"), ("client", "client.cert", "client.key")] {
+        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let pair = KeyPair::generate().unwrap();
+        fs::write(directory.join(certificate), params.self_signed(&pair).unwrap().pem()).unwrap();
+        fs::write(directory.join(key), pair.serialize_pem()).unwrap();
+    }
+    ["ca.crt", "server.key", "client.cert"].map(|name| directory.join(name))
 }
 
 /// An authority, and a certificate of it for an address: their files, and that of the key.

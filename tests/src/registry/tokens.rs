@@ -46,7 +46,15 @@ pub struct TokenService {
     pub(super) address: String,
     /// PEM of the certificate with the key that signs.
     pub(super) certificate: String,
-    requests: Arc<Mutex<Vec<TokenRequest>>>,
+    log: Arc<Mutex<Log>>,
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    requests: Vec<TokenRequest>,
+    scopes: Vec<String>,
+    /// How many of the next requests are answered with 503.
+    outage: u32,
 }
 
 impl TokenService {
@@ -66,8 +74,8 @@ impl TokenService {
         let address = listener.local_addr().unwrap().to_string();
         let key = KeyPair::generate().unwrap();
         let certificate = CertificateParams::new(Vec::<String>::new()).unwrap().self_signed(&key).unwrap();
-        let requests = Arc::<Mutex<Vec<_>>>::default();
-        let (noted, der) = (requests.clone(), certificate.der().to_vec());
+        let log = Arc::<Mutex<Log>>::default();
+        let (noted, der) = (log.clone(), certificate.der().to_vec());
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 if let Err(error) = serve(client, &key, &der, &noted) {
@@ -75,16 +83,26 @@ impl TokenService {
                 }
             }
         });
-        Self { address, certificate: certificate.pem(), requests }
+        Self { address, certificate: certificate.pem(), log }
     }
 
     /// How it was asked since the last time.
     pub fn requests(&self) -> Vec<TokenRequest> {
-        std::mem::take(&mut *self.requests.lock().unwrap())
+        std::mem::take(&mut self.log.lock().unwrap().requests)
+    }
+
+    /// The scopes of each request since the last time, separated by spaces.
+    pub fn scopes(&self) -> Vec<String> {
+        std::mem::take(&mut self.log.lock().unwrap().scopes)
+    }
+
+    /// Answers the next requests with 503.
+    pub fn fail(&self, requests: u32) {
+        self.log.lock().unwrap().outage = requests;
     }
 }
 
-fn serve(mut client: TcpStream, key: &KeyPair, certificate: &[u8], noted: &Mutex<Vec<TokenRequest>>) -> io::Result<()> {
+fn serve(mut client: TcpStream, key: &KeyPair, certificate: &[u8], noted: &Mutex<Log>) -> io::Result<()> {
     let mut reader = BufReader::new(client.try_clone()?);
     let mut head = Vec::new();
     loop {
@@ -108,7 +126,9 @@ fn serve(mut client: TcpStream, key: &KeyPair, certificate: &[u8], noted: &Mutex
     };
     let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
     let query = path.split_once('?').map_or("", |(_, query)| query);
-    let asked: BTreeMap<String, String> = [query, &String::from_utf8_lossy(&body)].into_iter().flat_map(pairs).collect();
+    let fields: Vec<_> = [query, &String::from_utf8_lossy(&body)].into_iter().flat_map(pairs).collect();
+    let scopes = fields.iter().filter(|(name, _)| name == "scope").map(|(_, scope)| scope.as_str()).collect::<Vec<_>>().join(" ");
+    let asked: BTreeMap<String, String> = fields.into_iter().collect();
     let asked = |name: &str| asked.get(name).map_or("", String::as_str);
 
     let password = format!("Basic {}", STANDARD.encode(format!("{}:{}", ACCOUNT[0], ACCOUNT[1])));
@@ -119,10 +139,15 @@ fn serve(mut client: TcpStream, key: &KeyPair, certificate: &[u8], noted: &Mutex
         }
         None => (TokenRequest::Anonymous, true),
     };
-    noted.lock().unwrap().push(how);
-    let (status, answer) = if is_known {
+    let mut log = noted.lock().unwrap();
+    log.requests.push(how);
+    log.scopes.push(scopes.clone());
+    let (status, answer) = if log.outage > 0 {
+        log.outage -= 1;
+        ("503 Service Unavailable", json!({"details": "try again"}))
+    } else if is_known {
         // Nobody may do nothing.
-        let scope = if how == TokenRequest::Anonymous { "" } else { asked("scope") };
+        let scope = if how == TokenRequest::Anonymous { "" } else { scopes.as_str() };
         let token = token(key, certificate, scope);
         let mut answer = if how == TokenRequest::Identity { json!({"access_token": token}) } else { json!({"token": token}) };
         if how == TokenRequest::Password && asked("offline_token") == "true" {
@@ -176,14 +201,15 @@ fn decoded(text: &str) -> String {
     String::from_utf8(bytes).unwrap()
 }
 
-/// A signed claim (RFC 7519) that its holder may do what `scope` says: `repository:NAME:ACTION,…`.
+/// A signed claim (RFC 7519) that its holder may do what `scope` says: `repository:NAME:ACTION,…`, separated by spaces.
 fn token(key: &KeyPair, certificate: &[u8], scope: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let mut parts = scope.splitn(3, ':');
-    let access = match (parts.next(), parts.next(), parts.next()) {
-        (Some(kind), Some(name), Some(actions)) => json!([{"type": kind, "name": name, "actions": actions.split(',').collect::<Vec<_>>()}]),
-        _ => json!([]),
+    let grant = |scope: &str| {
+        let (kind, rest) = scope.split_once(':')?;
+        let (name, actions) = rest.rsplit_once(':')?;
+        Some(json!({"type": kind, "name": name, "actions": actions.split(',').collect::<Vec<_>>()}))
     };
+    let access: Vec<Value> = scope.split(' ').filter_map(grant).collect();
     let head = json!({"typ": "JWT", "alg": "ES256", "x5c": [STANDARD.encode(certificate)]});
     let claims = json!({
         "iss": ISSUER, "sub": ACCOUNT[0], "aud": SERVICE, "exp": now + LIFE_S, "nbf": now - 10, "iat": now, "jti": now.to_string(), "access": access,

@@ -37,6 +37,7 @@ pub struct Troublemaker {
 struct Shared {
     troubles: Mutex<Vec<Trouble>>,
     requests: Mutex<Vec<String>>,
+    refusals: Mutex<Vec<(String, u16)>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -73,6 +74,16 @@ impl Troublemaker {
         lock(&self.shared.troubles).extend(troubles);
     }
 
+    /// Answers the next request whose method and path start so with a status, and does not pass it on.
+    pub fn refuse(&self, request: &str, status: u16) {
+        lock(&self.shared.refusals).push((request.to_owned(), status));
+    }
+
+    /// The refusals that no request has met yet.
+    pub fn pending_refusals(&self) -> Vec<(String, u16)> {
+        lock(&self.shared.refusals).clone()
+    }
+
     /// What was asked for since the last time: method, path, and from which byte on.
     pub fn requests(&self) -> Vec<String> {
         std::mem::take(&mut lock(&self.shared.requests))
@@ -96,7 +107,19 @@ fn serve(client: TcpStream, registry: &str, shared: &Shared) -> io::Result<()> {
         head.first().map(|line| line.rsplit_once(' ').map_or(line.as_str(), |(request, _)| request).to_owned()).unwrap_or_default();
     let range = head.iter().find(|line| line.to_ascii_lowercase().starts_with("range:")).map_or("", |line| line.trim());
     lock(&shared.requests).push(format!("{request} {range}").trim().to_owned());
-    if request.contains("/manifests/") && lock(&shared.troubles).pop_if(|trouble| *trouble == Trouble::Endless).is_some() {
+    let refusal = {
+        let mut refusals = lock(&shared.refusals);
+        refusals.iter().position(|(start, _)| request.starts_with(start)).map(|at| refusals.remove(at))
+    };
+    if let Some((_, status)) = refusal {
+        write!(&client, "HTTP/1.1 {status} Refused\r\nRetry-After: 0\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
+        // Closing with unread data would reset the connection before the answer is read.
+        return io::copy(&mut from_client, &mut io::sink()).map(drop);
+    }
+    if request.starts_with("GET")
+        && request.contains("/manifests/")
+        && lock(&shared.troubles).pop_if(|trouble| *trouble == Trouble::Endless).is_some()
+    {
         return send_for_ever(client);
     }
     head.retain(|line| !line.to_ascii_lowercase().starts_with("connection:"));

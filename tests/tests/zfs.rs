@@ -1,0 +1,116 @@
+//! The storage driver zfs, on a real pool: zfs-fuse serves one from a file, inside a lab host.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use rcon_lab::{Daemon, HostOptions};
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+
+/// The host's own /run has the socket of zfs-fuse, and its list of pools is hidden from it.
+const START_POOL: &str = "
+    mkdir -p /run/lock
+    mount -t tmpfs pools $(test -d /var/lib/zfs && echo /var/lib/zfs || echo /var/lib)
+    truncate -s 512M disk
+    setsid zfs-fuse --no-daemon --no-kstat-mount --enable-xattr --max-arc-size 64 \
+        --fuse-mount-options default_permissions,allow_other,dev,suid > zfs.log 2>&1 < /dev/null &";
+const START_DAEMON: &str = "
+    rcond --storage-driver zfs --data-dir $PWD/pool/data --run-dir /run/rcond >> rcond.log 2>&1 < /dev/null &
+    echo $! > rcond.pid";
+
+struct Host(Cluster);
+
+impl Host {
+    fn start() -> Option<Self> {
+        if !machine_can() {
+            return None;
+        }
+        let host = Self(Cluster::hosts_with(vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }]));
+        if !Path::new("/dev/fuse").exists() || host.shell("command -v zfs-fuse").is_err() {
+            eprintln!("SKIPPED: this needs Debian's package zfs-fuse, and /dev/fuse");
+            return None;
+        }
+        host.shell(START_POOL).unwrap();
+        eventually("zfs-fuse answers", || host.shell("zpool list"));
+        host.shell("zpool create -o cachefile=none -m $PWD/pool tank $PWD/disk").unwrap();
+        host.start_daemon();
+        host.0.import_image("h1");
+        Some(host)
+    }
+
+    /// Runs in the lab's directory.
+    fn shell(&self, line: &str) -> anyhow::Result<String> {
+        let line = format!("cd {}\n{line}", self.0.lab.directory().display());
+        Ok(self.0.lab.run("h1", &["sh", "-ec", &line])?.success()?.trim().to_owned())
+    }
+
+    fn start_daemon(&self) {
+        self.shell(START_DAEMON).unwrap();
+        eventually("the daemon answers", || self.shell("rconctl info || { cat rcond.log >&2; false; }"));
+    }
+
+    fn stop_daemon(&self) {
+        self.shell("kill $(cat rcond.pid)").unwrap();
+        eventually("the daemon has ended", || self.shell("! grep -q rcond /proc/$(cat rcond.pid)/cmdline"));
+    }
+
+    fn count(&self, kind: &str) -> usize {
+        self.shell("zfs list -H -o name").unwrap().lines().filter(|name| name.contains(kind)).count()
+    }
+}
+
+#[test]
+fn a_container_on_zfs_is_a_clone_of_its_image_and_outlives_an_export_of_the_pool() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    assert!(h1.run(&["info"]).unwrap().contains("Storage Driver: zfs"));
+    h1.run(&["run", "--name", "one", "--network", "none", IMAGE, "sh", "-c", "echo run >> /runs; rm -f /www/index.html"]).unwrap();
+    let changes = || h1.run(&["diff", "one"]).unwrap();
+    assert_eq!(changes(), "A /runs\nC /www\nD /www/index.html");
+    h1.run(&["commit", "one", "two"]).unwrap();
+    let look = "cat /runs; test -e /www/index.html || echo gone";
+    assert_eq!(h1.run(&["run", "--name", "two", "--network", "none", "two", "sh", "-c", look]).unwrap(), "run\ngone");
+    assert_eq!((host.count("/layer-"), host.count("/container-")), (2, 2));
+
+    host.stop_daemon();
+    eventually("the pool is exported", || host.shell("zpool export tank"));
+    host.shell("zpool import -o cachefile=none -d $PWD tank renamed").unwrap();
+    host.start_daemon();
+    assert_eq!(changes(), "A /runs\nC /www\nD /www/index.html");
+    h1.run(&["start", "--attach", "one"]).unwrap();
+    assert_eq!(host.shell("rconctl cp one:/runs - | tar -xO").unwrap(), "run\nrun");
+
+    h1.run(&["rm", "one", "two"]).unwrap();
+    eventually("the containers' datasets are destroyed", || {
+        ensure!(host.count("/container-") == 0);
+        Ok(())
+    });
+    h1.run(&["rmi", "two", IMAGE]).unwrap();
+    eventually("the layers' datasets are destroyed", || {
+        ensure!(host.count("/layer-") == 0);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_container_on_zfs_writes_no_more_than_its_quota() {
+    let Some(host) = Host::start() else { return };
+    let h1 = host.0.rconctl("h1");
+    let write = ["--rm", "--network", "none", IMAGE, "dd", "if=/dev/urandom", "of=/big", "bs=1M", "count=24"];
+    let complaint = h1.fail(&[&["run", "--storage-opt", "size=8m"], &write[..]].concat()).unwrap();
+    assert!(complaint.contains("quota exceeded"), "{complaint}");
+    h1.run(&[&["run"], &write[..]].concat()).unwrap();
+}
+
+#[test]
+fn zfs_is_refused_for_a_data_directory_on_another_file_system_and_overlay2_means_overlayfs() {
+    if !machine_can() {
+        return;
+    }
+    let daemon = Daemon::Rcond { arguments: vec!["--storage-driver".to_owned(), "overlay2".to_owned()] };
+    let cluster = Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }]);
+    assert!(cluster.rconctl("h1").run(&["info"]).unwrap().contains("Storage Driver: overlayfs"));
+    cluster.lab.kill("h1", None).unwrap();
+    let arguments = ["rcond", "--storage-driver", "zfs", "--data-dir", "/run/on-tmpfs", "--run-dir", "/run/other"];
+    let refused = cluster.lab.run("h1", &arguments).unwrap();
+    assert!(!refused.status.success() && refused.stderr.contains("needs a data directory on ZFS"), "{refused:?}");
+}
