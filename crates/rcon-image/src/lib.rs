@@ -48,6 +48,8 @@ pub use store::{
     Collected, CommitRequest, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest, Imported, Loaded, Names, PruneFilter, Pruned,
     Removed, Step, UnindexedImage, Usage, unindexed_images,
 };
+#[cfg(fuzzing)]
+pub use transfer::fuzzing;
 pub use transfer::{
     BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, Reach,
     RegistryError, RegistrySettings, Resolved, Transfers, Update,

@@ -31,6 +31,8 @@ pub use progress::{Part, PartStep, Progress, Update};
 pub use pull::{PullRequest, Pulled};
 pub use push::Pushed;
 pub use registry::BlobStream;
+#[cfg(fuzzing)]
+pub use registry::fuzzing;
 pub use registry_error::RegistryError;
 pub use resolve::Resolved;
 

@@ -5,6 +5,8 @@
 
 mod auth;
 mod client;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod http;
 mod proxy;
 mod retry;
