@@ -57,7 +57,7 @@ const ALONE: &[(&[&str], &[&str])] = &[
     // The TLS of registries has nothing in common with that of the cluster.
     (&["rcgen", "rustls"], &["rcon-identity", "rcon-image"]),
     (&["openraft*", "raft-log"], &["rcon-raft"]),
-    (&["oci-client", "reqwest", "zstd"], &["rcon-image"]),
+    (&["reqwest", "zstd"], &["rcon-image"]),
     // The caller's side of `rconctl cp` is packed and unpacked as the caller.
     (&["tar"], &["rcon-image", "rconctl"]),
     // One package has the image format and the runtime format; the shim's second role reads what rcon-oci wrote.
