@@ -39,6 +39,8 @@ pub fn missing_networks(stack: &Stack, cluster: &Cluster, diagnostics: &mut Diag
             }
         }
     }
+    // A subnet that is allocated could otherwise be one that a later network asks for.
+    missing.sort_by_key(|spec| spec.subnets.is_empty());
     missing
 }
 

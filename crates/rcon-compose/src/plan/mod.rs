@@ -36,7 +36,7 @@ pub struct Plan {
     stack: String,
     /// The names of the services to prune.
     pub removals: Vec<String>,
-    /// The networks to create.
+    /// The networks to create, those with subnets of their own first.
     pub networks: Vec<v1::NetworkSpec>,
     /// The secrets and configs to create or change.
     pub secrets: Vec<SecretStep>,
@@ -95,7 +95,7 @@ impl Plan {
         let versioned = self.secrets.iter().filter(|step| step.effect.created || step.effect.data_changed);
         v1::ValidateServicesRequest {
             specs: stack.services.iter().map(|service| service.spec.clone()).collect(),
-            planned_networks: self.networks.iter().map(|network| network.name.clone()).collect(),
+            planned_networks: self.networks.clone(),
             planned_secrets: versioned.map(|step| v1::SecretName { kind: step.request.kind, name: step.request.name.clone() }).collect(),
             planned_removals: self.removals.clone(),
         }

@@ -149,12 +149,8 @@ fn check_depth(depth: usize, position: &Position) -> Result<(), Problem> {
 
 fn syntax_problem(file: &Position, error: &ScanError) -> Problem {
     let hint = match error.kind() {
-        ErrorKind::TabNotAllowed { .. } | ErrorKind::TabInBlockIndentation { .. } | ErrorKind::TabInIndentation { .. } => {
-            "indent with spaces, not tabs"
-        }
-        ErrorKind::UnknownAnchor { .. } => {
-            "define the anchor with `&NAME` earlier in this file, or put a value that starts with `*` in quotes"
-        }
+        ErrorKind::TabNotAllowed | ErrorKind::TabInBlockIndentation | ErrorKind::TabInIndentation => "indent with spaces, not tabs",
+        ErrorKind::UnknownAnchor => "define the anchor with `&NAME` earlier in this file, or put a value that starts with `*` in quotes",
         _ => "check the indentation and the quotes; a value with `: `, or that starts with a special character, needs quotes",
     };
     file.at(error.marker().line(), "").problem(format!("invalid YAML in column {}: {}", error.marker().col() + 1, error.info()), hint)

@@ -29,17 +29,17 @@ pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> R
             preview.apply(Op::RemoveService(convert::id_bytes(id)))?;
         }
     }
-    request.planned_networks.iter().try_for_each(|name| plan_network(&mut preview, name))?;
+    request.planned_networks.iter().try_for_each(|spec| plan_network(&mut preview, spec))?;
     request.planned_secrets.iter().try_for_each(|secret| plan_secret(&mut preview, secret))?;
     Ok(v1::ValidateServicesResponse { services: request.specs.into_iter().map(|spec| validate_one(state, &mut preview, spec)).collect() })
 }
 
-fn plan_network(preview: &mut Preview, name: &str) -> Result<(), Failure> {
-    if preview.state.network_by_name(name).is_some() {
+fn plan_network(preview: &mut Preview, spec: &v1::NetworkSpec) -> Result<(), Failure> {
+    if preview.state.network_by_name(&spec.name).is_some() {
         return Ok(());
     }
-    let spec = v1::NetworkSpec { name: name.to_owned(), driver: "overlay".to_owned(), ..Default::default() };
-    preview.apply(Op::CreateNetwork(v1::Network { id: random_id()?, spec: Some(spec), ..Default::default() }))
+    let network = v1::Network { id: random_id()?, spec: Some(crate::network_spec::normalise(Some(spec.clone()))?), ..Default::default() };
+    preview.apply(Op::CreateNetwork(network)).map_err(|failure| failure.during(format!("network `{}` cannot be created", spec.name)))
 }
 
 fn plan_secret(preview: &mut Preview, planned: &v1::SecretName) -> Result<(), Failure> {
@@ -124,7 +124,8 @@ mod tests {
         let task = spec.task.as_mut().unwrap();
         task.container.as_mut().unwrap().networks = vec![v1::NetworkAttachment { network: "back".to_owned(), ..Default::default() }];
         task.secrets = vec![v1::SecretReference { name: "key".to_owned(), ..Default::default() }];
-        let mut request = v1::ValidateServicesRequest { specs: vec![spec], planned_networks: vec!["back".into()], ..Default::default() };
+        let planned_networks = vec![v1::NetworkSpec { name: "back".into(), ..Default::default() }];
+        let mut request = v1::ValidateServicesRequest { specs: vec![spec], planned_networks, ..Default::default() };
         assert_eq!(outcomes(&fixture, request.clone()), [Err("--secret: there is no secret `key`".to_owned())]);
 
         request.planned_secrets = vec![v1::SecretName { name: "key".to_owned(), ..Default::default() }];

@@ -19,11 +19,10 @@ pub type Logins = BTreeMap<String, v1::RegistryLogin>;
 /// Returns the services that there is a reason to wait for.
 pub async fn run(agent: &Agent, plan: &Plan, logins: &Logins) -> Result<Vec<v1::ServiceView>, Report> {
     concurrently(plan.removals.iter().map(|name| remove_service(agent, name))).await?;
-    // A subnet that is allocated could otherwise be one that another network asks for.
-    let (fixed, allocated): (Vec<_>, Vec<_>) = plan.networks.iter().partition(|network| !network.subnets.is_empty());
-    concurrently(fixed.into_iter().map(|network| create_network(agent, network))).await?;
+    let (fixed, allocated) = plan.networks.split_at(plan.networks.partition_point(|network| !network.subnets.is_empty()));
+    concurrently(fixed.iter().map(|network| create_network(agent, network))).await?;
     tokio::try_join!(
-        concurrently(allocated.into_iter().map(|network| create_network(agent, network))),
+        concurrently(allocated.iter().map(|network| create_network(agent, network))),
         concurrently(plan.secrets.iter().map(|step| put_secret(agent, step))),
     )?;
     let mut unsettled = Vec::new();
