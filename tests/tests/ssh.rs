@@ -45,7 +45,7 @@ fn a_failure_of_ssh_says_where_it_failed_and_an_address_is_never_a_command() {
     let cluster = Cluster::hosts(1);
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
     for (line, complaint) in [
-        ("rconctl -H ssh://nobody@gateway ps", "Permission denied"),
+        ("rconctl -H ssh://stranger@gateway ps", "Permission denied"),
         ("rconctl -H ssh://gateway:2 ps", "Connection refused"),
         ("rconctl -H ssh://gateway/run/missing.sock ps", "could not reach rcond at `/run/missing.sock`"),
         ("rconctl -H 'ssh://-oProxyCommand=touch%20made' ps", "invalid ssh address"),

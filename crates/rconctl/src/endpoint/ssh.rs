@@ -70,16 +70,16 @@ async fn open(destination: &SshDestination) -> Result<impl ByteStream + use<>, F
     let errors = tokio::spawn(collect(errors));
     let mut output = BufReader::new(output);
     match timeout(LOGIN, skip_to_ready(&mut output)).await {
-        Ok(true) => {
+        Ok(Ok(())) => {
             // It ends when its input does.
             tokio::spawn(async move { ssh.wait().await });
             Ok(tokio::io::join(output, input))
         }
-        Ok(false) => {
+        Ok(Err(printed)) => {
             let status = timeout(LAST_WORDS, ssh.wait()).await.ok().and_then(Result::ok);
             let errors = timeout(LAST_WORDS, errors).await.ok().and_then(Result::ok).unwrap_or_default();
             let mut failure = Failure::new(FailureKind::Unavailable, during);
-            failure.causes = last_lines(&errors);
+            failure.causes = last_lines(&format!("{printed}\n{errors}"));
             Err(failure.hint(remedy(status.and_then(|status| status.code()))))
         }
         Err(_) => Err(failed(format!("no login within {} s", LOGIN.as_secs())).hint(remedy(None))),
@@ -102,15 +102,15 @@ fn spawn(destination: &SshDestination) -> io::Result<Child> {
     command.spawn()
 }
 
-/// Reads up to and including [`READY`]. False if the output ends without it.
-async fn skip_to_ready(output: &mut (impl AsyncBufRead + Unpin)) -> bool {
+/// Reads up to and including [`READY`]. If the output ends without it, that output is the error.
+async fn skip_to_ready(output: &mut (impl AsyncBufRead + Unpin)) -> Result<(), String> {
     let (mut limited, mut read) = (output.take(MAX_OUTPUT_BYTES), Vec::new());
     while limited.read_until(b'\n', &mut read).await.is_ok_and(|length| length > 0) {
         if read.ends_with(READY.as_bytes()) {
-            return true;
+            return Ok(());
         }
     }
-    false
+    Err(String::from_utf8_lossy(&read).into_owned())
 }
 
 /// The start of the output; the rest is read too, so that `ssh` never blocks on it.
@@ -152,8 +152,8 @@ mod tests {
     async fn the_output_of_a_login_script_is_skipped() {
         let text = format!("Welcome\nno newline{READY}frames");
         let mut output = text.as_bytes();
-        assert!(skip_to_ready(&mut output).await);
+        assert_eq!(skip_to_ready(&mut output).await, Ok(()));
         assert_eq!(output, b"frames");
-        assert!(!skip_to_ready(&mut &b"Welcome\n"[..]).await);
+        assert_eq!(skip_to_ready(&mut &b"No shell\n"[..]).await, Err("No shell\n".to_owned()));
     }
 }
