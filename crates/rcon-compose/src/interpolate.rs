@@ -54,6 +54,7 @@ impl Interpolator<'_> {
             _ if name.is_empty() => Err(self.position.problem("`${` is not followed by the name of a variable", SYNTAX)),
             _ if rest.is_empty() => Ok(self.value_or_empty(name)),
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
+            (Some(("-", other)), None) if is_password_hash(other) => Ok(other.to_owned()),
             (Some(("-", other)), None) | (Some(("+", other)), Some(_)) => self.expand_nested(other, depth + 1),
             (Some(("+", _)), None) => Ok(String::new()),
             (Some(("?", reason)), None) => {
@@ -80,6 +81,12 @@ fn split_name(text: &str) -> (&str, &str) {
         return ("", text);
     }
     text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()))
+}
+
+/// `docker stack` does not interpolate defaults, so files for it have unescaped hashes there, which interpolation would corrupt.
+fn is_password_hash(default: &str) -> bool {
+    let schemes = ["$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "$apr1$", "$argon2i$", "$argon2id$"];
+    schemes.iter().any(|scheme| default.contains(scheme)) && !default.contains("$$") && !default.contains("${")
 }
 
 fn closing_brace(text: &str) -> Option<usize> {

@@ -42,6 +42,7 @@ fn what_is_no_compose_file_is_refused() {
         ("services:\n\tweb: {}", "spaces"),
         ("services: {web: {image: *other}}", "anchor"),
         ("services: &a {web: *a}", "contains it"),
+        ("services:\n\u{a0}\u{a0}web:", "no-break space"),
         ("volumes: {}", "no service"),
         ("services: {a.b: {image: a}}", "cannot be the name"),
         ("services: {web: {build: .}}", "name it with `image`"),

@@ -9,6 +9,7 @@ fn variables_are_expanded_with_defaults_and_replacements() {
         ("${UNSET-d} ${EMPTY-d} ${EMPTY:-d} ${SET:-d}", "d  d a"),
         ("${UNSET+r} ${EMPTY+r} ${EMPTY:+r} ${SET:+r}", " r  r"),
         ("${UNSET:-${EMPTY:-${SET}}} ${SET:-${UNSET:?never}} ${EMPTY?}", "a a "),
+        ("${UNSET:-admin:$2y$05$SET} ${UNSET:-$$apr1$$x}", "admin:$2y$05$SET $apr1$x"),
         ("${UNSET:-{a: b}} ${LOOP}", "{a: b} ${LOOP}"),
     ] {
         let files = web(&format!("user: '{text}'")).variable("SET", "a").variable("EMPTY", "").variable("LOOP", "${LOOP}");

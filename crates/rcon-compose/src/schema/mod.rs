@@ -203,6 +203,7 @@ impl Normaliser<'_> {
 fn unknown_key<'a>(key: &str, value: &Node, known: impl Iterator<Item = &'a str>, is_document: bool) -> Problem {
     let nearest = known.map(|name| (strsim::jaro_winkler(&key.to_lowercase(), name), name)).max_by(|a, b| a.0.total_cmp(&b.0));
     let hint = match nearest.filter(|(similarity, _)| *similarity > 0.85) {
+        _ if key.contains('\u{a0}') => "it has a no-break space (U+00A0), as text from web pages does; use spaces".to_owned(),
         Some((_, name)) => format!("did you mean `{name}`?"),
         None if is_document && value.get("image").or(value.get("build")).is_some() => "services belong under `services:`".to_owned(),
         None => "check its indentation or remove it; a key of your own must start with `x-`".to_owned(),

@@ -12,7 +12,7 @@ use crate::{
 
 /// The documents of a file, without the empty ones.
 pub fn read(text: &str, file: &Position, budget: &mut Budget) -> Result<Vec<Node>, Problem> {
-    let mut reader = Reader { parser: Parser::new_from_str(text), file, budget, anchors: BTreeMap::new() };
+    let mut reader = Reader { parser: Parser::new_from_str(text), text, file, budget, anchors: BTreeMap::new() };
     let mut documents = Vec::new();
     loop {
         match reader.next()? {
@@ -28,6 +28,7 @@ pub fn read(text: &str, file: &Position, budget: &mut Budget) -> Result<Vec<Node
 
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
+    text: &'a str,
     file: &'a Position,
     budget: &'a mut Budget,
     anchors: BTreeMap<usize, Node>,
@@ -38,7 +39,7 @@ impl<'a> Reader<'a> {
     fn next(&mut self) -> Result<(Event<'a>, usize), Problem> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => Ok((event, span.start.line())),
-            Some(Err(error)) => Err(syntax_problem(self.file, &error)),
+            Some(Err(error)) => Err(syntax_problem(self.text, self.file, &error)),
             None => Err(self.file.problem("the file ends too early", "complete its last value")),
         }
     }
@@ -147,10 +148,12 @@ fn check_depth(depth: usize, position: &Position) -> Result<(), Problem> {
     Ok(())
 }
 
-fn syntax_problem(file: &Position, error: &ScanError) -> Problem {
+fn syntax_problem(text: &str, file: &Position, error: &ScanError) -> Problem {
     let hint = match error.kind() {
+        _ if text.trim_start().starts_with("```") => "remove the lines with ``` around the file's content",
         ErrorKind::TabNotAllowed | ErrorKind::TabInBlockIndentation | ErrorKind::TabInIndentation => "indent with spaces, not tabs",
         ErrorKind::UnknownAnchor => "define the anchor with `&NAME` earlier in this file, or put a value that starts with `*` in quotes",
+        _ if text.contains('\u{a0}') => "the file has no-break spaces (U+00A0), as text from web pages does; replace them with spaces",
         _ => "check the indentation and the quotes; a value with `: `, or that starts with a special character, needs quotes",
     };
     file.at(error.marker().line(), "").problem(format!("invalid YAML in column {}: {}", error.marker().col() + 1, error.info()), hint)
