@@ -63,8 +63,8 @@ impl Site {
     }
 
     #[track_caller]
-    fn refused(&self) -> String {
-        self.cluster.rconctl("h1").fail(&self.deploy_line("").split_whitespace().collect::<Vec<_>>()).unwrap()
+    fn refused(&self, flags: &str) -> String {
+        self.cluster.rconctl("h1").fail(&self.deploy_line(flags).split_whitespace().collect::<Vec<_>>()).unwrap()
     }
 
     fn tasks(&self, service: &str) -> Vec<Task> {
@@ -142,7 +142,7 @@ fn a_deploy_changes_what_its_dry_run_shows_and_an_unchanged_one_writes_nothing()
 
     // The port passes to a service of another name.
     site.write("compose.yaml", &FILE.replace("  web:", "  www:"));
-    let refusal = site.refused();
+    let refusal = site.refused("");
     assert!(refusal.contains("compose.yaml:10: services.www.ports: ") && refusal.contains("8080"), "{refusal}");
     site.deploy("--prune");
     assert_eq!(site.objects(), "shop_db shop_www shop_default shop_key shop_page");
@@ -159,10 +159,10 @@ fn a_deploy_that_is_refused_anywhere_changes_nothing() {
         (FILE.to_owned() + "networks: {default: {ipam: {config: [{subnet: 10.9.0.0/31}]}}}", "network `shop_default`"),
         (other("networks: [edge]") + "networks: {edge: {external: true}}", "no overlay network `edge`"),
         (FILE.replace("{file: key}", "{file: key, name: 'no name'}"), "compose.yaml:18: secrets.key: "),
-        (FILE.replace("$IMAGE", "Not/An:Image:"), "compose.yaml:3: x-task.image: "),
+        (FILE.replace("$IMAGE", "Not/An:Image:x"), "compose.yaml:3: x-task.image: "),
     ] {
         site.write("compose.yaml", &text);
-        let refusal = site.refused();
+        let refusal = site.refused("");
         assert!(refusal.contains(complaint) && refusal.contains("hint: "), "{refusal}");
         assert_eq!(site.objects(), "");
     }
@@ -205,6 +205,18 @@ volumes: {data: }
     h1.wait_for_tasks("shop_web", 1);
     site.deploy("");
     assert_eq!(site.tasks("migrate").iter().map(|task| task.state.as_str()).collect::<Vec<_>>(), ["Complete"]);
+}
+
+#[test]
+fn a_deploy_that_waits_fails_when_a_dependency_has_failed_for_good() {
+    let file = "
+services:
+  migrate: {image: $IMAGE, command: 'false', restart: no}
+  web: {image: $IMAGE, command: sleep 1000, depends_on: {migrate: {condition: service_completed_successfully}}}
+";
+    let Some(site) = Site::new(file) else { return };
+    let complaint = site.refused("--detach=false");
+    assert!(complaint.contains("service `shop_web` waits for `shop_migrate`, which has failed"), "{complaint}");
 }
 
 #[test]

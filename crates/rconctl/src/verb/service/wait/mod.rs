@@ -3,6 +3,7 @@
 //! This file polls the managers; [`convergence`] decides when the wait is over, and [`frame`] what is shown.
 
 mod convergence;
+mod dependencies;
 mod frame;
 mod poller;
 mod screen;
@@ -90,9 +91,12 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
     let mut services: Vec<Watched> = changed.iter().map(new).collect();
     let (started, mut poller) = (Instant::now(), Poller::new());
     loop {
+        let failed: Vec<String> =
+            services.iter().filter(|service| matches!(service.verdict, Verdict::Failed(_))).map(|service| service.name.clone()).collect();
         for service in services.iter_mut().filter(|service| !service.verdict.is_final()) {
             if let Some((view, tasks)) = poller.tolerate(observe(agent, &service.id).await)? {
-                service.verdict = service.convergence.observe(&view, &tasks, started.elapsed());
+                let verdict = service.convergence.observe(&view, &tasks, started.elapsed());
+                service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
                 service.frame = Frame::of_service(&view, &tasks, &service.verdict);
             }
         }

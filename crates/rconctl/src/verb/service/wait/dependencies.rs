@@ -1,0 +1,16 @@
+//! Ends the wait for a service that is held back by one that has failed. Pure.
+
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+
+use super::convergence::Verdict;
+
+/// The verdict on a service none of whose new tasks has a node, if it requires one of the `failed` services.
+pub fn blocked(view: &v1::ServiceView, tasks: &[v1::TaskView], failed: &[String]) -> Option<Verdict> {
+    let spec = view.service.as_ref()?.spec.as_ref()?;
+    let dependency = spec.depends_on.iter().find(|dependency| !dependency.optional && failed.contains(&dependency.service))?;
+    let mut new_tasks = tasks.iter().filter(|view| view.current).flat_map(|view| &view.task).peekable();
+    let is_held = new_tasks.peek().is_some() && new_tasks.all(|task| task.assigned_ms == 0);
+    let message = format!("service `{}` waits for `{}`, which has failed", spec.name, dependency.service);
+    is_held.then(|| Verdict::Failed(Failure::new(FailureKind::FailedPrecondition, message).hint("fix that service; this one then starts")))
+}
