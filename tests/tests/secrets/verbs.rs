@@ -21,6 +21,7 @@ fn secrets_and_configs_are_created_listed_inspected_and_removed_under_their_own_
     let secret = h1.object(&["secret", "inspect", &id[..8]]).unwrap();
     assert_eq!((&secret["ID"], &secret["Spec"]), (&json!(id), &json!({"Name": "app", "Labels": {"tier": "db"}})));
     assert_eq!(h1.object(&["inspect", "--type", "config", "app"]).unwrap()["Spec"]["Data"], "c2hvd24K");
+    assert_eq!(h1.line(r#"config inspect -f '{{printf "%s" .Spec.Data}}' app"#).unwrap(), "shown");
     assert!(h1.line("config inspect --pretty app").unwrap().ends_with("Data:\nshown"));
     h1.line("secret update --label-rm tier --label-add owner=web app").unwrap();
     assert_eq!(h1.line("secret ls -f names=app --format '{{.Labels}} {{.DataVersion}}'").unwrap(), "owner=web 1");

@@ -57,6 +57,8 @@ pub fn complete(document: &mut Value) {
 impl Type {
     /// Nothing is known beyond the JSON value.
     pub const ANY: Self = Self("any");
+    /// Go's `[]byte`, which is base64 in JSON.
+    pub const BYTES: Self = Self("bytes");
     /// The type of `nil`.
     pub const NIL: Self = Self("*any");
     /// The type of what a map does not have.
@@ -70,7 +72,7 @@ impl Type {
         let inner = |prefix: &str| self.0.strip_prefix(prefix).map(Self);
         match self.0 {
             "any" => Shape::Any,
-            "string" => Shape::String,
+            "string" | "bytes" => Shape::String,
             "int" => Shape::Int,
             "bool" => Shape::Bool,
             name => (inner("*").map(Shape::Pointer))

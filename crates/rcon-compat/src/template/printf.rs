@@ -2,6 +2,7 @@
 //!
 //! As in Go, a mistake in the format is no error but shows in the output: `%!t(int=1)`. Unlike in Go, `%s` and `%d` print any value.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
 use super::{
@@ -9,7 +10,7 @@ use super::{
     data::{Data, integer, scalar_text},
     float,
 };
-use crate::text::quoted;
+use crate::{schema::Type, text::quoted};
 
 const FLAGS: &str = "+-# 0";
 /// The largest width or precision. Larger ones are lowered to it.
@@ -43,7 +44,7 @@ pub fn printf(format: &str, arguments: &[Data], budget: &Budget) -> Result<Strin
             None => out.push_str("%!(NOVERB)"),
             Some(directive) if directive.verb == '%' => out.push('%'),
             Some(directive) => match scanner.argument() {
-                Some(argument) => out.push_str(&directive.format(argument, budget)?),
+                Some(argument) => out.push_str(&directive.format(decoded(argument).as_ref().unwrap_or(argument), budget)?),
                 None => out.push_str(&format!("%!{}(MISSING)", directive.verb)),
             },
         }
@@ -54,6 +55,12 @@ pub fn printf(format: &str, arguments: &[Data], budget: &Budget) -> Result<Strin
         out.push_str(&format!("%!(EXTRA {})", extra.join(", ")));
     }
     Ok(out)
+}
+
+/// The text in a `[]byte`, such as a config's data.
+fn decoded(argument: &Data) -> Option<Data> {
+    let encoded = argument.value.as_str().filter(|_| argument.kind == Type::BYTES)?;
+    Some(Data::plain(String::from_utf8_lossy(&STANDARD.decode(encoded).ok()?).into_owned()))
 }
 
 impl<'a> Scanner<'a> {
