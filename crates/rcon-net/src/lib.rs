@@ -21,6 +21,7 @@ mod handle;
 mod host_net;
 mod interface;
 mod link_up;
+mod listeners;
 mod listing;
 mod marked_routes;
 mod members;
@@ -52,6 +53,7 @@ pub use capability::{Capabilities, MissingCapability, probe};
 pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
 pub use interface::{ContainerInterface, InterfaceSettings};
+pub use listeners::listening_tcp_ports;
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
 pub use rcon_packet::control::{DropReason as TunnelDrop, Status as TunnelStatus, Tables as TunnelTables};
 pub use rcon_packet::{

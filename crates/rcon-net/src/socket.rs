@@ -48,6 +48,7 @@ pub(crate) struct Netlink {
     descriptor: OwnedFd,
     sequence: u32,
     buffer: Vec<u8>,
+    protocol: SockProtocol,
 }
 
 impl Netlink {
@@ -66,6 +67,11 @@ impl Netlink {
         Self::open(SockProtocol::NetlinkGeneric, 0)
     }
 
+    /// For the sockets of the calling thread's namespace.
+    pub(crate) fn socket_diagnostics() -> io::Result<Self> {
+        Self::open(SockProtocol::NetlinkSockDiag, 0)
+    }
+
     /// That hears of changes: `groups` is a mask as in `struct sockaddr_nl`.
     pub(crate) fn monitor(protocol: SockProtocol, groups: u32) -> io::Result<Self> {
         Self::open(protocol, groups)
@@ -76,7 +82,7 @@ impl Netlink {
         setsockopt(&descriptor, sockopt::ReceiveTimeout, &TimeVal::seconds(ANSWER_TIMEOUT_S))?;
         setsockopt(&descriptor, sockopt::RcvBuf, &RECEIVE_QUEUE_BYTES)?;
         bind(descriptor.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
-        Ok(Self { descriptor, sequence: 0, buffer: vec![0; RECEIVE_BYTES] })
+        Ok(Self { descriptor, sequence: 0, buffer: vec![0; RECEIVE_BYTES], protocol })
     }
 
     /// To wait for messages on a monitor.
@@ -210,6 +216,12 @@ impl Netlink {
                 }
                 torn |= i32::from(received.flags) & libc::NLM_F_DUMP_INTR != 0;
                 match i32::from(received.kind) {
+                    // This is how a kernel without the module of a protocol answers.
+                    libc::NLMSG_DONE
+                        if self.protocol == SockProtocol::NetlinkSockDiag && received.body.starts_with(&(-libc::ENOENT).to_ne_bytes()) =>
+                    {
+                        return Err(io::Error::from_raw_os_error(libc::ENOENT));
+                    }
                     libc::NLMSG_DONE => return Ok((!torn).then_some(found)),
                     libc::NLMSG_ERROR => received.check()?,
                     _ => found.push((received.kind, received.body)),

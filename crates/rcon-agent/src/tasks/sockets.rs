@@ -21,6 +21,12 @@ impl Sockets {
         Self::parse(&["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default()).concat())
     }
 
+    /// The same without the clients, which takes far less time.
+    pub fn listeners_of_process(pid: u32) -> Self {
+        let ports = rcon_net::listening_tcp_ports(format!("/proc/{pid}/ns/net").as_ref());
+        ports.map_or_else(|_| Self::of_process(pid), |listening| Self { listening, clients: 0 })
+    }
+
     fn parse(table: &str) -> Self {
         let sockets: Vec<(u16, &str)> = table.lines().filter_map(local_port_and_state).collect();
         let listening: BTreeSet<u16> = sockets.iter().filter(|(_, state)| *state == LISTEN).map(|(port, _)| *port).collect();

@@ -119,7 +119,8 @@ impl Worker {
                 if self.observed.sockets.is_some() {
                     sleep(pause).await;
                 }
-                self.observed.sockets = Some(tokio::task::spawn_blocking(move || Sockets::of_process(pid)).await.unwrap_or_default());
+                let read = if self.release_noticed.is_some() { Sockets::of_process } else { Sockets::listeners_of_process };
+                self.observed.sockets = Some(tokio::task::spawn_blocking(move || read(pid)).await.unwrap_or_default());
             }
             Action::Stop => self.executor.operations.containers.stop_task(self.id).await?,
             Action::StopUnrecorded => {
