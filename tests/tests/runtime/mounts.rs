@@ -24,7 +24,11 @@ fn a_working_directory_is_created_inside_mounts_and_behind_links() {
         ("run -w /etc/up/x links pwd -P", "/relative/gone/x"),
         ("run -w /deep/../tmp links pwd", "/tmp"),
     ]);
-    host.check_refused(&[("run -v $PWD/b:/app:ro -w /app/sub links pwd", "Read-only file system"), ("run -w /loop links pwd", "/loop")]);
+    host.check_refused(&[
+        ("run -v $PWD/b:/app:ro -w /app/sub links pwd", "Read-only file system"),
+        ("run -w /loop links pwd", "/loop"),
+        ("{ start up links sleep 1000; rconctl exec -w /missing up pwd; }", "`/missing` does not exist"),
+    ]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Streams of a container: exec, attach, logs.
 
+use std::path::Path;
+
 use rcon_oci::shim::{ExecProcess, Request, Response, StreamSet, WindowSize};
 use rcon_types::ContainerId;
 
@@ -93,6 +95,7 @@ impl Inner {
         if !request.workdir.is_empty() && !request.workdir.starts_with('/') {
             return Err(invalid("working directory", "it is an absolute path"));
         }
+        let workdir = request.workdir.clone();
         let mut env = request.env;
         let user = match request.user.as_str() {
             "" => None,
@@ -135,11 +138,22 @@ impl Inner {
             other => other.of(&name),
         };
         let mut connection = ShimConnection::open(&self.run_directory(id)).await.map_err(refused)?;
-        match connection.ask(&Request::Exec { process }).await.map_err(refused)? {
+        let answer = connection.ask(&Request::Exec { process }).await;
+        if answer.is_err() && lacks_directory(record.pid, workdir.clone()).await {
+            return Err(invalid("working directory", &format!("`{workdir}` does not exist in the container")));
+        }
+        match answer.map_err(refused)? {
             Response::ExecStarted { .. } => Ok(connection.into_session()),
             other => Err(ShimError::Protocol(format!("it answered {other:?}")).of(&name)),
         }
     }
+}
+
+/// Whether a running process is known to see no directory at `path`. The runtime's own error does not name the path.
+async fn lacks_directory(pid: Option<u32>, path: String) -> bool {
+    let Some(pid) = pid.filter(|_| !path.is_empty()) else { return false };
+    let look = move || RootFs::open(Path::new(&format!("/proc/{pid}/root"))).and_then(|root| root.directory(path));
+    matches!(tokio::task::spawn_blocking(look).await, Ok(Ok(None)))
 }
 
 /// What an attachment takes part in: everything but an input that the container has not.
