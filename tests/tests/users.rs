@@ -58,6 +58,9 @@ fn a_containers_root_is_nobody_on_the_host_and_owners_are_those_it_knows() {
 
     let look = "stat -c %u:%g /bin/busybox /etc/hosts /data /data/file; id -u; echo line > /dev/stdout; mkdir -p /a/b; touch /data/new";
     assert_eq!(shell(h1, &["-v", "data:/data"], look), "0:0\n0:0\n0:0\n33:34\n0\nline");
+    h1.run(&["run", "-d", "--network", "none", "--name", "terminal", IMAGE, "sleep", "1000"]).unwrap();
+    assert_eq!(h1.run(&["exec", "-t", "-u", "33", "terminal", "sh", "-c", "echo own > /dev/stdout"]).unwrap(), "own");
+    h1.run(&["rm", "--force", "terminal"]).unwrap();
     assert_eq!(shell(h1, &["-v", "data:/data", "-u", "33:34"], "echo more >> /data/file; cat /data/file > /dev/stdout"), "text\nmore");
     assert_eq!(shell(h1, &["-w", "/made/here", "--tmpfs", "/t"], "stat -c %u . /t; pwd"), "0\n0\n/made/here");
     // The network is its root's, too.

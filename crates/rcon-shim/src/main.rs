@@ -5,6 +5,7 @@
 //! sealed copy of the file in memory, so that no container can reach it (CVE-2019-5736).
 
 mod cgroup;
+mod descriptor;
 mod init;
 mod oci;
 mod run;

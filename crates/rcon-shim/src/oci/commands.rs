@@ -18,7 +18,7 @@ use nix::{
     sys::signal::{Signal, kill as kill_process},
     unistd::{Pid, pipe2},
 };
-use oci_spec::runtime::{Process, Spec};
+use oci_spec::runtime::{LinuxIdMapping, Process, Spec};
 
 use super::{
     arguments::{Arguments, CreateArguments, ExecArguments},
@@ -31,6 +31,7 @@ use super::{
     program::ProgramError,
     propagation::SharedMounts,
     stage,
+    terminal_helper::TerminalHelper,
 };
 
 /// How long a killed process, and then its cgroup, may take to go.
@@ -160,7 +161,11 @@ pub fn exec(arguments: &Arguments, exec: &ExecArguments) -> Result<(), OciError>
         process.set_capabilities(original.process().as_ref().and_then(|first| first.capabilities().clone()));
     }
     let seccomp = original.linux().as_ref().and_then(|linux| linux.seccomp().clone());
-    let confinement = Confinement::take(&mut process, seccomp);
+    let mut confinement = Confinement::take(&mut process, seccomp);
+    let root = original.linux().as_ref().and_then(|linux| linux.uid_mappings().as_ref()?.first().map(LinuxIdMapping::host_id));
+    if let Some(root) = root.filter(|_| exec.console_socket.is_some()) {
+        confinement.terminal_helper = Some(TerminalHelper::spawn(root).map_err(|source| OciError::Users { source })?);
+    }
     let stripped = private.path().join(format!("exec-{}.json", std::process::id()));
     bundle::write_json(&stripped, &process)?;
     let result = match stage::is_needed(&original) {

@@ -28,6 +28,7 @@ use super::{
     filter::Filter,
     program::{self, ProgramError},
     propagation::{self, SharedMounts},
+    terminal_helper::TerminalHelper,
 };
 
 /// What to confine a process with.
@@ -47,6 +48,8 @@ pub struct Confinement {
     pub dev: DevMounts,
     /// The working directory, if it has to be created.
     pub missing_workdir: Option<PathBuf>,
+    /// For an exec with a terminal in a user namespace.
+    pub terminal_helper: Option<TerminalHelper>,
 }
 
 impl Confinement {
@@ -140,7 +143,7 @@ impl Executor for ConfinedExecutor {
         if self.shared.part == Part::First {
             self.shared.confinement.finish_file_system(spec).map_err(ExecutorValidationError::ArgValidationError)?;
         }
-        own_terminal(spec);
+        own_terminal(spec, self.shared.confinement.terminal_helper.as_ref());
         let (args, env) = command(spec);
         let name = args.first().ok_or_else(|| refuse(ProgramError { exit_code: 126, message: "exec: no command".to_owned() }))?;
         let mut prepared = self.shared.prepared.borrow_mut();
@@ -178,9 +181,10 @@ impl Executor for ConfinedExecutor {
 }
 
 /// Gives the terminal to the process' user, who could not open `/dev/stdout` otherwise.
-fn own_terminal(spec: &Spec) {
+fn own_terminal(spec: &Spec, helper: Option<&TerminalHelper>) {
     if let Some(process) = spec.process().as_ref().filter(|process| process.terminal() == Some(true)) {
         // The descriptors work either way.
+        let _ = helper.map(TerminalHelper::change_owner);
         let _ = std::os::unix::fs::fchown(io::stdin(), Some(process.user().uid()), None);
     }
 }

@@ -19,6 +19,7 @@ mod program;
 mod propagation;
 mod stage;
 mod taken_mount;
+mod terminal_helper;
 mod trace;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};

@@ -1,22 +1,19 @@
 //! Terminals: the socket on which the OCI runtime hands over the master, and its size.
 
 use std::{
-    fs,
-    io::{self, IoSliceMut},
+    fs, io,
     os::{
-        fd::{AsFd, AsRawFd, FromRawFd, OwnedFd},
-        unix::net::{UnixListener, UnixStream},
+        fd::{AsFd, AsRawFd, OwnedFd},
+        unix::net::UnixListener,
     },
     path::{Path, PathBuf},
 };
 
-use nix::{
-    poll::{PollFd, PollFlags, PollTimeout, poll},
-    sys::socket::{ControlMessageOwned, MsgFlags, recvmsg},
-};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rcon_oci::shim::WindowSize;
 
 use super::error::RunError;
+use crate::descriptor;
 
 /// The runtime has sent the terminal before it ends; more than this is a failure.
 const TERMINAL_DEADLINE_MS: u16 = 5_000;
@@ -45,7 +42,8 @@ impl ConsoleSocket {
         readable(&self.listener)?;
         let (connection, _) = self.listener.accept().map_err(|source| RunError::System { action: "take the terminal", source })?;
         readable(&connection)?;
-        receive_descriptor(&connection)
+        let terminal = descriptor::receive(&connection).map_err(|source| RunError::System { action: "take the terminal", source })?;
+        terminal.ok_or(RunError::NoTerminal)
     }
 }
 
@@ -68,22 +66,6 @@ fn readable(socket: &impl AsFd) -> Result<(), RunError> {
         Ok(_) => Ok(()),
         Err(errno) => Err(RunError::System { action: "wait for the terminal", source: errno.into() }),
     }
-}
-
-#[allow(unsafe_code)]
-fn receive_descriptor(connection: &UnixStream) -> Result<OwnedFd, RunError> {
-    let mut text = [0; 512];
-    let mut space = nix::cmsg_space!([std::os::fd::RawFd; 1]);
-    let mut slices = [IoSliceMut::new(&mut text)];
-    let message = recvmsg::<()>(connection.as_raw_fd(), &mut slices, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)
-        .map_err(|errno| RunError::System { action: "take the terminal", source: errno.into() })?;
-    let messages = message.cmsgs().map_err(|errno| RunError::System { action: "take the terminal", source: errno.into() })?;
-    let found = messages.into_iter().find_map(|message| match message {
-        ControlMessageOwned::ScmRights(fds) => fds.first().copied(),
-        _ => None,
-    });
-    // SAFETY: the kernel has just made this descriptor for us, and nobody else knows of it.
-    found.map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }).ok_or(RunError::NoTerminal)
 }
 
 /// Sets a terminal's size; its processes get SIGWINCH.
