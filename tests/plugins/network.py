@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """A network and IPAM plugin for Docker Engine and rcon: `network.py NAME`, as root.
 
-Each network is a Linux bridge, each endpoint a veth pair. Addresses come from 10.88.N.0/24, highest first.
+Each network is a Linux bridge, each endpoint a veth pair. Addresses come from 10.88.N.0/24, highest first,
+or from 10.89.0.0/24 with `--ipam-driver null`.
 Every request is printed as one line: the method, then its JSON.
 
 Options: `-o route=PREFIX` gives containers a static route, and the endpoint option `refuse=METHOD` makes that method fail.
@@ -27,7 +28,7 @@ def link(prefix, identifier):
 
 
 def create_network(request):
-    bridge, gateway = link("pbr", request["NetworkID"]), request["IPv4Data"][0]["Gateway"]
+    bridge, gateway = link("pbr", request["NetworkID"]), request["IPv4Data"][0].get("Gateway") or "10.89.0.1/24"
     ip("link", "add", bridge, "up", "type", "bridge")
     ip("address", "add", gateway, "dev", bridge)
     options = request["Options"].get("com.docker.network.generic", {})
@@ -38,6 +39,9 @@ def create_endpoint(request):
     refusals[request["EndpointID"]] = request["Options"].get("refuse")
     outside, inside = link("pout", request["EndpointID"]), link("pin", request["EndpointID"])
     ip("link", "add", outside, "up", "master", link("pbr", request["NetworkID"]), "type", "veth", "peer", "name", inside)
+    if not request["Interface"]["Address"]:
+        return {"Interface": {"Address": f"10.89.0.{1 + len(refusals)}/24"}}
+    return None
 
 
 def join(request):

@@ -107,6 +107,16 @@ fn each_kind_of_plugin_works_with_the_built_in_counterpart() {
 }
 
 #[test]
+fn without_ipam_the_network_plugin_assigns_the_addresses() {
+    let Some(cluster) = host() else { return };
+    let h1 = cluster.rconctl("h1");
+    h1.run(&["network", "create", "-d", "demo", "--ipam-driver", "null", "plugged"]).unwrap();
+    h1.run(&["run", "-d", "--name", "web", "--network", "plugged", IMAGE, "sleep", "1000"]).unwrap();
+    assert_eq!(h1.run(&["inspect", "-f", "{{.NetworkSettings.Networks.plugged.IPAddress}}", "web"]).unwrap(), "10.89.0.2");
+    eventually("it is reached by name", || h1.run(&["run", "--rm", "--network", "plugged", IMAGE, "ping", "-c", "1", "-W", "5", "web"]));
+}
+
+#[test]
 fn a_refusal_or_a_killed_daemon_leaves_nothing_in_the_plugin() {
     let Some(cluster) = host() else { return };
     let h1 = cluster.rconctl("h1");
