@@ -64,6 +64,8 @@ fn an_endpoint_has_link_local_addresses_and_a_gateway_priority() {
         Ok(())
     };
     eventually("the second network has the default route", check);
+    let two = &h1.object(&["inspect", "web"]).unwrap()["NetworkSettings"]["Networks"]["two"];
+    assert_eq!((&two["GwPriority"], &two["IPAMConfig"]["LinkLocalIPs"][0]), (&1.into(), &"fe80::7".into()));
     h1.run(&["restart", "-t", "0", "web"]).unwrap();
     check().unwrap();
 }

@@ -113,6 +113,7 @@ fn without_ipam_the_network_plugin_assigns_the_addresses() {
     h1.run(&["network", "create", "-d", "demo", "--ipam-driver", "null", "plugged"]).unwrap();
     h1.run(&["run", "-d", "--name", "web", "--network", "plugged", IMAGE, "sleep", "1000"]).unwrap();
     assert_eq!(h1.run(&["inspect", "-f", "{{.NetworkSettings.Networks.plugged.IPAddress}}", "web"]).unwrap(), "10.89.0.2");
+    assert_eq!(h1.run(&["network", "inspect", "-f", "{{range .Containers}}{{.IPv4Address}}{{end}}", "plugged"]).unwrap(), "10.89.0.2/24");
     eventually("it is reached by name", || h1.run(&["run", "--rm", "--network", "plugged", IMAGE, "ping", "-c", "1", "-W", "5", "web"]));
 }
 

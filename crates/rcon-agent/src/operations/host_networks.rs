@@ -167,6 +167,8 @@ impl HostNetworks {
             plugins = plugged.answers.to_string();
             problems.extend(plugged.problems.iter().map(ToString::to_string));
             description.subnets = plugged.subnets.into_iter().map(subnet_of_plugins).collect();
+        } else if network.remote.has_null_ipam() {
+            description.subnets = self.networking.plugged(network).await.subnets.into_iter().map(subnet_of_plugins).collect();
         }
         v1::HostNetworkView {
             network: Some(row(network)),

@@ -191,11 +191,18 @@ fn networks(container: &v1::ContainerView) -> serde_json::Map<String, Value> {
     for wish in container.networks.iter().filter(|wish| !container.endpoints.iter().any(|endpoint| is_of(endpoint, wish))) {
         networks.insert(wish.network.clone(), endpoint_object(&v1::EndpointView::default(), &wish.aliases));
     }
-    for request in container.networks.iter().filter(|request| !request.ipv4.is_empty() || !request.ipv6.is_empty()) {
+    for request in &container.networks {
         let name = container.endpoints.iter().find(|endpoint| is_of(endpoint, request)).map_or(&request.network, |found| &found.network);
-        if let Some(network) = networks.get_mut(name) {
+        let Some(network) = networks.get_mut(name) else { continue };
+        if !(request.ipv4.is_empty() && request.ipv6.is_empty() && request.link_local_ips.is_empty()) {
             network["IPAMConfig"] = json!({"IPv4Address": ip_text(&request.ipv4), "IPv6Address": ip_text(&request.ipv6)});
         }
+        if !request.link_local_ips.is_empty() {
+            network["IPAMConfig"]["LinkLocalIPs"] = request.link_local_ips.iter().map(|address| ip_text(address)).collect();
+        }
+        network["GwPriority"] = request.gateway_priority.into();
+        network["DriverOpts"] = json!(Some(&request.driver_options).filter(|options| !options.is_empty()));
+        network["Links"] = json!(Some(&request.links).filter(|links| !links.is_empty()));
     }
     networks
 }
