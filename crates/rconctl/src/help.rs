@@ -9,6 +9,7 @@ const COMMON: &[&str] = &["run", "exec", "ps", "pull", "push", "images", "login"
 const SWARM: &[&str] = &["config", "node", "secret", "service", "stack", "swarm"];
 
 const BUILD: &str = "rcon does not build images. Build with buildah, podman or BuildKit, then use `rconctl pull` or `rconctl load`";
+const CONTEXT: &str = "a context holds only an address: `rconctl context inspect` shows it, and `rconctl context create` sets it elsewhere";
 
 /// Docker's verbs that are not supported, with what to use instead.
 const ALTERNATIVES: &[(&str, &str)] = &[
@@ -22,6 +23,8 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "plugin",
         "rcon has no managed plugins. Run a volume or network plugin as a service of the host, with its socket in /run/docker/plugins",
     ),
+    ("context export", CONTEXT),
+    ("context import", CONTEXT),
     ("checkpoint", "rcon does not checkpoint processes. `rconctl pause` freezes a container, and `rconctl commit` saves its files"),
     ("search", "search on the registry's website, or list a repository with `skopeo list-tags`"),
     ("manifest", "inspect and create manifest lists with `skopeo inspect --raw`, `crane index` or `podman manifest`"),

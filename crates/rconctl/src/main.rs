@@ -88,7 +88,7 @@ enum Command {
     System(verb::system::System),
     #[command(flatten)]
     ShortImage(verb::image::Short),
-    /// Names for daemons on other hosts
+    /// Manage contexts, which name daemons on other hosts
     #[command(subcommand)]
     Context(verb::context::ContextVerb),
     /// Log in to a registry
