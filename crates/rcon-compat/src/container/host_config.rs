@@ -105,7 +105,7 @@ pub fn add_security(config: &mut Value, security: &v1::Security) {
         ("Devices", devices.collect()),
         ("DeviceCgroupRules", list(&security.device_cgroup_rules)),
         ("CgroupnsMode", json!(security.cgroupns)),
-        ("Runtime", json!(security.runtime)),
+        ("Runtime", json!(if security.runtime.is_empty() { "runc" } else { &security.runtime })),
     ];
     if !security.annotations.is_empty() {
         config["Annotations"] = map_json(&security.annotations);

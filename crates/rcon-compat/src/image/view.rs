@@ -55,6 +55,7 @@ pub fn object(detail: v1::ImageDetail) -> Result<Value, Failure> {
         "Architecture": image.architecture,
         "Variant": image.variant,
         "Size": image.size_bytes,
+        "VirtualSize": image.size_bytes,
         "Config": configuration.get("config").cloned().unwrap_or_else(|| json!({})),
         "RootFS": {"Type": "layers", "Layers": detail.layers},
         "Descriptor": {"digest": detail.manifest},

@@ -71,6 +71,7 @@ pub fn row(network: &v1::HostNetwork, no_trunc: bool) -> Value {
         "Scope": network.scope,
         "Encrypted": network.encrypted,
         "Internal": network.internal.to_string(),
+        "IPv4": "true",
         "IPv6": network.ipv6.to_string(),
         "Labels": labels_text(&network.labels),
         "CreatedAt": time_text(network.created_ms),
