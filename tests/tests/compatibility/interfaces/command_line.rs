@@ -60,11 +60,11 @@ pub fn observe() -> Facts {
         verbs.extend(describe(&verb, &String::from_utf8_lossy(&help.stdout), &mut facts));
         let hidden = HIDDEN_FLAGS.iter().filter(|(word, _)| verb.rsplit(' ').next() == Some(word)).flat_map(|(_, flags)| *flags);
         for flag in hidden {
-            let answer = run(&format!("{verb} {flag} --help"));
-            if answer.status.success() {
-                facts.add(format!("{verb} {flag}"), SWITCH);
-            } else if String::from_utf8_lossy(&answer.stderr).contains("a value is required") {
+            // Asked without `--help`, which a flag may take as its value, as in Docker.
+            if String::from_utf8_lossy(&run(&format!("{verb} {flag}")).stderr).contains("a value is required") {
                 facts.add(format!("{verb} {flag}"), VALUE);
+            } else if run(&format!("{verb} {flag} --help")).status.success() {
+                facts.add(format!("{verb} {flag}"), SWITCH);
             }
         }
     }
