@@ -14,7 +14,11 @@ use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::{executor::Executor, secret_files::{File, SecretFiles}, step::Assigned};
+use super::{
+    executor::Executor,
+    secret_files::{File, SecretFiles},
+    step::Assigned,
+};
 use crate::limits;
 
 /// How many secrets of one task are fetched at the same time.

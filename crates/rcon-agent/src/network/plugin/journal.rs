@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use rcon_engine::plugin::{Plugin, PluginError};
@@ -56,6 +56,9 @@ struct Record {
     interface: Option<MovedInterface>,
     /// Made last to first.
     undo: Vec<Call>,
+    /// Held while the calls are made. A second `ReleaseAddress` could free the address of its next owner.
+    #[serde(skip)]
+    unwinding: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// All records of this host.
@@ -138,6 +141,8 @@ impl Journal {
     /// # Errors
     /// When a plugin cannot be reached. The remaining calls stay recorded.
     pub async fn unwind(&self, owner: Owner) -> Result<(), Failure> {
+        let Some(unwinding) = self.records().get(&owner).map(|record| record.unwinding.clone()) else { return Ok(()) };
+        let _alone = unwinding.lock().await;
         self.return_interface(owner).await;
         while let Some(call) = self.next_undo(owner) {
             let plugin = Plugin::find(&call.plugin).map_err(failure)?;
@@ -163,7 +168,7 @@ impl Journal {
         let name = owner.endpoint.map_or_else(|| owner.network.to_string(), |(endpoint, _)| endpoint.to_string());
         let path = self.directory.join(format!("{name}.json"));
         let mut records = self.records();
-        let record = records.entry(owner).or_insert_with(|| Record { owner, interface: None, undo: Vec::new() });
+        let record = records.entry(owner).or_insert_with(|| Record { owner, interface: None, undo: Vec::new(), unwinding: Arc::default() });
         change(record);
         let written = if record.undo.is_empty() {
             records.remove(&owner);
