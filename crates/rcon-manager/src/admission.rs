@@ -3,7 +3,7 @@
 //! Two things are looked for: a node that has seen more than the managers have, because their disks were restored from an older snapshot,
 //! and a second host with a member's identity, because a disk was cloned.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{collections::BTreeMap, net::IpAddr, sync::Mutex};
 
 use rcon_proto::v1;
 use rcon_raft::MembershipView;
@@ -69,9 +69,9 @@ impl ManagerGate {
 }
 
 /// Returns when the node may have its session.
-pub(crate) async fn admit(shared: &Shared, node: NodeId, hello: &v1::Hello) -> Result<(), Failure> {
+pub(crate) async fn admit(shared: &Shared, node: NodeId, hello: &v1::Hello, source: Option<IpAddr>) -> Result<(), Failure> {
     catch_up(shared, node, hello).await?;
-    if is_duplicate(shared, node, hello).await {
+    if is_duplicate(shared, node, hello, source).await {
         let new = hello.description.as_ref().map_or("", |description| &description.control_address);
         let failure = Failure::new(FailureKind::AlreadyExists, format!("the host at {new} has the identity of a node that runs elsewhere"))
             .hint("its data directory is a copy: run `rconctl swarm leave --force` there, and join it as a new node");
@@ -132,18 +132,16 @@ fn all_follow(known: &[rcon_proto::Bytes], membership: &MembershipView) -> bool 
 /// Whether the hello comes from other addresses than the node's, while the node goes on sending heartbeats.
 ///
 /// A node has one session at a time. So after a move its heartbeats have stopped, and one from after the hello is another host's.
-async fn is_duplicate(shared: &Shared, node: NodeId, hello: &v1::Hello) -> bool {
+async fn is_duplicate(shared: &Shared, node: NodeId, hello: &v1::Hello, source: Option<IpAddr>) -> bool {
     let is_elsewhere = |(recorded, said): (&v1::NodeDescription, &v1::NodeDescription)| {
         recorded.control_address != said.control_address || recorded.data_address != said.data_address
     };
-    if !shared
-        .replica
-        .state()
-        .node(node)
-        .and_then(|node| node.description.as_ref())
-        .zip(hello.description.as_ref())
-        .is_some_and(is_elsewhere)
-    {
+    let state = shared.replica.state();
+    let says_so = state.node(node).and_then(|node| node.description.as_ref()).zip(hello.description.as_ref()).is_some_and(is_elsewhere);
+    drop(state);
+    // A clone names the original's addresses until it has noticed its own, and the record lags behind both.
+    let is_seen_so = shared.sessions.source(node).zip(source).is_some_and(|(current, new)| current != new);
+    if !says_so && !is_seen_so {
         return false;
     }
     let since = Instant::now();

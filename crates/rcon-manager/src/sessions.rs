@@ -38,6 +38,8 @@ struct Entry {
     last_beat: Monotonic,
     applied_revision: u64,
     translated: Option<IpAddr>,
+    /// Where the session's connection comes from.
+    source: Option<IpAddr>,
     displaced: watch::Sender<bool>,
 }
 
@@ -76,7 +78,7 @@ impl Sessions {
         }
         table.next += 1;
         let number = table.next;
-        let entry = Entry { number, last_beat: self.now(), applied_revision: 0, translated: None, displaced: sender };
+        let entry = Entry { number, last_beat: self.now(), applied_revision: 0, translated: None, source: None, displaced: sender };
         if let Some(older) = table.entries.insert(node, entry) {
             older.displaced.send_replace(true);
         }
@@ -96,6 +98,12 @@ impl Sessions {
             translated: entry.translated,
         };
         self.lock().entries.iter().map(heard).collect()
+    }
+
+    /// Where the connection of a node's session here comes from.
+    #[must_use]
+    pub fn source(&self, node: NodeId) -> Option<IpAddr> {
+        self.lock().entries.get(&node)?.source
     }
 
     /// Where a node with a session here is seen, if that is none of its own addresses.
@@ -142,6 +150,11 @@ impl Registration<'_> {
     /// The node's networks follow the state up to here.
     pub fn applied(&self, revision: u64) {
         self.sessions.update(self.node, self.number, |entry| entry.applied_revision = revision);
+    }
+
+    /// Notes where the session's connection comes from.
+    pub fn set_source(&self, address: Option<IpAddr>) {
+        self.sessions.update(self.node, self.number, |entry| entry.source = address);
     }
 
     /// The node is seen at an address that none of its interfaces has.

@@ -59,7 +59,7 @@ async fn serve(
     down: &Sender<Message>,
 ) -> Result<(), Failure> {
     let mut hello = hello(up).await?;
-    admit(shared, node, &hello).await?;
+    admit(shared, node, &hello, seen_at).await?;
     // Where the state is remembered that the node follows, only what has changed since is sent.
     let remembered = shared.replica.state_as_of(Revision(hello.last_revision)).filter(|state| follows(&hello, node, state));
     if remembered.is_none() && !follows(&hello, node, &shared.replica.state()) {
@@ -81,6 +81,7 @@ async fn serve(
         last_flush: None,
         last_beat: Instant::now(),
     };
+    session.registration.set_source(seen_at);
     if let Some(state) = remembered {
         session.outbox.resume(state);
     }
