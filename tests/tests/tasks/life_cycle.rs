@@ -29,7 +29,7 @@ fn a_tasks_container_has_its_name_labels_templates_and_host_port_and_goes_with_i
     assert_eq!(label("task.name"), format!("{name}.{}.{}", label("node.id"), label("task.id")));
     assert_eq!(h1.run(&["exec", &label("task.name"), "hostname"]).unwrap(), task.container[..12]);
     assert_eq!(field(&cluster, &task, ".HostConfig.RestartPolicy.Name").unwrap(), "no");
-    assert!(h1.fail(&["create", "--name", &"u".repeat(64), IMAGE, "true"]).unwrap().contains("63"));
+    assert!(h1.fail(&["create", "--name", &"u".repeat(256), IMAGE, "true"]).unwrap().contains("255"));
 
     let url = format!("http://10.99.0.11:{}/", task.status.host_ports[0].published);
     // At the first try, though the server is slow to start: a task is not running before it listens.
