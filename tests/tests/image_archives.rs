@@ -110,7 +110,7 @@ fn history_prints_exact_values_and_unsupported_flags_are_refused_by_name() {
     let h1 = cluster.rconctl("h1");
     let size = h1.object(&["image", "inspect", IMAGE]).unwrap()["Size"].to_string();
     assert_eq!(h1.run(&["history", "--human=false", "--format", "{{.Size}}", IMAGE]).unwrap(), size);
-    assert!(h1.run(&["history", "-H", "--format", "{{.Size}}", IMAGE]).unwrap().ends_with('B'));
+    assert!(h1.run(&["history", "--human", "--format", "{{.Size}}", IMAGE]).unwrap().ends_with('B'));
     for (arguments, expected) in [
         (&["images", "--tree"][..], "--tree is not supported"),
         (&["volume", "create", "--type", "block", "data"], "--type is not supported"),

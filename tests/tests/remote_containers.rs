@@ -34,7 +34,10 @@ fn every_container_verb_reaches_another_node_and_leaves_its_origin_there() {
     assert_eq!(run("exec web hostname"), "here");
     assert_eq!(run("exec h2/web hostname"), run("inspect --format {{.Config.Hostname}} h2/web"));
     assert_eq!(h1.finish(&["exec", "--node", "h2", "web", "sh", "-c", "exit 3"]).unwrap().status.code(), Some(3));
-    eventually("the log has the first line", || Ok(ensure!(h1.line("logs h2/web")? == "started")));
+    eventually("the log has the first line", || {
+        ensure!(h1.line("logs h2/web")? == "started");
+        Ok(())
+    });
     assert_eq!(run("stats --no-stream --format {{.Name}} web h2/web"), "web\nh2/web");
     run("exec web sh -c 'echo moved >/note'");
     run("cp web:/note h2/web:/copy");
@@ -77,7 +80,8 @@ fn a_dead_node_costs_a_warning_and_info_says_what_is_missing() {
     lists_h1_and_warns();
     eventually("info names the node and the service", || {
         let info = h1.line("info")?;
-        Ok(ensure!(info.contains("(down: h2)") && info.contains("short of replicas: web 1/2"), "{info}"))
+        ensure!(info.contains("(down: h2)") && info.contains("short of replicas: web 1/2"), "{info}");
+        Ok(())
     });
     lists_h1_and_warns();
     assert!(h1.fail(&["ps", "--cluster", "--filter", "colour=red"]).unwrap().contains("colour"));
@@ -95,8 +99,12 @@ fn a_node_behind_nat_is_reached_through_its_own_connection_also_after_the_manage
     cluster.import_image("h2");
     cluster.rconctl("h2").line(&format!("run -d --name web --network none {IMAGE} sleep 1000")).unwrap();
     let h1 = cluster.rconctl("h1");
-    let wait_until_listed =
-        || eventually("h1 lists it", || Ok(ensure!(h1.line("ps --cluster --format {{.Node}}/{{.Names}}")? == "h2/web")));
+    let wait_until_listed = || {
+        eventually("h1 lists it", || {
+            ensure!(h1.line("ps --cluster --format {{.Node}}/{{.Names}}")? == "h2/web");
+            Ok(())
+        })
+    };
     wait_until_listed();
     // Each of these has a connection of its own.
     let script = "for n in 1 2 3; do head -c 3000000 /dev/zero | rconctl exec -i h2/web cat | wc -c & done; wait";

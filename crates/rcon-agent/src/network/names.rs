@@ -195,11 +195,8 @@ pub(crate) fn snapshot(
             networks.insert(number, key.clone());
             snapshot.networks.insert(key, aliases);
         }
-        let own = if held.names.servers.is_empty() {
-            DnsSettings::inherited(&held.attached, set, locals).servers
-        } else {
-            held.names.servers.clone()
-        };
+        let own =
+            if held.names.servers.is_empty() { inherited_dns(&held.attached, set, locals).servers } else { held.names.servers.clone() };
         let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
         let (upstreams, inside) = upstreams(own, &external, &ipv6_overlays, locals, resolvers);
         snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, inside, upstreams });

@@ -2,7 +2,10 @@
 
 use oci_spec::{
     OciSpecError,
-    runtime::{Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompBuilder, LinuxSeccompOperator, LinuxSyscallBuilder},
+    runtime::{
+        Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompArgBuilder, LinuxSeccompBuilder, LinuxSeccompOperator,
+        LinuxSyscallBuilder,
+    },
 };
 use rcon_types::go_json;
 use serde::{Deserialize, Serialize};
@@ -60,9 +63,9 @@ struct Argument {
 
 impl Argument {
     fn to_oci(&self) -> LinuxSeccompArg {
-        let mut argument = LinuxSeccompArg::default();
-        argument.set_index(self.index).set_value(self.value).set_value_two(self.value_two).set_op(self.op);
-        argument
+        let builder = LinuxSeccompArgBuilder::default().index(self.index).value(self.value).op(self.op);
+        let builder = if let Some(value) = self.value_two { builder.value_two(value) } else { builder };
+        builder.build().expect("every field has a default")
     }
 }
 
