@@ -43,6 +43,7 @@ use crate::{
         doctor::{DiagnosisParts, DiagnosisService, DoctorService},
         figures::{self, Figures},
         health::Health,
+        sample::Sampler,
     },
     operations::{
         Containers, HostNetworks, Images, Networks, Operations, SetLogFilter, System, Volumes, caretaker::Caretaker, starter::Starter,
@@ -259,7 +260,7 @@ impl Wiring {
             hostname: self.facts.hostname.clone(),
         });
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
-        options.containers.fill(operations, self.peers.clone(), self.ledger.clone());
+        options.containers.fill(operations, self.sampler(operations), self.peers.clone(), self.ledger.clone());
         let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());
         options.transfers.ask_peers(Arc::new(images.with_managers(self.ledger.clone())));
     }
@@ -269,15 +270,23 @@ impl Wiring {
         // No reason to leave the containers alone.
         let listener =
             listener.inspect_err(|failure| error!(%failure, "there are no metrics, and nobody is told of this host's health")).ok()?;
-        let health = Health { membership: self.membership.clone(), passes: self.networking.passes.clone() };
-        Some(until(stop, figures::serve(listener, self.figures(), health)))
+        Some(until(stop, figures::serve(listener, self.figures(), self.health())))
     }
 
     fn local_routes(&self, operations: &Operations) -> Routes {
         let doctor = DoctorService::new(self.peers.clone(), self.options.run_dir.join("rcond.sock"), self.figures());
-        api::local_routes(operations, self.membership.clone(), self.peers.clone())
+        let routes = api::local_routes(operations, self.membership.clone(), self.peers.clone());
+        api::with_monitoring(routes, self.sampler(operations), &self.peers)
             .add_service(DoctorServer::new(doctor))
             .add_service(DiagnosisServer::new(self.options.diagnosis.clone()))
+    }
+
+    fn health(&self) -> Health {
+        Health { membership: self.membership.clone(), passes: self.networking.passes.clone() }
+    }
+
+    fn sampler(&self, operations: &Operations) -> Sampler {
+        Sampler { containers: operations.containers.clone(), figures: self.figures(), health: self.health() }
     }
 
     fn figures(&self) -> Figures {

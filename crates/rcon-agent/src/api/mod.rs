@@ -4,6 +4,7 @@ mod containers;
 mod files;
 mod forwarding;
 mod images;
+mod monitoring;
 mod networks;
 mod node_volumes;
 mod remote;
@@ -23,6 +24,7 @@ use rcon_rpc::{
     },
 };
 
+pub use monitoring::with_monitoring;
 pub use node_volumes::NodeVolumesService;
 pub use remote::NodeContainersService;
 

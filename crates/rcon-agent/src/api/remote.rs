@@ -26,14 +26,18 @@ use rcon_rpc::{
         disk_usage_server::DiskUsageServer,
         files_server::FilesServer,
         images_server::ImagesServer,
+        monitoring_server::MonitoringServer,
         reverse_dial_server::{ReverseDial, ReverseDialServer},
     },
 };
 use rcon_types::{Failure, FailureKind, Role};
 use tracing::info;
 
-use super::{containers::ContainersService, files::FilesService, images::ImagesService, system::SystemService};
+use super::{
+    containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService, system::SystemService,
+};
 use crate::{
+    observe::sample::Sampler,
     operations::{Operations, Origin},
     peers::client::Peers,
     session::ledger::Ledger,
@@ -42,9 +46,12 @@ use crate::{
 /// What only managers may do, for error messages.
 pub const PRIVILEGE: &str = "reach the containers";
 
+/// Polled every few seconds and read-only, so it is not logged.
+const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";
+
 /// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
-const FOR_MANAGERS: [&str; 5] =
-    ["/rcon.v1.Containers/", "/rcon.v1.Files/", "/rcon.v1.DiskUsage/", "/rcon.v1.Images/Inspect", "/rcon.v1.Images/Pull"];
+const FOR_MANAGERS: [&str; 6] =
+    [SAMPLE, "/rcon.v1.Containers/", "/rcon.v1.Files/", "/rcon.v1.DiskUsage/", "/rcon.v1.Images/Inspect", "/rcon.v1.Images/Pull"];
 
 type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
@@ -66,14 +73,16 @@ impl NodeContainersService {
             .add_service(Named::<FilesServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<ImagesServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<DiskUsageServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<MonitoringServer<()>>(self.clone(), PhantomData))
             .add_service(ReverseDialServer::new(self.clone()))
             .add_service(self)
     }
 
-    pub(crate) fn fill(&self, operations: &Operations, peers: Peers, ledger: Arc<Ledger>) {
+    pub(crate) fn fill(&self, operations: &Operations, sampler: Sampler, peers: Peers, ledger: Arc<Ledger>) {
         let local = Routes::new(ContainersServer::new(ContainersService(operations.containers.clone())))
             .add_service(FilesServer::new(FilesService(operations.containers.clone())))
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
+            .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.
         let _ = self.0.set(Parts { local: local.prepare(), peers, ledger });
@@ -91,7 +100,9 @@ impl NodeContainersService {
             let failure = Failure::new(FailureKind::PermissionDenied, "a node serves this call only on its own socket");
             return Err(failure_to_status(failure.hint("run the command on that node, for example with `-H ssh://NODE`")));
         }
-        info!(%manager, call = request.uri().path(), "serving a container call from a manager");
+        if request.uri().path() != SAMPLE {
+            info!(%manager, call = request.uri().path(), "serving a container call from a manager");
+        }
         let hostname = peers.members().all().await.iter().find(|member| member.id == manager).map(|member| member.hostname.clone());
         request.extensions_mut().insert(Origin { node: manager, hostname: hostname.unwrap_or_default() });
         let Ok(response) = local.clone().call(request).await;

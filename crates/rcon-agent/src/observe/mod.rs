@@ -3,3 +3,4 @@
 pub mod doctor;
 pub mod figures;
 pub mod health;
+pub mod sample;
