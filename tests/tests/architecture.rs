@@ -41,7 +41,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcond", &["*"]),
     ("rconctl", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-compose", "rcon-dashboard", "rcon-rpc", "rcon-identity"]),
     ("rcon-lab", &["rcon-types", "rcon-rpc"]),
-    ("xtask", &["rcon-lab"]),
+    ("xtask", &["rcon-lab", "rcon-aead"]),
     ("rcon-tests", &["*"]),
 ];
 

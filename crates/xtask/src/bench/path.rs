@@ -41,8 +41,10 @@ pub struct Endpoint {
 pub struct Path {
     /// What it is called in the rows.
     pub name: &'static str,
-    from: Endpoint,
-    to: Endpoint,
+    /// The client's end.
+    pub from: Endpoint,
+    /// The server's end.
+    pub to: Endpoint,
     /// The processes that encrypt, both hosts' together.
     workers: Vec<i32>,
     server: Child,
@@ -68,6 +70,8 @@ pub enum Figure {
     RoundTrip50,
     /// The same of 99 %.
     RoundTrip99,
+    /// Requests that were answered, one at a time.
+    ExchangesPerSecond,
 }
 
 impl Path {
