@@ -6,6 +6,7 @@
 mod cluster;
 mod condition;
 mod debian;
+mod docker;
 pub mod history;
 mod namespace;
 mod older;
@@ -21,6 +22,7 @@ mod terminal;
 pub use cluster::{Cluster, IMAGE, machine_can};
 pub use condition::{eventually, eventually_within, within};
 pub use debian::Debian;
+pub use docker::{Client, DOCKER_SOCKET, Docker, HttpResponse};
 pub use namespace::inside;
 pub use older::older_build;
 pub use programs::Programs;

@@ -13,6 +13,7 @@ mod demo;
 mod deploy;
 mod disaster;
 mod dns_settings;
+mod docker_api;
 mod docker_scripts;
 mod doctor;
 mod features;

@@ -1,6 +1,7 @@
 //! A Docker Engine on a host, where one is installed: others' idea of what we do, and a peer to be measured beside.
 
 use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ const WITHOUT_NETWORKS: [&str; 3] = ["--bridge", "none", "--iptables=false"];
 pub struct DockerEngine {
     process: Child,
     client: String,
+    socket: PathBuf,
 }
 
 impl DockerEngine {
@@ -50,7 +52,7 @@ impl DockerEngine {
         command.env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
         command.args(options).stdin(Stdio::null()).stdout(output).stderr(errors);
         let process = command.spawn().map_err(|source| LabError::Spawn { command: "dockerd".to_owned(), source })?;
-        let mut engine = Self { process, client: format!("docker -H unix://{place}/docker.sock") };
+        let mut engine = Self { process, client: format!("docker -H unix://{place}/docker.sock"), socket: directory.join("docker.sock") };
         let answers = format!("{} version", engine.client);
         wait::until("dockerd answers", READY, || {
             if engine.process.try_wait().is_ok_and(|status| status.is_some()) {
@@ -65,6 +67,11 @@ impl DockerEngine {
     /// The start of its client's command line, for a shell of that host.
     pub fn client(&self) -> &str {
         &self.client
+    }
+
+    /// Its socket.
+    pub fn socket(&self) -> &Path {
+        &self.socket
     }
 }
 

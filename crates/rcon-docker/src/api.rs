@@ -1,0 +1,33 @@
+//! The state that every handler gets.
+
+use std::path::Path;
+
+use rcon_agent::Operations;
+
+use crate::cluster::Cluster;
+
+/// What the clients of a socket may do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Access {
+    /// Everything.
+    Full,
+    /// List and watch, without environment, command lines or file contents.
+    ReadOnly,
+}
+
+/// The API as one socket serves it. Clones share everything.
+#[derive(Clone)]
+pub struct Api {
+    pub(crate) operations: Operations,
+    pub(crate) cluster: Cluster,
+    pub(crate) access: Access,
+}
+
+impl Api {
+    /// An API over this host's operations. It reaches the cluster through the daemon's own gRPC socket, `control_socket`, and
+    /// connects to that on first use.
+    #[must_use]
+    pub fn new(operations: Operations, control_socket: &Path, access: Access) -> Self {
+        Self { operations, cluster: Cluster::new(control_socket, access), access }
+    }
+}

@@ -1,0 +1,36 @@
+//! The limits of the API.
+
+use std::time::Duration;
+
+/// The largest request line and headers together, in bytes. Filters and registry credentials are in them.
+pub const MAX_HEAD_BYTES: usize = 256 * 1024;
+
+/// How long a connection may wait for the head of its next request; Docker's value.
+pub const HEAD_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The largest JSON body, in bytes.
+pub const MAX_JSON_BYTES: usize = 4 * 1024 * 1024;
+
+/// How long a client may take to send a JSON body.
+pub const JSON_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// JSON bodies up to this size do not count against [`JSON_BUDGET_BYTES`], so large ones cannot keep them out.
+pub const SMALL_JSON_BYTES: usize = 32 * 1024;
+
+/// The memory that all larger JSON bodies in transit may use together, in bytes.
+pub const JSON_BUDGET_BYTES: usize = 64 * 1024 * 1024;
+
+/// How long an upload of an archive may stall.
+pub const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The most clients of a read-only socket.
+pub const MAX_READ_ONLY_CLIENTS: usize = 256;
+
+/// How long requests in progress may go on when the daemon stops.
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// The most clients of the full socket: half as many as the gRPC socket takes, since each uses two descriptors.
+#[must_use]
+pub fn max_clients() -> usize {
+    rcon_rpc::limits::max_local() / 2
+}

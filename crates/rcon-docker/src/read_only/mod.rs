@@ -1,0 +1,85 @@
+//! The read-only socket: a list of the routes that it serves, and redaction of what they return.
+
+mod redact;
+
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    http::{
+        Method, StatusCode,
+        header::{CONTENT_LENGTH, CONTENT_TYPE},
+    },
+    response::{IntoResponse, Response},
+};
+use futures::StreamExt;
+use tower::ServiceExt;
+
+use crate::http::{ApiError, ApiResult};
+
+/// The paths that may be read; `*` is one segment. Any other path is refused, so a new route is closed until it is listed.
+const READABLE: [&str; 20] = [
+    "/_ping",
+    "/version",
+    "/info",
+    "/events",
+    "/containers/json",
+    "/containers/*/json",
+    "/containers/*/stats",
+    "/images/json",
+    "/networks",
+    "/networks/*",
+    "/volumes",
+    "/volumes/*",
+    "/nodes",
+    "/nodes/*",
+    "/services",
+    "/services/*",
+    "/tasks",
+    "/tasks/*",
+    "/plugins",
+    "/system/df",
+];
+
+/// Answers a request if it only lists or watches.
+pub async fn respond(router: Router, request: Request) -> ApiResult {
+    if !is_allowed(request.method(), request.uri().path()) {
+        let message = "this socket is read-only: it lists and inspects containers, networks, volumes, nodes, services and tasks";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+    }
+    let (mut head, body) = router.oneshot(request).await.into_response().into_parts();
+    // Only the answer to a ping is not JSON.
+    if head.headers.get(CONTENT_TYPE).is_none_or(|kind| kind != "application/json") {
+        return Ok(Response::from_parts(head, body));
+    }
+    head.headers.remove(CONTENT_LENGTH);
+    // Handlers send one document a chunk. A chunk that is none ends the response.
+    let documents = body.into_data_stream().map(|chunk| redact::document(&chunk?).map_err(axum::Error::new));
+    Ok(Response::from_parts(head, Body::from_stream(documents)))
+}
+
+fn is_allowed(method: &Method, path: &str) -> bool {
+    let matches = |pattern: &&str| {
+        let same_length = pattern.split('/').count() == path.split('/').count();
+        same_length && pattern.split('/').zip(path.split('/')).all(|(expected, segment)| expected == "*" || expected == segment)
+    };
+    matches!(*method, Method::GET | Method::HEAD) && READABLE.iter().any(matches)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listed_paths_can_be_read_and_nothing_can_be_written() {
+        for path in ["/_ping", "/containers/web/json", "/services/web"] {
+            assert!(is_allowed(&Method::GET, path), "{path}");
+            assert!([Method::POST, Method::PUT, Method::DELETE].iter().all(|method| !is_allowed(method, path)), "{path}");
+        }
+        let containers = ["archive", "export", "logs", "top", "changes", "attach/ws"].map(|rest| format!("/containers/web/{rest}"));
+        let others = ["/images/get", "/images/web/json", "/swarm", "/swarm/unlockkey", "/configs", "/secrets", "/services/web/logs", "/"];
+        for path in containers.iter().map(String::as_str).chain(others) {
+            assert!(!is_allowed(&Method::GET, path), "{path}");
+        }
+    }
+}

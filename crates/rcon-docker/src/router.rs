@@ -1,0 +1,96 @@
+//! From a request to its handler: the version prefix, the routes, and what all responses share.
+
+use axum::{
+    Router,
+    extract::Request,
+    http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header::SERVER},
+    response::{IntoResponse, Response},
+};
+use tower::ServiceExt;
+use tracing::{debug, error};
+
+use crate::{
+    Access, Api, containers,
+    http::{ApiError, ApiResult, ApiVersion},
+    images, networks, read_only, swarm, system, unsupported, volumes,
+};
+
+/// All routes of one socket.
+#[derive(Clone)]
+pub struct Routes {
+    router: Router,
+    access: Access,
+}
+
+impl Routes {
+    pub fn new(api: Api) -> Self {
+        let unknown = async || ApiError::not_found("page not found");
+        let router = Router::new()
+            .merge(containers::routes())
+            .merge(images::routes())
+            .merge(networks::routes())
+            .merge(volumes::routes())
+            .merge(system::routes())
+            .merge(swarm::routes())
+            .merge(unsupported::routes())
+            .fallback(unknown)
+            .method_not_allowed_fallback(unknown);
+        Self { access: api.access, router: router.with_state(api) }
+    }
+
+    /// Answers one request.
+    pub async fn respond(self, request: Request) -> Response {
+        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        let mut response = self.dispatch(request).await.into_response();
+        debug!(%method, path, status = response.status().as_u16(), "Docker API request");
+        let headers = response.headers_mut();
+        headers.insert(HeaderName::from_static("api-version"), version_header());
+        headers.insert(HeaderName::from_static("docker-experimental"), HeaderValue::from_static("false"));
+        headers.insert(HeaderName::from_static("ostype"), HeaderValue::from_static("linux"));
+        headers.insert(SERVER, HeaderValue::from_static(concat!("rcon/", env!("CARGO_PKG_VERSION"), " (linux)")));
+        response
+    }
+
+    async fn dispatch(self, mut request: Request) -> ApiResult {
+        let (version, uri) = normalise(request.uri())?;
+        *request.uri_mut() = uri;
+        request.extensions_mut().insert(version);
+        if self.access == Access::ReadOnly {
+            return read_only::respond(self.router, request).await;
+        }
+        if matches!(*request.method(), Method::GET | Method::HEAD) {
+            return Ok(self.router.oneshot(request).await.into_response());
+        }
+        // In a task of its own, a change runs to its end even if the client goes away.
+        tokio::spawn(self.router.oneshot(request)).await.map(IntoResponse::into_response).map_err(|cause| {
+            error!(%cause, "a Docker API handler failed");
+            ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the log of rcond")
+        })
+    }
+}
+
+/// The version that a URI names, and the URI without it and without repeated slashes: clients put names like `/web` into paths.
+fn normalise(uri: &Uri) -> ApiResult<(ApiVersion, Uri)> {
+    let segments = uri.path().split('/').filter(|segment| !segment.is_empty());
+    let path: String = segments.flat_map(|segment| ["/", segment]).collect();
+    let (version, path) = ApiVersion::split(if path.is_empty() { "/" } else { &path })?;
+    let target = uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
+    Ok((version, target.parse().map_err(|error| ApiError::bad_request(format!("invalid request path: {error}")))?))
+}
+
+fn version_header() -> HeaderValue {
+    HeaderValue::try_from(ApiVersion::CURRENT.to_string()).expect("digits and a dot are a header value")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_and_empty_segments_leave_the_path_and_the_query_stays() {
+        let normalised = |target: &str| normalise(&target.parse().unwrap()).map(|(version, uri)| (version.0, uri.to_string())).unwrap();
+        assert_eq!(normalised("/v1.41/containers//web/json?path=//a"), (41, "/containers/web/json?path=//a".to_owned()));
+        assert_eq!(normalised("http://localhost/networks/"), (50, "/networks".to_owned()));
+        assert_eq!(normalised("/"), (50, "/".to_owned()));
+    }
+}

@@ -1,0 +1,90 @@
+//! One client: HTTP/1.1 requests until it leaves, or until a handler hijacks the connection.
+
+use std::{convert::Infallible, future::pending, io, pin::Pin};
+
+use axum::{
+    body::Body,
+    http::{
+        Request, StatusCode,
+        header::{CONTENT_LENGTH, UPGRADE},
+        response::Parts,
+    },
+};
+use futures::FutureExt;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::{io::AsyncWriteExt, net::UnixStream, sync::mpsc};
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use crate::{
+    http::{Hangup, Hijack, RawStream},
+    limits,
+    router::Routes,
+};
+
+pub async fn serve(socket: UnixStream, routes: Routes, stop: CancellationToken) {
+    if let Err(error) = serve_requests(socket, routes, stop).await {
+        debug!(%error, "a connection of the Docker API ended");
+    }
+}
+
+async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationToken) -> io::Result<()> {
+    let hangup = Hangup::of(&socket)?;
+    let (hijacks, mut hijacked) = mpsc::channel::<(Parts, Hijack)>(1);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let (routes, hijacks) = (routes.clone(), hijacks.clone());
+        async move {
+            let mut response = routes.respond(request.map(Body::new)).await;
+            let Some(hijack) = response.extensions_mut().remove::<Hijack>() else { return Ok::<_, Infallible>(response) };
+            let _ = hijacks.try_send((response.into_parts().0, hijack));
+            // hyper must not write anything; this future is dropped with its connection.
+            pending().await
+        }
+        .boxed()
+    });
+    let mut connection = builder().serve_connection(TokioIo::new(socket), service);
+    let mut is_stopping = false;
+    let (head, hijack) = loop {
+        tokio::select! {
+            biased;
+            ended = &mut connection => return ended.map_err(io::Error::other),
+            Some(hijack) = hijacked.recv() => break hijack,
+            () = hangup.wait() => return Ok(()),
+            () = stop.cancelled(), if !is_stopping => {
+                is_stopping = true;
+                Pin::new(&mut connection).graceful_shutdown();
+            }
+        }
+    };
+    let http1::Parts { io, read_buf, .. } = connection.into_parts();
+    let mut socket = io.into_inner();
+    socket.write_all(&encode_head(&head)).await?;
+    hijack.run(RawStream::new(socket, read_buf, hangup)).await;
+    Ok(())
+}
+
+fn builder() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(limits::HEAD_TIMEOUT).max_buf_size(limits::MAX_HEAD_BYTES);
+    // A half-close ends only the client's input; `Hangup` notices when the client is gone.
+    builder.half_close(true).title_case_headers(true);
+    builder
+}
+
+/// The status line and headers of a hijacking response, spelt as Docker spells them: some clients compare bytes.
+fn encode_head(head: &Parts) -> Vec<u8> {
+    let is_raw_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS && head.headers.get(UPGRADE).is_some_and(|to| to == "tcp");
+    let reason = if is_raw_upgrade { "UPGRADED" } else { head.status.canonical_reason().unwrap_or_default() };
+    let mut bytes = format!("HTTP/1.1 {} {reason}\r\n", head.status.as_u16()).into_bytes();
+    for (name, value) in head.headers.iter().filter(|(name, _)| **name != CONTENT_LENGTH) {
+        let mut starts_word = true;
+        for byte in name.as_str().bytes() {
+            bytes.push(if starts_word { byte.to_ascii_uppercase() } else { byte });
+            starts_word = byte == b'-';
+        }
+        bytes.extend([b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend(b"\r\n");
+    bytes
+}

@@ -1,0 +1,50 @@
+//! The server of one socket: accepts a bounded number of clients, and ends with the daemon.
+
+mod connection;
+
+use std::sync::LazyLock;
+
+use tokio::{
+    net::{UnixListener, UnixStream},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::{Access, Api, limits, router::Routes};
+
+/// Serves the API until `stop` is cancelled. The socket's owner and mode decide who may connect.
+pub async fn serve(listener: UnixListener, api: Api, stop: CancellationToken) {
+    let max_clients = if api.access == Access::Full { limits::max_clients() } else { limits::MAX_READ_ONLY_CLIENTS };
+    // A socket that nobody uses costs no memory for its routes.
+    let routes = LazyLock::new(move || Routes::new(api));
+    let mut clients = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => break,
+            Some(_) = clients.join_next() => {}
+            accepted = listener.accept() => match accepted {
+                Ok((socket, _)) if clients.len() >= max_clients => refuse(socket, max_clients),
+                Ok((socket, _)) => drop(clients.spawn(connection::serve(socket, Routes::clone(&routes), stop.clone()))),
+                Err(error) => {
+                    warn!(%error, "could not accept a client of the Docker API; retrying");
+                    sleep(rcon_rpc::limits::ACCEPT_REST).await;
+                }
+            },
+        }
+    }
+    drop(listener);
+    // Connections that are still open then are closed with the set.
+    let _ = timeout(limits::SHUTDOWN_GRACE, async { while clients.join_next().await.is_some() {} }).await;
+}
+
+/// Tells a client that there are too many, without waiting for it.
+fn refuse(socket: UnixStream, max_clients: usize) {
+    let body = format!("{{\"message\":\"this socket has reached its limit of {max_clients} clients; close some connections\"}}\n");
+    let head = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: application/json";
+    let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    // The buffer of a new socket takes it whole; a client that has gone needs no answer.
+    let _ = socket.into_std().and_then(|mut socket| std::io::Write::write_all(&mut socket, response.as_bytes()));
+}

@@ -1,0 +1,7 @@
+//! The Docker Engine API, used by Docker's own clients and compared with a real Engine.
+
+mod comparison;
+mod containers;
+mod resources;
+mod sockets;
+mod swarm;

@@ -1,0 +1,1 @@
+//! Images, networks, volumes and the daemon.

@@ -1,0 +1,1 @@
+//! Swarm, nodes, services, tasks, secrets and configs.
