@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     limits::{BEAT, DUPLICATE_POLL, DUPLICATE_SILENCE, EPOCH_LEAD, EPOCH_PAUSE, REFUSAL_SHOWN},
     replica::Change,
-    reports::heard_everywhere,
+    reports::heard_of,
     shared::{ManagerGate, Shared, lock},
 };
 
@@ -146,8 +146,11 @@ async fn is_duplicate(shared: &Shared, node: NodeId, hello: &v1::Hello, source: 
     }
     let since = Instant::now();
     loop {
-        let silent = heard_everywhere(shared).await.get(&node).map(|heard| std::time::Duration::from_millis(heard.silent_ms));
-        match silent.filter(|silent| *silent < DUPLICATE_SILENCE) {
+        let silent = heard_of(shared, node).await.and_then(|heard| {
+            let silent = std::time::Duration::from_millis(heard.silent_ms);
+            (silent < DUPLICATE_SILENCE - BEAT + heard.interval.duration()).then_some(silent)
+        });
+        match silent {
             None => return false,
             // One interval is the margin for a report that was slow to reach the leader.
             Some(silent) if silent + BEAT < since.elapsed() => return true,

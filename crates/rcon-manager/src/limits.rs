@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// How often a node beats, a manager says that it lives, and a manager reports its sessions to the leader.
+/// How often a manager reports its sessions to the leader, and the shortest heartbeat interval. The next four limits are for that
+/// interval, and grow with it (`rcon_proto::heartbeat`).
 pub const BEAT: Duration = Duration::from_secs(1);
 /// Three missed beats: a node that nobody heard for so long is DOWN.
 pub const SILENCE: Duration = Duration::from_secs(3);
@@ -19,7 +20,7 @@ pub const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
 pub const SESSION_QUEUE: usize = 2;
 /// The first message of a session must come within this time.
 pub const HELLO_DEADLINE: Duration = Duration::from_secs(5);
-/// The most that a running node's last heartbeat seems to be old: its own interval and that of the report to the leader, with a margin.
+/// The most that a running node's last heartbeat seems to be old: an interval of a second and that of the report to the leader, with a margin.
 pub const DUPLICATE_SILENCE: Duration = Duration::from_millis(2_200);
 /// How often a manager looks for further heartbeats of a node whose hello came from another address.
 pub const DUPLICATE_POLL: Duration = Duration::from_millis(100);
@@ -43,11 +44,13 @@ pub const PEER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Operations in one transaction of the leader's; the state machine takes 1,000, and 1 MiB.
 pub const OPS_PER_TXN: usize = 500;
-/// How often the leader looks for nodes that have fallen silent, when no report wakes it.
+/// The pause after the leader could not write the states of nodes.
 pub const LIVENESS_TICK: Duration = Duration::from_millis(250);
 /// How often the leader looks whether Raft's membership is as it should be.
 pub const MEMBERSHIP_TICK: Duration = Duration::from_millis(200);
-/// How often the leader looks whether the cluster can have another feature level, or drop an old root.
+/// The same while all managers vote and nothing is written.
+pub const MEMBERSHIP_IDLE: Duration = Duration::from_secs(2);
+/// The least time between two checks whether the cluster can have another feature level, or drop an old root.
 pub const CLUSTER_TICK: Duration = Duration::from_millis(200);
 /// How often the leader removes expired tokens.
 pub const TOKENS_TICK: Duration = Duration::from_secs(60);
@@ -83,6 +86,10 @@ pub const UNDERLAY_MTU_DEFAULT: u32 = 1500;
 pub const NAMED_IN_WARNING: usize = 3;
 /// The least time between two reports of sessions to the leader: sessions that begin together are reported together.
 pub const REPORT_PAUSE: Duration = Duration::from_millis(20);
+/// A manager with more sessions than this reports only those that changed.
+pub const FULL_REPORT_SESSIONS: usize = 256;
+/// A loop of the leader that reads all nodes pauses this long for each of them, which keeps it below 1 % of a core.
+pub const SCAN_PAUSE_PER_NODE: Duration = Duration::from_micros(100);
 /// How long a removal waits until the leader has taken the node out of Raft.
 pub const RETIREMENT_DEADLINE: Duration = Duration::from_secs(30);
 

@@ -5,12 +5,19 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use rcon_proto::{convert, v1};
-use rcon_rpc::{Address, Channel, connect, status_to_failure, tonic::Request, v1::session_reports_client::SessionReportsClient};
+use rcon_proto::{convert, heartbeat::Interval, v1};
+use rcon_rpc::{
+    Address, Channel, Keepalive, connect_with, status_to_failure, tonic::Request, v1::session_reports_client::SessionReportsClient,
+};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 
-use crate::{assignments::control_address, limits::PEER_DEADLINE, liveness::core::Heard, shared::lock};
+use crate::{
+    assignments::control_address,
+    limits::{BEAT, PEER_DEADLINE},
+    liveness::core::Heard,
+    shared::lock,
+};
 
 /// Channels to other managers, one for each.
 pub struct PeerClient {
@@ -35,13 +42,14 @@ impl PeerClient {
         client.report(timed(report)).await.map(|_| ()).map_err(status_to_failure)
     }
 
-    /// Asks the leader what all managers hear.
+    /// Asks the leader what all managers hear, of all nodes or of `only` one.
     ///
     /// # Errors
     /// When it does not answer in time, or leads no more.
-    pub async fn collect(&self, leader: NodeId, state: &State) -> Result<BTreeMap<NodeId, Heard>, Failure> {
+    pub async fn collect(&self, leader: NodeId, state: &State, only: Option<NodeId>) -> Result<BTreeMap<NodeId, Heard>, Failure> {
         let mut client = SessionReportsClient::new(self.channel(leader, state)?);
-        let answer = client.collect(timed(v1::CollectSessionsRequest {})).await.map_err(status_to_failure)?.into_inner();
+        let asked = v1::CollectSessionsRequest { node_id: only.map(convert::id_bytes).unwrap_or_default() };
+        let answer = client.collect(timed(asked)).await.map_err(status_to_failure)?.into_inner();
         Ok(answer.sessions.iter().filter_map(heard).map(|h| (h.node, h)).collect())
     }
 
@@ -65,7 +73,9 @@ impl PeerClient {
             return Ok(channel.clone());
         }
         let parsed: Address = address.parse().map_err(|_| unavailable("the manager's address cannot be read"))?;
-        let channel = connect(&parsed, &self.identity, Some(to))?;
+        // The leader answers a report each second, so a ping is needed only when that answer is overdue.
+        let keepalive = Keepalive { idle: BEAT + Keepalive::default().idle, ..Keepalive::default() };
+        let channel = connect_with(&parsed, &self.identity, Some(to), keepalive)?;
         channels.retain(|node, _| state.node(*node).is_some_and(|node| node.manager.is_some()));
         channels.insert(to, (address.to_owned(), channel.clone()));
         Ok(channel)
@@ -86,6 +96,7 @@ pub fn digest(heard: &Heard) -> v1::SessionDigest {
         silent_ms: heard.silent_ms,
         applied_revision: heard.applied_revision,
         translated_address: heard.translated.map(convert::ip_bytes).unwrap_or_default(),
+        interval_ms: heard.interval.to_wire(),
     }
 }
 
@@ -94,5 +105,6 @@ pub fn digest(heard: &Heard) -> v1::SessionDigest {
 pub fn heard(digest: &v1::SessionDigest) -> Option<Heard> {
     let node = NodeId::from_slice(&digest.node_id).ok()?;
     let translated = convert::ip("translated_address", &digest.translated_address).ok().flatten();
-    Some(Heard { node, silent_ms: digest.silent_ms, applied_revision: digest.applied_revision, translated })
+    let interval = Interval::from_wire(digest.interval_ms);
+    Some(Heard { node, silent_ms: digest.silent_ms, applied_revision: digest.applied_revision, translated, interval })
 }

@@ -5,7 +5,7 @@
 
 use std::time::SystemTime;
 
-use rcon_proto::v1;
+use rcon_proto::{heartbeat::Interval, v1};
 use rcon_raft::{Consensus, Mailbox, MembershipView};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, NodeId, Revision};
@@ -155,6 +155,11 @@ impl Replica {
         let failure = last.unwrap_or_else(|| Failure::new(FailureKind::Conflict, "others changed the same thing"));
         Err(failure.during("could not make the change: others keep changing the same thing").hint("try again"))
     }
+}
+
+/// The heartbeat interval that the nodes of a state are told.
+pub fn heartbeat_interval(state: &State) -> Interval {
+    Interval::of_cluster(state.node_count(), state.feature_level())
 }
 
 /// What came of a change.

@@ -19,6 +19,7 @@ use crate::{
     limits::{BEAT, ISOLATION, PEER_DEADLINE, REPORT_PAUSE},
     liveness::core::Heard,
     peer_client::{digest, heard},
+    replica::heartbeat_interval,
     shared::{ManagerGate, Shared, lock, reply},
 };
 
@@ -49,7 +50,8 @@ impl SessionReports for ReportService {
 
     async fn collect(&self, request: Request<v1::CollectSessionsRequest>) -> Result<Response<v1::CollectSessionsResponse>, Status> {
         let at = self.gate.admit(&table::COLLECT_SESSIONS, &request).await?;
-        let sessions = own_table(&at.shared).map(|all| v1::CollectSessionsResponse { sessions: all.values().map(digest).collect() });
+        let only = NodeId::from_slice(&request.get_ref().node_id).ok();
+        let sessions = own_table(&at.shared, only).map(|all| v1::CollectSessionsResponse { sessions: all.values().map(digest).collect() });
         reply(sessions.ok_or_else(not_leading))
     }
 
@@ -74,35 +76,50 @@ fn take(shared: &Shared, by: NodeId, sessions: Vec<Heard>) -> bool {
     taken
 }
 
-fn own_table(shared: &Shared) -> Option<BTreeMap<NodeId, Heard>> {
+fn own_table(shared: &Shared, only: Option<NodeId>) -> Option<BTreeMap<NodeId, Heard>> {
     let now = shared.sessions.now();
-    lock(&shared.liveness).as_ref().map(|table| table.heard(now).map(|h| (h.node, h)).collect())
+    lock(&shared.liveness).as_ref().map(|table| match only {
+        Some(node) => table.heard_of(node, now).map(|h| (node, h)).into_iter().collect(),
+        None => table.heard(now).map(|h| (h.node, h)).collect(),
+    })
 }
 
 /// What is known of all sessions, wherever they are served; of its own alone where the leader does not answer.
 pub async fn heard_everywhere(shared: &Shared) -> BTreeMap<NodeId, Heard> {
-    let own = || shared.sessions.heard().into_iter().map(|h| (h.node, h));
-    if let Some(mut all) = own_table(shared) {
-        all.extend(own());
-        return all;
+    let mut all = leaders_table(shared, None).await;
+    all.extend(shared.sessions.heard().into_iter().map(|h| (h.node, h)));
+    all
+}
+
+/// The same of one node.
+pub async fn heard_of(shared: &Shared, node: NodeId) -> Option<Heard> {
+    match shared.sessions.heard_of(node) {
+        None => leaders_table(shared, Some(node)).await.remove(&node),
+        here => here,
     }
-    let Some(leader) = shared.replica.consensus().leader() else { return own().collect() };
-    let mut all = shared.peers.collect(leader, &shared.replica.state()).await.unwrap_or_else(|failure| {
+}
+
+/// Empty where no leader answers.
+async fn leaders_table(shared: &Shared, only: Option<NodeId>) -> BTreeMap<NodeId, Heard> {
+    if let Some(table) = own_table(shared, only) {
+        return table;
+    }
+    let Some(leader) = shared.replica.consensus().leader() else { return BTreeMap::new() };
+    shared.peers.collect(leader, &shared.replica.state(), only).await.unwrap_or_else(|failure| {
         tracing::debug!(%failure, "the leader did not say which nodes are heard");
         BTreeMap::new()
-    });
-    all.extend(own());
-    all
+    })
 }
 
 /// Reports for ever: each second, and soon after a session began or ended. A manager that cannot reach a leader gives its sessions up after
 /// a while, so that its nodes find one that can, and are not taken for dead.
 pub async fn report_loop(shared: Arc<Shared>) {
     let mut last_success = Instant::now();
+    let mut informed = None;
     loop {
-        match report_once(&shared).await {
-            Ok(()) => last_success = Instant::now(),
-            Err(failure) if last_success.elapsed() >= ISOLATION => {
+        match report_once(&shared, informed.take()).await {
+            Ok(leader) => (informed, last_success) = (Some(leader), Instant::now()),
+            Err(failure) if last_success.elapsed() >= ISOLATION * heartbeat_interval(&shared.replica.state()).seconds() => {
                 tracing::warn!(%failure, "no leader hears this manager: its nodes are sent to another");
                 shared.sessions.end_all();
                 last_success = Instant::now();
@@ -116,17 +133,20 @@ pub async fn report_loop(shared: Arc<Shared>) {
     }
 }
 
-async fn report_once(shared: &Shared) -> Result<(), Failure> {
+/// `informed` is the leader that took the previous report. Returns the one that took this.
+async fn report_once(shared: &Shared, informed: Option<NodeId>) -> Result<NodeId, Failure> {
     let own = shared.identity.node_id();
-    let heard = shared.sessions.heard();
-    if *shared.replica.leads().borrow() && take(shared, own, heard.clone()) {
-        return Ok(());
+    let leads = *shared.replica.leads().borrow();
+    if leads {
+        let is_taken = take(shared, own, shared.sessions.take_report(informed == Some(own)));
+        return if is_taken { Ok(own) } else { Err(not_leading()) };
     }
     let leader = shared.replica.consensus().leader().filter(|leader| *leader != own);
     let leader = leader.ok_or_else(|| Failure::new(FailureKind::Unavailable, "the managers have no leader"))?;
-    let state = shared.replica.state();
+    let (state, heard) = (shared.replica.state(), shared.sessions.take_report(informed == Some(leader)));
     let report = shared.peers.report(leader, &state, &heard);
     timeout(PEER_DEADLINE + Duration::from_millis(100), report)
         .await
         .unwrap_or_else(|_| Err(Failure::new(FailureKind::DeadlineExceeded, "the leader does not answer")))
+        .map(|()| leader)
 }

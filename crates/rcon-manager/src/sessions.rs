@@ -4,17 +4,18 @@
 //! node takes the place of an older one, which then ends.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
+use rcon_proto::heartbeat::Interval;
 use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    limits::SESSIONS,
+    limits::{FULL_REPORT_SESSIONS, SESSIONS},
     liveness::core::{Heard, Monotonic},
 };
 
@@ -30,6 +31,8 @@ pub struct Sessions {
 struct Table {
     next: u64,
     entries: BTreeMap<NodeId, Entry>,
+    /// The entries that changed since the last report.
+    unreported: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
@@ -38,6 +41,7 @@ struct Entry {
     last_beat: Monotonic,
     applied_revision: u64,
     translated: Option<IpAddr>,
+    interval: Interval,
     /// Where the session's connection comes from.
     source: Option<IpAddr>,
     displaced: watch::Sender<bool>,
@@ -78,7 +82,16 @@ impl Sessions {
         }
         table.next += 1;
         let number = table.next;
-        let entry = Entry { number, last_beat: self.now(), applied_revision: 0, translated: None, source: None, displaced: sender };
+        let entry = Entry {
+            number,
+            last_beat: self.now(),
+            applied_revision: 0,
+            translated: None,
+            interval: Interval::SHORTEST,
+            source: None,
+            displaced: sender,
+        };
+        table.unreported.insert(node);
         if let Some(older) = table.entries.insert(node, entry) {
             older.displaced.send_replace(true);
         }
@@ -91,13 +104,24 @@ impl Sessions {
     #[must_use]
     pub fn heard(&self) -> Vec<Heard> {
         let now = self.now();
-        let heard = |(node, entry): (&NodeId, &Entry)| Heard {
-            node: *node,
-            silent_ms: now.since(entry.last_beat),
-            applied_revision: entry.applied_revision,
-            translated: entry.translated,
-        };
-        self.lock().entries.iter().map(heard).collect()
+        self.lock().entries.iter().map(|(node, entry)| entry.heard(*node, now)).collect()
+    }
+
+    /// What this manager hears of one node.
+    #[must_use]
+    pub fn heard_of(&self, node: NodeId) -> Option<Heard> {
+        self.lock().entries.get(&node).map(|entry| entry.heard(node, self.now()))
+    }
+
+    /// The sessions for the next report. A leader that `has_previous` is sent only those that changed, if there are many.
+    #[must_use]
+    pub fn take_report(&self, has_previous: bool) -> Vec<Heard> {
+        let mut table = self.lock();
+        let (changed, now) = (std::mem::take(&mut table.unreported), self.now());
+        if has_previous && table.entries.len() > FULL_REPORT_SESSIONS {
+            return changed.into_iter().filter_map(|node| Some(table.entries.get(&node)?.heard(node, now))).collect();
+        }
+        table.entries.iter().map(|(node, entry)| entry.heard(*node, now)).collect()
     }
 
     /// Where the connection of a node's session here comes from.
@@ -134,9 +158,18 @@ impl Sessions {
     }
 
     fn update(&self, node: NodeId, number: u64, change: impl FnOnce(&mut Entry)) {
-        if let Some(entry) = self.lock().entries.get_mut(&node).filter(|entry| entry.number == number) {
+        let mut table = self.lock();
+        if let Some(entry) = table.entries.get_mut(&node).filter(|entry| entry.number == number) {
             change(entry);
+            table.unreported.insert(node);
         }
+    }
+}
+
+impl Entry {
+    fn heard(&self, node: NodeId, now: Monotonic) -> Heard {
+        let silent_ms = now.since(self.last_beat);
+        Heard { node, silent_ms, applied_revision: self.applied_revision, translated: self.translated, interval: self.interval }
     }
 }
 
@@ -150,6 +183,11 @@ impl Registration<'_> {
     /// The node's networks follow the state up to here.
     pub fn applied(&self, revision: u64) {
         self.sessions.update(self.node, self.number, |entry| entry.applied_revision = revision);
+    }
+
+    /// Notes the heartbeat interval that the node uses.
+    pub fn set_interval(&self, interval: Interval) {
+        self.sessions.update(self.node, self.number, |entry| entry.interval = interval);
     }
 
     /// Notes where the session's connection comes from.
@@ -174,6 +212,7 @@ impl Drop for Registration<'_> {
         let mut table = self.sessions.lock();
         if table.entries.get(&self.node).is_some_and(|entry| entry.number == self.number) {
             table.entries.remove(&self.node);
+            table.unreported.remove(&self.node);
         }
         drop(table);
         self.sessions.changed.notify_one();
@@ -209,5 +248,19 @@ mod tests {
         sessions.end_all();
         one.displaced().await;
         two.displaced().await;
+    }
+
+    #[test]
+    fn of_many_sessions_only_the_changed_ones_are_reported_again() {
+        let sessions = Sessions::default();
+        let ids = (0..=FULL_REPORT_SESSIONS as u128).map(|number| NodeId::from_bytes(number.to_be_bytes()));
+        let all: Vec<Registration<'_>> = ids.map(|id| sessions.begin(id).unwrap()).collect();
+        assert_eq!(sessions.take_report(true).len(), all.len());
+        all[3].beat();
+        all[5].applied(9);
+        let reported: Vec<NodeId> = sessions.take_report(true).iter().map(|heard| heard.node).collect();
+        assert_eq!(reported, [all[3].node, all[5].node]);
+        assert_eq!(sessions.take_report(true), []);
+        assert_eq!(sessions.take_report(false).len(), all.len(), "a new leader is told everything");
     }
 }

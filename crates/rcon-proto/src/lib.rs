@@ -7,6 +7,7 @@ pub mod assignments;
 pub mod batches;
 pub mod convert;
 pub mod fingerprint;
+pub mod heartbeat;
 pub mod levels;
 pub mod limits;
 pub mod mounts;

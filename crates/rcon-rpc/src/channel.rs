@@ -5,6 +5,7 @@ use std::{
     path::Path,
     sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
+    time::Duration,
 };
 
 use hyper_util::rt::TokioIo;
@@ -64,16 +65,44 @@ impl fmt::Debug for Line {
     }
 }
 
+/// How a client finds out that the host at the other end of a connection is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Keepalive {
+    /// It sends a ping after it has received nothing for this long.
+    pub idle: Duration,
+    /// It closes the connection if the answer takes longer than this.
+    pub timeout: Duration,
+}
+
+impl Default for Keepalive {
+    fn default() -> Self {
+        Self { idle: limits::CLIENT_KEEPALIVE, timeout: limits::CLIENT_KEEPALIVE_TIMEOUT }
+    }
+}
+
 /// A channel to a node of the cluster: to `expected`, or to whichever is at that address. Must be called inside a tokio runtime.
 ///
 /// # Errors
 /// When TLS cannot be set up.
 pub fn connect(address: &Address, identity: &Arc<Identity>, expected: Option<NodeId>) -> Result<Channel, IdentityError> {
+    connect_with(address, identity, expected, Keepalive::default())
+}
+
+/// [`connect`] for a connection with regular traffic of its own, which needs fewer pings.
+///
+/// # Errors
+/// When TLS cannot be set up.
+pub fn connect_with(
+    address: &Address,
+    identity: &Arc<Identity>,
+    expected: Option<NodeId>,
+    keepalive: Keepalive,
+) -> Result<Channel, IdentityError> {
     let config = identity.client_config(expected)?;
     let address = address.clone();
     Ok(with_certificate(identity, move || {
         let (address, config) = (address.clone(), Arc::clone(&config));
-        transport(across_hosts(), move || dial::tls(address.clone(), Arc::clone(&config)))
+        transport(pinging(keepalive), move || dial::tls(address.clone(), Arc::clone(&config)))
     }))
 }
 
@@ -139,10 +168,11 @@ pub(crate) fn within_host() -> Endpoint {
 
 /// Connections to hosts that may vanish without a word.
 pub(crate) fn across_hosts() -> Endpoint {
-    within_host()
-        .http2_keep_alive_interval(limits::CLIENT_KEEPALIVE)
-        .keep_alive_timeout(limits::CLIENT_KEEPALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
+    pinging(Keepalive::default())
+}
+
+fn pinging(keepalive: Keepalive) -> Endpoint {
+    within_host().http2_keep_alive_interval(keepalive.idle).keep_alive_timeout(keepalive.timeout).keep_alive_while_idle(true)
 }
 
 /// HTTP/2 over whatever `connect` gives.

@@ -30,7 +30,7 @@ pub mod v1 {
 
 pub use address::Address;
 pub use caller::{Caller, caller, remote_address, renewing_caller};
-pub use channel::{Channel, connect, connect_joining, connect_unix};
+pub use channel::{Channel, Keepalive, connect, connect_joining, connect_unix, connect_with};
 pub use dial::{ConnectError, first_to_answer};
 pub use in_process::in_process;
 pub use local_server::{LocalSocket, serve_unix};

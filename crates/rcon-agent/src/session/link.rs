@@ -6,13 +6,14 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
 use rcon_identity::Identity;
+use rcon_proto::heartbeat::Interval;
 use rcon_rpc::{
     Address, Channel, status_to_failure,
     tonic::{Request, Response, Status},
@@ -25,7 +26,10 @@ use tokio::{
 };
 use tracing::{debug, info};
 
-use crate::{limits, session::ledger::Ledger};
+use crate::{
+    limits,
+    session::{ledger::Ledger, pacing},
+};
 
 /// A manager that this node may speak to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +60,8 @@ pub struct ManagerLink {
     /// Why a manager has refused a session, until there is one again.
     refusal: watch::Sender<Option<Failure>>,
     behind_nat: AtomicBool,
+    /// The heartbeat interval that a manager last asked for, as on the wire.
+    interval_ms: AtomicU32,
 }
 
 impl ManagerLink {
@@ -70,6 +76,7 @@ impl ManagerLink {
             current: ArcSwapOption::empty(),
             moved: ArcSwapOption::empty(),
             behind_nat: AtomicBool::new(false),
+            interval_ms: AtomicU32::new(0),
             refusal: watch::Sender::new(None),
         }
     }
@@ -82,6 +89,16 @@ impl ManagerLink {
 
     pub(crate) fn set_behind_nat(&self, behind_nat: bool) {
         self.behind_nat.store(behind_nat, Ordering::Relaxed);
+    }
+
+    /// The heartbeat interval that a manager last asked for.
+    #[must_use]
+    pub fn interval(&self) -> Interval {
+        Interval::from_wire(self.interval_ms.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_interval(&self, interval: Interval) {
+        self.interval_ms.store(interval.to_wire(), Ordering::Relaxed);
     }
 
     /// Managers by the ledger, or those named at joining; never this node itself.
@@ -123,7 +140,7 @@ impl ManagerLink {
         }
         let address =
             candidate.address.parse().map_err(|e: rcon_rpc::address::ParseAddressError| Failure::from_error(FailureKind::Internal, &e))?;
-        rcon_rpc::connect(&address, &self.identity, candidate.node).map_err(Failure::from)
+        rcon_rpc::connect_with(&address, &self.identity, candidate.node, pacing::keepalive(self.interval())).map_err(Failure::from)
     }
 
     /// The managers in the order in which to try them: this node's own, then the others from `start` on.

@@ -6,6 +6,7 @@
 pub mod address;
 pub mod ledger;
 pub mod link;
+mod pacing;
 pub mod reports;
 
 use std::{sync::Arc, time::Duration};
@@ -13,6 +14,7 @@ use std::{sync::Arc, time::Duration};
 use rcon_proto::{
     Bytes,
     fingerprint::fingerprint,
+    heartbeat::Interval,
     pieces::Assembly,
     v1::{self, session_down::Down, session_up::Up},
 };
@@ -20,7 +22,7 @@ use rcon_rpc::{Channel, status_to_failure, tonic::Streaming, v1::node_session_cl
 use rcon_types::{Failure, FailureKind, Revision};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -61,6 +63,8 @@ enum End {
     Unfit(LedgerError),
     /// The cluster has removed this node.
     Removed,
+    /// The cluster has grown, and the connection's keepalive is too frequent for it.
+    Outgrown,
 }
 
 /// What the end of a session means for the next.
@@ -71,27 +75,29 @@ struct Next {
     full: bool,
     /// Whether the manager has sent this session anything.
     greeted: bool,
+    /// The position of the manager that is tried first.
+    turn: usize,
 }
 
 impl Session {
     /// Keeps a session with some manager until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
-        let mut turn = self.link.first_turn();
-        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false };
+        let turn = self.link.first_turn();
+        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false, turn };
         let keep = async {
             loop {
                 if let Some(own) = self.link.own() {
                     self.attend(&own, &mut next).await;
                 }
-                match self.link.next_to_answer(&mut turn, next.head_start).await {
+                match self.link.next_to_answer(&mut next.turn, next.head_start).await {
                     Some(other) => {
                         next.head_start = (next.head_start * 2).min(limits::HEAD_START.1);
                         self.attend(&other, &mut next).await;
                     }
                     None => next.head_start = limits::HEAD_START.0,
                 }
-                sleep(next.pause).await;
-                next.pause = (next.pause * 2).min(limits::SESSION_PAUSE);
+                sleep(pacing::reconnect_pause(next.pause, self.link.interval(), getrandom::u32().unwrap_or(u32::MAX))).await;
+                next.pause = (next.pause * 2).clamp(limits::RECONNECT.0, limits::SESSION_PAUSE);
             }
         };
         stop.run_until_cancelled(keep).await;
@@ -105,6 +111,10 @@ impl Session {
         next.full = matches!(ended, End::Unfit(_));
         match ended {
             End::Unfit(error) => warn!(manager = candidate.address, %error, "asking for a full set"),
+            End::Outgrown => {
+                debug!(manager = candidate.address, "the cluster has grown; connecting again with fewer keepalive pings");
+                (next.pause, next.turn) = (Duration::ZERO, self.link.first_turn());
+            }
             End::Removed => {
                 self.ledger.revoke();
                 self.link.set_refusal(None);
@@ -173,9 +183,9 @@ impl Session {
         mut down: Streaming<v1::SessionDown>,
         next: &mut Next,
     ) -> End {
-        let mut beats = interval(limits::BEAT);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut heard = Instant::now();
+        // The connection to a manager in this process has no keepalive.
+        let opened_for = (self.link.own().as_ref() != Some(candidate)).then(|| self.link.interval());
+        let (mut heard, mut next_beat) = (Instant::now(), Instant::now());
         self.translated = Bytes::new();
         let mut assembly = Assembly::new(limits::SET_BYTES);
         let mut outbox = Outbox::new(Instant::now());
@@ -188,7 +198,8 @@ impl Session {
                     Ok(Ok(None)) => return lost("the manager closed the session"),
                     Ok(Ok(Some(message))) => message,
                 },
-                _ = beats.tick() => {
+                () = sleep_until(next_beat) => {
+                    next_beat = Instant::now() + limits::BEAT * self.link.interval().seconds();
                     if up.try_send(self.beat()).is_err() { return lost("the manager takes no beats") }
                     continue;
                 }
@@ -221,13 +232,13 @@ impl Session {
                 Some(Down::Full(set)) => self.ledger.take_full(set),
                 Some(Down::Delta(delta)) => self.ledger.take_delta(delta),
                 Some(Down::Alive(alive)) => {
-                    // An address that this node advertises behind 1:1 NAT leads to it, as its own would.
-                    let is_mapped = alive.seen_at == self.description.borrow().data_address;
-                    let translated = if is_mapped { Bytes::new() } else { address::translated(alive.seen_at) };
-                    self.link.set_behind_nat(!translated.is_empty());
-                    if std::mem::replace(&mut self.translated, translated.clone()) != translated {
-                        // At once, as what this node may join depends on it; a full queue is no matter.
-                        let _ = up.try_send(self.beat());
+                    let interval = Interval::from_wire(alive.interval_ms);
+                    outbox.set_interval(interval);
+                    if self.take_alive(alive.seen_at, interval) {
+                        next_beat = heard;
+                    }
+                    if opened_for.is_some_and(|opened_for| pacing::needs_new_connection(opened_for, interval)) {
+                        return End::Outgrown;
                     }
                     Ok(())
                 }
@@ -237,13 +248,31 @@ impl Session {
             if let Err(error) = taken {
                 return End::Unfit(error);
             }
-            if !next.greeted {
-                (next.greeted, next.head_start) = (true, limits::HEAD_START.0);
-                self.link.set_refusal(None);
-                self.removed.send_if_modified(|removed| std::mem::replace(removed, false));
-                info!(manager = candidate.address, revision = self.ledger.current().revision, "session open");
-            }
+            self.note_open(candidate, next);
         }
+    }
+
+    /// Notes that the manager has sent something.
+    fn note_open(&self, candidate: &Candidate, next: &mut Next) {
+        if !next.greeted {
+            (next.greeted, next.head_start) = (true, limits::HEAD_START.0);
+            self.link.set_refusal(None);
+            self.removed.send_if_modified(|removed| std::mem::replace(removed, false));
+            info!(manager = candidate.address, revision = self.ledger.current().revision, "session open");
+        }
+    }
+
+    /// Takes a manager's heartbeat. Returns whether this node's own has changed, and is due at once: what the node may join depends on
+    /// its address, and when it counts as down on its interval.
+    fn take_alive(&mut self, seen_at: Bytes, interval: Interval) -> bool {
+        // An address that this node advertises behind 1:1 NAT leads to it, as its own would.
+        let is_mapped = seen_at == self.description.borrow().data_address;
+        let translated = if is_mapped { Bytes::new() } else { address::translated(seen_at) };
+        self.link.set_behind_nat(!translated.is_empty());
+        let has_changed = self.translated != translated || self.link.interval() != interval;
+        self.translated = translated;
+        self.link.set_interval(interval);
+        has_changed
     }
 
     /// Sends the statuses that are due, unless the queue is half full: the rest of it is for heartbeats.
@@ -260,7 +289,13 @@ impl Session {
 
     fn beat(&mut self) -> v1::SessionUp {
         let applied_revision = self.applied.borrow_and_update().0;
-        v1::SessionUp { up: Some(Up::Beat(v1::Beat { applied_revision, seen_at: self.translated.clone() })) }
+        v1::SessionUp {
+            up: Some(Up::Beat(v1::Beat {
+                applied_revision,
+                seen_at: self.translated.clone(),
+                interval_ms: self.link.interval().to_wire(),
+            })),
+        }
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! A status that belongs in the log is repeated until the assignments show it. The others are sent once a session.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use rcon_proto::{services::REPORT_BATCH, v1};
+use rcon_proto::{heartbeat::Interval, services::REPORT_BATCH, v1};
 use rcon_types::TaskId;
 use tokio::time::Instant;
 
@@ -18,11 +18,18 @@ pub(super) struct Outbox {
     sent: BTreeMap<TaskId, (v1::TaskStatus, Instant)>,
     last_look: Instant,
     next_look: Instant,
+    /// After this time a status is sent again.
+    repeat: Duration,
 }
 
 impl Outbox {
     pub(super) fn new(now: Instant) -> Self {
-        Self { sent: BTreeMap::new(), last_look: now, next_look: now }
+        Self { sent: BTreeMap::new(), last_look: now, next_look: now, repeat: REPORT_REPEAT }
+    }
+
+    /// The managers of a large cluster get more time to store a status.
+    pub(super) fn set_interval(&mut self, interval: Interval) {
+        self.repeat = REPORT_REPEAT * interval.seconds();
     }
 
     /// When [`Self::take_due`] is to be called next.
@@ -43,13 +50,13 @@ impl Outbox {
 
     /// The next batch, which counts as sent.
     pub(super) fn take_due(&mut self, tasks: &[v1::Task], statuses: &Statuses, now: Instant) -> Vec<v1::TaskReport> {
-        (self.last_look, self.next_look) = (now, now + REPORT_REPEAT);
+        (self.last_look, self.next_look) = (now, now + self.repeat);
         self.sent.retain(|id, _| statuses.contains_key(id));
         let mut reports = Vec::new();
         for task in tasks.iter().filter(|task| task.is_active()) {
             let Some((&id, status)) = TaskId::from_slice(&task.id).ok().and_then(|id| statuses.get_key_value(&id)) else { continue };
             let is_due = match self.sent.get(&id) {
-                Some((sent, at)) if sent == status => task.needs(status) && now >= *at + REPORT_REPEAT,
+                Some((sent, at)) if sent == status => task.needs(status) && now >= *at + self.repeat,
                 _ => task.needs(status) || status.state() > task.state(),
             };
             if !is_due {

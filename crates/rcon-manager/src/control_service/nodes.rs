@@ -7,7 +7,12 @@ use rcon_raft::{MembershipView, Participant};
 use rcon_state::State;
 use rcon_types::{Failure, NodeId, NodeState};
 
-use crate::{admission::Admission, liveness::core::Heard, reports::heard_everywhere, shared::Shared};
+use crate::{
+    admission::Admission,
+    liveness::core::Heard,
+    reports::{heard_everywhere, heard_of},
+    shared::Shared,
+};
 
 /// What a view is made of besides the state.
 struct Sight<'a> {
@@ -18,13 +23,8 @@ struct Sight<'a> {
 }
 
 impl<'a> Sight<'a> {
-    async fn of(shared: &'a Shared) -> Self {
-        Self {
-            admission: &shared.admission,
-            membership: shared.replica.membership(),
-            heard: heard_everywhere(shared).await,
-            own: shared.identity.node_id(),
-        }
+    fn of(shared: &'a Shared, heard: BTreeMap<NodeId, Heard>) -> Self {
+        Self { admission: &shared.admission, membership: shared.replica.membership(), heard, own: shared.identity.node_id() }
     }
 
     fn view(&self, id: NodeId, node: &v1::Node) -> v1::NodeView {
@@ -70,7 +70,7 @@ pub(super) fn lives(participant: &Participant, node: &v1::Node, from_leader: boo
 
 pub(super) async fn list(shared: &Shared, stale: bool) -> Result<v1::ListNodesResponse, Failure> {
     let state = if stale { shared.replica.state() } else { shared.replica.read().await? };
-    let sight = Sight::of(shared).await;
+    let sight = Sight::of(shared, heard_everywhere(shared).await);
     let mut nodes: Vec<v1::NodeView> = state.nodes().map(|(id, node)| sight.view(id, node)).collect();
     nodes.sort_by(|a, b| hostname(a).cmp(hostname(b)));
     Ok(v1::ListNodesResponse { nodes, stale })
@@ -87,7 +87,12 @@ pub(super) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::Node
 }
 
 pub(super) async fn view(shared: &Shared, state: &State, id: NodeId) -> Result<v1::NodeView, Failure> {
-    let sight = Sight::of(shared).await;
+    let heard = match heard_of(shared, id).await {
+        // Only a node behind NAT can have others out of reach.
+        Some(heard) if heard.translated.is_some() => heard_everywhere(shared).await,
+        alone => alone.map(|heard| (id, heard)).into_iter().collect(),
+    };
+    let sight = Sight::of(shared, heard);
     let node = state.node(id).ok_or_else(|| gone(id))?;
     Ok(v1::NodeView { out_of_reach: out_of_reach(&sight.heard, id, state), ..sight.view(id, node) })
 }

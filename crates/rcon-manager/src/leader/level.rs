@@ -9,7 +9,7 @@ use crate::replica::Change;
 /// The next level, where every manager knows more than the cluster does: also those that are down, and those that are about to be one.
 #[must_use]
 pub fn next(state: &State) -> Option<Change> {
-    let cluster = state.cluster()?;
+    let cluster = state.cluster().filter(|cluster| cluster.feature_level < feature_level())?;
     let managers = state.nodes().filter(|(_, node)| node.manager.is_some() || convert::role(node.role) == Some(Role::Manager));
     let known = managers.map(|(_, node)| node.description.as_ref().map_or(0, |described| described.feature_level)).min()?;
     let level = known.min(feature_level());

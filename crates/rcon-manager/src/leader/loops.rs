@@ -6,7 +6,7 @@ use std::{
 };
 
 use rcon_proto::{convert, v1};
-use rcon_state::ObjectKey;
+use rcon_state::{ObjectKey, State};
 use rcon_types::Failure;
 use tokio::time::{sleep, timeout};
 
@@ -15,14 +15,20 @@ use super::{
     membership::{Step, plan},
 };
 use crate::{
-    limits::{CLUSTER_TICK, LIVENESS_TICK, MEMBERSHIP_TICK, OPS_PER_TXN, TOKENS_TICK},
+    limits::{BEAT, CLUSTER_TICK, LIVENESS_TICK, MEMBERSHIP_IDLE, MEMBERSHIP_TICK, OPS_PER_TXN, SCAN_PAUSE_PER_NODE, TOKENS_TICK},
     liveness::core::Decision,
-    replica::Change,
+    replica::{Change, heartbeat_interval},
     rotation,
     shared::{Shared, lock},
     tokens,
     transaction::milliseconds,
 };
+
+/// The least time between two scans of all nodes; nothing in a cluster of a few.
+pub(super) fn scan_pause(state: &State) -> Duration {
+    let pause = SCAN_PAUSE_PER_NODE.saturating_mul(u32::try_from(state.node_count()).unwrap_or(u32::MAX));
+    Duration::from_millis(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX))
+}
 
 /// Proposes READY and DOWN as the table says.
 pub(super) async fn liveness(shared: Arc<Shared>) {
@@ -30,7 +36,11 @@ pub(super) async fn liveness(shared: Arc<Shared>) {
         let state = shared.replica.state();
         let members = state.nodes().map(|(id, node)| (id, convert::node_state(node.state)));
         let now = shared.sessions.now();
-        let decisions = lock(&shared.liveness).as_mut().map_or_else(Vec::new, |table| table.decide(members, now));
+        let decided = lock(&shared.liveness).as_mut().map(|table| {
+            table.set_interval(heartbeat_interval(&state));
+            (table.decide(members, now), table.next_deadline(now))
+        });
+        let (decisions, deadline) = decided.unwrap_or_default();
         for some in decisions.chunks(OPS_PER_TXN) {
             let change = Change::new(some.iter().map(node_state).collect());
             match shared.replica.propose(change, &state).await {
@@ -39,8 +49,15 @@ pub(super) async fn liveness(shared: Arc<Shared>) {
                 Err(failure) => tracing::debug!(%failure, "the states of nodes could not be written"),
             }
         }
+        let pause = scan_pause(&state);
+        drop(state);
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        let until_deadline = deadline.map_or(BEAT, |deadline| Duration::from_millis(deadline.since(shared.sessions.now())));
+        let wait = if decisions.is_empty() { until_deadline } else { until_deadline.min(LIVENESS_TICK) };
         // Whichever comes first.
-        let _ = timeout(LIVENESS_TICK, shared.liveness_changed.notified()).await;
+        let _ = timeout(wait, shared.liveness_changed.notified()).await;
     }
 }
 
@@ -63,8 +80,14 @@ fn log(decision: &Decision) {
 /// Keeps Raft's membership as the state wants it, a step at a time.
 pub(super) async fn membership(shared: Arc<Shared>) {
     let mut complained = false;
+    let mut revisions = shared.replica.revision();
     loop {
-        if let Some(step) = plan(&shared.replica.membership(), &shared.replica.state()) {
+        revisions.mark_unchanged();
+        let view = shared.replica.membership();
+        let step = plan(&view, &shared.replica.state());
+        // Without a learner, and with all managers reachable, only a write can call for a step.
+        let is_settled = step.is_none() && view.participants.iter().all(|manager| manager.votes && manager.reachable);
+        if let Some(step) = step {
             match carry_out(&shared, &step).await {
                 Ok(()) => {
                     tracing::info!(?step, "the managers of Raft were changed");
@@ -78,6 +101,9 @@ pub(super) async fn membership(shared: Arc<Shared>) {
             }
         }
         sleep(MEMBERSHIP_TICK).await;
+        if is_settled {
+            let _ = timeout(MEMBERSHIP_IDLE, revisions.changed()).await;
+        }
     }
 }
 
@@ -112,6 +138,7 @@ pub(super) async fn tokens(shared: Arc<Shared>) {
 /// Raises the cluster's feature level, and drops a root that nobody needs any more.
 pub(super) async fn cluster(shared: Arc<Shared>) {
     let mut seen = None;
+    let mut revisions = shared.replica.revision();
     loop {
         let state = shared.replica.state();
         // Whatever both depend on is in the state.
@@ -132,7 +159,12 @@ pub(super) async fn cluster(shared: Arc<Shared>) {
                 }
             }
         }
-        sleep(CLUSTER_TICK).await;
+        let pause = CLUSTER_TICK.max(scan_pause(&state));
+        drop(state);
+        sleep(pause).await;
+        if revisions.wait_for(|revision| seen != Some(*revision)).await.is_err() {
+            return;
+        }
     }
 }
 

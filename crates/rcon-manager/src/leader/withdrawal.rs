@@ -9,6 +9,7 @@ use rcon_state::State;
 use rcon_types::{NetworkId, NodeId, TaskId, TemplateId};
 use tokio::time::{Instant, sleep};
 
+use super::loops::scan_pause;
 use crate::{
     limits::{FLUSH_INTERVAL, PLANNER_RETRY, WITHDRAWAL},
     shared::{Shared, lock},
@@ -32,7 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let due = releasable(&state, &applied_revisions(&shared), |id| seen.get(&id).is_some_and(|since| now >= *since + WITHDRAWAL));
         let ops = due.into_iter().map(|id| v1::op::Op::ReleaseTask(convert::id_bytes(id))).collect();
         match shared.replica.propose_in_batches(ops, &state).await {
-            Ok(_) => sleep(FLUSH_INTERVAL).await,
+            Ok(_) => sleep(FLUSH_INTERVAL.max(scan_pause(&state))).await,
             Err(failure) => {
                 tracing::debug!(%failure, "withdrawn tasks could not be released; this is tried again");
                 sleep(PLANNER_RETRY).await;

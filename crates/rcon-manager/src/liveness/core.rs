@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use rcon_proto::heartbeat::Interval;
 use rcon_types::{NodeId, NodeState};
 
 use crate::limits::{RECONNECT_GRACE, SILENCE, TAKEOVER_GRACE};
@@ -39,6 +40,8 @@ pub struct Heard {
     pub applied_revision: u64,
     /// Where it is seen, if that is none of its own addresses.
     pub translated: Option<IpAddr>,
+    /// The heartbeat interval that it uses.
+    pub interval: Interval,
 }
 
 /// A change of a node's state that the leader must propose.
@@ -59,6 +62,8 @@ pub enum Decision {
 #[derive(Debug)]
 pub struct Liveness {
     began: Monotonic,
+    /// The cluster's heartbeat interval.
+    interval: Interval,
     nodes: BTreeMap<NodeId, Latest>,
     reports: BTreeMap<NodeId, Monotonic>,
 }
@@ -69,13 +74,19 @@ struct Latest {
     by: NodeId,
     applied_revision: u64,
     translated: Option<IpAddr>,
+    interval: Interval,
 }
 
 impl Liveness {
     /// The table of a leadership that begins `now`.
     #[must_use]
     pub fn new(now: Monotonic) -> Self {
-        Self { began: now, nodes: BTreeMap::new(), reports: BTreeMap::new() }
+        Self { began: now, interval: Interval::SHORTEST, nodes: BTreeMap::new(), reports: BTreeMap::new() }
+    }
+
+    /// Sets the heartbeat interval that nodes are told. A node that still uses a longer one is judged by its own.
+    pub const fn set_interval(&mut self, interval: Interval) {
+        self.interval = interval;
     }
 
     /// Takes in what manager `by` hears. Of two managers that know a node, the one that heard it last counts.
@@ -83,7 +94,8 @@ impl Liveness {
         self.reports.insert(by, now);
         for heard in sessions {
             let at = Monotonic(now.0.saturating_sub(heard.silent_ms));
-            let latest = Latest { at, by, applied_revision: heard.applied_revision, translated: heard.translated };
+            let latest =
+                Latest { at, by, applied_revision: heard.applied_revision, translated: heard.translated, interval: heard.interval };
             self.nodes.entry(heard.node).and_modify(|known| *known = if known.at <= at { latest } else { *known }).or_insert(latest);
         }
     }
@@ -98,17 +110,25 @@ impl Liveness {
 
     /// Everything heard so far, as of `now`.
     pub fn heard(&self, now: Monotonic) -> impl Iterator<Item = Heard> + '_ {
-        self.nodes.iter().map(move |(node, latest)| Heard {
-            node: *node,
-            silent_ms: now.since(latest.at),
-            applied_revision: latest.applied_revision,
-            translated: latest.translated,
-        })
+        self.nodes.iter().map(move |(node, latest)| latest.heard(*node, now))
+    }
+
+    /// What was heard of one node, as of `now`.
+    #[must_use]
+    pub fn heard_of(&self, node: NodeId, now: Monotonic) -> Option<Heard> {
+        self.nodes.get(&node).map(|latest| latest.heard(node, now))
+    }
+
+    /// The next time at which [`Liveness::decide`] may find a node DOWN without another report.
+    #[must_use]
+    pub fn next_deadline(&self, now: Monotonic) -> Option<Monotonic> {
+        let deadlines = self.nodes.iter().map(|(node, latest)| self.deadline(*node, Some(latest)));
+        deadlines.chain([self.takeover_end()]).filter(|deadline| *deadline > now).min()
     }
 
     fn decide_one(&self, node: NodeId, state: NodeState, now: Monotonic) -> Option<Decision> {
         let latest = self.nodes.get(&node);
-        let beats = latest.is_some_and(|l| now < l.at.after(SILENCE));
+        let beats = latest.is_some_and(|l| now < self.silent_at(l));
         match state {
             NodeState::Ready if !beats && now >= self.deadline(node, latest) => {
                 Some(Decision::Down { node, silent_ms: latest.map(|l| now.since(l.at)) })
@@ -123,11 +143,31 @@ impl Liveness {
     /// The manager that heard it last must confirm the silence. Where that one falls silent too, the node may be on its way to another
     /// manager and gets time for that; not so the manager's own node, which went with it.
     fn deadline(&self, node: NodeId, latest: Option<&Latest>) -> Monotonic {
-        let takeover = self.began.after(TAKEOVER_GRACE);
+        let takeover = self.takeover_end();
         let Some(latest) = latest else { return takeover };
-        let silent = latest.at.after(SILENCE);
+        let silent = self.silent_at(latest);
         let confirmed = latest.by == node || self.reports.get(&latest.by).is_some_and(|last| *last >= silent);
-        takeover.max(if confirmed { silent } else { silent.after(RECONNECT_GRACE) })
+        takeover.max(if confirmed { silent } else { silent.after(RECONNECT_GRACE * self.interval.seconds()) })
+    }
+
+    fn silent_at(&self, latest: &Latest) -> Monotonic {
+        latest.at.after(SILENCE * latest.interval.max(self.interval).seconds())
+    }
+
+    fn takeover_end(&self) -> Monotonic {
+        self.began.after(TAKEOVER_GRACE * self.interval.seconds())
+    }
+}
+
+impl Latest {
+    fn heard(&self, node: NodeId, now: Monotonic) -> Heard {
+        Heard {
+            node,
+            silent_ms: now.since(self.at),
+            applied_revision: self.applied_revision,
+            translated: self.translated,
+            interval: self.interval,
+        }
     }
 }
 
@@ -142,7 +182,7 @@ mod tests {
     }
 
     fn heard(number: u8, silent_ms: u64) -> Heard {
-        Heard { node: node(number), silent_ms, applied_revision: 0, translated: None }
+        Heard { node: node(number), silent_ms, applied_revision: 0, translated: None, interval: Interval::SHORTEST }
     }
 
     fn at(ms: u64) -> Monotonic {
@@ -245,5 +285,22 @@ mod tests {
         table.report(node(1), [heard(7, 0), heard(8, 0)], at(0));
         table.decide(ready(&[8]), at(1));
         assert_eq!(table.heard(at(1)).map(|h| h.node).collect::<Vec<_>>(), [node(8)]);
+    }
+
+    #[test]
+    fn a_node_is_judged_by_the_longer_of_its_own_interval_and_the_clusters() {
+        let mut table = Liveness::new(at(0));
+        table.set_interval(Interval::from_wire(2_000));
+        assert_eq!(table.next_deadline(at(0)), Some(at(2 * TAKEOVER)));
+        table.report(node(1), [heard(7, 0), Heard { interval: Interval::from_wire(5_000), ..heard(8, 0) }], at(20_000));
+        // A report that leaves a node out confirms its silence.
+        table.report(node(1), [], at(35_000));
+        for (number, silent_ms) in [(7, 6_000), (8, 15_000)] {
+            let deadline = at(20_000 + silent_ms);
+            assert_eq!(table.next_deadline(Monotonic(deadline.0 - 1)), Some(deadline));
+            let members = || ready(&[number]).into_iter().chain([(node(8), NodeState::Ready)]);
+            assert_eq!(table.decide(members(), Monotonic(deadline.0 - 1)), []);
+            assert_eq!(table.decide(members(), deadline), [Decision::Down { node: node(number), silent_ms: Some(silent_ms) }]);
+        }
     }
 }

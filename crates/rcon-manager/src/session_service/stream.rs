@@ -9,6 +9,7 @@ use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 use rcon_proto::{
     Bytes, convert,
     fingerprint::fingerprint,
+    heartbeat::Interval,
     levels::described_at,
     pieces,
     v1::{self, session_down::Down, session_up::Up},
@@ -20,7 +21,7 @@ use rcon_types::{Failure, FailureKind, NodeId, Revision};
 use tokio::{
     sync::mpsc::{Permit, Sender, error::SendError},
     task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{flush::Outbox, removed};
@@ -28,7 +29,7 @@ use crate::{
     admission::admit,
     assignments::assignments,
     limits::{BEAT, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
-    replica::Change,
+    replica::{Change, heartbeat_interval},
     sessions::Registration,
     shared::{Shared, refused},
 };
@@ -80,6 +81,9 @@ async fn serve(
         confirmed: 0,
         last_flush: None,
         last_beat: Instant::now(),
+        next_tick: Instant::now(),
+        told_interval: Interval::SHORTEST,
+        used_interval: Interval::SHORTEST,
     };
     session.registration.set_source(seen_at);
     if let Some(state) = remembered {
@@ -126,15 +130,18 @@ struct Session<'a> {
     confirmed: u64,
     last_flush: Option<Instant>,
     last_beat: Instant,
+    next_tick: Instant,
+    /// The heartbeat interval that the node was told last, and the one that it says it uses.
+    told_interval: Interval,
+    used_interval: Interval,
 }
 
 impl Session<'_> {
     async fn serve(&mut self, up: &mut Streaming<v1::SessionUp>, down: &Sender<Message>) -> Result<(), Failure> {
-        let mut alive = interval(BEAT);
-        alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.describe();
         loop {
             let flush_at = self.last_flush.filter(|_| self.pieces.is_empty()).map_or_else(Instant::now, |last| last + FLUSH_INTERVAL);
+            let silence = SILENCE * self.told_interval.max(self.used_interval).seconds();
             tokio::select! {
                 message = up.message() => match message {
                     Ok(Some(message)) => self.take(message)?,
@@ -146,10 +153,10 @@ impl Session<'_> {
                     Ok(permit) => self.flush(permit)?,
                     Err(_) => return Ok(()),
                 },
-                _ = alive.tick() => self.tick(down),
+                () = sleep_until(self.next_tick) => self.tick(down),
                 Some(outcome) = self.describing.join_next() => self.described(outcome.unwrap_or_else(|_| Err(interrupted()))),
-                () = sleep_until(self.last_beat + SILENCE) => {
-                    return Err(Failure::new(FailureKind::DeadlineExceeded, format!("the node was silent for {} s", SILENCE.as_secs())));
+                () = sleep_until(self.last_beat + silence) => {
+                    return Err(Failure::new(FailureKind::DeadlineExceeded, format!("the node was silent for {} s", silence.as_secs())));
                 }
                 () = self.registration.displaced() => {
                     let failure = Failure::new(FailureKind::Unavailable, "the session was given up: there is a newer one, or this manager has no leader");
@@ -166,6 +173,8 @@ impl Session<'_> {
             Some(Up::Beat(beat)) => {
                 self.applied = beat.applied_revision;
                 self.confirm();
+                self.used_interval = Interval::from_wire(beat.interval_ms);
+                self.registration.set_interval(self.used_interval);
                 self.registration.translated(convert::ip("seen_at", &beat.seen_at).ok().flatten());
             }
             Some(Up::Description(description)) => {
@@ -217,14 +226,16 @@ impl Session<'_> {
         Err(Failure::new(FailureKind::Unavailable, "this manager does not know the node yet"))
     }
 
-    /// Each second: a sign of life, and what was left undone. No state is held for longer that is of the past.
+    /// Each heartbeat interval: a sign of life, and what was left undone. No state is held for longer that is of the past.
     fn tick(&mut self, down: &Sender<Message>) {
         if let Some(state) = self.mailbox.quiet().filter(|_| !self.dirty) {
             self.outbox.quiet_until(state);
         }
-        let alive = v1::SessionDown {
-            down: Some(Down::Alive(v1::Beat { applied_revision: self.outbox.complete(), seen_at: self.seen_at.clone() })),
-        };
+        self.told_interval = heartbeat_interval(&self.shared.replica.state());
+        self.next_tick = Instant::now() + self.told_interval.duration();
+        let interval_ms = self.told_interval.to_wire();
+        let beat = v1::Beat { applied_revision: self.outbox.complete(), seen_at: self.seen_at.clone(), interval_ms };
+        let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.
         let _ = down.try_send(Ok(alive));
         self.describe();
@@ -269,7 +280,10 @@ fn interrupted() -> Failure {
 
 /// Room in the queue, not before a moment.
 async fn room(down: &Sender<Message>, at: Instant) -> Result<Permit<'_, Message>, SendError<()>> {
-    sleep_until(at).await;
+    // The timer would round a time that has just passed up to its next millisecond.
+    if at > Instant::now() {
+        sleep_until(at).await;
+    }
     down.reserve().await
 }
 

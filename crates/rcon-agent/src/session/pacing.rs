@@ -1,0 +1,61 @@
+//! How a node's timers follow the cluster's heartbeat interval, so that thousands of nodes do not overload the managers. Pure.
+
+use std::time::Duration;
+
+use rcon_proto::heartbeat::Interval;
+use rcon_rpc::Keepalive;
+
+/// How much each further second of the interval adds to the pauses between connection attempts, as a multiple of them.
+const BACKOFF_PER_SECOND: u32 = 15;
+
+/// The keepalive of connections to managers. In a large cluster their heartbeats make pings unnecessary while all is well.
+pub(super) fn keepalive(interval: Interval) -> Keepalive {
+    if interval == Interval::SHORTEST {
+        Keepalive::default()
+    } else {
+        Keepalive { idle: interval.duration() * 2, timeout: interval.duration() }
+    }
+}
+
+/// Whether a connection that was opened for one interval would send pings between the heartbeats of another.
+pub(super) fn needs_new_connection(opened_for: Interval, interval: Interval) -> bool {
+    interval > opened_for && interval.duration() >= keepalive(opened_for).idle
+}
+
+/// The pause before the next connection attempt, with jitter. `backoff` is the longest pause of a small cluster.
+pub(super) fn reconnect_pause(backoff: Duration, interval: Interval, random: u32) -> Duration {
+    let scaled = backoff * (1 + BACKOFF_PER_SECOND * (interval.seconds() - 1));
+    let (shortest, longest) = (backoff / 2, scaled.min(interval.duration() * 2).max(backoff));
+    shortest + (longest - shortest).mul_f64(f64::from(random) / f64::from(u32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::{RECONNECT, REMOVED_PAUSE, SESSION_PAUSE};
+
+    fn seconds(seconds: u32) -> Interval {
+        Interval::from_wire(seconds * 1_000)
+    }
+
+    #[test]
+    fn reconnections_are_spread_over_more_time_in_a_larger_cluster() {
+        let range = |backoff, interval| [0, u32::MAX].map(|random| reconnect_pause(backoff, seconds(interval), random).as_millis());
+        assert_eq!([range(RECONNECT.0, 1), range(SESSION_PAUSE, 1)], [[25, 50], [100, 200]]);
+        assert_eq!([range(RECONNECT.0, 5), range(SESSION_PAUSE, 5)], [[25, 3_050], [100, 10_000]]);
+        assert_eq!(range(REMOVED_PAUSE, 5), [15_000, 30_000]);
+    }
+
+    #[test]
+    fn a_growing_cluster_replaces_a_connection_three_times_and_a_shrinking_one_never() {
+        let mut opened_for = Interval::SHORTEST;
+        let mut replaced = Vec::new();
+        for interval in (1..=8).chain((1..8).rev()).map(seconds) {
+            if needs_new_connection(opened_for, interval) {
+                opened_for = interval;
+                replaced.push(interval.seconds());
+            }
+        }
+        assert_eq!(replaced, [2, 4, 8]);
+    }
+}
