@@ -48,7 +48,7 @@ mkdir -p "$to"
 # The newest symbols of glibc that a program asks for say which one it needs.
 glibc=$(objdump -T "$root/usr/bin/rcond" "$root/usr/bin/rconctl" | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n1)
 if [ "$(printf '%s\nGLIBC_2.34\n' "$glibc" | sort -V | tail -n1)" != GLIBC_2.34 ]; then
-    echo "warning: these programs need glibc ${glibc#GLIBC_}; built on Debian 12, they run on all of 2021 and later" >&2
+    echo "warning: these programs need glibc ${glibc#GLIBC_}; built on Debian 12, they run on distributions from 2021 on" >&2
 fi
 
 if [ "$only" != deb ]; then

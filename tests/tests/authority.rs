@@ -51,7 +51,7 @@ fn all_nodes_turn_to_another_root_and_neither_traffic_nor_sessions_break() {
     assert_eq!(h1.run(&["info", "--format", "{{.Swarm.Cluster.CertificateLifeHours}}"]).unwrap(), "48");
 
     let refusal = cluster.rconctl("h3").fail(&["swarm", "join", "--token", &token, "10.99.0.11:2377"]).unwrap();
-    assert!(refusal.contains("does not hold the root that the token names"), "{refusal}");
+    assert!(refusal.contains("root CA does not match the join token"), "{refusal}");
     cluster.join("h3", "worker");
 }
 

@@ -71,7 +71,7 @@ fn an_import_that_fails_leaves_no_volume() {
     }
     let before = described(&cluster, "data");
     let complaint = h1.fail(&["volume", "import", "data", &format!("{work}/a.tar")]).unwrap();
-    assert!(complaint.contains("has files already"), "{complaint}");
+    assert!(complaint.contains("is not empty"), "{complaint}");
     assert_eq!(described(&cluster, "data"), before);
     h1.run(&["run", "-d", "--name", "one", "--network", "none", "-v", "busy:/d", IMAGE, "sleep", "1000"]).unwrap();
     assert!(h1.fail(&["volume", "clone", "data", "busy"]).unwrap().contains("in use by one"));

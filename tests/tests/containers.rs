@@ -215,7 +215,7 @@ fn a_container_that_fails_is_started_again_as_often_as_its_policy_says() {
     assert_eq!(h1.run(&["wait", "steady"]).unwrap(), "137");
     assert_eq!(inspect(h1, "steady").unwrap()["State"]["Status"], "exited");
     let both = h1.fail(&["run", "--rm", "--restart", "always", IMAGE, "true"]).unwrap();
-    assert!(both.contains("cannot run again"), "{both}");
+    assert!(both.contains("cannot have a restart policy"), "{both}");
 }
 
 #[test]
@@ -274,7 +274,7 @@ fn a_log_is_followed_without_a_gap_while_its_files_are_turned_over() {
     assert_eq!(h1.run(&["logs", "--since", "2100-01-01", "talker"]).unwrap(), "");
     assert!(h1.run(&["logs", "--until", "2100-01-01", "--tail", "1", "-t", "talker"]).unwrap().ends_with("Z the end"));
     run(h1, "silent", &["--log-driver", "none"], "echo unheard");
-    assert!(h1.fail(&["logs", "silent"]).unwrap().contains("keeps no log"));
+    assert!(h1.fail(&["logs", "silent"]).unwrap().contains("has no log"));
 }
 
 #[test]
@@ -436,7 +436,7 @@ fn a_container_that_does_not_wait_for_its_log_loses_whole_lines_and_that_is_said
     h1.run(&["wait", "hasty"]).unwrap();
     let kept = h1.run(&["logs", "--tail", "20000", "hasty"]).unwrap();
     assert!(!kept.is_empty() && kept.lines().all(|line| line == "123456"));
-    assert!(std::fs::read_to_string(cluster.lab.daemon_log("h1")).unwrap().contains("a log has gaps"));
+    assert!(std::fs::read_to_string(cluster.lab.daemon_log("h1")).unwrap().contains("log has gaps"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn one_manager_goes_on_when_the_others_are_lost_and_those_come_back_as_workers()
     let h1 = cluster.rconctl("h1");
     h1.run(&["network", "create", "--driver", "overlay", "--attachable", "backend"]).unwrap();
     let refusal = h1.fail(&["swarm", "recover", "--force"]).unwrap();
-    assert!(refusal.contains("enough managers answer") && refusal.contains("hint:"), "{refusal}");
+    assert!(refusal.contains("still has a quorum") && refusal.contains("hint:"), "{refusal}");
 
     for host in ["h2", "h3"] {
         cluster.lab.off(host).unwrap();

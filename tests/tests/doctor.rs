@@ -88,7 +88,7 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
         cluster.lab.run("h2", &overlay)?.success()?;
         let pair = examine(&cluster, &["web", "db"])?;
         let verdict = pair["Verdict"].as_str().unwrap_or_default();
-        ensure!(pair["Code"] == "kernel" && verdict.contains("the kernel of node h2") && verdict.contains("arp_ignore"), "{pair:#}");
+        ensure!(pair["Code"] == "kernel" && verdict.contains("the kernel state of node h2") && verdict.contains("arp_ignore"), "{pair:#}");
         Ok(())
     });
     expect(&cluster, &["web", "db"], "ok", "");
@@ -97,10 +97,10 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     expect(&cluster, &["web", "db"], "firewall", "node h2 dropped");
     inside(&cluster, "h2", "db", "nft delete table inet own");
     forbid(&cluster, "h2", "db", "input", "ip6 nexthdr udp drop");
-    expect(&cluster, &["web", "db"], "path", "over IPv6; IPv4 is well");
+    expect(&cluster, &["web", "db"], "path", "over IPv6; IPv4 works");
     inside(&cluster, "h2", "db", "nft delete table inet own");
     forbid(&cluster, "h1", "web", "output", "ip daddr 127.0.0.11 drop");
-    expect(&cluster, &["web", "db"], "name", "cannot look up `db`");
+    expect(&cluster, &["web", "db"], "name", "cannot resolve `db`");
     inside(&cluster, "h1", "web", "nft delete table inet own");
     expect(&cluster, &["web", "db"], "ok", "");
 
@@ -109,7 +109,7 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
         cluster.lab.run(host, &["ethtool", "-K", "eth0", "tx-udp-segmentation", "off"]).unwrap().success().unwrap();
     }
     cut(&cluster, "udp dport 51820 ip length > 1300");
-    expect(&cluster, &["web", "db"], "mtu", "carries less than");
+    expect(&cluster, &["web", "db"], "mtu", "is below the MTU of their interfaces");
     mend(&cluster);
     cut(&cluster, "iifname h2 udp dport 51820");
     expect(&cluster, &["web", "db"], "path", "nothing that `db` sends arrives at `web`");
@@ -119,7 +119,7 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     }
     expect(&cluster, &["web", "db"], "no-handshake", "UDP port 51820");
     let joined = cluster.rconctl("h1").finish(&["run", "--rm", "--network", "sealed", IMAGE, "true"]).unwrap();
-    assert!(joined.stderr.contains("no encrypted session yet with h2"), "{joined:?}");
+    assert!(joined.stderr.contains("no WireGuard handshake yet with h2"), "{joined:?}");
     mend(&cluster);
     expect(&cluster, &["web", "db"], "ok", "");
 
@@ -137,12 +137,12 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     }
     let spoil = "add table bridge cut; add chain bridge cut c { type filter hook forward priority 0; }; add rule bridge cut c udp dport 4789 @th,960,8 set 0xee";
     cluster.lab.run("fabric", &["nft", spoil]).unwrap().success().unwrap();
-    expect(&cluster, &["here", "alone"], "checksum", "arrive damaged");
+    expect(&cluster, &["here", "alone"], "checksum", "arrive corrupted");
     mend(&cluster);
     expect(&cluster, &["here", "alone"], "ok", "");
 
     cut(&cluster, "iifname h2 tcp dport 2377");
-    expect(&cluster, &["web", "db"], "stale", "no manager answers node h2");
+    expect(&cluster, &["web", "db"], "stale", "node h2 reaches no manager");
     mend(&cluster);
     cluster.lab.freeze("h2").unwrap();
     expect(&cluster, &["web", "db"], "node-silent", "node h2 does not answer");
@@ -182,7 +182,7 @@ fn the_doctor_examines_networks_of_one_host_and_the_way_out() {
     expect(&cluster, &["h1", "single"], "unreachable", "node h1 does not reach `single`");
     h1.run(&["stop", "--time", "0", "b-open"]).unwrap();
     let stopped = h1.fail(&["network", "doctor", "a-open", "b-open"]).unwrap();
-    assert!(stopped.contains("container `b-open` does not run") && stopped.contains("rconctl start b-open"), "{stopped}");
+    assert!(stopped.contains("container `b-open` is not running") && stopped.contains("rconctl start b-open"), "{stopped}");
     let nobody = h1.fail(&["network", "doctor", "a-open", "nobody"]).unwrap();
     assert!(nobody.contains("`nobody`"), "{nobody}");
 }

@@ -78,11 +78,11 @@ fn what_cannot_be_copied_says_why() {
     let work = cluster.lab.directory().join("work").display().to_string();
     for (from, to, complaint) in [
         ("one:/missing", ".", "there is no `/missing`"),
-        (&format!("{work}/missing"), "one:/tmp", "could not look at"),
+        (&format!("{work}/missing"), "one:/tmp", "could not stat"),
         (&format!("{work}/file"), "one:/missing/", "must exist"),
         (&format!("{work}/file"), "one:/missing/file", "there is no `/missing/`"),
         (&format!("{work}/dir"), "one:/www/index.html", "cannot copy a directory to the file"),
-        ("file", "other", "one side of a copy is a container"),
+        ("file", "other", "the source or the destination must be a container"),
         ("nobody:/x", ".", "no such container"),
     ] {
         let found = h1.fail(&["cp", from, to]).unwrap();

@@ -43,18 +43,18 @@ fn the_doctor_finds_what_is_wrong_with_a_host() {
         format!("rconctl doctor --config {}", file.display())
     };
     let (on_disk, in_memory) = (with_data_in("disk.toml", &data), with_data_in("memory.toml", "/run/data"));
-    expect(&cluster, &on_disk, "disk", &["warning", "GiB left", "make room"]);
+    expect(&cluster, &on_disk, "disk", &["warning", "GiB left", "free some space"]);
     expect(
         &cluster,
         &format!("mount -o remount,bind,ro {data}; {on_disk}"),
         "disk",
-        &["error", "nothing can be written", "mount that disk writable"],
+        &["error", "is not writable", "mount that file system read-write"],
     );
     expect(&cluster, &in_memory, "disk", &["error", "in memory", "set data_dir"]);
 
     let mut holder = cluster.lab.command("h1", "busybox").unwrap();
     let mut holder = holder.args(["nc", "-l", "-p", "2377"]).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-    expect(&cluster, "rconctl doctor", "ports", &["error", "port 2377/tcp is taken by `busybox`", "--listen-addr"]);
+    expect(&cluster, "rconctl doctor", "ports", &["error", "port 2377/tcp is in use by `busybox`", "--listen-addr"]);
     holder.kill().unwrap();
     holder.wait().unwrap();
     expect(&cluster, "rconctl doctor", "ports", &[r#""ok""#]);
@@ -118,11 +118,11 @@ fn the_doctor_has_other_nodes_connect_to_the_clusters_port() {
     }
     let cluster = Cluster::one_manager(2);
     let nft = |host: &str, script: &str| cluster.lab.run(host, &["nft", script]).unwrap().success().unwrap();
-    expect(&cluster, "rconctl doctor", "cluster", &[r#""ok""#, "node h2 and this one connect to each other"]);
+    expect(&cluster, "rconctl doctor", "cluster", &[r#""ok""#, "node h2 and this node can connect to each other"]);
     // No rule of the host shows a firewall on the way.
     let rule = "iifname h2 tcp dport 2377 tcp flags == syn drop";
     nft("fabric", &format!("table bridge cut {{ chain c {{ type filter hook forward priority 0; {rule}; }}; }}"));
-    expect(&cluster, "rconctl doctor", "cluster", &["error", "node h2 cannot connect to this one at 10.99.0.11:2377"]);
+    expect(&cluster, "rconctl doctor", "cluster", &["error", "node h2 cannot connect to this node at 10.99.0.11:2377"]);
     nft("h1", "table inet filter { chain input { type filter hook input priority 0; tcp dport 2377 drop; }; }");
     expect(&cluster, "rconctl doctor", "firewall", &["warning", "2377/tcp"]);
 }

@@ -37,7 +37,7 @@ fn managers(count: usize, planted_bug: Option<&str>) -> Cluster {
     cluster.init();
     if planted_bug.is_some() {
         let log = std::fs::read_to_string(cluster.lab.daemon_log("h1")).unwrap();
-        assert!(log.contains("a bug is planted"), "this rcond ignores RCON_PLANTED_BUG: the trial needs a debug build");
+        assert!(log.contains("fault injection is enabled"), "this rcond ignores RCON_PLANTED_BUG: the trial needs a debug build");
     }
     (2..=count).for_each(|number| cluster.join(&format!("h{number}"), "manager"));
     cluster.wait_until_whole(count);

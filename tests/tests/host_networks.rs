@@ -103,7 +103,7 @@ fn containers_find_each_other_by_name_and_alias_on_networks_that_people_make() {
     page(h1, "web", "tardy").unwrap();
     exec(h1, "web", "ping -6 -c 1 -W 2 late").unwrap();
     let taken = h1.fail(&["run", "--rm", "--network", "front", "--ip", "10.5.0.9", IMAGE, "true"]).unwrap();
-    assert!(taken.contains("10.5.0.9 is another container's"), "{taken}");
+    assert!(taken.contains("10.5.0.9 is in use by another container"), "{taken}");
     let used = h1.fail(&["network", "rm", "front"]).unwrap();
     assert!(used.contains("late") && used.contains("web") && used.contains("hint:"), "{used}");
     h1.run(&["network", "disconnect", "front", "late"]).unwrap();
@@ -161,7 +161,7 @@ fn a_container_may_use_the_network_of_the_host_or_of_another_container() {
     assert!(setting.contains("would change the host's network"), "{setting}");
     h1.run(&["stop", "-t", "0", "web"]).unwrap();
     let gone = h1.fail(&["run", "--rm", "--network", "container:web", IMAGE, "true"]).unwrap();
-    assert!(gone.contains("does not run") && gone.contains("rconctl start web"), "{gone}");
+    assert!(gone.contains("is not running") && gone.contains("rconctl start web"), "{gone}");
 }
 
 #[test]
@@ -209,11 +209,11 @@ fn a_name_never_means_the_network_of_somebody_else() {
     cluster.init();
     let overlay = |name: &str| h1.finish(&["network", "create", "--driver", "overlay", "--attachable", name]).unwrap();
     let hidden = overlay("front");
-    assert!(!hidden.status.success() && hidden.stderr.contains("this host has a network `front` of its own"), "{hidden:?}");
+    assert!(!hidden.status.success() && hidden.stderr.contains("this host has a local network named `front`"), "{hidden:?}");
     for name in ["shared", "back", &own[..3]] {
         overlay(name).success().unwrap();
     }
-    assert!(h1.fail(&["network", "create", "back"]).unwrap().contains("there is a network `back`"));
+    assert!(h1.fail(&["network", "create", "back"]).unwrap().contains("network `back` already exists"));
     cluster.join("h2", "worker");
     cluster.import_image("h2");
     let run = |network: &str| h2.finish(&["run", "--rm", "--network", network, IMAGE, "ip", "-o", "-4", "addr", "show", "eth0"]).unwrap();
@@ -255,7 +255,7 @@ fn files_of_names_are_as_the_flags_say() {
     );
     h1.run(&["stop", "-t", "0", "db"]).unwrap();
     let silent = h1.fail(&["run", "--rm", "--link", "db", IMAGE, "true"]).unwrap();
-    assert!(silent.contains("links to `db`, which does not run"), "{silent}");
+    assert!(silent.contains("links to `db`, which is not running"), "{silent}");
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn an_isolated_bridge_has_no_address_of_its_host_and_its_containers_have_its_mtu
     let h1 = cluster.rconctl("h1");
     let create = ["network", "create", "-o", "gateway_mode_ipv4=isolated", "-o", "name=br-alone", "-o", "mtu=1400", "--label", "a=b"];
     assert!(h1.fail(&[&create[..], &["alone"]].concat()).unwrap().contains("add --internal"));
-    assert!(h1.fail(&[&create[..], &["--internal", "--scope", "swarm", "alone"]].concat()).unwrap().contains("the other scope"));
+    assert!(h1.fail(&[&create[..], &["--internal", "--scope", "swarm", "alone"]].concat()).unwrap().contains("cannot have this scope"));
     let id = h1.run(&[&create[..], &["--internal", "--scope", "local", "alone"]].concat()).unwrap();
     serve(h1, "web", &["--network", "alone", "--network-alias", "www"]);
     serve(h1, "other", &["--network", "alone"]);
@@ -341,17 +341,17 @@ fn a_network_in_the_way_of_the_hosts_routes_is_refused_with_the_reason() {
     h1.run(&["network", "create", "--subnet", "10.5.0.0/24", "-o", "com.docker.network.bridge.name=br-front", "front"]).unwrap();
     for (arguments, reason) in [
         (&["--subnet", "10.5.0.0/16", "other"][..], "the network `front`"),
-        (&["front"], "there is a network `front`"),
-        (&["host"], "there is a network `host`"),
+        (&["front"], "network `front` already exists"),
+        (&["host"], "network `host` already exists"),
         (&["-o", "colour=red", "other"], "no option `colour`"),
         (&["-o", "name=eth0", "other"], "interface `eth0`"),
-        (&["--driver", "token-ring", "other"], "no driver"),
+        (&["--driver", "token-ring", "other"], "unknown network driver"),
     ] {
         let refusal = h1.fail(&[&["network", "create"], arguments].concat()).unwrap();
         assert!(refusal.contains(reason), "{arguments:?}: {refusal}");
     }
     cluster.lab.run("h1", &["ip", "link", "show", "br-front"]).unwrap().success().unwrap();
-    assert!(h1.fail(&["network", "rm", "bridge"]).unwrap().contains("always there"));
+    assert!(h1.fail(&["network", "rm", "bridge"]).unwrap().contains("is predefined"));
     h1.run(&["network", "rm", "front"]).unwrap();
     cluster.lab.run("h1", &["sh", "-c", "! ip link show br-front"]).unwrap().success().unwrap();
 }

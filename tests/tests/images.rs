@@ -80,7 +80,7 @@ fn archives_of_other_tools_are_loaded_with_all_that_layers_can_do() {
     let history = h1.rows(&["history", "docker:1"]).unwrap();
     assert!(history.iter().any(|step| step["CreatedBy"] == "umoci insert"), "{history:?}");
 
-    fs::write(file("none"), "no archive").unwrap();
+    fs::write(file("none"), "not an image archive").unwrap();
     let cut = fs::read(file("oci-archive")).unwrap();
     fs::write(file("cut"), &cut[..cut.len() / 2]).unwrap();
     tool("tar", &["-cf", &file("rootfs"), "-C", "/", "etc/hostname"]);
@@ -634,7 +634,7 @@ fn what_a_hostile_image_brings_is_of_no_use() {
     let outside = format!("tar -C {} -c --transform 's|^rooted|../../../escaped|' -P hostname rooted", root.display());
     fs::write(root.join("hostname"), "first").unwrap();
     let refused = on_host(&format!("{outside} | rconctl import - worse"));
-    assert!(refused.stderr.contains("escaped") && refused.stderr.contains("refused"), "{refused:?}");
+    assert!(refused.stderr.contains("escaped") && refused.stderr.contains("was rejected"), "{refused:?}");
     assert_eq!(on_host(&format!("find {data}/.. -maxdepth 5 -name escaped")).stdout, "");
     assert_eq!(h1.run(&["images", "--format", "{{.Repository}}"]).unwrap(), "hostile");
 }
@@ -652,7 +652,7 @@ fn an_image_that_would_fill_the_disk_leaves_the_host_its_part() {
     fs::File::create(&zeros).unwrap().set_len(200 << 20).unwrap();
     let line = format!("tar -C {} -c zeros | gzip | rconctl import - bomb", cluster.lab.directory().display());
     let refused = cluster.lab.run("h1", &["sh", "-c", &line]).unwrap();
-    assert!(refused.stderr.contains("what its host needs"), "{refused:?}");
+    assert!(refused.stderr.contains("reserved for the host"), "{refused:?}");
     assert_eq!(h1.rows(&["images"]).unwrap().len(), 1);
     h1.run(&["run", "--rm", "--network", "none", IMAGE, "sh", "-c", "dd if=/dev/zero of=/large bs=1M count=20 2>/dev/null"]).unwrap();
 }

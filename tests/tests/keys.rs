@@ -72,7 +72,7 @@ fn all_nodes_change_their_keys_without_losing_a_packet() {
     let before = keys(&cluster);
     let pinging = ping(&cluster, "h1", &from, &to, "14");
     let said = cluster.rconctl("h1").run(&["swarm", "rotate-keys"]).unwrap();
-    assert_eq!(said, "2 nodes make new keys for their encrypted networks");
+    assert_eq!(said, "2 nodes are rotating their WireGuard keys");
     eventually("the cluster knows two new keys", || {
         let now = keys(&cluster);
         ensure!(now.iter().zip(&before).all(|(now, before)| now != before && now.len() > 60), "{before:?} {now:?}");

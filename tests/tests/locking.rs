@@ -107,7 +107,7 @@ fn a_locked_manager_says_so_everywhere_while_its_containers_and_networks_go_on()
     assert!(is_sealed(&cluster, "h3", "identity/node.key").unwrap(), "its key is not for everybody who has the disk");
     let wrong = format!("RCKEY-1-{}", "1".repeat(50));
     let refusal = unlock(&cluster, "h3", &wrong).unwrap_err().to_string();
-    assert!(refusal.contains("not the one") && !refusal.contains(&wrong), "{refusal}");
+    assert!(refusal.contains("wrong unlock key") && !refusal.contains(&wrong), "{refusal}");
     assert_eq!(state(&cluster, "h3").unwrap(), "locked");
     unlock(&cluster, "h3", &key).unwrap();
     cluster.wait_until_whole(3);
@@ -149,7 +149,7 @@ fn another_unlock_key_reaches_managers_that_were_down_and_none_opens_them_again(
     cluster.lab.start("h3").unwrap();
     eventually("h3 answers", || state(&cluster, "h3"));
     let refusal = unlock(&cluster, "h3", &second).unwrap_err().to_string();
-    assert!(refusal.contains("the one before"), "{refusal}");
+    assert!(refusal.contains("the previous key"), "{refusal}");
     unlock(&cluster, "h3", &first).unwrap();
     cluster.wait_until_whole(3);
     eventually("h3 has the other key", || {

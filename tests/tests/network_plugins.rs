@@ -122,7 +122,7 @@ fn a_refusal_or_a_killed_daemon_leaves_nothing_in_the_plugin() {
     let Some(cluster) = host() else { return };
     let h1 = cluster.rconctl("h1");
     h1.run(&["network", "create", "-d", "demo", "--ipam-driver", "demo", "plugged"]).unwrap();
-    assert!(h1.fail(&["network", "create", "-d", "demo", "--ipam-driver", "demo", "plugged"]).unwrap().contains("there is a network"));
+    assert!(h1.fail(&["network", "create", "-d", "demo", "--ipam-driver", "demo", "plugged"]).unwrap().contains("already exists"));
     for method in ["Join", "ProgramExternalConnectivity"] {
         let refused = h1.fail(&["run", "--rm", "--network", &format!("name=plugged,driver-opt=refuse={method}"), IMAGE, "true"]).unwrap();
         assert!(refused.contains("the plugin `demo` failed: refused as asked"), "{refused}");

@@ -120,7 +120,7 @@ fn what_a_daemon_logs_is_changed_while_it_runs() {
         Ok(())
     });
     let complaint = h1.fail(&["system", "log-filter", "rcon_agent=loud"]).unwrap();
-    assert!(complaint.contains("is no filter of a log") && complaint.contains("hint:"), "{complaint}");
+    assert!(complaint.contains("is not a valid log filter") && complaint.contains("hint:"), "{complaint}");
     h1.run(&["system", "log-filter"]).unwrap();
     let before = details();
     h1.run(&["info"]).unwrap();

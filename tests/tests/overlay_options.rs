@@ -61,7 +61,7 @@ fn an_overlay_goes_on_in_its_next_subnet_and_leaves_auxiliary_addresses_out() {
             eventually("it is reached", || host.run(&["exec", from, "ping", family, "-c", "1", "-W", "2", to]));
         }
     }
-    assert!(h1.fail(&["run", "--network", "wide", "--ip", "10.77.6.2", IMAGE, "true"]).unwrap().contains("is taken"));
+    assert!(h1.fail(&["run", "--network", "wide", "--ip", "10.77.6.2", IMAGE, "true"]).unwrap().contains("is already in use"));
 }
 
 #[test]
@@ -85,7 +85,8 @@ fn a_container_on_an_overlay_has_the_mac_address_that_it_asks_for_and_nobody_els
             h2.run(&["rm", "--force", "db"]).unwrap();
         }
     }
-    for (mac, why) in [("02:42:0a:4d:05:63", "goes with the address 10.77.5.99"), ("0a:42:72:63:6f:6e", "cannot be")] {
+    for (mac, why) in [("02:42:0a:4d:05:63", "is reserved for the address 10.77.5.99"), ("0a:42:72:63:6f:6e", "is not a valid MAC address")]
+    {
         let refused = h1.fail(&["run", "--rm", "--network", "plain", "--mac-address", mac, IMAGE, "true"]).unwrap();
         assert!(refused.contains(why), "{refused}");
     }

@@ -80,7 +80,7 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
     page();
 
     run("rm -r /run/systemd/system/rcond.service.d && systemctl daemon-reload && apt-get purge -y rcon");
-    assert!(debian.run("h1", &format!("test -e /proc/{web}")).is_err(), "the container has ended");
+    assert!(debian.run("h1", &format!("test -e /proc/{web}")).is_err(), "the container has exited");
     assert_eq!(run("pgrep -l rcon || true"), "", "no process is left");
     assert_eq!(
         run("ip -o link | grep -o ' rc[^:@]*' || true; nft list tables | grep rcon || true"),

@@ -176,10 +176,10 @@ fn a_list_of_plugins_that_cannot_work_is_refused_with_the_reason() {
     on_host(&cluster, "echo '{}' > /run/empty.conflist");
     for (options, reason) in [
         (&[][..], "-o conflist="),
-        (&["-o", "conflist=/run/none.conflist"], "could not read the list of CNI plugins `/run/none.conflist`"),
-        (&["-o", "conflist=/run/empty.conflist"], "no list of CNI plugins"),
+        (&["-o", "conflist=/run/none.conflist"], "could not read the CNI configuration list `/run/none.conflist`"),
+        (&["-o", "conflist=/run/empty.conflist"], "not a CNI configuration list"),
         (&["-o", "conflist=/run/empty.conflist", "-o", "mtu=1400"], "no option `mtu`"),
-        (&["-o", "conflist=/run/empty.conflist", "--subnet", "10.0.0.0/24"], "plugins' business"),
+        (&["-o", "conflist=/run/empty.conflist", "--subnet", "10.0.0.0/24"], "manage its addresses"),
     ] {
         let refusal = h1.fail(&[&["network", "create", "--driver", "cni"], options, &["front"]].concat()).unwrap();
         assert!(refusal.contains(reason), "{options:?}: {refusal}");

@@ -200,10 +200,10 @@ fn ports_are_shown_as_in_docker() {
     let port = place.lines().find_map(|line| line.strip_prefix("0.0.0.0:")).unwrap();
     eventually("it is reached there", || seen(&cluster, "h2", &format!("10.99.0.11:{port}")));
     let lost = h1.finish(&["run", "--rm", "--network", "none", "-p", "80", IMAGE, "true"]).unwrap();
-    assert!(lost.status.success() && lost.stderr.contains("lead nowhere"), "{lost:?}");
+    assert!(lost.status.success() && lost.stderr.contains("ports are unreachable"), "{lost:?}");
     h1.create_lan();
     let lost = h1.finish(&["run", "--rm", "--network", "lan", "-p", "80", IMAGE, "true"]).unwrap();
-    assert!(lost.status.success() && lost.stderr.contains("lead nowhere: on `lan`"), "{lost:?}");
+    assert!(lost.status.success() && lost.stderr.contains("have no effect: on the macvlan network `lan`"), "{lost:?}");
 }
 
 /// Seconds for which the kernel remembers a silent connection with this port, by the table of a network namespace of h1.

@@ -74,7 +74,7 @@ fn a_dead_node_costs_a_warning_and_info_says_what_is_missing() {
     let lists_h1_and_warns = || {
         let listed = h1.finish(&["ps", "--cluster", "--format", "{{.Node}}"]).unwrap();
         assert_eq!((listed.status.code(), listed.stdout.as_str()), (Some(0), "h1\n"), "{}", listed.stderr);
-        assert!(listed.stderr.starts_with("warning: node `h2` is left out"), "{}", listed.stderr);
+        assert!(listed.stderr.starts_with("warning: skipping node `h2`"), "{}", listed.stderr);
     };
     cluster.lab.off("h2").unwrap();
     lists_h1_and_warns();

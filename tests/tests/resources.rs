@@ -109,7 +109,7 @@ fn shares_and_reservations_reach_the_kernel_and_parents_are_kept() {
         else sed 's/^59$/512/' cpu.weight; cat memory.low; fi";
     let warned = h1.finish(&[&WITHOUT_NETWORK[..], &["-d", "--name", "one"], &flags, &[IMAGE, "sleep", "1000"]].concat()).unwrap().stderr;
     let seen = h1.run(&["exec", "one", "sh", "-c", own]).unwrap();
-    if warned.contains("the reservation of memory") {
+    if warned.contains("the memory reservation") {
         eprintln!("SKIPPED: a reservation in the kernel: {}", warned.trim());
         assert_eq!(seen.lines().next(), Some("512"));
     } else {
@@ -138,9 +138,9 @@ fn what_cannot_be_is_refused_with_the_reason_before_anything_is_made() {
         (&["--cpus", "1000"], "this host has"),
         (&["--ulimit", "nofile=1:99999999999"], "hard limit"),
         (&["--ulimit", "files=5"], "nofile"),
-        (&["--sysctl", "vm.swappiness=1"], "host's alone"),
+        (&["--sysctl", "vm.swappiness=1"], "is not namespaced"),
         (&["--storage-opt", "size=much"], "size: `much`"),
-        (&["--storage-opt", "colour=red"], "there is size=SIZE"),
+        (&["--storage-opt", "colour=red"], "the only option is size=SIZE"),
         (&["--cap-add", "FLY"], "FLY"),
         (&["--device", "/dev/no-such-device"], "/dev/no-such-device"),
         (&["--pid", "container:nobody"], "nobody"),

@@ -72,14 +72,14 @@ fn a_host_whose_settings_are_damaged_says_so_and_can_leave_and_join_again() {
 
     cluster.lab.start("h2").unwrap();
     let warned = eventually("the host serves its own", || h2.run(&["info"]));
-    assert!(warned.contains("make no sense"), "{warned}");
+    assert!(warned.contains("are malformed"), "{warned}");
     let refused = h2.fail(&["swarm", "join", "--token", "none", "10.99.0.11:2377"]).unwrap();
     assert!(refused.contains("already part of a cluster"), "{refused}");
     let refused = h2.fail(&["swarm", "leave"]).unwrap();
-    assert!(refused.contains("make no sense") && refused.contains("leave --force"), "{refused}");
+    assert!(refused.contains("are malformed") && refused.contains("leave --force"), "{refused}");
     h2.run(&["swarm", "leave", "--force"]).unwrap();
     cluster.join("h2", "worker");
-    assert!(!h2.run(&["info"]).unwrap().contains("make no sense"));
+    assert!(!h2.run(&["info"]).unwrap().contains("are malformed"));
 }
 
 #[test]

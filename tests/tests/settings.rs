@@ -53,9 +53,9 @@ fn the_ports_of_overlays_change_while_the_cluster_runs_and_a_clash_is_named() {
         Ok(())
     });
     let said = h1.finish(&["swarm", "update", "--data-path-port", "8473"]).unwrap();
-    assert!(said.status.success() && said.stderr.contains("do not follow yet: h2"), "{}", said.stderr);
+    assert!(said.status.success() && said.stderr.contains("have not applied the change yet: h2"), "{}", said.stderr);
     let problems = cluster.rconctl("h2").object(&["network", "inspect", "plain"]).unwrap()["Host"]["Problems"].to_string();
-    assert!(problems.contains("another program holds") && problems.contains("8473"), "{problems}");
+    assert!(problems.contains("another program is using") && problems.contains("8473"), "{problems}");
     other.kill().unwrap();
     other.wait().unwrap();
     eventually("everybody talks once the port is free", talk);

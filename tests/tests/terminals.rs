@@ -158,7 +158,7 @@ fn pipes_are_half_closed_and_pass_everything_to_slow_readers() {
 fn a_pipe_is_not_taken_for_a_terminal() {
     let Some(cluster) = host() else { return };
     let complaint = cluster.rconctl("h1").fail(&["run", "-it", "--network", "none", IMAGE, "sh"]).unwrap();
-    assert!(complaint.contains("no terminal") && complaint.contains("hint:"), "{complaint}");
+    assert!(complaint.contains("is not a TTY") && complaint.contains("hint:"), "{complaint}");
     assert!(cluster.rconctl("h1").rows(&["ps", "-a"]).unwrap().is_empty());
 }
 

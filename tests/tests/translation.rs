@@ -67,9 +67,14 @@ fn a_node_behind_a_translating_router_joins_and_talks_on_encrypted_networks_and_
     });
     assert_eq!(h1.object(&["node", "inspect", "h1"]).unwrap()["Status"]["TranslatedAddr"], "");
     let examined = cluster.rconctl("h2").finish(&["network", "doctor", "inside", "elsewhere"]).unwrap();
-    assert!(!examined.status.success() && examined.stdout.contains("neither can call the other"), "{}{}", examined.stdout, examined.stderr);
+    assert!(
+        !examined.status.success() && examined.stdout.contains("neither can connect to the other"),
+        "{}{}",
+        examined.stdout,
+        examined.stderr
+    );
 
     let refused = start(&cluster, "h2", "open", "plain").unwrap_err().to_string();
-    assert!(refused.contains("translates its address to 10.99.0.12") && refused.contains("--opt encrypted"), "{refused}");
+    assert!(refused.contains("behind NAT (public address 10.99.0.12)") && refused.contains("--opt encrypted"), "{refused}");
     start(&cluster, "h1", "open", "plain").unwrap();
 }

@@ -101,7 +101,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_one_node_at_a_time_and_loses_noth
         assert_eq!(read, "a page");
         if number > 0 {
             let reserving = ["network", "create", "-d", "overlay", "--subnet", "10.77.0.0/24", "--aux-address", "a=10.77.0.9", "early"];
-            assert!(cluster.rconctl(HOSTS[number]).fail(&reserving).unwrap().contains("cannot keep auxiliary addresses"));
+            assert!(cluster.rconctl(HOSTS[number]).fail(&reserving).unwrap().contains("cannot store auxiliary addresses"));
             let refusal = cluster.rconctl(HOSTS[number]).fail(&["swarm", "update", "--autolock"]).unwrap();
             assert!(refusal.contains("feature level") && refusal.contains("upgrade rcond"), "{refusal}");
         }

@@ -121,7 +121,7 @@ fn what_only_the_hosts_users_may_have_is_refused_and_userns_host_gives_it() {
     }
     h1.run(&["run", "-d", "--network", "none", "--name", "free", "--userns", "host", IMAGE, "sleep", "1000"]).unwrap();
     let complaint = h1.fail(&["run", "--rm", "--network", "none", "--pid", "container:free", IMAGE, "true"]).unwrap();
-    assert!(complaint.contains("has other users"), "{complaint}");
+    assert!(complaint.contains("in a different user namespace"), "{complaint}");
     h1.run(&["run", "-d", "--network", "none", "--name", "own", IMAGE, "sleep", "1000"]).unwrap();
     assert_eq!(shell(h1, &["--pid", "container:own"], "cat /proc/1/comm"), "sleep");
 }
@@ -146,8 +146,8 @@ fn a_daemon_that_cannot_give_containers_other_users_does_not_start_and_says_why(
         cluster.lab.run("h1", &["sh", "-c", &line]).unwrap().success().unwrap()
     };
     let said = refusal("", &format!("{own}/data"));
-    assert!(said.contains("cannot have other owners in containers") && said.contains("Linux 5.19"), "{said}");
+    assert!(said.contains("does not support idmapped mounts") && said.contains("Linux 5.19"), "{said}");
     let said = refusal("runtime = \"/usr/sbin/runc\"", &format!("{own}/other"));
-    assert!(said.contains("`/usr/sbin/runc` cannot give containers other users"), "{said}");
+    assert!(said.contains("`/usr/sbin/runc` does not support user namespaces"), "{said}");
     assert!(!directory.path().join("other/users-trial").exists());
 }

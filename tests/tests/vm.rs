@@ -236,7 +236,7 @@ fn a_port_that_is_taken_is_named(cluster: &Cluster) {
     cluster.rconctl("h1").run(&["swarm", "update", "--encrypted-port", "51821"]).unwrap();
     eventually_within(PATIENCE, "h2 says what is in its way", || {
         let problems = cluster.rconctl("h2").object(&["network", "inspect", "sealed"])?["Host"]["Problems"].to_string();
-        ensure!(problems.contains("another program holds"), "{problems}");
+        ensure!(problems.contains("another program is using"), "{problems}");
         Ok(())
     });
     cluster.rconctl("h1").run(&["swarm", "update", "--encrypted-port", "51820"]).unwrap();

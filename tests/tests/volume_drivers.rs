@@ -32,7 +32,7 @@ fn memory_as_a_volume_is_shared_while_somebody_uses_it_and_gone_afterwards() {
     let Some(cluster) = host() else { return };
     let h1 = cluster.rconctl("h1");
     h1.run(&["volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "-o", "o=size=1m,uid=33", "mem"]).unwrap();
-    assert!(h1.fail(&["volume", "create", "-o", "type=tmpfs", "-o", "device=x", "mem"]).unwrap().contains("is there already"));
+    assert!(h1.fail(&["volume", "create", "-o", "type=tmpfs", "-o", "device=x", "mem"]).unwrap().contains("already exists"));
     h1.run(&["run", "-d", "--name", "one", "--network", "none", "-v", "mem:/mem", IMAGE, "sleep", "1000"]).unwrap();
     assert_eq!(shell(&h1, "mem:/m", "echo text > /m/file; stat -c %u /m"), "33");
     assert_eq!(h1.run(&["exec", "one", "cat", "/mem/file"]).unwrap(), "text");
@@ -66,7 +66,7 @@ fn a_file_system_that_the_kernel_lacks_is_named() {
     let kind = format!("type={kind}");
     h1.run(&["volume", "create", "-o", &kind, "-o", "device=:/exported", "-o", "o=addr=127.0.0.1,rw", "far"]).unwrap();
     let complaint = h1.fail(&["run", "--rm", "--network", "none", "-v", "far:/far", IMAGE, "true"]).unwrap();
-    assert!(complaint.contains("has no file system") && complaint.contains("modprobe"), "{complaint}");
+    assert!(complaint.contains("does not support the file system") && complaint.contains("modprobe"), "{complaint}");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_directory_of_the_host_as_a_volume_keeps_its_files_when_the_volume_goes() {
 fn an_unknown_driver_is_named() {
     let Some(cluster) = host() else { return };
     let complaint = cluster.rconctl("h1").fail(&["volume", "create", "-d", "nobody", "data"]).unwrap();
-    assert!(complaint.contains("no volume driver `nobody`") && complaint.contains("hint:"), "{complaint}");
+    assert!(complaint.contains("unknown volume driver `nobody`") && complaint.contains("hint:"), "{complaint}");
 }
 
 #[test]

@@ -243,7 +243,7 @@ fn a_volume_stays_where_moving_it_would_lose_something() {
     shell(&h1, &["-v", "data:/d"], IMAGE, "head -c 8000000 /dev/urandom > /d/large").unwrap();
     h2.run(&["volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "data"]).unwrap();
     let taken = h1.fail(&["volume", "move", "--from", "h1", "data", "h2"]).unwrap();
-    assert!(taken.contains("of its own"), "{taken}");
+    assert!(taken.contains("already has a volume"), "{taken}");
     h2.run(&["volume", "rm", "data"]).unwrap();
 
     // A container comes, writes and goes while the files are on a slow way.

@@ -119,7 +119,7 @@ pub async fn follow_containers(engine: Engine, log: Arc<EventLog>) {
     loop {
         match events.recv().await {
             Ok(event) => tell_of_container(&log, &event),
-            Err(RecvError::Lagged(missed)) => warn!(missed, "events of containers were missed, and `rconctl events` does not show them"),
+            Err(RecvError::Lagged(missed)) => warn!(missed, "container events were dropped, and `rconctl events` does not show them"),
             Err(RecvError::Closed) => return,
         }
     }
@@ -137,7 +137,7 @@ pub async fn follow_volumes(engine: Engine, log: Arc<EventLog>) {
                 };
                 log.tell("volume", action, record.name.to_string(), [("driver".to_owned(), record.driver.clone())]);
             }
-            Err(RecvError::Lagged(missed)) => warn!(missed, "events of volumes were missed, and `rconctl events` does not show them"),
+            Err(RecvError::Lagged(missed)) => warn!(missed, "volume events were dropped, and `rconctl events` does not show them"),
             Err(RecvError::Closed) => return,
         }
     }
@@ -149,7 +149,7 @@ pub async fn follow_cluster(events: Option<broadcast::Receiver<v1::HostEvent>>, 
     loop {
         match events.recv().await {
             Ok(event) => log.tell(&event.kind, event.action, event.id, event.attributes),
-            Err(RecvError::Lagged(missed)) => warn!(missed, "events of the cluster were missed, and `rconctl events` does not show them"),
+            Err(RecvError::Lagged(missed)) => warn!(missed, "cluster events were dropped, and `rconctl events` does not show them"),
             Err(RecvError::Closed) => return,
         }
     }

@@ -31,7 +31,7 @@ impl Filters {
         }
         let pair = |text: &String| match filter::split(text) {
             Some((key, value)) if keys.contains(&key.as_str()) => Ok((key, value.to_owned())),
-            Some((key, _)) => Err(invalid(format!("--filter: `{key}` is not known; there are {}", keys.join(", ")))),
+            Some((key, _)) => Err(invalid(format!("--filter: unknown filter `{key}`; valid filters: {}", keys.join(", ")))),
             None => Err(invalid(format!("--filter: `{text}` is not KEY=VALUE"))),
         };
         // A script's empty variable is no filter, as in Docker.
@@ -74,7 +74,7 @@ impl Filters {
     /// Naming the first other value.
     pub fn require(&self, key: &str, allowed: &[&str]) -> Result<(), Failure> {
         match self.values(key).find(|value| !allowed.contains(value)) {
-            Some(value) => Err(invalid(format!("--filter: {key}={value}: there are {}", allowed.join(", ")))),
+            Some(value) => Err(invalid(format!("--filter: {key}={value}: valid values: {}", allowed.join(", ")))),
             None => Ok(()),
         }
     }

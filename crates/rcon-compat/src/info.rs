@@ -173,7 +173,7 @@ pub fn text(info: &v1::InfoResponse) -> String {
             format!(" Role: {}", convert::role(info.role).map_or_else(String::new, |role| role.to_string())),
             format!(" Node Address: {}", info.control_address),
             format!(" Manager Addresses: {}", info.manager_addresses.join(", ")),
-            format!(" A Manager Answers: {}", info.connected),
+            format!(" Manager Reachable: {}", info.connected),
             format!(" Revision: {} (applied: {})", info.revision, info.applied_revision),
         ]);
     }

@@ -197,7 +197,7 @@ mod tests {
     fn mistakes_name_the_flag() {
         let failure = check(&with_env("SLOT={{.Task.Number}}")).unwrap_err();
         assert_eq!(failure.message, "could not expand the template in --env SLOT");
-        assert_eq!(failure.causes, ["there is no field `Number`; there are: ID, Name, Slot"]);
+        assert_eq!(failure.causes, ["there is no field `Number`; available fields: ID, Name, Slot"]);
         let unclosed = v1::CreateContainerRequest { hostname: "{{.Node.ID".into(), ..Default::default() };
         assert!(check(&unclosed).unwrap_err().message.ends_with("--hostname"));
         assert!(check(&with_env(&format!("A={{{{.Task.ID}}}}{}", "x".repeat(MAX_TEXT_BYTES)))).is_err());

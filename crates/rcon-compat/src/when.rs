@@ -12,7 +12,7 @@ use crate::invalid;
 pub fn parse(flag: &str, text: &str, now_ms: u64, zone: impl Fn(OffsetDateTime) -> UtcOffset) -> Result<u64, Failure> {
     parse_at(text, now_ms, zone).ok_or_else(|| {
         invalid(format!(
-            "{flag}: `{text}` is no time such as 10m, 1h30m, 2026-01-31, 2026-01-31T15:04:05Z or 1767225600 (seconds since 1970)"
+            "{flag}: `{text}` is not a time such as 10m, 1h30m, 2026-01-31, 2026-01-31T15:04:05Z or 1767225600 (seconds since 1970)"
         ))
     })
 }

@@ -101,7 +101,7 @@ impl Container {
         let mut tasks = JoinSet::new();
         tasks.spawn(udp::serve(Arc::clone(&asker), Arc::clone(&udp), stop.subscribe()));
         tasks.spawn(tcp::serve(Arc::clone(&asker), Arc::clone(&tcp), stop.subscribe()));
-        tracing::info!(container = %id.short(), "serving names");
+        tracing::info!(container = %id.short(), "serving DNS");
         Ok(Self { namespace, asker, udp, tcp, tasks, stop })
     }
 

@@ -39,13 +39,13 @@ pub(crate) async fn serve(listener: UnixListener, commands: mpsc::Sender<Command
                     let _place = place;
                     match timeout(limits::CONTROL_TIMEOUT, converse(stream, &commands)).await {
                         Ok(Ok(())) => {}
-                        Ok(Err(error)) => tracing::warn!(%error, "a client of the control socket was given up"),
-                        Err(_) => tracing::debug!("a client of the control socket was silent"),
+                        Ok(Err(error)) => tracing::warn!(%error, "dropped a client of the control socket"),
+                        Err(_) => tracing::debug!("a client of the control socket timed out"),
                     }
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "could not accept on the control socket; trying again");
+                tracing::warn!(%error, "could not accept on the control socket; retrying");
                 tokio::time::sleep(limits::REST).await;
             }
         }

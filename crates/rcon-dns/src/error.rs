@@ -39,7 +39,7 @@ pub enum DnsError {
         source: io::Error,
     },
     /// The server does not answer on its control socket.
-    #[error("could not ask the DNS server at `{}`", path.display())]
+    #[error("could not query the DNS server at `{}`", path.display())]
     Ask {
         /// Its socket's file.
         path: PathBuf,
@@ -48,7 +48,7 @@ pub enum DnsError {
         source: io::Error,
     },
     /// The server could not read its snapshot again.
-    #[error("the DNS server goes on with revision {serving}: {why}")]
+    #[error("the DNS server keeps serving revision {serving}: {why}")]
     Refused {
         /// What it serves.
         serving: u64,
@@ -60,11 +60,11 @@ pub enum DnsError {
 impl From<DnsError> for Failure {
     fn from(error: DnsError) -> Self {
         let (kind, hint) = match &error {
-            DnsError::Ask { .. } => (FailureKind::Unavailable, "rcond starts `rcond dns` again by itself; see its log"),
+            DnsError::Ask { .. } => (FailureKind::Unavailable, "rcond restarts `rcond dns` automatically; see its log"),
             DnsError::Snapshot { .. } | DnsError::Refused { .. } => {
-                (FailureKind::Internal, "rcond writes the snapshot anew with the next change")
+                (FailureKind::Internal, "rcond rewrites the snapshot with the next change")
             }
-            DnsError::Thread(_) => (FailureKind::Internal, "check the limit on tasks of rcond.service"),
+            DnsError::Thread(_) => (FailureKind::Internal, "check TasksMax= of rcond.service"),
             DnsError::Listen { .. } | DnsError::TakeOver { .. } => (FailureKind::Internal, "check that the run directory belongs to root"),
         };
         Failure::from_error(kind, &error).hint(hint)

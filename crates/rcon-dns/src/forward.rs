@@ -90,8 +90,8 @@ pub(crate) async fn ask(question: &Question, view: &View, opener: &Opener, silen
                 unhappy.get_or_insert(answer);
             }
             Ok(Ok(answer)) => return relay(question, answer),
-            Ok(Err(error)) => tracing::debug!(%upstream, %error, "an upstream could not be asked"),
-            Err(_) => tracing::debug!(%upstream, "an upstream did not answer"),
+            Ok(Err(error)) => tracing::debug!(%upstream, %error, "could not query an upstream DNS server"),
+            Err(_) => tracing::debug!(%upstream, "an upstream DNS server did not answer"),
         }
     }
     unhappy.map_or_else(|| question.failed(), |answer| relay(question, answer))
@@ -141,8 +141,9 @@ async fn ask_tcp(question: &Question, upstream: SocketAddr, opener: &Opener, nam
     let length = stream.read_u16().await?;
     let mut bytes = vec![0; usize::from(length)];
     stream.read_exact(&mut bytes).await?;
-    let code =
-        question.answered_by(&bytes, id).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the answer is to another question"))?;
+    let code = question
+        .answered_by(&bytes, id)
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the response does not match the query"))?;
     Ok(Answer { bytes, code })
 }
 

@@ -41,7 +41,7 @@ fn of(metadata: &std::fs::Metadata) -> io::Result<NamespaceId> {
     if metadata.is_file() {
         Ok(NamespaceId { device: metadata.dev(), inode: metadata.ino() })
     } else {
-        Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a namespace's file"))
+        Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a namespace file"))
     }
 }
 

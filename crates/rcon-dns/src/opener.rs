@@ -54,7 +54,7 @@ impl Opener {
             // The query may have timed out meanwhile.
             let _ = reply.send(entered.and_then(|()| open()));
         });
-        let gone = || io::Error::other("the thread that opens sockets has ended");
+        let gone = || io::Error::other("the thread that opens sockets has exited");
         self.0.send(Job { namespace: namespace.to_owned(), work }).await.map_err(|_| gone())?;
         opened.await.map_err(|_| gone())?
     }

@@ -128,7 +128,7 @@ impl Server {
         if let Some(error) = &error {
             // So that it is said once for each version of the file.
             self.stamp = snapshot::stamp(&self.path);
-            tracing::error!(error = chain(error), "the snapshot was not read; the one before is still served");
+            tracing::error!(error = chain(error), "could not read the snapshot; still serving the previous one");
         }
         self.reply(error.map(|error| chain(&error)))
     }
@@ -185,7 +185,7 @@ impl Server {
 
     fn fail(&mut self, id: ContainerId, namespace: &Path, error: &io::Error) {
         let why = format!("could not listen in `{}`: {error}", namespace.display());
-        tracing::warn!(container = %id.short(), why, "a container has no names; trying again");
+        tracing::warn!(container = %id.short(), why, "a container has no DNS service; retrying");
         self.failed.insert(id, why);
     }
 
@@ -203,7 +203,7 @@ impl Server {
             draining.spawn(container.drain());
         }
         if timeout(limits::DRAIN, async { while draining.join_next().await.is_some() {} }).await.is_err() {
-            tracing::warn!("queries were left without an answer");
+            tracing::warn!("dropped DNS queries");
         }
     }
 }

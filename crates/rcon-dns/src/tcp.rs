@@ -40,7 +40,7 @@ pub(crate) async fn serve(asker: Arc<Asker>, listener: Arc<TcpListener>, mut sto
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "could not accept a connection; trying again");
+                tracing::warn!(%error, "could not accept a connection; retrying");
                 tokio::time::sleep(limits::REST).await;
             }
         }

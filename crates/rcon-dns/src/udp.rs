@@ -33,7 +33,7 @@ pub(crate) async fn serve(asker: Arc<Asker>, socket: Arc<UdpSocket>, mut stop: w
             Ok(()) => tokio::task::yield_now().await,
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => {
-                tracing::warn!(%error, "could not receive queries; trying again");
+                tracing::warn!(%error, "could not receive queries; retrying");
                 tokio::time::sleep(limits::REST).await;
             }
         }

@@ -81,7 +81,7 @@ async fn a_reload_is_acknowledged_when_it_is_served() {
     // A damaged file changes nothing, and is said.
     std::fs::write(place.options().snapshot, "{").unwrap();
     let error = rcon_dns::reload(&place.options().socket).await.unwrap_err().to_string();
-    assert!(error.contains("goes on with revision 11"), "{error}");
+    assert!(error.contains("keeps serving revision 11"), "{error}");
     assert_eq!(a.resolve("web."), [Ipv4Addr::from([10, 0, 0, 11])]);
     server.stop().await;
 }

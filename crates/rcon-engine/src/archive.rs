@@ -67,7 +67,7 @@ pub(crate) fn unpack(
     root: &Path,
     limits: &UnpackLimits,
 ) -> Result<(), EngineError> {
-    let (read, mut write) = io::pipe().map_err(EngineError::io("make a pipe for", root))?;
+    let (read, mut write) = io::pipe().map_err(EngineError::io("create a pipe for", root))?;
     let archive = File::from(OwnedFd::from(read));
     thread::scope(|scope| {
         let feeding = scope.spawn(move || {

@@ -39,9 +39,12 @@ fn devices(wanted: &Security) -> Result<Vec<Device>, EngineError> {
     for DeviceMapping { host, inside, access } in &wanted.devices {
         let before = devices.len();
         let found = if host.is_dir() { below(host, inside, access, &mut devices) } else { node(host, inside, access, &mut devices) };
-        found.map_err(EngineError::io("give the container the device", host))?;
+        found.map_err(EngineError::io("add the device", host))?;
         if devices.len() == before {
-            return Err(EngineError::Invalid { what: "device", reason: format!("`{}` is none, and has none below it", host.display()) });
+            return Err(EngineError::Invalid {
+                what: "device",
+                reason: format!("`{}` is not a device, and contains none", host.display()),
+            });
         }
     }
     Ok(devices)

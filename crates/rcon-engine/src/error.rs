@@ -24,7 +24,7 @@ pub enum EngineError {
         source: io::Error,
     },
     /// Another daemon has the data directory.
-    #[error("another rcond (process {pid}) has the data directory `{}`", data_dir.display())]
+    #[error("another rcond (process {pid}) is using the data directory `{}`", data_dir.display())]
     Locked {
         /// The directory.
         data_dir: PathBuf,
@@ -38,7 +38,7 @@ pub enum EngineError {
     #[error("no such container: `{0}`")]
     Unknown(String),
     /// The start of an id fits several containers.
-    #[error("`{prefix}` is the start of {count} containers' ids")]
+    #[error("`{prefix}` is ambiguous: it is a prefix of {count} container ids")]
     Ambiguous {
         /// What was asked for.
         prefix: String,
@@ -46,7 +46,7 @@ pub enum EngineError {
         count: usize,
     },
     /// The name is taken.
-    #[error("the name `{name}` is taken by container {holder}")]
+    #[error("the name `{name}` is already in use by container {holder}")]
     NameTaken {
         /// The name.
         name: String,
@@ -54,7 +54,7 @@ pub enum EngineError {
         holder: String,
     },
     /// A name that is none.
-    #[error("bad container name")]
+    #[error("invalid container name")]
     Name(#[from] NameError),
     /// Limits or rights that make no sense, or that this host cannot grant.
     #[error(transparent)]
@@ -77,7 +77,7 @@ pub enum EngineError {
         reason: String,
     },
     /// A part of a request that cannot be.
-    #[error("bad {what}: {reason}")]
+    #[error("invalid {what}: {reason}")]
     Invalid {
         /// Which part.
         what: &'static str,
@@ -91,10 +91,10 @@ pub enum EngineError {
         reason: &'static str,
     },
     /// The container runs already.
-    #[error("container `{0}` runs already")]
+    #[error("container `{0}` is already running")]
     Running(String),
     /// The container was made to keep no log.
-    #[error("container `{0}` keeps no log")]
+    #[error("container `{0}` has no log")]
     NoLog(String),
     /// The host's journal cannot be written or read.
     #[error("the host's journal cannot be used: {reason}")]
@@ -158,7 +158,7 @@ pub enum EngineError {
     #[error("no such volume: `{0}`")]
     UnknownVolume(String),
     /// A volume of that name is there already, and another one.
-    #[error("a volume named `{name}` is there already, with driver `{driver}` and {}", describe(options))]
+    #[error("a volume named `{name}` already exists, with driver `{driver}` and {}", describe(options))]
     VolumeDiffers {
         /// The name.
         name: String,
@@ -176,13 +176,13 @@ pub enum EngineError {
         users: Vec<String>,
     },
     /// Only an empty volume can be filled.
-    #[error("volume `{0}` has files already")]
+    #[error("volume `{0}` is not empty")]
     VolumeHasFiles(String),
     /// A volume was to go only as it had been seen.
     #[error("volume `{0}` has been used in the meantime")]
     VolumeUsedSince(String),
     /// No driver of that name.
-    #[error("there is no volume driver `{0}`")]
+    #[error("unknown volume driver `{0}`")]
     UnknownDriver(String),
     /// A volume plugin refused, or did not answer.
     #[error("the volume plugin `{plugin}` failed: {reason}")]
@@ -199,7 +199,7 @@ pub enum EngineError {
     #[error("there is no `{0}` in the container")]
     NoFile(String),
     /// A limit of this host is reached.
-    #[error("this host has {limit} {what} already")]
+    #[error("this host has reached its limit of {limit} {what}")]
     TooMany {
         /// Of what.
         what: &'static str,
@@ -293,16 +293,15 @@ impl EngineError {
     /// How to mend it.
     fn hint(&self) -> Option<String> {
         Some(match self {
-            Self::Ps { .. } => "ps of this host is used: install the package procps where it is missing, and check the options".into(),
+            Self::Ps { .. } => "the host's ps is used: install the package procps if it is missing, and check the options".into(),
             Self::Limit { source, .. } if source.raw_os_error() == Some(nix::libc::EBUSY) => {
-                "the container uses more than that; stop it, or ask for a higher limit".into()
+                "the container uses more than that; stop it, or set a higher limit".into()
             }
             Self::Limit { .. } => {
-                "a limit above it, of the cgroups that the container is in, may be in the way; nothing was changed".into()
+                "a limit of a parent cgroup may prevent it; nothing was changed".into()
             }
             Self::Store { action: "open", .. } => {
-                "restore engine.redb in the data directory, or move it away: volumes and containers are then kept, and `rconctl doctor` says \
-                 how to get them back"
+                "restore engine.redb in the data directory, or move it away: volumes and containers are then kept, and `rconctl doctor` shows how to recover them"
                     .into()
             }
             Self::Locked { .. } => "stop it first, or give this one another --data-dir and --run-dir".into(),
@@ -321,28 +320,28 @@ impl EngineError {
                 "the program is not in the container's file system; check its name and PATH".into()
             }
             Self::Start { exit_code: 126, .. } | Self::Exec { exit_code: 126, .. } => {
-                "the program is there but cannot be run; check its mode and format".into()
+                "the program exists but cannot be executed; check its mode and format".into()
             }
             Self::NoLog(container) => {
-                format!("it was created with --log-driver none; `rconctl attach {container}` shows what it writes now")
+                format!("it was created with --log-driver none; `rconctl attach {container}` shows its current output")
             }
-            Self::Journal { .. } => "it takes systemd-journald and journalctl; the log driver json-file works everywhere".into(),
-            Self::Users { .. } => "this daemon runs with userns-remap; with --userns host the container has the host's users".into(),
-            Self::Paused(container) => format!("let it go on with `rconctl unpause {container}`"),
+            Self::Journal { .. } => "it needs systemd-journald and journalctl; the log driver json-file works everywhere".into(),
+            Self::Users { .. } => "this daemon runs with userns-remap; with --userns host the container uses the host's user namespace".into(),
+            Self::Paused(container) => format!("resume it with `rconctl unpause {container}`"),
             Self::UnknownVolume(_) => "`rconctl volume ls` lists the volumes of this host".into(),
             Self::VolumeDiffers { .. } => "choose another name, or remove that volume first".into(),
             Self::VolumeInUse { users, .. } | Self::Image(ImageError::InUse { users, .. })
                 if users.iter().any(|user| user.ends_with(crate::unrecorded::NO_RECORD)) =>
             {
-                "`rconctl doctor` says how to recover or delete a container that is set aside".into()
+                "`rconctl doctor` shows how to recover or delete a container that is set aside".into()
             }
             Self::VolumeInUse { users, .. } => format!("remove the containers first: `rconctl rm {}`", users.join(" ")),
-            Self::VolumeUsedSince(_) => "try again while no container takes it".into(),
+            Self::VolumeUsedSince(_) => "try again while no container uses it".into(),
             Self::VolumeHasFiles(_) => "give the name of a new volume".into(),
             Self::UnknownDriver(_) => {
-                "start its plugin: its socket is looked for in /run/docker/plugins; the driver `local` is always there".into()
+                "start its plugin, with a socket in /run/docker/plugins; the driver `local` is built in".into()
             }
-            Self::NoBindSource(path) => format!("make it first with `mkdir -p {path}`, or use -v, which does that"),
+            Self::NoBindSource(path) => format!("create it first with `mkdir -p {path}`, or use -v, which does that"),
             Self::ShuttingDown => "try again when rcond is back".into(),
             Self::TooMany { .. } => "remove containers that are not needed with `rconctl rm`".into(),
             _ => return None,

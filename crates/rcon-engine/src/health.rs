@@ -77,7 +77,7 @@ impl HealthCheck {
             Duration::from_millis(asked.or(image).filter(|ms| *ms > 0).unwrap_or(usual_s * 1000))
         };
         if command.iter().any(|word| word.contains('\0')) {
-            return Err(EngineError::Invalid { what: "health check", reason: "it has a NUL".into() });
+            return Err(EngineError::Invalid { what: "health check", reason: "it contains a NUL byte".into() });
         }
         Ok(Some(Self {
             command,

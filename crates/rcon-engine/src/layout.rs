@@ -25,7 +25,7 @@ pub(crate) fn prepare_root(merged: &Path, record: &ContainerRecord) -> Result<()
     for path in FIXED_MOUNT_POINTS {
         root.remove_link(Path::new(path)).map_err(EngineError::io("replace the image's link", path))?;
     }
-    root.make_dirs(Path::new(&record.workdir)).map_err(EngineError::io("make the working directory", &record.workdir))
+    root.make_dirs(Path::new(&record.workdir)).map_err(EngineError::io("create the working directory", &record.workdir))
 }
 
 fn reset_root(merged: &Path) -> std::io::Result<()> {

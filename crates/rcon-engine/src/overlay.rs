@@ -86,9 +86,9 @@ impl Overlay<'_> {
             Ok(act_as_root_of(&remap.ids)?)
         };
         let mounted = with_private_mounts(|| {
-            shifted().map_err(EngineError::io("shift the owners of the files for", self.merged))?;
+            shifted().map_err(EngineError::io("set up the idmapped mount for", self.merged))?;
             self.mount()?;
-            Tree::of(self.merged).map_err(EngineError::io("take the root file system from", self.merged))
+            Tree::of(self.merged).map_err(EngineError::io("unmount the root file system from", self.merged))
         })?;
         mounted.attach(self.merged).map_err(EngineError::io("mount the root file system on", self.merged))
     }

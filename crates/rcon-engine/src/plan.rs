@@ -46,14 +46,14 @@ pub(crate) fn record(
     check_command_size(&args, &env)?;
     let hostname = if request.hostname.is_empty() { default_hostname(&request.name, id) } else { request.hostname };
     if hostname.len() > HOSTNAME_BYTES || hostname.bytes().any(|b| !b.is_ascii_alphanumeric() && !matches!(b, b'-' | b'.' | b'_')) {
-        return Err(invalid("host name", "it has up to 64 letters, digits, `-`, `_` and `.`"));
+        return Err(invalid("host name", "it must have at most 64 letters, digits, `-`, `_` and `.`"));
     }
     if request.domainname.len() > HOSTNAME_BYTES || request.domainname.contains(char::is_whitespace) {
-        return Err(invalid("domain name", "it has up to 64 characters, none of them white"));
+        return Err(invalid("domain name", "it must have at most 64 characters and no whitespace"));
     }
     let mut workdir = first_set([&request.workdir, &defaults.workdir], "/");
     if !workdir.starts_with('/') || workdir.contains('\0') {
-        return Err(invalid("working directory", "it is an absolute path"));
+        return Err(invalid("working directory", "it must be an absolute path"));
     }
     if workdir.contains("..") {
         // Docker drops `..` from the text, before it follows any link.
@@ -111,7 +111,7 @@ pub(crate) fn record(
 
 /// Why a container cannot have both.
 pub(crate) fn removed_and_restarted() -> EngineError {
-    let reason = "a container that is removed when it has ended cannot run again".to_owned();
+    let reason = "a container with --rm cannot have a restart policy".to_owned();
     EngineError::Invalid { what: "restart policy", reason }
 }
 
@@ -133,7 +133,7 @@ fn args(request: &CreateRequest, defaults: &Defaults) -> Result<(Vec<String>, us
         return Err(EngineError::Invalid { what: "command", reason: "neither the request nor the image has one".into() });
     }
     if args.iter().any(|text| text.contains('\0')) {
-        return Err(EngineError::Invalid { what: "command", reason: "it has a NUL".into() });
+        return Err(EngineError::Invalid { what: "command", reason: "it contains a NUL byte".into() });
     }
     Ok((args, entrypoint_length))
 }

@@ -11,7 +11,7 @@ use crate::error::EngineError;
 
 /// Runs work in a thread with a private copy of this process's mounts.
 pub(crate) fn with_private_mounts<T: Send>(work: impl FnOnce() -> Result<T, EngineError> + Send) -> Result<T, EngineError> {
-    let failed = |error: io::Error| EngineError::io("make a mount namespace for", "/")(error);
+    let failed = |error: io::Error| EngineError::io("create a mount namespace for", "/")(error);
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("mounts".into()).spawn_scoped(scope, || {
             unshare(CloneFlags::CLONE_NEWNS).map_err(|error| failed(error.into()))?;

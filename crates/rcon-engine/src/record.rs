@@ -161,7 +161,7 @@ impl ContainerRecord {
     pub(crate) fn starting(&self, by_policy: bool) -> Result<Self, EngineError> {
         match self.state {
             // Somebody has stopped it in the meantime.
-            _ if by_policy && !self.restarts.pending => Err(self.refusal("start again")),
+            _ if by_policy && !self.restarts.pending => Err(self.refusal("restart")),
             ContainerState::Created | ContainerState::Exited => Ok(Self {
                 state: ContainerState::Starting,
                 run: self.run + 1,
@@ -185,7 +185,7 @@ impl ContainerRecord {
             ContainerState::Starting => {
                 Ok(Self { state: ContainerState::Running, pid: Some(pid), started_ms: Some(started_ms), ..self.clone() })
             }
-            _ => Err(self.refusal("call running")),
+            _ => Err(self.refusal("mark as running")),
         }
     }
 
@@ -205,7 +205,7 @@ impl ContainerRecord {
                 };
                 Ok(exited.judged(Occasion::Ended))
             }
-            _ => Err(self.refusal("call ended")),
+            _ => Err(self.refusal("mark as exited")),
         }
     }
 

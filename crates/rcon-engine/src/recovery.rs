@@ -41,7 +41,7 @@ pub(crate) fn decide(record: &ContainerRecord, observed: &Observed, now_ms: u64)
             (ShimStatus::Running, Ok(pid)) => Recovery::Adopt { pid, started_ms: state.started_at_ns / 1_000_000 },
             _ => match &state.exit {
                 Some(exit) => ended(exit),
-                None => lost(now_ms, "its shim does not know how it ended"),
+                None => lost(now_ms, "its shim did not record an exit status"),
             },
         },
         Observed::Dead { exit: Some(exit) } => ended(exit),

@@ -86,12 +86,12 @@ pub(crate) fn try_remap(data_dir: &Path, driver: StorageDriver, remap: &Remap) -
             }
             StorageDriver::Btrfs | StorageDriver::Zfs => bind(&upper, &merged, Some(remap))?,
         }
-        let root = fs::metadata(&merged).map_err(EngineError::io("look at", &merged))?.uid();
+        let root = fs::metadata(&merged).map_err(EngineError::io("stat", &merged))?.uid();
         let expected = remap.ids.users.first;
         if root == expected {
             Ok(())
         } else {
-            Err(EngineError::io("shift the owners of", &merged)(io::Error::other(format!("root is {root}"))))
+            Err(EngineError::io("set up the idmapped mount of", &merged)(io::Error::other(format!("root is {root}"))))
         }
     });
     let _ = remove_tree(&trial);
@@ -148,7 +148,7 @@ impl ContainerRoot {
         }
         if !upper.exists() {
             self.snapshots.ensure(&self.layers, &self.dirs)?;
-            btrfs::snapshot(&self.image_subvolume()?, &upper).map_err(EngineError::io("make the subvolume", &upper))?;
+            btrfs::snapshot(&self.image_subvolume()?, &upper).map_err(EngineError::io("create the subvolume", &upper))?;
         }
         match self.storage.size_bytes {
             Some(bytes) => btrfs::limit(&upper, bytes).map_err(EngineError::io("limit the size of", upper)),

@@ -31,7 +31,7 @@ pub fn parse_signal(text: &str) -> Result<i32, EngineError> {
         Signal::from_str(&format!("SIG{name}")).ok().map(|signal| signal as i32)
     };
     let known = |number: &i32| (1..=31).contains(number) || (FIRST_REAL_TIME..=HIGHEST).contains(number);
-    number.filter(known).ok_or_else(|| EngineError::Invalid { what: "signal", reason: format!("there is no signal `{text}`") })
+    number.filter(known).ok_or_else(|| EngineError::Invalid { what: "signal", reason: format!("unknown signal `{text}`") })
 }
 
 /// A signal as people write it: `SIGTERM`, `SIGRTMIN+3`, or the number where it has no name.

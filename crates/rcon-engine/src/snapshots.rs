@@ -52,7 +52,7 @@ impl Snapshots {
                 btrfs::remove(&new)?;
                 below.map_or_else(|| btrfs::create(&new), |below| btrfs::snapshot(&below, &new))
             };
-            made().map_err(EngineError::io("make the subvolume", &new))?;
+            made().map_err(EngineError::io("create the subvolume", &new))?;
             let files = File::open(&dirs[at]).map_err(EngineError::io("open", &dirs[at]))?;
             copy_layer(files.as_fd(), &new)?;
             let whole = File::open(&new).map_err(EngineError::io("open", &new))?;

@@ -140,7 +140,7 @@ fn open_database(path: &Path) -> Result<Database, AnyError> {
                 meta.insert("format", FORMAT)?;
             }
             Some(FORMAT) => {}
-            Some(other) => return Err(format!("its format is {other}, this rcond knows {FORMAT}").into()),
+            Some(other) => return Err(format!("its format is {other}, this rcond supports {FORMAT}").into()),
         }
         transaction.open_table(CONTAINERS)?;
         transaction.open_table(VOLUMES)?;

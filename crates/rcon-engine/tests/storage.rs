@@ -62,7 +62,7 @@ async fn a_container_holds_no_more_than_it_may() {
     drop(engine);
     let engine = Engine::open(EngineOptions { storage: StorageDriver::Overlayfs, ..host.options() }).await.unwrap();
     let refused = engine.create(CreateRequest { name: "other".into(), ..limited }).await.unwrap_err().to_string();
-    assert!(refused.contains("overlayfs") && refused.contains("btrfs can limit it"), "{refused}");
+    assert!(refused.contains("overlayfs") && refused.contains("btrfs also supports them"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -82,7 +82,7 @@ pub fn take<K: DeserializeOwned, const N: usize>(
         for name in batch.names {
             let sockets: Vec<OwnedFd> = descriptors.by_ref().take(N).collect();
             let sockets = <[OwnedFd; N]>::try_from(sockets);
-            taken.push((name, sockets.map_err(|_| invalid("fewer descriptors came than were announced"))?));
+            taken.push((name, sockets.map_err(|_| invalid("received fewer file descriptors than announced"))?));
         }
         if !batch.more {
             return Ok(Some((TakingOver { stream }, taken)));
@@ -122,7 +122,7 @@ fn send_batch<K: Serialize, const N: usize>(stream: &mut UnixStream, some: &[Han
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     if !descriptors.is_empty() && !control.push(SendAncillaryMessage::ScmRights(&descriptors)) {
-        return Err(io::Error::other("the descriptors do not fit into a message"));
+        return Err(io::Error::other("the file descriptors do not fit into a message"));
     }
     let sent = sendmsg(stream.as_fd(), &[IoSlice::new(&message)], &mut control, SendFlags::NOSIGNAL)?;
     stream.write_all(&message[sent..])
@@ -139,7 +139,7 @@ fn receive_batch<K: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<(Ba
     });
     let descriptors: Vec<OwnedFd> = rights.flatten().collect();
     if received.flags.contains(ReturnFlags::CTRUNC) {
-        return Err(invalid("descriptors were lost on the way"));
+        return Err(invalid("file descriptors were lost in transit"));
     }
     if received.bytes == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());

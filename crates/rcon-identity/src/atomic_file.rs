@@ -80,7 +80,7 @@ fn wipe(file: io::Result<File>, path: &Path) {
     let Ok(mut file) = file else { return };
     let length = file.metadata().map_or(0, |found| usize::try_from(found.len().min(MAX_FILE_BYTES)).unwrap_or(0));
     if let Err(error) = file.write_all(&vec![0; length]).and_then(|()| file.sync_all()) {
-        tracing::warn!(path = %path.display(), %error, "what was in this file before could not be overwritten");
+        tracing::warn!(path = %path.display(), %error, "the previous contents of this file could not be overwritten");
     }
 }
 

@@ -70,7 +70,7 @@ impl CertificateAuthority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let root = params
             .self_signed(key.pair())
-            .map_err(|source| IdentityError::Issue { subject: format!("the root of cluster {cluster_id}"), source: source.into() })?;
+            .map_err(|source| IdentityError::Issue { subject: format!("the root CA of cluster {cluster_id}"), source: source.into() })?;
         Ok(Self { key, root: root.der().clone(), cluster_id, cross_signed: None })
     }
 
@@ -87,11 +87,11 @@ impl CertificateAuthority {
         check_root(root, cluster_id)?;
         let validity = Validity::of(root)?;
         if validity.not_before > now || now.checked_add(life).is_none_or(|end| end > validity.not_after) {
-            return Err(refuse("its time has not begun, or is over before that of the certificates that it is to sign".to_owned()));
+            return Err(refuse("it is not valid yet, or expires before the certificates that it would sign".to_owned()));
         }
         let key = NodeKey::from_pem(key)?;
         if certificate_key_digest(root)? != key.public_key_digest() {
-            return Err(refuse("the key is not that of the certificate".to_owned()));
+            return Err(refuse("the key does not match the certificate".to_owned()));
         }
         Ok(Self { key, root: root.clone(), cluster_id, cross_signed: None })
     }
@@ -131,21 +131,25 @@ impl CertificateAuthority {
     /// When it is of another cluster, signing fails, or nodes would not trust what it signs.
     pub fn cross_sign(&self, next: &Self, now: SystemTime) -> Result<String, IdentityError> {
         if next.cluster_id != self.cluster_id {
-            return Err(IdentityError::Mismatch { why: format!("this authority is of cluster {}", self.cluster_id) });
+            return Err(IdentityError::Mismatch { why: format!("this CA belongs to cluster {}", self.cluster_id) });
         }
         let end = Validity::of(&self.root)?.not_after.min(Validity::of(&next.root)?.not_after);
         let mut params = base_params(subject_of(&next.root)?, now, end.duration_since(now).unwrap_or_default())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.use_authority_key_identifier_extension = true;
-        let failed = |source: rcgen::Error| IdentityError::Issue { subject: "the next root".to_owned(), source: source.into() };
+        let failed = |source: rcgen::Error| IdentityError::Issue { subject: "the new root CA".to_owned(), source: source.into() };
         let issuer = Issuer::from_ca_cert_der(&self.root, self.key.pair()).map_err(failed)?;
         let signed = params.signed_by(next.key.pair(), &issuer).map_err(failed)?;
         let signed = RootBundle::new(vec![signed.der().clone()])?.to_pem();
         // This root's key is thrown away next, so what cannot work must show now.
         let crossed = Self::from_parts(&next.roots()?, &next.key_pkcs8())?.with_cross_signed(&signed)?;
         for roots in [self.roots()?, next.roots()?] {
-            let why = |error| format!("nodes would not trust what it signs, as where its subject has two parts of one kind: {error}");
+            let why = |error| {
+                format!(
+                    "nodes would not trust the certificates that it signs, for example because its subject repeats an attribute: {error}"
+                )
+            };
             crossed.try_out(roots, now).map_err(|error| IdentityError::Root { why: why(error) })?;
         }
         Ok(signed)
@@ -166,7 +170,7 @@ impl CertificateAuthority {
     /// When that is less than [`MINIMUM_CERTIFICATE_LIFE`], the cluster another, or signing fails.
     pub fn issue(&self, key: &RequestedKey, subject: Subject, life: Duration, now: SystemTime) -> Result<CertificateChain, IdentityError> {
         if subject.cluster_id != self.cluster_id {
-            return Err(IdentityError::Mismatch { why: format!("this authority is of cluster {}", self.cluster_id) });
+            return Err(IdentityError::Mismatch { why: format!("this CA belongs to cluster {}", self.cluster_id) });
         }
         // A refusal would end all renewals a certificate's life before the root does, and the cluster with them.
         let life = life.min(Validity::of(&self.root)?.not_after.duration_since(now).unwrap_or_default());
@@ -340,9 +344,9 @@ mod tests {
         let (good, good_key) = (authority.roots().unwrap().to_pem(), NodeKey::from_pkcs8(&authority.key_pkcs8()).unwrap());
         take(&good, &good_key, DEFAULT_CERTIFICATE_LIFE).unwrap();
         for (refused, expected) in [
-            (take(&root, &key, DEFAULT_CERTIFICATE_LIFE), "not that of the certificate"),
+            (take(&root, &key, DEFAULT_CERTIFICATE_LIFE), "does not match the certificate"),
             (take(&other.roots().unwrap().to_pem(), &key, DEFAULT_CERTIFICATE_LIFE), "organization"),
-            (take(&good, &good_key, ROOT_LIFE * 2), "over before"),
+            (take(&good, &good_key, ROOT_LIFE * 2), "expires before"),
             (take(&format!("{good}{root}"), &good_key, DEFAULT_CERTIFICATE_LIFE), "2 certificates"),
         ] {
             let text = refused.unwrap_err().to_string();

@@ -129,7 +129,7 @@ impl RootBundle {
         check_count(certificates.len())?;
         for der in &certificates {
             if !parse(der)?.is_ca() {
-                return Err(IdentityError::Certificate { why: "a root certificate is not one of an authority".to_owned() });
+                return Err(IdentityError::Certificate { why: "a root certificate is not a CA certificate".to_owned() });
             }
         }
         Ok(Self { certificates })
@@ -227,22 +227,22 @@ pub(crate) fn cluster_of_root(der: &CertificateDer<'_>) -> Result<ClusterId, Ide
 pub(crate) fn check_root(der: &CertificateDer<'_>, cluster: ClusterId) -> Result<(), IdentityError> {
     let refuse = |why: String| Err(IdentityError::Root { why });
     if cluster_of_root(der).ok() != Some(cluster) {
-        return refuse(format!("its subject has not exactly the cluster's id, {cluster}, as its organization (O)"));
+        return refuse(format!("its subject must have exactly one organization (O): the cluster's id, {cluster}"));
     }
     let root = parse(der)?;
     let length = root.basic_constraints().ok().flatten().and_then(|constraints| constraints.value.path_len_constraint);
     if length == Some(0) {
-        return refuse("it lets no authority be below it, which the root that will come after it has to be for a while".to_owned());
+        return refuse("its path length constraint allows no intermediate CA, which the next CA rotation needs".to_owned());
     }
     if root.key_usage().ok().flatten().is_some_and(|usage| !usage.value.key_cert_sign()) {
-        return refuse("its key may not sign certificates".to_owned());
+        return refuse("its key usage does not allow signing certificates".to_owned());
     }
     Ok(())
 }
 
 /// The subject of a certificate (DER), to be written again as it is.
 pub(crate) fn subject_of(der: &CertificateDer<'_>) -> Result<DistinguishedName, IdentityError> {
-    let refuse = || IdentityError::Root { why: "its subject has parts that are not plain text".to_owned() };
+    let refuse = || IdentityError::Root { why: "its subject has attributes that are not plain text".to_owned() };
     let certificate = parse(der)?;
     let mut name = DistinguishedName::new();
     for part in certificate.subject().iter() {
@@ -263,7 +263,7 @@ pub(crate) fn subject_of(der: &CertificateDer<'_>) -> Result<DistinguishedName, 
 pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, IdentityError> {
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
-        Ok(_) => Err(malformed("bytes follow it".to_owned())),
+        Ok(_) => Err(malformed("it has trailing data".to_owned())),
         Err(e) => Err(malformed(e.to_string())),
     }
 }
@@ -276,7 +276,7 @@ fn one<'a>(
 ) -> Result<&'a str, IdentityError> {
     match (attributes.next(), attributes.next()) {
         (Some(attribute), None) => attribute.as_str().map_err(|e| malformed(format!("{what}: {e}"))),
-        _ => Err(malformed(format!("its subject `{subject}` has not exactly one {what}"))),
+        _ => Err(malformed(format!("its subject `{subject}` must have exactly one {what}"))),
     }
 }
 
@@ -284,7 +284,7 @@ fn time(time: ASN1Time) -> Result<SystemTime, IdentityError> {
     u64::try_from(time.timestamp())
         .ok()
         .and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds)))
-        .ok_or_else(|| malformed("its time is before 1970".to_owned()))
+        .ok_or_else(|| malformed("its validity starts before 1970".to_owned()))
 }
 
 fn check_count(count: usize) -> Result<(), IdentityError> {

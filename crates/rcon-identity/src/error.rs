@@ -32,19 +32,19 @@ pub enum IdentityError {
         source: Cause,
     },
     /// A certificate could not be read, or does not say what a certificate of ours says.
-    #[error("not a certificate of a cluster: {why}")]
+    #[error("not a cluster certificate: {why}")]
     Certificate {
         /// What is missing or malformed.
         why: String,
     },
     /// A certificate request is malformed, of a kind that is not accepted, or not signed by the key in it.
-    #[error("the certificate request is refused: {why}")]
+    #[error("the certificate signing request was rejected: {why}")]
     Request {
         /// What is wrong with it.
         why: String,
     },
     /// A root certificate that people bring cannot be that of the cluster's authority.
-    #[error("the root certificate cannot be the cluster's: {why}")]
+    #[error("the certificate cannot be the cluster's root CA: {why}")]
     Root {
         /// What is wrong with it.
         why: String,
@@ -59,7 +59,7 @@ pub enum IdentityError {
         source: Cause,
     },
     /// A life that no certificate may have.
-    #[error("a certificate cannot live for {asked_s} s: at least {minimum_s} s, and not beyond its root")]
+    #[error("a certificate cannot be valid for {asked_s} s: the minimum is {minimum_s} s, and it cannot outlive the root CA")]
     Life {
         /// What was asked, in seconds.
         asked_s: u64,
@@ -67,7 +67,7 @@ pub enum IdentityError {
         minimum_s: u64,
     },
     /// The key and the certificates given for an authority do not belong together.
-    #[error("none of the {roots} root certificates is that of the authority's key")]
+    #[error("none of the {roots} root certificates matches the CA key")]
     ForeignRoot {
         /// How many root certificates there were.
         roots: usize,
@@ -85,7 +85,7 @@ pub enum IdentityError {
         why: String,
     },
     /// People have to open what this manager keeps on disk.
-    #[error("this manager is locked: its keys are sealed until somebody unlocks it")]
+    #[error("this manager is locked: its keys are encrypted until it is unlocked")]
     Locked,
     /// A text that is no unlock key.
     #[error("not an unlock key: {why}")]
@@ -94,7 +94,7 @@ pub enum IdentityError {
         why: String,
     },
     /// An unlock key that does not open this manager.
-    #[error("the unlock key is not the one that this manager is locked with")]
+    #[error("wrong unlock key")]
     WrongUnlockKey,
     /// A file of the identity could not be read or written.
     #[error("could not {action} `{}`", path.display())]
@@ -149,18 +149,20 @@ impl IdentityError {
         match self {
             Self::Token { .. } => Some("print the whole token with `rconctl swarm join-token worker` (or `manager`) on a manager"),
             Self::Root { .. } => Some(
-                "`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 -keyout key.pem -out root.pem -subj \"/O=$(rconctl info --format '{{.Swarm.ClusterID}}')/CN=root\"` makes one",
+                "`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 -keyout key.pem -out root.pem -subj \"/O=$(rconctl info --format '{{.Swarm.ClusterID}}')/CN=root\"` creates one",
             ),
-            Self::Locked => Some("`rconctl swarm unlock` asks for the key; containers and networks go on meanwhile"),
+            Self::Locked => Some("`rconctl swarm unlock` asks for the key; containers and networks keep running meanwhile"),
             Self::UnlockKey { .. } => Some("`rconctl swarm unlock-key` prints it on a manager that is not locked"),
             Self::WrongUnlockKey => Some(
-                "if the key was changed while this manager was down, give the one before; `rconctl swarm leave --force` gives the manager up",
+                "if the key was rotated while this manager was down, use the previous key; `rconctl swarm leave --force` abandons the manager",
             ),
-            Self::Life { .. } => Some("give `--cert-expiry` at least 1h; where the root is at its end, `rconctl swarm ca --rotate`"),
+            Self::Life { .. } => {
+                Some("set `--cert-expiry` to at least 1h; if the root CA is about to expire, run `rconctl swarm ca --rotate`")
+            }
             Self::Damaged { .. } => Some(
                 "restore the identity directory from a backup, or remove it and join again: `rconctl node rm` on a manager, then `rconctl swarm join`",
             ),
-            Self::File { .. } => Some("check that the data directory's disk is mounted, has room, and belongs to root"),
+            Self::File { .. } => Some("check that the data directory's disk is mounted, has free space, and belongs to root"),
             _ => None,
         }
     }

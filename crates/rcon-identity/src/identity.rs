@@ -208,7 +208,7 @@ impl Current {
     fn new(key: &NodeKey, certificate: CertificateChain, roots: RootBundle, provider: &Arc<CryptoProvider>) -> Result<Self, IdentityError> {
         let own = certificate.identity(SystemTime::UNIX_EPOCH)?;
         if own.public_key_digest != key.public_key_digest() {
-            return Err(IdentityError::Mismatch { why: "it is for another key than this node's".to_owned() });
+            return Err(IdentityError::Mismatch { why: "it does not match this node's key".to_owned() });
         }
         let validity = certificate.validity()?;
         let mut root_store = RootCertStore::empty();
@@ -234,7 +234,7 @@ fn check_own(certificate: &CertificateChain, validity: Validity, verifier: &dyn 
     verifier
         .verify_client_cert(certificate.leaf(), &certificate.certificates()[1..], rustls_pki_types::UnixTime::since_unix_epoch(last_day))
         .map(|_| ())
-        .map_err(|e| IdentityError::Mismatch { why: format!("none of the roots has signed it ({e})") })
+        .map_err(|e| IdentityError::Mismatch { why: format!("it is not signed by a trusted root CA ({e})") })
 }
 
 /// Shows the certificate of the moment, on either side.

@@ -149,7 +149,7 @@ impl WireGuardKey {
         let refuse = |source| IdentityError::Key { action: "read", what: "WireGuard key", source };
         let bytes = base64::engine::general_purpose::STANDARD.decode(text.trim()).map_err(|e| refuse(e.into()))?;
         let bytes = Zeroizing::new(bytes);
-        let bytes: [u8; 32] = bytes.as_slice().try_into().map_err(|_| refuse("it has not 32 bytes".into()))?;
+        let bytes: [u8; 32] = bytes.as_slice().try_into().map_err(|_| refuse("it is not 32 bytes long".into()))?;
         Ok(Self::from_bytes(bytes))
     }
 

@@ -99,13 +99,13 @@ impl FromStr for UnlockKey {
         let refuse = |why: &str| IdentityError::UnlockKey { why: why.to_owned() };
         let text = rcon_types::text::clean_pasted(text);
         if text.starts_with("SWMKEY-") {
-            return Err(refuse("it is one of Docker Swarm"));
+            return Err(refuse("it is a Docker Swarm key"));
         }
         let digits = text.strip_prefix(PREFIX).ok_or_else(|| refuse("it does not begin with `RCKEY-1-`"))?;
         if digits.len() != KEY_WIDTH {
             return Err(refuse(&format!("it has {} characters after `{PREFIX}`, not {KEY_WIDTH}", digits.chars().count())));
         }
-        base36::decode(digits).map(Self).ok_or_else(|| refuse("it has other characters than digits and small letters, or is too large"))
+        base36::decode(digits).map(Self).ok_or_else(|| refuse("it has characters other than 0-9 and a-z, or is too large"))
     }
 }
 
@@ -148,7 +148,7 @@ impl Lock {
                     Inside::Open { own: key, sealed_with: None }
                 }
                 (None, true) => Inside::Locked { sealed: bytes.to_vec() },
-                _ => return Err(damaged(&directory.join(LOCK), "it is no lock")),
+                _ => return Err(damaged(&directory.join(LOCK), "it is not a lock file")),
             },
         };
         Ok(Self { directory: Some(directory.to_owned()), inside: Mutex::new(inside), following: Mutex::new(()) })
@@ -195,10 +195,10 @@ impl Lock {
         }
         match &*self.inside() {
             Inside::Locked { .. } => Err(IdentityError::Locked),
-            Inside::Off => Err(damaged(path, "it is sealed, and the lock that it belongs to is gone")),
-            Inside::Open { own, .. } => {
-                open_with(own, &name(path), &bytes).map(Some).ok_or_else(|| damaged(path, "its seal is broken, or of another lock"))
-            }
+            Inside::Off => Err(damaged(path, "it is encrypted, and its lock file is missing")),
+            Inside::Open { own, .. } => open_with(own, &name(path), &bytes)
+                .map(Some)
+                .ok_or_else(|| damaged(path, "it cannot be decrypted: it is corrupt, or was encrypted with another key")),
         }
     }
 
@@ -337,7 +337,7 @@ pub fn seal_with(key: &[u8; 32], what: &str, text: &[u8]) -> Result<Vec<u8>, Ide
     sealed.extend_from_slice(text);
     let cipher = XChaCha20Poly1305::new(key.into());
     let tag = cipher.encrypt_inout_detached(&XNonce::from(nonce), what.as_bytes(), (&mut sealed[begin..]).into());
-    let tag = tag.map_err(|_| IdentityError::UnlockKey { why: "what it is to seal is too large".to_owned() })?;
+    let tag = tag.map_err(|_| IdentityError::UnlockKey { why: "the data to encrypt is too large".to_owned() })?;
     sealed.extend_from_slice(tag.as_ref());
     Ok(sealed)
 }

@@ -32,12 +32,12 @@ impl RequestedKey {
         }
         let (rest, request) = X509CertificationRequest::from_der(der).map_err(|_| refuse("it is not PKCS #10"))?;
         if !rest.is_empty() {
-            return Err(refuse("bytes follow it"));
+            return Err(refuse("it has trailing data"));
         }
         let raw = request.certification_request_info.subject_pki.raw;
-        let key = rcgen::SubjectPublicKeyInfo::from_der(raw).map_err(|_| refuse("its key is of a kind that is not known"))?;
+        let key = rcgen::SubjectPublicKeyInfo::from_der(raw).map_err(|_| refuse("its key type is unknown"))?;
         if key.algorithm() != &PKCS_ECDSA_P256_SHA256 {
-            return Err(refuse("its key is not on P-256"));
+            return Err(refuse("its key is not a P-256 key"));
         }
         request.verify_signature().map_err(|_| refuse("it is not signed by the key in it"))?;
         Ok(Self { key })

@@ -180,7 +180,7 @@ impl IdentityStore {
         let key = self.kept_key()?.ok_or_else(|| self.missing(NODE_KEY))?;
         let digest = crate::certificate::certificate_key_digest(certificate.leaf())?;
         if digest != key.public_key_digest() {
-            return Err(IdentityError::Mismatch { why: "it is for another key than this node's".to_owned() });
+            return Err(IdentityError::Mismatch { why: "it does not match this node's key".to_owned() });
         }
         atomic_file::write(&self.directory, ROOTS, roots.to_pem().as_bytes())?;
         atomic_file::write(&self.directory, CERTIFICATE, certificate.to_pem().as_bytes())

@@ -118,7 +118,7 @@ impl FromStr for JoinToken {
         let refuse = |why: String| IdentityError::Token { why };
         let text = rcon_types::text::clean_pasted(text);
         if text.starts_with("SWMTKN-") {
-            return Err(refuse("it is one of Docker Swarm; rcon's begin with RCTKN-1-".to_owned()));
+            return Err(refuse("it is a Docker Swarm token; rcon's begin with RCTKN-1-".to_owned()));
         }
         let Some(rest) = text.strip_prefix(PREFIX) else {
             return Err(refuse(match text.starts_with("RCTKN-") {

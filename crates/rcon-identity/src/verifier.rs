@@ -36,10 +36,10 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PeerRefused {
     /// The certificate does not state a node, a role and a cluster.
-    #[error("the peer's certificate is none of a cluster: {0}")]
+    #[error("the peer's certificate is not a cluster certificate: {0}")]
     Shape(String),
     /// Another cluster.
-    #[error("the peer is of cluster {found}, not of {expected}")]
+    #[error("the peer belongs to cluster {found}, not {expected}")]
     Cluster {
         /// The peer's.
         found: ClusterId,
@@ -55,10 +55,10 @@ pub enum PeerRefused {
         expected: NodeId,
     },
     /// A joiner met a server that is not of the token's cluster.
-    #[error("the server does not hold the root that the token names: it is of another cluster, or a stranger")]
+    #[error("the server's root CA does not match the join token: it belongs to another cluster, or is an impostor")]
     Token,
     /// A joiner met a worker.
-    #[error("the server is a worker; only a manager lets nodes join")]
+    #[error("the server is a worker; nodes can join only through a manager")]
     NotManager,
     /// No root of ours leads to the certificate, or its time is over or has not begun.
     #[error("the peer's certificate is not valid: {0}")]
@@ -71,13 +71,13 @@ impl PeerRefused {
     pub const fn hint(&self) -> &'static str {
         match self {
             Self::Token => {
-                "check that address and token are of the same cluster: `rconctl swarm join-token worker` on a manager prints both"
+                "check that address and token belong to the same cluster: `rconctl swarm join-token worker` on a manager prints both"
             }
-            Self::NotManager => "give the address of a manager: `rconctl node ls` on one names them",
+            Self::NotManager => "give the address of a manager: `rconctl node ls` on one lists them",
             Self::Node { .. } => "the address may have moved to another host; `rconctl node update --addr` tells the cluster the new one",
             Self::Shape(_) | Self::Cluster { .. } => "check the address",
             Self::Untrusted(_) => {
-                "check the clocks of both hosts; a node that was away for longer than its certificate's life must renew it or join again"
+                "check the clocks of both hosts; a node whose certificate expired while it was down must renew it or join again"
             }
         }
     }
@@ -95,7 +95,7 @@ pub fn peer_refused(error: &rustls::Error) -> Option<PeerRefused> {
             Some(other.downcast_ref().cloned().unwrap_or_else(|| PeerRefused::Untrusted(other.to_string())))
         }
         rustls::Error::InvalidCertificate(why) => Some(PeerRefused::Untrusted(why.to_string())),
-        rustls::Error::NoCertificatesPresented => Some(PeerRefused::Untrusted("it showed none".to_owned())),
+        rustls::Error::NoCertificatesPresented => Some(PeerRefused::Untrusted("it presented none".to_owned())),
         _ => None,
     }
 }
@@ -110,7 +110,7 @@ fn stated_identity(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<Pe
 
 /// TLS 1.2 is not offered, so its signatures cannot come.
 fn no_tls12() -> rustls::Error {
-    rustls::Error::General("TLS 1.2 is not spoken here".to_owned())
+    rustls::Error::General("TLS 1.2 is not supported".to_owned())
 }
 
 /// Checks a client: none is fine (a joiner has no certificate yet), a shown one must be a node's of this cluster, expired or not.

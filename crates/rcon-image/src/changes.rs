@@ -17,7 +17,7 @@ use words::Expander;
 pub enum ChangeError {
     /// An instruction that an import does not know.
     #[error(
-        "`{0}` is no instruction of an import: CMD, ENTRYPOINT, ENV, EXPOSE, HEALTHCHECK, LABEL, ONBUILD, STOPSIGNAL, USER, VOLUME, WORKDIR"
+        "`{0}` is not a supported Dockerfile instruction: CMD, ENTRYPOINT, ENV, EXPOSE, HEALTHCHECK, LABEL, ONBUILD, STOPSIGNAL, USER, VOLUME, WORKDIR"
     )]
     Unknown(String),
     /// An instruction with arguments that do not fit.
@@ -29,7 +29,7 @@ pub enum ChangeError {
         reason: &'static str,
     },
     /// More instructions than are allowed.
-    #[error("at most {CHANGES} changes are allowed, these are {0}")]
+    #[error("at most {CHANGES} changes are allowed, not {0}")]
     TooMany(usize),
 }
 
@@ -91,7 +91,7 @@ fn apply_one(defaults: &mut Defaults, keyword: &str, rest: &str) -> Result<bool,
         "EXPOSE" => {
             let mut known: HashSet<String> = defaults.exposed_ports.iter().cloned().collect();
             for word in expander.join(argument()?)?.split_whitespace() {
-                let ports = ports_of(word).ok_or("a port is like 80, 53/udp or 7000-7002")?;
+                let ports = ports_of(word).ok_or("expected a port such as 80, 53/udp or 7000-7002")?;
                 defaults.exposed_ports.extend(ports.into_iter().filter(|port| known.insert(port.clone())));
             }
         }
@@ -99,7 +99,7 @@ fn apply_one(defaults: &mut Defaults, keyword: &str, rest: &str) -> Result<bool,
             let listed = || json_words(rest)?.iter().map(|word| expander.join(word)).collect::<Result<Vec<_>, _>>();
             for volume in if rest.starts_with('[') { listed()? } else { expander.split(argument()?)? } {
                 if !volume.starts_with('/') {
-                    return Err("a volume is an absolute path");
+                    return Err("a volume must be an absolute path");
                 }
                 if !defaults.volumes.contains(&volume) {
                     defaults.volumes.push(volume);
@@ -132,19 +132,19 @@ fn command(text: &str) -> Result<Vec<String>, &'static str> {
 }
 
 fn json_words(text: &str) -> Result<Vec<String>, &'static str> {
-    serde_json::from_str(text).map_err(|_| "what begins with `[` is a JSON list of texts")
+    serde_json::from_str(text).map_err(|_| "a value that begins with `[` must be a JSON array of strings")
 }
 
 /// `KEY=VALUE…` with quotes, or the old `KEY VALUE`.
 fn pairs(text: &str, expander: Expander<'_>) -> Result<Vec<(String, String)>, &'static str> {
     let first = text.split_whitespace().next().unwrap_or_default();
     if !first.contains('=') && !first.starts_with(['"', '\'']) {
-        let (key, value) = text.split_once(char::is_whitespace).ok_or("it is KEY=VALUE")?;
+        let (key, value) = text.split_once(char::is_whitespace).ok_or("expected KEY=VALUE")?;
         return Ok(vec![(expander.join(key)?, expander.join(value.trim())?)]);
     }
     let pair = |word: String| match word.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("it is KEY=VALUE"),
+        _ => Err("expected KEY=VALUE"),
     };
     expander.split(text)?.into_iter().map(pair).collect()
 }

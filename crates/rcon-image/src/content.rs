@@ -73,9 +73,9 @@ impl ContentStore {
         // Named by its descriptor: no path is resolved a second time.
         let source = format!("/proc/self/fd/{}", file.as_raw_fd());
         let linked = linkat(CWD, source, CWD, &path, AtFlags::SYMLINK_FOLLOW);
-        linked.map_err(|error| ImageError::io("take over", &path)(error.into()))?;
+        linked.map_err(|error| ImageError::io("hard-link", &path)(error.into()))?;
         let owned = std::os::unix::fs::fchown(&file, Some(0), Some(0)).and_then(|()| file.set_permissions(Permissions::from_mode(0o600)));
-        owned.map_err(ImageError::io("take over", &path))?;
+        owned.map_err(ImageError::io("hard-link", &path))?;
         self.reopen(file, path, false)
     }
 
@@ -160,7 +160,7 @@ impl ContentStore {
     /// When it is not there.
     pub fn size(&self, digest: &Digest) -> Result<u64, ImageError> {
         let path = self.path(digest);
-        Ok(fs::metadata(&path).map_err(ImageError::io("look at", path))?.len())
+        Ok(fs::metadata(&path).map_err(ImageError::io("stat", path))?.len())
     }
 
     /// Where a blob is, or would be.

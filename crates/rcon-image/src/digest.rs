@@ -15,7 +15,7 @@ use thiserror::Error;
 
 /// A text that is not `sha256:` and 64 lower-case hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("`{0}` is no digest: `sha256:` and 64 lower-case hexadecimal digits")]
+#[error("`{0}` is not a digest: expected `sha256:` and 64 lower-case hexadecimal digits")]
 pub struct ParseDigestError(String);
 
 /// The SHA-256 of some content, written `sha256:<hex>`.

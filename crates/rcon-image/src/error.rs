@@ -24,10 +24,10 @@ pub enum ImageError {
         source: io::Error,
     },
     /// The stream that the caller gave ended with an error.
-    #[error("the archive could not be read to its end")]
+    #[error("could not read the whole archive")]
     Input(#[source] io::Error),
     /// An archive could not be handed to whoever wants it.
-    #[error("the archive could not be written to its end")]
+    #[error("could not write the whole archive")]
     Output(#[source] io::Error),
     /// Content whose digest is not the expected one.
     #[error("content has digest {found} where {expected} was expected")]
@@ -47,7 +47,7 @@ pub enum ImageError {
         source: serde_json::Error,
     },
     /// The index was written by a later release.
-    #[error("`{}` has version {version}, which this rcond does not know", path.display())]
+    #[error("`{}` has version {version}, which this rcond does not support", path.display())]
     IndexVersion {
         /// The file.
         path: PathBuf,
@@ -55,16 +55,16 @@ pub enum ImageError {
         version: u32,
     },
     /// A name that is none.
-    #[error("bad image name")]
+    #[error("invalid image name")]
     Reference(#[from] ReferenceError),
     /// A Dockerfile instruction that cannot be applied.
-    #[error("bad change")]
+    #[error("invalid change")]
     Change(#[from] ChangeError),
     /// The archive could not be unpacked.
     #[error("could not unpack the archive")]
     Unpack(#[from] UnpackError),
     /// Manifest and configuration of an image do not belong together, or it has too many layers.
-    #[error("the image has {in_manifest} layers by its manifest, {in_configuration} by its configuration; at most {LAYERS} are possible")]
+    #[error("the image has {in_manifest} layers in its manifest and {in_configuration} in its configuration; the limit is {LAYERS}")]
     Layers {
         /// Archives.
         in_manifest: usize,
@@ -82,7 +82,7 @@ pub enum ImageError {
         there: Vec<String>,
     },
     /// An archive that is none of images.
-    #[error("this is no archive of images: {0}")]
+    #[error("this is not an image archive: {0}")]
     Archive(String),
     /// A registry, or the way to it.
     #[error("could not {action} {host}")]
@@ -113,7 +113,7 @@ pub enum ImageError {
     #[error("no such image: `{0}`")]
     Unknown(String),
     /// The start of an id fits several images.
-    #[error("`{prefix}` is the start of {count} images' ids")]
+    #[error("`{prefix}` is ambiguous: it is a prefix of {count} image ids")]
     Ambiguous {
         /// What was asked for.
         prefix: String,
@@ -173,25 +173,26 @@ impl ImageError {
                 (FailureKind::ResourceExhausted, Some("the disk is full; free some space and try again, nothing half-written was kept"))
             }
             Self::Io { .. } => (FailureKind::Internal, None),
-            Self::Input(_) => (FailureKind::InvalidArgument, Some("send the whole archive again; nothing was kept of this one")),
-            Self::Output(_) => (FailureKind::Unavailable, Some("the reader has gone; save the images again")),
+            Self::Input(_) => (FailureKind::InvalidArgument, Some("send the whole archive again; nothing of this one was kept")),
+            Self::Output(_) => (FailureKind::Unavailable, Some("the reader disconnected; save the images again")),
             Self::Digest { .. } | Self::Damaged { .. } => {
-                (FailureKind::Internal, Some("the disk or somebody else changed it; remove the image and import it again"))
+                (FailureKind::Internal, Some("it was corrupted on disk or modified; remove the image and import it again"))
             }
             Self::IndexVersion { .. } => {
                 (FailureKind::FailedPrecondition, Some("run the release that wrote it; or move the file away, and tag the images again"))
             }
             Self::Layers { .. } => (FailureKind::InvalidArgument, None),
             Self::Platform { .. } => {
-                (FailureKind::NotFound, Some("choose another one with --platform, or have the image made for this machine"))
+                (FailureKind::NotFound, Some("choose another one with --platform, or build the image for this platform"))
             }
-            Self::Archive(_) => {
-                (FailureKind::InvalidArgument, Some("`load` takes what `save` writes; a root file system is for `rconctl image import`"))
-            }
+            Self::Archive(_) => (
+                FailureKind::InvalidArgument,
+                Some("`load` takes an archive written by `save`; for a root file system use `rconctl image import`"),
+            ),
             Self::Registry { source, .. } | Self::Pull { source, .. } => source.kind_and_hint(),
             Self::Stopping => (FailureKind::Unavailable, Some("try again when rcond is back")),
-            Self::Reference(_) => (FailureKind::InvalidArgument, Some("a name is like `web`, `web:1.2` or `example.org/team/web:1.2`")),
-            Self::Change(_) => (FailureKind::InvalidArgument, Some("a change is like `CMD [\"httpd\", \"-f\"]` or `ENV KEY=VALUE`")),
+            Self::Reference(_) => (FailureKind::InvalidArgument, Some("use a name such as `web`, `web:1.2` or `example.org/team/web:1.2`")),
+            Self::Change(_) => (FailureKind::InvalidArgument, Some("use a change such as `CMD [\"httpd\", \"-f\"]` or `ENV KEY=VALUE`")),
             Self::Unpack(unpack) => (unpack.kind(), unpack.hint()),
             Self::Unknown(_) => (
                 FailureKind::NotFound,

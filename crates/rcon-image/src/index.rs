@@ -50,8 +50,8 @@ impl IndexFile {
     pub(crate) fn load(&self) -> Result<Vec<IndexEntry>, ImageError> {
         self.read()?.or_else(|error| {
             let kept = self.0.with_extension("json.damaged");
-            fs::rename(&self.0, &kept).map_err(ImageError::io("move away", &self.0))?;
-            tracing::error!(%error, kept = %kept.display(), "the index of images is damaged; `rconctl doctor` says how to get each image back");
+            fs::rename(&self.0, &kept).map_err(ImageError::io("set aside", &self.0))?;
+            tracing::error!(%error, kept = %kept.display(), "the image index is damaged; `rconctl doctor` shows how to recover each image");
             Ok(Vec::new())
         })
     }

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// A text that is no platform.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("`{0}` is no platform such as linux/amd64 or linux/arm/v7")]
+#[error("`{0}` is not a platform such as linux/amd64 or linux/arm/v7")]
 pub struct ParsePlatformError(String);
 
 /// A machine that an image is for.

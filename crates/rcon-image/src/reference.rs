@@ -21,7 +21,7 @@ pub enum ReferenceError {
     #[error("a name has 1 to {REFERENCE_BYTES} bytes with its host and tag, this one has {0}")]
     Length(usize),
     /// A part that the grammar does not allow.
-    #[error("`{text}` is no image name: its {part} is not allowed")]
+    #[error("`{text}` is not a valid image name: its {part} is invalid")]
     Part {
         /// The text that was refused.
         text: String,
@@ -32,7 +32,7 @@ pub enum ReferenceError {
     #[error("`{0}` is an id, not a name")]
     LooksLikeId(String),
     /// A name by digest cannot be given to an image.
-    #[error("`{0}` names content by its digest; only NAME[:TAG] is a name here")]
+    #[error("`{0}` is a digest reference; only NAME[:TAG] is allowed here")]
     ByDigest(String),
 }
 

@@ -33,7 +33,7 @@ impl Room {
         }
         let free = beyond_reserve(&fstatvfs(disk)?);
         if free < bytes {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room left but for what its host needs"));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full, apart from the space reserved for the host"));
         }
         // Others write, too.
         self.known_bytes = ((free - bytes) / 2).min(LOOK_BYTES);

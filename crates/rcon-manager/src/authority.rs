@@ -12,7 +12,7 @@ pub fn roots(state: &State) -> Result<RootBundle, Failure> {
     let cluster =
         state.cluster().ok_or_else(|| Failure::new(FailureKind::Unavailable, "this manager has no state yet").hint("try again"))?;
     let pem = std::str::from_utf8(&cluster.root_certificates_pem)
-        .map_err(|_| Failure::new(FailureKind::Internal, "the cluster's root certificates are no text"))?;
+        .map_err(|_| Failure::new(FailureKind::Internal, "the cluster's root certificates are not valid text"))?;
     Ok(RootBundle::from_pem(pem)?)
 }
 

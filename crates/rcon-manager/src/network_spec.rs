@@ -34,7 +34,7 @@ pub enum SpecError {
     #[error("the request describes no network")]
     Missing,
     /// A driver of another scope, or none.
-    #[error("`{0}` is no driver of cluster-wide networks")]
+    #[error("`{0}` is not a cluster-wide network driver")]
     Driver(String),
     /// An option that the driver does not know.
     #[error("the overlay driver has no option `{0}`")]
@@ -64,8 +64,8 @@ impl From<SpecError> for Failure {
     fn from(error: SpecError) -> Self {
         let failure = Self::from_error(FailureKind::InvalidArgument, &error);
         match error {
-            SpecError::Driver(_) => failure.hint("use `--driver overlay`; networks of one host are made on that host"),
-            SpecError::UnknownOption(_) => failure.hint(format!("it has `{ENCRYPTED_OPTION}` and `{MTU_OPTION}`")),
+            SpecError::Driver(_) => failure.hint("use `--driver overlay`; create a local network on its own host"),
+            SpecError::UnknownOption(_) => failure.hint(format!("valid options: `{ENCRYPTED_OPTION}` and `{MTU_OPTION}`")),
             SpecError::Ipam => failure.hint("the managers allocate its addresses; choose them with --subnet, --ip-range and --aux-address"),
             SpecError::Missing | SpecError::OptionValue { .. } | SpecError::Mtu(_) | SpecError::Dns(_) => failure,
         }
@@ -130,14 +130,16 @@ pub fn warnings(network: &v1::Network, state: &State, underlay: Underlay) -> Vec
     let mut out = Vec::new();
     let derived = underlay.room(&spec);
     if spec.mtu > derived.0 {
-        out.push(format!("an MTU of {} is more than the nodes' underlay leaves ({derived}): full packets will not arrive", spec.mtu));
+        out.push(format!("an MTU of {} is above what the nodes' underlay allows ({derived}): full-size packets will be dropped", spec.mtu));
     }
     if derived.0 < MTU_MIN {
         let smallest = underlay.smallest_mtu;
-        out.push(format!("the smallest underlay has an MTU of {smallest}, which leaves {derived}: full packets of {MTU_MIN} travel in parts, which is slower"));
+        out.push(format!(
+            "the smallest underlay MTU is {smallest}, which leaves {derived}: packets of {MTU_MIN} bytes are fragmented, which is slower"
+        ));
     }
     if spec.internal && spec.subnets.iter().any(|s| !s.gateway.is_empty()) {
-        out.push("an internal network has no gateway: the one given is not used".to_owned());
+        out.push("an internal network has no gateway: the one given is ignored".to_owned());
     }
     out.extend(prefixes(network).filter_map(|net| out_of_reach(net, state).or_else(|| shadowed_routes(net, state))));
     if spec.encrypted {
@@ -162,7 +164,7 @@ fn out_of_reach(net: IpNet, state: &State) -> Option<String> {
         .take(NAMED_IN_WARNING)
         .collect();
     let list = hosts.join(", ");
-    (!hosts.is_empty()).then(|| format!("subnet {net} holds addresses of hosts, which will be out of its containers' reach: {list}"))
+    (!hosts.is_empty()).then(|| format!("subnet {net} contains addresses of hosts, which its containers will not reach: {list}"))
 }
 
 /// Subnets of the hosts that overlap with `net`: its containers cannot reach the overlapping part.
@@ -188,7 +190,7 @@ fn keyless(state: &State) -> Option<String> {
         .map(|d| d.hostname.clone())
         .take(NAMED_IN_WARNING)
         .collect();
-    (!nodes.is_empty()).then(|| format!("these nodes have no tunnel key and cannot take part: {}", nodes.join(", ")))
+    (!nodes.is_empty()).then(|| format!("these nodes have no tunnel key and cannot use the network: {}", nodes.join(", ")))
 }
 
 #[cfg(test)]
@@ -220,7 +222,7 @@ mod tests {
             (v1::NetworkSpec { mtu: 65_535, ..spec(&[]) }, "out of range"),
             (v1::NetworkSpec { ipam_driver: "dhcp".to_owned(), ..spec(&[]) }, "IPAM driver"),
             (v1::NetworkSpec { dns_search: vec!["a b".to_owned()], ..spec(&[]) }, "--dns-search"),
-            (v1::NetworkSpec { driver: "bridge".to_owned(), ..spec(&[]) }, "no driver of cluster-wide"),
+            (v1::NetworkSpec { driver: "bridge".to_owned(), ..spec(&[]) }, "not a cluster-wide network driver"),
         ];
         for (spec, expected) in refused {
             let failure = Failure::from(normalise(Some(spec)).unwrap_err());

@@ -45,12 +45,12 @@ pub fn unpack(backup: &[u8], key: Option<&UnlockKey>) -> Result<State, Failure> 
     if lock::is_sealed(backup) {
         let key = key.ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, "the backup is locked")
-                .hint("give the unlock key that the cluster had when it was made")
+                .hint("give the unlock key that the cluster had when the backup was made")
         })?;
         let opened = lock::open_with(key.as_bytes(), BACKUP, backup).ok_or_else(|| {
             Failure::new(FailureKind::InvalidArgument, IdentityError::WrongUnlockKey.to_string())
                 .during("could not open the backup")
-                .hint("it is locked with the key that the cluster had when it was made; where that is the right one, the file is damaged")
+                .hint("it is encrypted with the unlock key that the cluster had when it was made; if the key is right, the file is damaged")
         })?;
         return unpack_open(&opened);
     }
@@ -58,16 +58,16 @@ pub fn unpack(backup: &[u8], key: Option<&UnlockKey>) -> Result<State, Failure> 
 }
 
 fn unpack_open(backup: &[u8]) -> Result<State, Failure> {
-    let refuse = |why: String| Failure::new(FailureKind::InvalidArgument, why).during("this is no backup of a cluster");
-    let rest = backup.strip_prefix(MAGIC.as_slice()).ok_or_else(|| refuse("it begins with something else".to_owned()))?;
-    let (digest, snapshot) = rest.split_first_chunk::<32>().ok_or_else(|| refuse("it is cut off".to_owned()))?;
+    let refuse = |why: String| Failure::new(FailureKind::InvalidArgument, why).during("this is not a cluster backup");
+    let rest = backup.strip_prefix(MAGIC.as_slice()).ok_or_else(|| refuse("it has the wrong header".to_owned()))?;
+    let (digest, snapshot) = rest.split_first_chunk::<32>().ok_or_else(|| refuse("it is truncated".to_owned()))?;
     if Sha256::digest(snapshot)[..] != digest[..] {
-        return Err(refuse("it was damaged or cut off".to_owned()));
+        return Err(refuse("it is damaged or truncated".to_owned()));
     }
     let snapshot = v1::StateSnapshot::decode(snapshot).map_err(|error| refuse(error.to_string()))?;
     let state = State::from_snapshot(snapshot).map_err(|error| refuse(error.to_string()))?;
     if state.cluster().is_none() {
-        return Err(refuse("it has none".to_owned()));
+        return Err(refuse("it contains no state".to_owned()));
     }
     Ok(state)
 }
@@ -80,7 +80,7 @@ pub fn alone(state: &State, only: NodeId, address: &str, now: SystemTime) -> Res
     let broken = |error: &dyn std::fmt::Display| {
         Failure::new(FailureKind::Internal, error.to_string()).during("could not set up the cluster's state")
     };
-    let cluster = state.cluster().ok_or_else(|| broken(&"it is of no cluster"))?;
+    let cluster = state.cluster().ok_or_else(|| broken(&"it contains no cluster"))?;
     let mut ops = vec![v1::op::Op::PutCluster(v1::Cluster { epoch: cluster.epoch + 1, ..cluster.clone() })];
     for (id, node) in state.nodes() {
         if node.manager.is_some() {
@@ -123,7 +123,7 @@ pub fn on_new_host(
     key: &RequestedKey,
     now: SystemTime,
 ) -> Result<Restored, Failure> {
-    let broken = |why: &str| Failure::new(FailureKind::InvalidArgument, why).during("this is no backup of a whole cluster");
+    let broken = |why: &str| Failure::new(FailureKind::InvalidArgument, why).during("this backup is incomplete");
     let had_address = |node: &v1::Node| node.manager.as_ref().is_some_and(|manager| manager.address == address);
     let (node_id, _) = state.managers().max_by_key(|(_, node)| had_address(node)).ok_or_else(|| broken("it has no manager"))?;
     let mut snapshot = state.snapshot();

@@ -62,23 +62,23 @@ pub fn requires_level(state: &State, level: u32, what: &str) -> Result<(), Failu
 /// # Errors
 /// While another one takes over, or a node is too old to follow.
 pub fn begin(state: &State, next: &Next, now: SystemTime) -> Result<Change, Failure> {
-    requires_level(state, LEVEL, "change its root")?;
+    requires_level(state, LEVEL, "rotate its root CA")?;
     let refuse = |message: String, hint: &str| Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     let old = authority(state)?;
     let cluster = state.cluster().ok_or_else(|| Failure::new(FailureKind::Internal, "there is no cluster"))?;
     if !cluster.cross_signed_pem.is_empty() {
         let waiting = view(state)?.waiting.join(", ");
         return refuse(
-            format!("another root takes over already, and waits for {waiting}"),
-            "`rconctl node rm --force` gives up a node that will not come back",
+            format!("a root CA rotation is already in progress, and waits for {waiting}"),
+            "`rconctl node rm --force` removes a node that will not come back",
         );
     }
     if next.authority.root_key_digest() == old.root_key_digest() {
-        return refuse("the cluster has this root already".to_owned(), "make one with another key");
+        return refuse("this is already the cluster's root CA".to_owned(), "create one with another key");
     }
     let too_old = state.nodes().find(|(_, node)| node.description.as_ref().is_none_or(|described| described.feature_level < LEVEL));
     if let Some((_, node)) = too_old {
-        return refuse(format!("the version of node `{}` is too old to follow", hostname(node)), "upgrade rcond on that node first");
+        return refuse(format!("node `{}` is too old for a root CA rotation", hostname(node)), "upgrade rcond on that node first");
     }
     let written = v1::Cluster {
         root_certificates_pem: roots(state)?.after(&next.authority.roots()?)?.to_pem().into(),

@@ -96,7 +96,8 @@ impl ManagerGate {
     /// Unavailable, while it is none.
     pub fn shared(&self) -> Result<Arc<Shared>, Failure> {
         self.behind.load_full().ok_or_else(|| {
-            Failure::new(FailureKind::Unavailable, "this node is no manager, or not yet").hint("ask a manager: `rconctl info` names them")
+            Failure::new(FailureKind::Unavailable, "this node is not a manager, or not yet")
+                .hint("ask a manager: `rconctl info` lists them")
         })
     }
 

@@ -86,7 +86,7 @@ pub async fn propose_loop(shared: Arc<Shared>) {
         let _ = timeout(STATUS_SWEEP, reports.arrived.notified()).await;
         let state = shared.replica.state();
         if let Err(failure) = shared.replica.propose_in_batches(reports.drain(&state), &state).await {
-            tracing::debug!(%failure, "task statuses could not be stored; their nodes repeat them");
+            tracing::debug!(%failure, "could not store task statuses; their nodes will resend them");
         }
         if shared.sessions.now() >= swept.after(STATUS_SWEEP) {
             reports.forget_outdated(&state);

@@ -58,18 +58,18 @@ pub enum Wish {
 /// When it names no role, contradicts itself, or asks for a life beyond ten years or for one token too many.
 pub fn wish(request: v1::GetJoinTokenRequest, state: &State, now_ms: u64) -> Result<Wish, Failure> {
     let invalid = |message: &str| Failure::new(FailureKind::InvalidArgument, message);
-    let role = rcon_proto::convert::role(request.role).ok_or_else(|| invalid("a join token is for a role: worker or manager"))?;
+    let role = rcon_proto::convert::role(request.role).ok_or_else(|| invalid("a join token needs a role: worker or manager"))?;
     let has_limits = request.expires_in_s > 0 || request.uses > 0;
     match (request.rotate, has_limits) {
-        (true, true) => {
-            Err(invalid("the standing token has no limits").hint("either `--rotate`, or `--expires` and `--uses` for one more token"))
-        }
+        (true, true) => Err(invalid("the default join token cannot have limits")
+            .hint("use either `--rotate`, or `--expires` and `--uses` for an additional token")),
         (true, false) => Ok(Wish::Rotate(role)),
         (false, false) => Ok(Wish::Show(role)),
-        (false, true) if request.expires_in_s > TOKEN_LIFE_S => Err(invalid("a join token lives at most ten years")),
+        (false, true) if request.expires_in_s > TOKEN_LIFE_S => Err(invalid("a join token is valid for at most ten years")),
         (false, true) if state.tokens().filter(|(_, token)| !token.standing).count() >= LIMITED_TOKENS => {
-            let failure = Failure::new(FailureKind::ResourceExhausted, format!("{LIMITED_TOKENS} join tokens with limits are outstanding"));
-            Err(failure.hint("wait until some are used or expire, or use the standing token"))
+            let failure =
+                Failure::new(FailureKind::ResourceExhausted, format!("there are already {LIMITED_TOKENS} join tokens with limits"));
+            Err(failure.hint("wait until some are used or expire, or use the default token"))
         }
         (false, true) => {
             let expires_ms = match request.expires_in_s {

@@ -121,7 +121,7 @@ pub(crate) fn connection_limit() -> Option<ConnectionLimit> {
 }
 
 fn refused(what: &str, error: &io::Error) -> Failure {
-    Failure::new(FailureKind::Unimplemented, error.to_string()).during(format!("this host has no {what} that overlays could use"))
+    Failure::new(FailureKind::Unimplemented, error.to_string()).during(format!("this host has no usable {what}"))
 }
 
 fn in_new_namespace(attempt: fn() -> io::Result<()>) -> io::Result<()> {

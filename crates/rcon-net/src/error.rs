@@ -59,7 +59,7 @@ pub enum NetError {
         source: io::Error,
     },
     /// The kernel's state could not be read.
-    #[error("could not read {what} of the kernel")]
+    #[error("could not read {what} from the kernel")]
     Observe {
         /// Links, addresses, …
         what: &'static str,
@@ -113,13 +113,13 @@ pub enum NetError {
         stderr: String,
     },
     /// Not everything of ours could be removed.
-    #[error("not everything could be removed from this host")]
+    #[error("could not remove all networking from this host")]
     Remains {
         /// The first thing that stayed.
         failure: Failure,
     },
     /// The thread that holds the network has ended.
-    #[error("the network's thread has ended")]
+    #[error("the network thread has exited")]
     Gone,
 }
 
@@ -160,13 +160,13 @@ impl NetError {
                 .find(|kind| step.contains(&format!(" {kind} ")))
                 .map(|kind| format!("this kernel has no {kind}; load it with `modprobe {}`", if kind == "vlan" { "8021q" } else { kind })),
             (Self::Step { step, .. }, Some(libc::EADDRINUSE)) if step.contains("rcx") => {
-                Some("another program holds the overlay's UDP port; stop it, or choose another for the cluster: `rconctl swarm update --data-path-port PORT`".into())
+                Some("another program is using the overlay's UDP port; stop it, or choose another for the cluster: `rconctl swarm update --data-path-port PORT`".into())
             }
             (Self::Wireguard { .. }, Some(libc::EADDRINUSE)) => {
-                Some("another program holds the UDP port of encrypted networks; stop it, or choose another for the cluster: `rconctl swarm update --encrypted-port PORT`".into())
+                Some("another program is using the UDP port of encrypted networks; stop it, or choose another for the cluster: `rconctl swarm update --encrypted-port PORT`".into())
             }
             (Self::Step { step, .. }, Some(libc::EEXIST)) if step.starts_with("create ") => {
-                Some("somebody else's interface has that name; rename or remove it".into())
+                Some("another interface already has that name; rename or remove it".into())
             }
             _ => None,
         }

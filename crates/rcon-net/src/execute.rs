@@ -366,5 +366,5 @@ fn tracked(handle: &Handle) -> u64 {
 }
 
 pub(crate) fn not_there() -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, "the namespace is not there")
+    io::Error::new(io::ErrorKind::NotFound, "the namespace does not exist")
 }

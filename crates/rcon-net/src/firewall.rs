@@ -121,7 +121,7 @@ impl Firewall {
         }
         let before = generation(&mut handle.netfilter).ok();
         if let Err(error) = run(handle, beside.script) {
-            tracing::warn!(table = beside.name, "the operator's table could not be made: {}", error.failure());
+            tracing::warn!(table = beside.name, "could not create the table `inet rcon-user`: {}", error.failure());
         }
         let after = generation(&mut handle.netfilter).ok();
         if let Some(loaded) = self.loaded.get_mut(&namespace) {

@@ -122,7 +122,7 @@ impl Settling {
             drop(state);
             for (namespace, addresses) in &current {
                 if let Err(error) = forget(sockets, *namespace, addresses) {
-                    tracing::warn!(%error, "the connections of containers that are gone could not be forgotten");
+                    tracing::warn!(%error, "could not flush the conntrack entries of removed containers");
                 }
             }
         }
@@ -146,7 +146,7 @@ impl Settling {
         while settles(&state.waiting) || settles(&state.current) {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return tracing::warn!("a container has the address of one whose connections are not forgotten yet");
+                return tracing::warn!("a container reuses an address whose conntrack entries are not flushed yet");
             }
             state = self.shared.done.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }

@@ -70,7 +70,7 @@ impl ContainerInterface {
         if !namespace::exists(&self.namespace) {
             return Ok(());
         }
-        self.run(format!("give `{source}` back to the host from"), move |this, target| {
+        self.run(format!("return `{source}` to the host from"), move |this, target| {
             let host = File::open("/proc/thread-self/ns/net")?;
             namespace::enter(target, || {
                 let mut socket = Netlink::route()?;

@@ -162,7 +162,7 @@ impl Network {
     /// The container's namespace is about to go, or, where other containers have it too, to be theirs alone.
     pub(crate) fn end(&mut self, container: ContainerId, shared: bool) -> Result<(), NetError> {
         if let Err(error) = self.empty(container, shared) {
-            tracing::warn!(container = %container.short(), %error, "could not take its interfaces from a container that has ended");
+            tracing::warn!(container = %container.short(), %error, "could not remove the interfaces of a container that has exited");
         }
         self.forget(container);
         self.applied.delete(container);
@@ -275,7 +275,7 @@ impl Network {
             }
         }
         if let Err(error) = self.hands.forget_flows(Namespace::Host, &left) {
-            tracing::warn!(%error, "the connections of containers that are gone could not be forgotten");
+            tracing::warn!(%error, "could not flush the conntrack entries of removed containers");
         }
         self.hands.settling.wait(steps.iter().filter_map(|step| match (step.namespace, &step.action) {
             (Namespace::Container(_), Action::AddAddress { address, .. }) => Some(address.addr()),
@@ -570,14 +570,14 @@ fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
         };
         let nowhere = if network.encrypted { desired.node.vtep.is_none() } else { desired.node.data_address.is_none() };
         if nowhere && !network.remote.is_empty() {
-            add("this node has no address for the network yet: other hosts are not reached".into());
+            add("this node has no address for the network yet: other hosts are unreachable".into());
         }
         for node in network.remote_nodes() {
             let host = desired.hosts.get(&node);
             let known = host.is_some_and(|host| if network.encrypted { host.vtep.is_some() } else { host.data_address.is_some() });
             if !known {
                 let name = host.map_or_else(|| node.short(), |host| host.name.clone());
-                add(format!("no address of node {name} is known yet: its containers are not reached"));
+                add(format!("no address of node {name} is known yet: its containers are unreachable"));
             }
             let own = desired.node.data_address;
             let theirs = host.and_then(|host| host.data_address);
@@ -585,7 +585,7 @@ fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
                 && own.is_ipv4() != theirs.is_ipv4()
             {
                 add(format!(
-                    "node at {theirs} and this one at {own} have addresses of different families: a plain overlay cannot join them"
+                    "the node at {theirs} and this one at {own} use different address families: an unencrypted overlay cannot connect them"
                 ));
             }
         }
@@ -595,11 +595,11 @@ fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
             // Of one without an address was told above.
             for host in hosts.filter(|host| host.vtep.is_some()) {
                 let why = if host.wireguard_public_key.is_some() {
-                    "the key of node {} is another one's, too"
+                    "node {} has the same key as another node"
                 } else {
                     "no key of node {} is known yet"
                 };
-                add(format!("{}: its containers are not reached", why.replace("{}", &host.name)));
+                add(format!("{}: its containers are unreachable", why.replace("{}", &host.name)));
             }
         }
     }

@@ -105,7 +105,7 @@ impl HostNet {
     /// # Errors
     /// When it does not answer.
     pub async fn look_up(&self, container: ContainerId, name: String) -> Result<Answer, NetError> {
-        self.inside(container, "ask for a name", move || {
+        self.inside(container, "send a DNS query", move || {
             let mut found = Vec::new();
             for ipv6 in [false, true] {
                 match ask(&name, ipv6)? {
@@ -233,14 +233,14 @@ fn never_cut(socket: &UdpSocket, ipv4: bool) -> io::Result<()> {
 fn ask(name: &str, ipv6: bool) -> io::Result<Answer> {
     let id = std::process::id().to_le_bytes();
     let id = u16::from_le_bytes([id[0], id[1]]);
-    let question = lookup::question(id, name, ipv6).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "this is no name"))?;
+    let question = lookup::question(id, name, ipv6).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "invalid DNS name"))?;
     let socket = UdpSocket::bind(("127.0.0.1", 0))?;
     socket.connect((DNS_ADDRESS, 53))?;
     socket.set_read_timeout(Some(ANSWER))?;
     socket.send(&question)?;
     let mut answer = [0; 4096];
     let length = socket.recv(&mut answer).map_err(silent)?;
-    lookup::answer(id, &answer[..length]).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the answer makes no sense"))
+    lookup::answer(id, &answer[..length]).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "malformed DNS response"))
 }
 
 fn ping(address: IpAddr) -> io::Result<()> {
@@ -260,7 +260,7 @@ fn ping(address: IpAddr) -> io::Result<()> {
 }
 
 fn silent(error: io::Error) -> io::Error {
-    if error.kind() == io::ErrorKind::WouldBlock { io::Error::new(io::ErrorKind::TimedOut, "no answer came") } else { error }
+    if error.kind() == io::ErrorKind::WouldBlock { io::Error::new(io::ErrorKind::TimedOut, "no response") } else { error }
 }
 
 #[cfg(test)]

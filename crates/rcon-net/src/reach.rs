@@ -75,5 +75,5 @@ fn ping(address: IpAddr) -> io::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    Err(io::Error::new(io::ErrorKind::TimedOut, "no answer came"))
+    Err(io::Error::new(io::ErrorKind::TimedOut, "no response"))
 }

@@ -21,7 +21,7 @@ pub enum TunnelClientError {
     #[error("could not talk to the tunnel")]
     Socket(#[source] io::Error),
     /// A message that is none.
-    #[error("could not understand the tunnel")]
+    #[error("could not decode the tunnel's response")]
     Framing(#[source] FramingError),
     /// Nothing came back.
     #[error("the tunnel did not answer within {} s", ANSWER.as_secs())]
@@ -30,7 +30,7 @@ pub enum TunnelClientError {
     #[error("the tunnel refused: {0}")]
     Refused(Failure),
     /// An answer to another question.
-    #[error("the tunnel answered something else than was asked")]
+    #[error("the tunnel sent an unexpected response")]
     Confused,
 }
 

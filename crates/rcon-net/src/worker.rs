@@ -112,7 +112,7 @@ pub(crate) fn start(directory: &Path, options: Options) -> Result<Client, NetErr
     let worker = Worker::new(Network::new(directory, options)?, receiver, Arc::clone(&wake), publish)?;
     let settling = worker.network.hands.settling.clone();
     let spawned = thread::Builder::new().name("rcon-net".into()).spawn(move || worker.run());
-    spawned.map_err(|source| NetError::Socket { what: "the network's thread", source })?;
+    spawned.map_err(|source| NetError::Socket { what: "the network thread", source })?;
     Ok(Client { commands: Some(commands), wake, reports, settling })
 }
 
@@ -321,7 +321,7 @@ impl Worker {
         let well = match self.pass(&desired, look, Cause::Damage) {
             Ok(report) => {
                 if report.steps > 0 && before {
-                    tracing::info!(steps = report.steps, "the host's network was mended");
+                    tracing::info!(steps = report.steps, "repaired the host's network");
                 }
                 report.applied
             }

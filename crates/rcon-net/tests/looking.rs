@@ -25,7 +25,8 @@ fn what_differs_from_the_state_is_told_before_it_is_mended() {
         let damage = format!("ip neigh del 10.10.1.12 dev rcb4097; bridge fdb del {mac} dev rcx4097 self dst 10.77.0.2; true");
         run(&overlay, &damage);
         let told = differences();
-        told.iter().any(|step| step.contains(&format!("send {mac} from"))) && told.iter().any(|step| step.contains("know 10.10.1.12"))
+        told.iter().any(|step| step.contains(&format!("send {mac} from")))
+            && told.iter().any(|step| step.contains("add neighbour 10.10.1.12"))
     });
     eventually("the damage is mended", || differences().is_empty());
 }

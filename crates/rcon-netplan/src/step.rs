@@ -241,7 +241,7 @@ impl fmt::Display for Action {
             Self::SetMtu { name, mtu } => write!(f, "set the mtu of {name} to {mtu}"),
             Self::SetMac { name, mac } => write!(f, "set the address of {name} to {mac}"),
             Self::SetPort { name, port } => {
-                write!(f, "make {name} a port of {}", port.bridge)?;
+                write!(f, "attach {name} to bridge {}", port.bridge)?;
                 for (flag, word) in [(port.learning, " learning"), (port.flood, " flooded"), (port.suppresses_neighbours, " suppressing")] {
                     f.write_str(if flag { word } else { "" })?;
                 }
@@ -253,9 +253,9 @@ impl fmt::Display for Action {
             Self::SetUp { name, up: true } => write!(f, "set {name} up"),
             Self::SetUp { name, up: false } => write!(f, "set {name} down"),
             Self::AddAddress { name, address } => write!(f, "add {address} to {name}"),
-            Self::DeleteAddress { name, address } => write!(f, "take {address} from {name}"),
-            Self::SetNeighbour { name, address, mac } => write!(f, "know {address} at {mac} on {name}"),
-            Self::DeleteNeighbour { name, address } => write!(f, "forget {address} on {name}"),
+            Self::DeleteAddress { name, address } => write!(f, "remove {address} from {name}"),
+            Self::SetNeighbour { name, address, mac } => write!(f, "add neighbour {address} at {mac} on {name}"),
+            Self::DeleteNeighbour { name, address } => write!(f, "delete neighbour {address} on {name}"),
             Self::AddStation { name, mac } => write!(f, "forward {mac} to {name}"),
             Self::DeleteStation { name, mac } => write!(f, "stop forwarding {mac} to {name}"),
             Self::AddTunnelStation { name, mac, host, via } => {
@@ -268,24 +268,24 @@ impl fmt::Display for Action {
             Self::AddMarkedRoute(route) => write!(f, "add route {route} for marked packets"),
             Self::DeleteMarkedRoute(route) => write!(f, "delete route {route} for marked packets"),
             Self::Balance(balancer) => balancer.fmt(f),
-            Self::Firewall { script } => write!(f, "load {} lines of firewall", script.lines().count()),
+            Self::Firewall { script } => write!(f, "load {} lines of firewall rules", script.lines().count()),
             Self::Publish { closed, opened } => {
                 f.write_str("publish")?;
                 closed.iter().try_for_each(|(entrance, _)| write!(f, " -{entrance}"))?;
                 opened.iter().try_for_each(|(entrance, target)| write!(f, " +{entrance}={target}"))
             }
             Self::Admit { table, gone, come } => {
-                write!(f, "admit in {table}")?;
+                write!(f, "update the sets of {table}")?;
                 gone.iter().try_for_each(|member| write!(f, " -{member}"))?;
                 come.iter().try_for_each(|member| write!(f, " +{member}"))
             }
             Self::RedirectDns => f.write_str("redirect port 53 of the resolver"),
             Self::ForgetFlows { addresses } => {
-                f.write_str("forget the connections of")?;
+                f.write_str("flush the conntrack entries of")?;
                 addresses.iter().try_for_each(|address| write!(f, " {address}"))
             }
             Self::ForgetMisled { entrances } => {
-                f.write_str("forget what was misled at")?;
+                f.write_str("flush stale conntrack entries for")?;
                 entrances.iter().try_for_each(|(entrance, _)| write!(f, " {entrance}"))
             }
         }

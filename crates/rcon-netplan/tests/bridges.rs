@@ -55,11 +55,11 @@ host: create rcon0 as bridge with mtu 1500 and address 0a:42:72:63:6f:6e
 host: create rcp04a1ykcf8nmw as veth to abababababab/eth0 with mtu 1500
 host: set net/ipv4/conf/rcon0/route_localnet to 0
 host: add 172.17.0.1/16 to rcon0
-host: know 172.17.0.2 at 02:42:ac:11:00:02 on rcon0
+host: add neighbour 172.17.0.2 at 02:42:ac:11:00:02 on rcon0
 host: set rcon0 up
 abababababab: add 172.17.0.2/16 to eth0
 abababababab: set eth0 up
-host: make rcp04a1ykcf8nmw a port of rcon0 learning flooded
+host: attach rcp04a1ykcf8nmw to bridge rcon0 learning flooded
 host: set rcp04a1ykcf8nmw up
 abababababab: add route 0.0.0.0/0 via 172.17.0.1 dev eth0";
 
@@ -73,7 +73,7 @@ fn a_container_that_comes_or_goes_runs_no_program() {
     assert!(!steps(&with, &before).contains("lines of firewall"));
     assert_eq!(
         steps(&without, &applied(&with)),
-        "host: delete rcp04a1ykcf8nmw\nhost: forget 172.17.0.2 on rcon0\nhost: forget the connections of 172.17.0.2"
+        "host: delete rcp04a1ykcf8nmw\nhost: delete neighbour 172.17.0.2 on rcon0\nhost: flush the conntrack entries of 172.17.0.2"
     );
     // The kernel takes the port of a container whose namespace is gone, and is quicker at it.
     let mut ended = applied(&with);
@@ -95,12 +95,12 @@ fn a_published_port_is_a_change_of_elements_and_takes_its_misled_clients_along()
         steps(&published, &applied(&without)),
         "host: publish +0.0.0.0:8080/tcp=172.17.0.2:80 +127.114.99.110:8080/tcp=172.17.0.2:80 +[::]:8080/tcp=127.114.99.110:0
 host: set net/ipv4/conf/rcon0/route_localnet to 1
-host: make rcp04a1ykcf8nmw a port of rcon0 learning flooded returning"
+host: attach rcp04a1ykcf8nmw to bridge rcon0 learning flooded returning"
     );
     assert_eq!(
         steps(&with(Protocol::Tcp, 8081), &applied(&published)),
         "host: publish -127.114.99.110:8080/tcp +127.114.99.110:8081/tcp=172.17.0.2:80
-host: forget what was misled at 127.114.99.110:8080/tcp"
+host: flush stale conntrack entries for 127.114.99.110:8080/tcp"
     );
     // Whoever sent datagrams before anybody was there is remembered as a client of the host itself.
     assert!(steps(&with(Protocol::Udp, 8080), &applied(&without)).ends_with("misled at 0.0.0.0:8080/udp 127.114.99.110:8080/udp"));
@@ -109,7 +109,7 @@ host: forget what was misled at 127.114.99.110:8080/tcp"
     left.bridges.values_mut().for_each(|bridge| bridge.local.clear());
     let text = steps(&left, &applied(&published));
     assert!(
-        text.contains("publish -0.0.0.0:8080/tcp") && !text.contains("misled") && text.ends_with("connections of 172.17.0.2"),
+        text.contains("publish -0.0.0.0:8080/tcp") && !text.contains("misled") && text.ends_with("conntrack entries of 172.17.0.2"),
         "{text}"
     );
 }
@@ -125,7 +125,7 @@ fn a_network_without_talk_isolates_its_ports_and_an_internal_one_has_no_way_out(
     desired.bridges.values_mut().for_each(|bridge| (bridge.talking, bridge.internal) = (false, true));
     let text = steps(&desired, &bare());
     assert!(
-        text.contains("a port of rcon0 learning flooded isolated") && !text.contains("add route") && !text.contains("ip_forward"),
+        text.contains("to bridge rcon0 learning flooded isolated") && !text.contains("add route") && !text.contains("ip_forward"),
         "{text}"
     );
 }

@@ -55,7 +55,7 @@ fn remote(node: u8, address: &str) -> RemoteEndpoint {
 /// Steps as text, the many settings and everything of the firewall left out.
 fn steps(desired: &HostNetwork, observed: &KernelState) -> String {
     let steps = plan(&wanted(desired), observed);
-    let left_out = [": set net/", " lines of firewall", ": admit in "];
+    let left_out = [": set net/", " lines of firewall", ": update the sets of "];
     let lines = steps.iter().map(ToString::to_string).filter(|line| !left_out.iter().any(|part| line.contains(part)));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -81,10 +81,10 @@ overlay: create rcx4096 as vxlan id 4096 local 192.0.2.1 port 4789 on the host w
 overlay: create rcl0 as veth to host/rcon-link with mtu 65000
 overlay: create rcp04a1ykcf8nmw as veth to abababababab/eth0 with mtu 1450
 overlay: add 10.0.0.1/24 to rcb4096
-overlay: know 10.0.0.2 at 02:42:0a:00:00:02 on rcb4096
-overlay: know 10.0.0.3 at 02:42:0a:00:00:03 on rcb4096
+overlay: add neighbour 10.0.0.2 at 02:42:0a:00:00:02 on rcb4096
+overlay: add neighbour 10.0.0.3 at 02:42:0a:00:00:03 on rcb4096
 overlay: set rcb4096 up
-overlay: make rcx4096 a port of rcb4096 suppressing locked
+overlay: attach rcx4096 to bridge rcb4096 suppressing locked
 overlay: forward 02:42:0a:00:00:03 to rcx4096
 overlay: send 00:00:00:00:00:00 from rcx4096 to 192.0.2.2
 overlay: send 02:42:0a:00:00:03 from rcx4096 to 192.0.2.2
@@ -95,7 +95,7 @@ host: add 169.254.213.1/30 to rcon-link
 host: set rcon-link up
 overlay: add 169.254.213.2/30 to rcl0
 overlay: set rcl0 up
-overlay: make rcp04a1ykcf8nmw a port of rcb4096 locked
+overlay: attach rcp04a1ykcf8nmw to bridge rcb4096 locked
 overlay: forward 02:42:0a:00:00:02 to rcp04a1ykcf8nmw
 overlay: set rcp04a1ykcf8nmw up
 overlay: add route 0.0.0.0/0 via 169.254.213.1 dev rcl0
@@ -153,14 +153,14 @@ fn changes_of_the_table_of_endpoints() {
         (
             "one more on a host that is known",
             edit(&|network| drop(network.remote.insert(third, remote(2, "10.0.0.4")))),
-            "overlay: know 10.0.0.4 at 02:42:0a:00:00:04 on rcb4096
+            "overlay: add neighbour 10.0.0.4 at 02:42:0a:00:00:04 on rcb4096
 overlay: forward 02:42:0a:00:00:04 to rcx4096
 overlay: send 02:42:0a:00:00:04 from rcx4096 to 192.0.2.2",
         ),
         (
             "one more on a new host",
             edit(&|network| drop(network.remote.insert(third, remote(3, "10.0.0.4")))),
-            "overlay: know 10.0.0.4 at 02:42:0a:00:00:04 on rcb4096
+            "overlay: add neighbour 10.0.0.4 at 02:42:0a:00:00:04 on rcb4096
 overlay: forward 02:42:0a:00:00:04 to rcx4096
 overlay: send 00:00:00:00:00:00 from rcx4096 to 192.0.2.3
 overlay: send 02:42:0a:00:00:04 from rcx4096 to 192.0.2.3",
@@ -168,11 +168,11 @@ overlay: send 02:42:0a:00:00:04 from rcx4096 to 192.0.2.3",
         (
             "the last one of a host goes",
             edit(&|network| network.remote.clear()),
-            "overlay: forget 10.0.0.3 on rcb4096
+            "overlay: delete neighbour 10.0.0.3 on rcb4096
 overlay: stop sending 00:00:00:00:00:00 from rcx4096 to 192.0.2.2
 overlay: stop sending 02:42:0a:00:00:03 from rcx4096 to 192.0.2.2
 overlay: stop forwarding 02:42:0a:00:00:03 to rcx4096
-overlay: forget the connections of 10.0.0.3",
+overlay: flush the conntrack entries of 10.0.0.3",
         ),
         (
             "one moves to another host",
@@ -186,8 +186,8 @@ overlay: send 02:42:0a:00:00:03 from rcx4096 to 192.0.2.3",
             "the local one goes",
             edit(&|network| network.local.clear()),
             "overlay: delete rcp04a1ykcf8nmw
-overlay: forget 10.0.0.2 on rcb4096
-overlay: forget the connections of 10.0.0.2",
+overlay: delete neighbour 10.0.0.2 on rcb4096
+overlay: flush the conntrack entries of 10.0.0.2",
         ),
     ];
     for (name, got, expected) in cases {
@@ -217,7 +217,7 @@ fn the_last_network_takes_everything_with_it() {
 overlay: delete rcb4096
 overlay: delete rcp04a1ykcf8nmw
 overlay: delete rcx4096
-overlay: forget the connections of 10.0.0.2 10.0.0.3"
+overlay: flush the conntrack entries of 10.0.0.2 10.0.0.3"
     );
 }
 
@@ -290,12 +290,12 @@ fn who_may_speak_changes_with_each_endpoint_and_before_it_is_reached() {
     let mut after = before.clone();
     after.networks.get_mut(&network_id(1)).unwrap().remote = [(EndpointId::from_bytes([4; 16]), remote(3, "10.0.0.4"))].into();
     let steps: Vec<String> = plan(&wanted(&after), &applied(&before)).iter().map(ToString::to_string).collect();
-    let admitted: Vec<usize> = (0..steps.len()).filter(|at| steps[*at].contains(": admit in ")).collect();
+    let admitted: Vec<usize> = (0..steps.len()).filter(|at| steps[*at].contains(": update the sets of ")).collect();
     assert_eq!(
         admitted.iter().map(|at| steps[*at].as_str()).collect::<Vec<_>>(),
         [
-            "host: admit in inet rcon -02:42:0a:00:00:03@192.0.2.2 -192.0.2.2 +02:42:0a:00:00:04@192.0.2.3 +192.0.2.3",
-            "overlay: admit in bridge rcon -10.0.0.3 -10.0.0.3@02:42:0a:00:00:03 +10.0.0.4 +10.0.0.4@02:42:0a:00:00:04",
+            "host: update the sets of inet rcon -02:42:0a:00:00:03@192.0.2.2 -192.0.2.2 +02:42:0a:00:00:04@192.0.2.3 +192.0.2.3",
+            "overlay: update the sets of bridge rcon -10.0.0.3 -10.0.0.3@02:42:0a:00:00:03 +10.0.0.4 +10.0.0.4@02:42:0a:00:00:04",
         ]
     );
     assert!(admitted.last() < steps.iter().position(|step| step.contains("send 02:42:0a:00:00:04")).as_ref(), "{steps:?}");

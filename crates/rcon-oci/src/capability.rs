@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn an_unknown_capability_is_named() {
         let error = resolve(&changes(&["FLY"], &[]), false, u64::MAX).unwrap_err();
-        assert_eq!(error.to_string(), "there is no capability `FLY`");
+        assert_eq!(error.to_string(), "unknown capability `FLY`");
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl DeviceMapping {
             }
         }
         if !is_access(access) {
-            return Err(refuse(format!("`{access}` is not made of r, w and m")));
+            return Err(refuse(format!("`{access}` is not a combination of r, w and m")));
         }
         Ok(Self { host: host.into(), inside: inside.into(), access: access.to_owned() })
     }

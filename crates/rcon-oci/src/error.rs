@@ -27,19 +27,19 @@ pub enum SpecError {
         what: &'static str,
     },
     /// No such capability.
-    #[error("there is no capability `{name}`")]
+    #[error("unknown capability `{name}`")]
     UnknownCapability {
         /// As the user wrote it.
         name: String,
     },
     /// One that the daemon does not have itself.
-    #[error("the capability `{name}` is not this daemon's to give")]
+    #[error("the daemon does not have the capability `{name}`, so it cannot grant it")]
     CapabilityAbsent {
         /// Which.
         name: String,
     },
     /// A part of a request that cannot be.
-    #[error("bad {what}: {reason}")]
+    #[error("invalid {what}: {reason}")]
     Refused {
         /// Which part.
         what: &'static str,
@@ -47,7 +47,7 @@ pub enum SpecError {
         reason: String,
     },
     /// A protection from the out-of-memory killer that the daemon may not give.
-    #[error("an OOM score of {wanted} is below {least}, the daemon's own, and it lacks CAP_SYS_RESOURCE")]
+    #[error("an OOM score adjustment of {wanted} is below the daemon's own ({least}), and the daemon lacks CAP_SYS_RESOURCE")]
     OomScoreBelowOwn {
         /// What was asked for.
         wanted: i32,
@@ -106,7 +106,7 @@ impl SpecError {
         match self {
             Self::NoCommand { .. } => failure.hint("give a command, or use an image that has one"),
             Self::LimitAboveOwn { .. } => {
-                failure.hint("ask for less, or raise the limit of the daemon (LimitNOFILE= and so on in its unit)")
+                failure.hint("request a lower limit, or raise the daemon's (LimitNOFILE= and so on in its systemd unit)")
             }
             Self::CapabilityAbsent { .. } => failure.hint("the daemon runs without it, e.g. in a container; leave the flag out"),
             Self::OomScoreBelowOwn { .. } => failure.hint("give a higher score, or run the daemon with CAP_SYS_RESOURCE"),

@@ -76,7 +76,7 @@ impl FromStr for LimitKind {
         let found = NAMES.iter().find(|(name, ..)| *name == text).map(|(_, kind, _)| *kind);
         found.ok_or_else(|| {
             let known = NAMES.map(|(name, ..)| name).join(", ");
-            SpecError::Refused { what: "ulimit", reason: format!("there is no limit `{text}`; there are {known}") }
+            SpecError::Refused { what: "ulimit", reason: format!("unknown ulimit `{text}`; valid ulimits: {known}") }
         })
     }
 }

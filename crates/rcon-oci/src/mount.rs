@@ -73,10 +73,10 @@ fn kernel_mounts(spec: &ContainerSpec) -> Vec<KernelMount> {
 }
 
 fn user_mount(spec: &ContainerSpec, wanted: &MountSpec) -> Result<Mount, SpecError> {
-    absolute("mount's destination", &wanted.destination)?;
+    absolute("mount destination", &wanted.destination)?;
     match &wanted.kind {
         MountKind::Bind { source, propagation, recursion } => {
-            absolute("mount's source", source)?;
+            absolute("mount source", source)?;
             let mut options = vec![if *recursion == Recursion::Disabled { "bind" } else { "rbind" }];
             match (wanted.read_only, recursion) {
                 (false, _) => options.push("rw"),

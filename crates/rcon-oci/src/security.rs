@@ -132,7 +132,7 @@ impl Security {
         }
         if let Some(score) = self.oom_score_adj {
             if !(-1000..=1000).contains(&score) {
-                return Err(refuse("OOM score", "it is from -1000 to 1000"));
+                return Err(refuse("OOM score", "it must be from -1000 to 1000"));
             }
             if let Some(least) = host.least_oom_score_adj.filter(|least| score < *least) {
                 return Err(SpecError::OomScoreBelowOwn { wanted: score, least });
@@ -141,13 +141,13 @@ impl Security {
         if let Some(parent) = &self.cgroup_parent
             && parent.components().any(|part| part == std::path::Component::ParentDir)
         {
-            return Err(refuse("cgroup parent", "it is a path without `..`"));
+            return Err(refuse("cgroup parent", "it must be a path without `..`"));
         }
         if let Some(profile) = self.needed_apparmor().filter(|_| !host.apparmor) {
             return Err(refuse("AppArmor profile", &format!("this kernel has no AppArmor, and cannot enforce `{profile}`")));
         }
         if self.shm_size_bytes.is_some() && matches!(self.ipc, IpcNamespace::None | IpcNamespace::Host | IpcNamespace::Container(_)) {
-            return Err(refuse("size of /dev/shm", "with this --ipc the container has none of its own"));
+            return Err(refuse("size of /dev/shm", "with this --ipc mode the container has no /dev/shm of its own"));
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ pub(crate) fn check(security: &Security) -> Result<(), SpecError> {
             return refuse(format!("`{name}` belongs to the IPC namespace, and this container has none of its own"));
         }
         if !is_ipc && !name.starts_with("net.") || name.contains('/') || name.contains("..") {
-            return refuse(format!("`{name}` is the host's alone; containers may set net.*, fs.mqueue.* and those of System V IPC"));
+            return refuse(format!("`{name}` is not namespaced; containers may set net.*, fs.mqueue.* and the System V IPC parameters"));
         }
     }
     Ok(())

@@ -42,10 +42,10 @@ const MAX_EXTENSIONS: usize = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// Shorter than the headers it announces.
-    #[error("the frame is shorter than its headers say")]
+    #[error("the frame is truncated")]
     Truncated,
     /// The IP version does not match the EtherType, or a header length is impossible.
-    #[error("the frame has an impossible header")]
+    #[error("the frame has an invalid header")]
     Impossible,
 }
 

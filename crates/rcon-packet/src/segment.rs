@@ -27,16 +27,16 @@ pub(crate) const CWR: u8 = 0x80;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum SegmentError {
     /// Its headers are wrong.
-    #[error("the frame to cut is damaged")]
+    #[error("the frame to segment is malformed")]
     Frame(#[source] FrameError),
     /// The kind of segmentation does not fit what the frame is.
-    #[error("the frame is not of the kind that it is to be cut as")]
+    #[error("the frame does not match its GSO type")]
     Mismatch,
     /// No payload in a segment, or nothing to cut.
-    #[error("the size of the segments is impossible")]
+    #[error("invalid segment size")]
     Size,
     /// The checksum would lie outside the frame.
-    #[error("the checksum to complete lies outside the frame")]
+    #[error("the checksum offset lies outside the frame")]
     Checksum,
 }
 

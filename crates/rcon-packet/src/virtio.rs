@@ -44,7 +44,7 @@ pub enum VnetError {
     #[error("shorter than a virtio header")]
     Truncated,
     /// A kind of offload that was not offered to the kernel.
-    #[error("an unknown kind of segmentation, {0}")]
+    #[error("unknown GSO type {0}")]
     UnknownGso(u8),
 }
 

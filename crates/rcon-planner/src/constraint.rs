@@ -71,7 +71,7 @@ impl<'a> Constraint<'a> {
                 Attribute::Ip(prefix.map_err(|_| "its value is neither an IP address nor a subnet")?)
             }
             "node.role" if ["manager", "worker"].iter().any(|role| role.eq_ignore_ascii_case(value)) => Attribute::Role,
-            "node.role" => return Err("a role is manager or worker"),
+            "node.role" => return Err("the role must be manager or worker"),
             "node.platform.os" => Attribute::Os,
             "node.platform.arch" => Attribute::Architecture,
             _ => Attribute::Label(Label::parse(key).ok_or("nodes have no such attribute")?),

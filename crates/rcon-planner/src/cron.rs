@@ -62,7 +62,7 @@ impl FromStr for Schedule {
     fn from_str(text: &str) -> Result<Self, ScheduleError> {
         let text = SHORTHANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(text.trim())).map_or(text, |(_, fields)| fields);
         let [minutes, hours, days, months, weekdays] = text.split_ascii_whitespace().take(6).collect::<Vec<_>>()[..] else {
-            return Err(ScheduleError("it has neither five fields nor is it a known shorthand".to_owned()));
+            return Err(ScheduleError("it has neither five fields nor a known shorthand".to_owned()));
         };
         let schedule = Self {
             minutes: MINUTE.parse(minutes)?,

@@ -44,7 +44,7 @@ pub(crate) fn validate(spec: &v1::ServiceSpec) -> Result<(), Failure> {
             return refuse("a service cannot wait for itself".to_owned());
         }
         if DependencyCondition::try_from(dependency.condition).is_err() {
-            return refuse("this version does not know that condition".to_owned());
+            return refuse("this version does not support that condition".to_owned());
         }
     }
     Ok(())

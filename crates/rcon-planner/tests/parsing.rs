@@ -34,7 +34,7 @@ fn a_bad_specification_is_refused_with_its_flag_a_reason_and_a_hint() {
     let scheduled = |text: &str| job(1).with(|spec| spec.schedule = text.into());
     for (spec, expected) in [
         (web(1).constraint("node.role=manager"), "invalid --constraint `node.role=manager`: it has neither == nor !="),
-        (web(1).constraint("node.role==boss"), "a role is manager or worker"),
+        (web(1).constraint("node.role==boss"), "the role must be manager or worker"),
         (web(1).constraint("zone==east"), "nodes have no such attribute"),
         (web(1).constraint("node.labels.==east"), "nodes have no such attribute"),
         (web(1).constraint("node.labels.zone=="), "its value is empty"),

@@ -18,7 +18,7 @@ use crate::v1;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Refused {
     /// The delta comes from another life of the cluster (`swarm recover` raises the epoch).
-    #[error("the change is of cluster epoch {got}, the set of epoch {have}")]
+    #[error("the delta is for cluster epoch {got}, but the assignments are at epoch {have}")]
     Epoch {
         /// The set's.
         have: u64,
@@ -26,7 +26,7 @@ pub enum Refused {
         got: u64,
     },
     /// The delta starts from a revision that the set does not have.
-    #[error("the change starts from revision {from}, the set is of revision {have}")]
+    #[error("the delta starts at revision {from}, but the assignments are at revision {have}")]
     Base {
         /// The set's.
         have: u64,
@@ -34,7 +34,7 @@ pub enum Refused {
         from: u64,
     },
     /// The delta ends before the set.
-    #[error("the change leads back to revision {got} from {have}")]
+    #[error("the delta goes back to revision {got} from {have}")]
     Older {
         /// The set's.
         have: u64,
@@ -42,7 +42,7 @@ pub enum Refused {
         got: u64,
     },
     /// An endpoint, or an MTU, of a network that the node would not have.
-    #[error("the change names a network that is not assigned")]
+    #[error("the delta names a network that is not assigned")]
     UnknownNetwork,
 }
 

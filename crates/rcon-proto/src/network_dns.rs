@@ -48,7 +48,7 @@ impl NetworkDns {
             }
         }
         let servers = spec.dns_servers.iter().map(|bytes| convert::ip("dns_servers", bytes).ok().flatten()).collect::<Option<_>>();
-        let servers = servers.ok_or_else(|| InvalidDns { flag: "--dns", reason: "a server is an IP address".to_owned() })?;
+        let servers = servers.ok_or_else(|| InvalidDns { flag: "--dns", reason: "a DNS server must be an IP address".to_owned() })?;
         Ok(Self { servers, search: spec.dns_search.clone(), options: spec.dns_options.clone() })
     }
 }

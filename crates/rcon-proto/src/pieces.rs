@@ -61,7 +61,7 @@ impl Assembly {
         }
         let whole = v1::SessionDown::decode(Bytes::from(std::mem::take(&mut self.bytes))).map_err(|e| malformed(e.to_string()))?;
         if matches!(whole.down, Some(Down::Piece(_))) {
-            return Err(malformed("a piece is made of pieces".to_owned()));
+            return Err(malformed("a message chunk contains further chunks".to_owned()));
         }
         Ok(Some(whole))
     }

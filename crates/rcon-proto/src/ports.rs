@@ -28,7 +28,7 @@ pub fn from_wire(publication: &v1::PortPublication) -> Result<Publication, Malfo
         (0, 0) => None,
         (first, last) => {
             let range = u16::try_from(first).ok().zip(u16::try_from(last).ok()).and_then(|(first, last)| PortRange::new(first, last));
-            Some(range.ok_or_else(|| malformed("first_port", &format!("there are no ports {first} to {last}")))?)
+            Some(range.ok_or_else(|| malformed("first_port", &format!("invalid port range {first} to {last}")))?)
         }
     };
     Ok(Publication {

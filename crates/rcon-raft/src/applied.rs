@@ -107,7 +107,7 @@ impl Applied {
         self.halted.send_if_modified(|halted| {
             let first = halted.is_none();
             if first {
-                tracing::error!(error = %why.failure(), "consensus stops on this manager");
+                tracing::error!(error = %why.failure(), "Raft is stopping on this manager");
                 *halted = Some(Arc::new(why));
             }
             first

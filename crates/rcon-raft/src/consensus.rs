@@ -181,7 +181,7 @@ impl Consensus {
         }
         let index = self.manager.read_index().await?;
         let reached = tokio::time::timeout(PATIENCE, self.manager.context.applied.reached(index)).await;
-        reached.map_err(|_| RaftError::Deadline { what: "applying what the leader has", seconds: PATIENCE.as_secs() })?;
+        reached.map_err(|_| RaftError::Deadline { what: "applying the leader's log", seconds: PATIENCE.as_secs() })?;
         Ok(self.state())
     }
 
@@ -262,7 +262,7 @@ impl Consensus {
     /// When the node is no voter or does not take over in time.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), RaftError> {
         self.manager.on_leader(LeaderRequest::HandOver { node_id: to }).await?;
-        until(PATIENCE, "hearing of the new leader", || self.leader() == Some(to)).await
+        until(PATIENCE, "the election of the new leader", || self.leader() == Some(to)).await
     }
 
     /// On the leader: exactly these Raft ids vote from now on; voters that are left out become learners.
@@ -352,7 +352,7 @@ fn check_options(options: &RaftOptions, identity: &Identity) -> Result<(), RaftE
         return refuse(format!("node {} has the identity of node {}", options.node_id, identity.node_id()));
     }
     if options.planted.any() && !(crate::Planted::COMPILED_IN && std::env::var_os("RCON_PLANTED_BUG").is_some()) {
-        return refuse("a bug is planted, which is for tests of a debug build only".to_owned());
+        return refuse("fault injection is enabled; this is for tests of a debug build only".to_owned());
     }
     Ok(())
 }
@@ -365,7 +365,7 @@ async fn ask_to_join(
 ) -> Result<v1::JoinMembershipResponse, RaftError> {
     let dialer = Peers::new(Arc::clone(identity), Applied::new());
     let since = Instant::now();
-    let mut last = Failure::new(FailureKind::InvalidArgument, "no manager's address is given");
+    let mut last = Failure::new(FailureKind::InvalidArgument, "no manager address was given");
     while !managers.is_empty() && since.elapsed() < JOIN_WITHIN {
         for address in managers {
             let mut client = match dialer.dial(address, None) {

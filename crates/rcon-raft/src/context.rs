@@ -55,12 +55,12 @@ impl Context {
     /// Whether a message is for this manager, in this cluster and epoch.
     pub(crate) fn check_envelope(&self, message: &v1::RaftMessage) -> Result<(), Failure> {
         if message.cluster_id[..] != self.me.cluster_id.to_bytes() {
-            return Err(Failure::new(FailureKind::PermissionDenied, "the message is of another cluster"));
+            return Err(Failure::new(FailureKind::PermissionDenied, "the message is from another cluster"));
         }
         if message.epoch != self.me.epoch {
             let failure = Failure::new(
                 FailureKind::PermissionDenied,
-                format!("the message is of epoch {}, this is {}", message.epoch, self.me.epoch),
+                format!("the message is from epoch {}, this is {}", message.epoch, self.me.epoch),
             );
             return Err(failure.hint("the cluster was recovered without that manager: it has to leave and join again"));
         }

@@ -47,9 +47,11 @@ impl Disk {
     pub(crate) fn drop_ballast(&self) {
         let path = self.ballast();
         match fs::remove_file(&path) {
-            Ok(()) => tracing::warn!(path = %path.display(), "the ballast was given up, so that the log can go on if the disk is full"),
+            Ok(()) => {
+                tracing::warn!(path = %path.display(), "released the reserved disk space, so that the Raft log can grow on a full disk")
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => tracing::error!(path = %path.display(), %error, "the disk is full and the ballast cannot be given up"),
+            Err(error) => tracing::error!(path = %path.display(), %error, "the disk is full and the reserved space cannot be released"),
         }
     }
 
@@ -64,7 +66,7 @@ impl Disk {
         let result =
             OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path).and_then(|file| allocate(&file, size));
         if let Err(error) = result {
-            tracing::warn!(path = %path.display(), %error, "the ballast could not be laid");
+            tracing::warn!(path = %path.display(), %error, "could not reserve disk space for the Raft log");
             drop(fs::remove_file(&path));
         }
     }

@@ -7,10 +7,10 @@ use rcon_types::{Failure, FailureKind};
 use thiserror::Error;
 
 /// The remedy for a log that cannot be trusted any more.
-const REJOIN: &str = "a voter whose log is damaged rejoins under a new id: on a healthy manager `rconctl node demote` it, `rconctl swarm leave --force` here, and join again";
+const REJOIN: &str = "a manager whose Raft log is damaged must rejoin under a new id: on a healthy manager `rconctl node demote` it, `rconctl swarm leave --force` here, and join again";
 
 /// The remedy for a write whose outcome is unknown.
-const OUTCOME_UNKNOWN: &str = "it may still take effect: look whether it did before you repeat it";
+const OUTCOME_UNKNOWN: &str = "it may still take effect: check before you repeat it";
 
 /// Why a manager's consensus does not start, or does not go on.
 #[derive(Debug, Error)]
@@ -48,7 +48,7 @@ pub enum RaftError {
         index: u64,
     },
     /// This directory has a membership already.
-    #[error("`{path}` belongs to a cluster already")]
+    #[error("`{path}` already belongs to a cluster")]
     AlreadyMember {
         /// The Raft directory.
         path: PathBuf,
@@ -68,13 +68,13 @@ pub enum RaftError {
         what: &'static str,
     },
     /// The options cannot be.
-    #[error("the options of Raft cannot be: {why}")]
+    #[error("invalid Raft options: {why}")]
     Options {
         /// What is wrong with them.
         why: String,
     },
     /// Raft itself has stopped.
-    #[error("consensus has stopped on this manager: {why}")]
+    #[error("Raft has stopped on this manager: {why}")]
     Stopped {
         /// Its last word.
         why: String,
@@ -104,13 +104,13 @@ pub enum RaftError {
     #[error("the cluster could not be initialised: {}", .0.message)]
     InitRejected(v1::Rejected),
     /// No manager took this one in.
-    #[error("no manager took this node in as a manager")]
+    #[error("no manager accepted this node as a manager")]
     JoinRefused {
         /// What the last of them said.
         source: Failure,
     },
     /// It did not happen in time.
-    #[error("{what} did not happen within {seconds} s")]
+    #[error("{what} did not complete within {seconds} s")]
     Deadline {
         /// What was waited for.
         what: &'static str,
@@ -126,7 +126,7 @@ pub enum RaftError {
         hint: &'static str,
     },
     /// There is no leader, or it does not answer.
-    #[error("no leader answers")]
+    #[error("no leader is reachable")]
     NoLeader {
         /// Managers that do not answer, by host name or address.
         missing: Vec<String>,
@@ -154,13 +154,12 @@ impl RaftError {
                 Failure::from_error(FailureKind::AlreadyExists, self).hint("leave the cluster first: `rconctl swarm leave`")
             }
             Self::LeftBehind { .. } => Failure::from_error(FailureKind::FailedPrecondition, self)
-                .hint("this node goes on as a worker; `rconctl node promote` on a manager makes it one again"),
+                .hint("this node continues as a worker; `rconctl node promote` on a manager makes it a manager again"),
             Self::RolledBack => Failure::from_error(FailureKind::FailedPrecondition, self).hint(
-                "it rejoins by itself when managers that it knows have a quorum without it. If they have none, run `rconctl swarm recover` \
-                 on the manager whose state you want to keep. If it knows none of them, run `rconctl swarm leave --force` here and join again",
+                "it rejoins automatically when the managers that it knows have a quorum without it. If they have none, run `rconctl swarm recover` on the manager whose state you want to keep. If it knows none of them, run `rconctl swarm leave --force` here and join again",
             ),
             Self::TooOld { .. } => Failure::from_error(FailureKind::FailedPrecondition, self)
-                .hint("upgrade rcond on this node: it goes on where it stopped, and its containers go on meanwhile"),
+                .hint("upgrade rcond on this node: it resumes where it stopped, and its containers keep running meanwhile"),
             Self::NotMember { .. } | Self::Foreign { .. } => Failure::from_error(FailureKind::FailedPrecondition, self),
             Self::Options { .. } => Failure::from_error(FailureKind::InvalidArgument, self),
             Self::InitRejected(rejected) => rcon_state::rejected_failure(rejected).during("the cluster could not be initialised"),
@@ -213,13 +212,13 @@ pub enum ProposeError {
         why: String,
     },
     /// Consensus does not run on this manager: it has stopped for good, or its storage fails for now.
-    #[error("consensus does not run on this manager: {why}")]
+    #[error("Raft is not running on this manager: {why}")]
     Stopped {
         /// Its last word.
         why: String,
     },
     /// It failed for this reason after an attempt that may have reached a log. It may still take effect.
-    #[error("it is not known whether the transaction took effect: {}", .0.message)]
+    #[error("it is unknown whether the transaction took effect: {}", .0.message)]
     Interrupted(Failure),
     /// The leader answered with a failure.
     #[error("the leader refused the transaction")]
@@ -237,12 +236,14 @@ impl ProposeError {
             Self::Rejected(rejected) => rcon_state::rejected_failure(rejected),
             Self::NoQuorum { missing } => no_quorum(missing),
             Self::Deadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self).hint(OUTCOME_UNKNOWN),
-            Self::Interrupted(cause) => cause.clone().during("it is not known whether the change took effect").hint(OUTCOME_UNKNOWN),
+            Self::Interrupted(cause) => cause.clone().during("it is unknown whether the change took effect").hint(OUTCOME_UNKNOWN),
             Self::Full { .. } => {
                 Failure::from_error(FailureKind::ResourceExhausted, self).hint("free some space there, or transfer the leadership")
             }
             Self::Invalid { .. } => Failure::from_error(FailureKind::InvalidArgument, self),
-            Self::Stopped { .. } => Failure::from_error(FailureKind::Unavailable, self).hint("its log says why; ask another manager"),
+            Self::Stopped { .. } => {
+                Failure::from_error(FailureKind::Unavailable, self).hint("see its log for the cause; use another manager")
+            }
             Self::Remote(failure) => failure.clone(),
         }
     }
@@ -262,5 +263,5 @@ fn no_quorum(missing: &[String]) -> Failure {
         format!("the managers have no quorum: {} do not answer", missing.join(", "))
     };
     Failure::new(FailureKind::Unavailable, message)
-        .hint("bring them back; containers and networks go on meanwhile. What was asked may still take effect then")
+        .hint("bring them back; containers and networks keep running meanwhile. The request may still take effect then")
 }

@@ -64,7 +64,7 @@ impl RaftGate {
 
     fn manager(&self) -> Result<Arc<Manager>, Status> {
         let behind = self.behind.read().unwrap_or_else(PoisonError::into_inner);
-        behind.clone().ok_or_else(|| failure_to_status(Failure::new(FailureKind::FailedPrecondition, "this node is no manager")))
+        behind.clone().ok_or_else(|| failure_to_status(Failure::new(FailureKind::FailedPrecondition, "this node is not a manager")))
     }
 
     /// The manager behind, its core, and who speaks to it as which Raft id.
@@ -92,7 +92,7 @@ fn unavailable(message: impl Into<String>) -> Status {
     failure_to_status(Failure::new(FailureKind::Unavailable, message))
 }
 fn not_running() -> Status {
-    unavailable("consensus does not run on this manager now")
+    unavailable("Raft is not running on this manager")
 }
 fn malformed(error: &convert::Malformed) -> Status {
     failure_to_status(Failure::from_error(FailureKind::InvalidArgument, error))
@@ -109,11 +109,11 @@ fn calling_manager<T>(manager: &Manager, request: &Request<T>) -> Result<PeerIde
         manager.context.applied.with(differs)
     };
     match rcon_rpc::caller(request)? {
-        Caller::Node(peer) if peer.cluster_id != manager.context.me.cluster_id => Err(refused("the caller is of another cluster")),
-        Caller::Node(peer) if peer.role != Role::Manager => Err(refused(format!("node {} is no manager", peer.node_id))),
-        Caller::Node(peer) if is_forged(&peer) => Err(refused(format!("node {} has another key", peer.node_id))),
+        Caller::Node(peer) if peer.cluster_id != manager.context.me.cluster_id => Err(refused("the caller belongs to another cluster")),
+        Caller::Node(peer) if peer.role != Role::Manager => Err(refused(format!("node {} is not a manager", peer.node_id))),
+        Caller::Node(peer) if is_forged(&peer) => Err(refused(format!("node {} has a different key", peer.node_id))),
         Caller::Node(peer) => Ok(peer),
-        Caller::Local => Err(refused("only managers speak Raft")),
+        Caller::Local => Err(refused("only managers may send Raft messages")),
     }
 }
 
@@ -167,7 +167,7 @@ impl Line {
     fn check_takes_part(&self) -> Result<(), Status> {
         let node = self.caller.node_id;
         let known = self.manager.participants().0.values().any(|known| known.node_id == node);
-        if known { Ok(()) } else { Err(refused(format!("node {node} takes no part in Raft"))) }
+        if known { Ok(()) } else { Err(refused(format!("node {node} is not a Raft member"))) }
     }
 
     async fn lead(&self, request: LeaderRequest) -> Result<LeaderAnswer, Status> {
@@ -221,12 +221,15 @@ impl RaftService for RaftGate {
                 head = Some((message.from, wire::to_vote(wire.vote.as_ref()).map_err(|e| malformed(&e))?));
             }
             if head.is_none() || done || text.len() + chunk.data.len() > MAX_SNAPSHOT_BYTES {
-                return Err(failure_to_status(Failure::new(FailureKind::InvalidArgument, "the snapshot has no head, no end or no bounds")));
+                return Err(failure_to_status(Failure::new(
+                    FailureKind::InvalidArgument,
+                    "the snapshot stream lacks its header or end, or exceeds the size limit",
+                )));
             }
             text.extend_from_slice(&chunk.data);
             done = chunk.done;
         }
-        let (from, vote) = head.filter(|_| done).ok_or_else(|| unavailable("the snapshot broke off"))?;
+        let (from, vote) = head.filter(|_| done).ok_or_else(|| unavailable("the snapshot transfer was interrupted"))?;
         let read = tokio::task::spawn_blocking(move || read_snapshot(Bytes::from(text)));
         let snapshot = read.await.map_err(|e| unavailable(e.to_string()))?.map_err(failure_to_status)?;
         let reply = line.raft.install_full_snapshot(vote, snapshot).await.map_err(|e| unavailable(e.to_string()))?;
@@ -327,7 +330,7 @@ type Received = Snapshot<crate::types::LeaderId, u64, crate::types::ManagerNode,
 
 /// The state of a snapshot that arrived whole.
 fn read_snapshot(text: Bytes) -> Result<Received, Failure> {
-    let wrong = |why: String| Failure::new(FailureKind::InvalidArgument, format!("the snapshot is no state: {why}"));
+    let wrong = |why: String| Failure::new(FailureKind::InvalidArgument, format!("invalid snapshot: {why}"));
     let mut rest = text;
     let head = v1::SnapshotHead::decode_length_delimited(&mut rest).map_err(|e| wrong(e.to_string()))?;
     let meta = wire::to_snapshot_meta(&head).map_err(|e| wrong(e.to_string()))?;

@@ -105,7 +105,7 @@ pub(crate) fn apply(state: &mut State, entry: &Entry) -> Result<(Reply, Dirty), 
     match &entry.payload {
         Payload::Blank | Payload::Membership(_) => state.advance(index).map(|()| Default::default()).map_err(stop),
         Payload::Normal(Proposal(bytes)) => {
-            let undecodable = |e| RaftError::Stopped { why: format!("entry {index} is no transaction: {e}") };
+            let undecodable = |e| RaftError::Stopped { why: format!("entry {index} is not a transaction: {e}") };
             let txn = v1::Txn::decode(bytes.clone()).map_err(undecodable)?;
             let outcome = state.apply(index, &txn).map_err(stop)?;
             Ok((Reply(Some(outcome.result)), outcome.dirty))

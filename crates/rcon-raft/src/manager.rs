@@ -158,7 +158,7 @@ impl Manager {
                     continue;
                 }
                 why = self.follow_core() => {
-                    tracing::error!(%why, "consensus has failed on this manager and is started again");
+                    tracing::error!(%why, "Raft failed on this manager; restarting it");
                     self.down.store(Arc::new(why));
                     self.context.disk.drop_ballast();
                 }
@@ -223,7 +223,7 @@ impl Manager {
                     return false;
                 }
                 Err(error) => {
-                    tracing::error!(error = %error.failure(), "consensus could not be started again on this manager");
+                    tracing::error!(error = %error.failure(), "could not restart Raft on this manager");
                     self.down.store(Arc::new(error.failure().to_string()));
                 }
             }
@@ -237,7 +237,7 @@ impl Manager {
         if let Some(raft) = self.core.swap(None)
             && tokio::time::timeout(STOP_WITHIN, raft.shutdown()).await.is_err()
         {
-            tracing::error!("consensus does not stop");
+            tracing::error!("Raft did not stop");
         }
     }
 

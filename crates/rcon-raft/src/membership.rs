@@ -60,7 +60,7 @@ impl Manager {
             return Ok(());
         }
         if let Some(unknown) = voters.iter().find(|id| !participants.contains_key(id)) {
-            return Err(RaftError::Membership { why: format!("manager {unknown} does not take part"), hint: "it has to join first" });
+            return Err(RaftError::Membership { why: format!("manager {unknown} is not a Raft member"), hint: "it has to join first" });
         }
         self.check_quorum(&voters, &participants)?;
         self.change(ChangeMembers::ReplaceAllVoters(voters), true).await
@@ -71,7 +71,7 @@ impl Manager {
         let _one_at_a_time = self.changing.lock().await;
         let (participants, voters) = self.participants();
         if voters.contains(&raft_id) {
-            return Err(RaftError::Membership { why: format!("manager {raft_id} votes"), hint: "take its vote first" });
+            return Err(RaftError::Membership { why: format!("manager {raft_id} is a voter"), hint: "demote it first" });
         }
         if !participants.contains_key(&raft_id) {
             return Ok(());
@@ -109,7 +109,7 @@ impl Manager {
     async fn change(&self, change: ChangeMembers<u64, ManagerNode>, retain: bool) -> Result<(), RaftError> {
         let raft = self.raft().ok_or(RaftError::NoLeader { missing: Vec::new() })?;
         let changed = tokio::time::timeout(CHANGE_WITHIN, Box::pin(raft.change_membership(change, retain))).await;
-        let changed = changed.map_err(|_| RaftError::Deadline { what: "the change of managers", seconds: CHANGE_WITHIN.as_secs() })?;
+        let changed = changed.map_err(|_| RaftError::Deadline { what: "the membership change", seconds: CHANGE_WITHIN.as_secs() })?;
         changed.map(|_| ()).map_err(|error| match error {
             CoreError::APIError(error) => RaftError::Membership { why: error.to_string(), hint: "try again on the leader" },
             CoreError::Fatal(fatal) => RaftError::Stopped { why: fatal.to_string() },
@@ -127,7 +127,7 @@ impl Manager {
             Some(v1::written::Object::Node(node)) => node.manager.as_ref().map(|manager| manager.raft_id),
             _ => None,
         };
-        let raft_id = raft_id.ok_or_else(|| RaftError::Stopped { why: "a reservation wrote no Raft id".to_owned() })?;
+        let raft_id = raft_id.ok_or_else(|| RaftError::Stopped { why: "the reservation returned no Raft id".to_owned() })?;
         let node = ManagerNode { node_id, address: address.to_owned() };
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(raft_id, node)])), true).await?;
         // What this node was before, under ids that it will never have again.
@@ -178,8 +178,8 @@ impl Manager {
         let (participants, voters) = self.participants();
         let heir = participants.iter().find(|(id, node)| node.node_id == to && voters.contains(id)).map(|(id, _)| *id);
         let heir = heir.ok_or_else(|| RaftError::Membership {
-            why: format!("node {to} has no vote"),
-            hint: "promote it first, and wait until it votes",
+            why: format!("node {to} is not a voter"),
+            hint: "promote it first, and wait until it is a voter",
         })?;
         self.hand_over_to(heir).await
     }
@@ -202,7 +202,7 @@ impl Manager {
         if self.leader() == Some(heir) {
             Ok(())
         } else {
-            Err(RaftError::Deadline { what: "the transfer of the leadership", seconds: PATIENCE.as_secs() })
+            Err(RaftError::Deadline { what: "the leadership transfer", seconds: PATIENCE.as_secs() })
         }
     }
 

@@ -83,7 +83,7 @@ impl Link {
         }
         self.context.check_durable(answer);
         if self.context.is_halted() {
-            return Err(RPCError::Unreachable(Unreachable::from_string("consensus has stopped on this manager")));
+            return Err(RPCError::Unreachable(Unreachable::from_string("Raft has stopped on this manager")));
         }
         self.context.peers.hear_message(self.peer.raft_id, answer);
         wire::decode("payload", &answer.payload).map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))

@@ -148,10 +148,10 @@ impl Manager {
         let (_, voters) = self.participants();
         let heir = voters.into_iter().find(|id| *id != me && self.answers(*id) && !self.context.peers.is_full(*id));
         if let Some(heir) = heir {
-            tracing::warn!(heir, free_bytes, "this manager's disk is full; it hands the leadership to one that has room");
+            tracing::warn!(heir, free_bytes, "this manager's disk is full; transferring leadership to one with free space");
             match self.hand_over_to(heir).await {
                 Ok(()) => return Refusal::NotLeader,
-                Err(error) => tracing::warn!(error = %error.failure(), "no other manager took the leadership"),
+                Err(error) => tracing::warn!(error = %error.failure(), "no other manager accepted the leadership"),
             }
         }
         Refusal::Full { manager: self.context.options.address.clone(), free_bytes }
@@ -274,7 +274,7 @@ fn uncertain(error: ProposeError) -> ProposeError {
 pub(crate) fn check(txn: &v1::Txn) -> Result<Bytes, ProposeError> {
     let invalid = |why: String| Err(ProposeError::Invalid { why });
     if txn.id.len() != 16 {
-        return invalid("its id has not 16 bytes".to_owned());
+        return invalid("its id is not 16 bytes long".to_owned());
     }
     if txn.ops.len() > MAX_OPERATIONS {
         return invalid(format!("it has {} operations, at most {MAX_OPERATIONS} are allowed", txn.ops.len()));
@@ -314,7 +314,7 @@ impl From<ProposeError> for RaftError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NoQuorum { missing } => Self::NoLeader { missing },
-            ProposeError::Deadline { seconds } => Self::Deadline { what: "the managers' agreement", seconds },
+            ProposeError::Deadline { seconds } => Self::Deadline { what: "the Raft commit", seconds },
             ProposeError::Stopped { why } => Self::Stopped { why },
             other => Self::Remote { source: other.failure() },
         }

@@ -55,7 +55,7 @@ pub async fn salvage(directory: &Path, node_id: NodeId, lock: &Arc<Lock>) -> Res
         let from = state.revision().0 + 1;
         let entries = reader.try_get_log_entries(from..=last.min(from + BATCH)).await.map_err(failed)?;
         if entries.first().is_none_or(|entry| entry.log_id.index != from) {
-            let why = format!("entry {from} is missing, which no snapshot has");
+            let why = format!("entry {from} is missing and in no snapshot");
             return Err(RaftError::Damaged { path: directory.join("log"), offset: 0, why });
         }
         for entry in &entries {
@@ -72,11 +72,11 @@ pub async fn salvage(directory: &Path, node_id: NodeId, lock: &Arc<Lock>) -> Res
 /// When the state does not know the node as a manager, or a file cannot be written; the directory is then as before.
 pub fn plant(directory: &Path, node_id: NodeId, lock: &Lock, state: &State) -> Result<Option<PathBuf>, RaftError> {
     let refuse = |why: &str| RaftError::Options { why: why.to_owned() };
-    let cluster_id = state.cluster_id().ok_or_else(|| refuse("the state is of no cluster"))?;
+    let cluster_id = state.cluster_id().ok_or_else(|| refuse("the state contains no cluster"))?;
     let status = state
         .node(node_id)
         .and_then(|node| node.manager.clone())
-        .ok_or_else(|| refuse("the state does not have this node as a manager"))?;
+        .ok_or_else(|| refuse("this node is not a manager in the stored state"))?;
     let new = directory.with_extension(NEW);
     remove(&new)?;
     prepare(&new, node_id, lock)?;

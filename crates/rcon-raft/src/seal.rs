@@ -58,7 +58,7 @@ pub fn key_file(directory: &Path) -> PathBuf {
 
 /// The text is not what was sealed, or not in its place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the seal is broken")]
+#[error("decryption failed")]
 pub(crate) struct Broken;
 
 impl fmt::Debug for Sealer {
@@ -81,13 +81,13 @@ impl Sealer {
             Some(bytes) if bytes.len() == KEY_LENGTH => key.copy_from_slice(&bytes),
             Some(bytes) => return Err(damaged(format!("a key has {KEY_LENGTH} bytes, this one {}", bytes.len()))),
             None if may_create => {
-                random(key.as_mut()).map_err(failed("make a key for"))?;
+                random(key.as_mut()).map_err(failed("generate a key for"))?;
                 lock.write(path, key.as_ref()).map_err(from_lock)?;
             }
             None => return Err(failed("open")(io::ErrorKind::NotFound.into())),
         }
         let mut nonce_prefix = [0; 16];
-        random(&mut nonce_prefix).map_err(failed("draw a nonce for"))?;
+        random(&mut nonce_prefix).map_err(failed("generate a nonce for"))?;
         let cipher = XChaCha20Poly1305::new((&*key).into());
         Ok(Self { inner: Arc::new(Inner { cipher, node_id, nonce_prefix, sealed: AtomicU64::new(0) }) })
     }

@@ -65,7 +65,7 @@ pub(crate) fn read(path: &Path, sealer: &Sealer) -> Result<Option<(SnapshotMeta,
     let failed = |source| RaftError::Io { what: "read", path: path.to_owned(), source };
     let damaged = |offset: usize, why: String| RaftError::Damaged { path: path.to_owned(), offset: offset as u64, why };
     let bytes = match fs::metadata(path) {
-        Ok(meta) if meta.len() > MAX_BYTES => return Err(damaged(0, "it is larger than any snapshot".to_owned())),
+        Ok(meta) if meta.len() > MAX_BYTES => return Err(damaged(0, "it exceeds the size limit of a snapshot".to_owned())),
         Ok(_) => fs::read(path).map_err(failed)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(error)),
@@ -100,7 +100,7 @@ fn open_parts(bytes: &[u8], sealer: &Sealer) -> Result<Vec<u8>, (usize, &'static
         }
         let (sealed, next) = after.split_at_checked(length).ok_or((offset, "a part is incomplete"))?;
         let opened = sealer.open_sealed(Kind::Snapshot { index, part, last: next.is_empty() }, sealed);
-        text.extend(opened.map_err(|_| (offset, "the seal of a part is broken, or parts are missing"))?);
+        text.extend(opened.map_err(|_| (offset, "a part fails authentication, or parts are missing"))?);
         if next.is_empty() {
             break;
         }

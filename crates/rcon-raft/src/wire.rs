@@ -79,7 +79,7 @@ pub(crate) fn to_payload(bytes: Bytes) -> Result<Payload, Malformed> {
         Some(Wire::Blank(_)) => Ok(Payload::Blank),
         Some(Wire::Txn(txn)) => Ok(Payload::Normal(Proposal(txn))),
         Some(Wire::Membership(members)) => Ok(Payload::Membership(to_membership(&members)?)),
-        None => Err(malformed("payload", "this version does not know such an entry")),
+        None => Err(malformed("payload", "this version does not know this kind of entry")),
     }
 }
 

@@ -41,7 +41,7 @@ impl Holder {
         for (port, [socket]) in left {
             match holder.serve(&port, socket) {
                 Ok(held) => drop(holder.ports.insert(port, held)),
-                Err(error) => tracing::warn!(?port, %error, "a port of the relay before this one was lost"),
+                Err(error) => tracing::warn!(?port, %error, "lost a port of the previous relay"),
             }
         }
         holder

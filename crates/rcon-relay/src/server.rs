@@ -80,10 +80,10 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
                 Ok((stream, _)) => match obey(&mut holder, stream).await {
                     Ok(Next::GoOn) => {}
                     Ok(Next::Retire) => break,
-                    Err(error) => tracing::warn!(%error, "a client of the control socket was given up"),
+                    Err(error) => tracing::warn!(%error, "dropped a client of the control socket"),
                 },
                 Err(error) => {
-                    tracing::warn!(%error, "could not accept on the control socket; trying again");
+                    tracing::warn!(%error, "could not accept on the control socket; retrying");
                     sleep(limits::REST).await;
                 }
             },
@@ -119,7 +119,7 @@ async fn obey(holder: &mut Holder, stream: UnixStream) -> io::Result<Next> {
         }
         Ok(Ok(None)) => {}
         Ok(Err(error)) => return Err(error),
-        Err(_) => tracing::debug!("a client of the control socket was silent"),
+        Err(_) => tracing::debug!("a client of the control socket timed out"),
     }
     Ok(Next::GoOn)
 }

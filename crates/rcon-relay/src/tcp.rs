@@ -30,7 +30,7 @@ pub(crate) async fn serve(listener: Arc<TcpListener>, door: Option<SocketAddr>, 
         let (client, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "could not take a connection; trying again");
+                tracing::warn!(%error, "could not accept a connection; retrying");
                 sleep(limits::REST).await;
                 continue;
             }
@@ -44,7 +44,7 @@ pub(crate) async fn serve(listener: Arc<TcpListener>, door: Option<SocketAddr>, 
         connections.spawn(async move {
             let _permit = permit;
             if let Err(error) = relay(client, door).await {
-                tracing::debug!(%peer, %door, %error, "a connection broke off");
+                tracing::debug!(%peer, %door, %error, "a connection was interrupted");
             }
         });
     }

@@ -40,7 +40,7 @@ pub(crate) async fn serve(socket: Arc<UdpSocket>, door: Option<SocketAddr>, budg
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "could not take a datagram; trying again");
+                tracing::debug!(%error, "could not receive a datagram; retrying");
                 sleep(limits::REST).await;
             }
         }

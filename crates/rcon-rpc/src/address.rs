@@ -60,11 +60,11 @@ impl FromStr for Address {
         let (host, port) = if let Some(rest) = text.strip_prefix('[') {
             let (host, rest) = rest.split_once(']').ok_or_else(|| refuse("a bracket is not closed"))?;
             if host.parse::<std::net::Ipv6Addr>().is_err() {
-                return Err(refuse("brackets hold an IPv6 address"));
+                return Err(refuse("brackets must hold an IPv6 address"));
             }
             let port = match rest {
                 "" => None,
-                rest => Some(rest.strip_prefix(':').ok_or_else(|| refuse("a colon and a port come after the bracket"))?),
+                rest => Some(rest.strip_prefix(':').ok_or_else(|| refuse("expected a colon and a port after the bracket"))?),
             };
             (host, port)
         } else if text.parse::<std::net::Ipv6Addr>().is_ok() {
@@ -78,9 +78,9 @@ impl FromStr for Address {
         let port = match port {
             None => DEFAULT_PORT,
             Some(digits) if !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()) => {
-                digits.parse().ok().filter(|port| *port != 0).ok_or_else(|| refuse("a port is 1 to 65535"))?
+                digits.parse().ok().filter(|port| *port != 0).ok_or_else(|| refuse("the port must be from 1 to 65535"))?
             }
-            Some(_) => return Err(refuse("a port is 1 to 65535")),
+            Some(_) => return Err(refuse("the port must be from 1 to 65535")),
         };
         check_host(host).map_err(refuse)?;
         Ok(Self { host: host.to_owned(), port })
@@ -92,10 +92,10 @@ fn check_host(host: &str) -> Result<(), &'static str> {
         return Err("the host is missing");
     }
     if host.len() > MAX_HOST {
-        return Err("the host's name is too long");
+        return Err("the host name is too long");
     }
     let fits = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_' | b':');
-    if host.bytes().all(fits) { Ok(()) } else { Err("a host is a name or an IP address") }
+    if host.bytes().all(fits) { Ok(()) } else { Err("the host must be a name or an IP address") }
 }
 
 impl fmt::Display for Address {

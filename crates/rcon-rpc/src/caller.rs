@@ -40,7 +40,7 @@ pub fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     match renewing_caller(request)? {
         Caller::Node(peer) if peer.expired => Err(failure_to_status(
             Failure::new(FailureKind::Unauthenticated, format!("the certificate of node {} has expired", peer.node_id))
-                .hint("the node renews it by itself when a manager answers; check its clock, or remove the node and join again"),
+                .hint("the node renews it automatically when it reaches a manager; check its clock, or remove the node and join again"),
         )),
         caller => Ok(caller),
     }
@@ -58,7 +58,7 @@ pub fn renewing_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
         }
         Some(Connection::InProcess(identity)) => Ok(Caller::Node(identity.own())),
         Some(Connection::Anonymous { .. }) | None => Err(failure_to_status(
-            Failure::new(FailureKind::Unauthenticated, "the caller showed no certificate of this cluster")
+            Failure::new(FailureKind::Unauthenticated, "the caller presented no certificate of this cluster")
                 .hint("only joining is possible without one: `rconctl swarm join`"),
         )),
     }

@@ -23,7 +23,7 @@ use crate::{Address, limits};
 #[derive(Debug, Error)]
 pub enum ConnectError {
     /// The host's name has no address.
-    #[error("could not find the host of {address}")]
+    #[error("could not resolve {address}")]
     Resolve {
         /// Who was to be reached.
         address: Address,
@@ -47,7 +47,7 @@ pub enum ConnectError {
         address: Address,
     },
     /// Somebody answered who does not speak TLS as nodes do, or who refused us.
-    #[error("could not agree on TLS with {address}")]
+    #[error("TLS handshake with {address} failed")]
     Handshake {
         /// Who was to be reached.
         address: Address,
@@ -56,7 +56,7 @@ pub enum ConnectError {
         source: io::Error,
     },
     /// Somebody answered who is not the one we look for.
-    #[error("refused to talk to {address}")]
+    #[error("rejected the certificate of {address}")]
     Refused {
         /// Who was to be reached.
         address: Address,
@@ -98,15 +98,15 @@ impl ConnectError {
         match self {
             Self::Resolve { .. } => "check the spelling, or give an IP address".to_owned(),
             Self::Dial { address, .. } | Self::Timeout { address } => {
-                format!("check that rcond runs there and is in a cluster, and that no firewall is before TCP port {}", address.port())
+                format!("check that rcond runs there and is in a cluster, and that no firewall blocks TCP port {}", address.port())
             }
             Self::Handshake { .. } => "check that the port is rcond's, and that this node is still in the cluster".to_owned(),
             Self::Refused { source, .. } => source.hint().to_owned(),
             Self::Local { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied => {
-                    "run it as root, or as a member of the group that rcond's configuration names".to_owned()
+                    "run it as root, or as a member of the group set as socket_group in rcond.toml".to_owned()
                 }
-                _ => "start rcond, or name its socket in RCON_HOST".to_owned(),
+                _ => "start rcond, or set RCON_HOST to its socket".to_owned(),
             },
             Self::Stopping => "try again when rcond is up".to_owned(),
             Self::Transport(failure) => failure.hint.clone().unwrap_or_default(),

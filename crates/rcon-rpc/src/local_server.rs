@@ -82,13 +82,13 @@ async fn accept(listener: UnixListener, group: Option<u32>, accepted: mpsc::Send
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "could not accept a local connection; trying again");
+                tracing::warn!(%error, "could not accept a local connection; retrying");
                 tokio::time::sleep(limits::ACCEPT_REST).await;
                 continue;
             }
         };
         if let Err(why) = check_peer(&stream, group) {
-            tracing::warn!(%why, "a local client was turned away");
+            tracing::warn!(%why, "a local client was refused");
             continue;
         }
         let ending = ending.clone();
@@ -117,6 +117,6 @@ async fn accept(listener: UnixListener, group: Option<u32>, accepted: mpsc::Send
 /// Root is let in. So is whoever passed the group's file permission, which the kernel checked at `connect`, with supplementary
 /// groups that SO_PEERCRED does not show.
 fn check_peer(stream: &UnixStream, group: Option<u32>) -> Result<(), String> {
-    let peer = stream.peer_cred().map_err(|e| format!("its user is not known: {e}"))?;
+    let peer = stream.peer_cred().map_err(|e| format!("its user is unknown: {e}"))?;
     if peer.uid() == 0 || group.is_some() { Ok(()) } else { Err(format!("user {} (process {:?}) is not root", peer.uid(), peer.pid())) }
 }

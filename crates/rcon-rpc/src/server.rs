@@ -90,7 +90,7 @@ async fn accept(listener: TcpListener, door: Arc<Door>) {
                 tasks.spawn(async move { door.shake_hands(stream, remote, place).await });
             }
             Err(error) => {
-                tracing::warn!(%error, "could not accept a connection; trying again");
+                tracing::warn!(%error, "could not accept a connection; retrying");
                 tokio::time::sleep(limits::ACCEPT_REST).await;
             }
         }
@@ -110,14 +110,14 @@ async fn over(not_after: SystemTime) {
 impl Door {
     async fn shake_hands(&self, stream: TcpStream, remote: SocketAddr, mut place: Place) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%remote, %error, "a client left at once");
+            tracing::debug!(%remote, %error, "a client disconnected immediately");
             return;
         }
         let handshake = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, self.acceptor.accept(stream));
         let shaken = tokio::select! {
             shaken = handshake => shaken,
             () = place.lost() => {
-                tracing::debug!(%remote, "a client that was slow with its TLS handshake made way for another");
+                tracing::debug!(%remote, "dropped a client with a slow TLS handshake to accept another");
                 return;
             }
         };
@@ -128,7 +128,7 @@ impl Door {
                 return;
             }
             Err(_) => {
-                tracing::debug!(%remote, "a client was too slow for the TLS handshake");
+                tracing::debug!(%remote, "a client's TLS handshake timed out");
                 return;
             }
         };
@@ -146,7 +146,7 @@ impl Door {
             let end = Box::pin(async move {
                 tokio::select! {
                     () = ending.wait() => {}
-                    () = place.lost() => tracing::debug!(%remote, "a client without a certificate made way for another"),
+                    () = place.lost() => tracing::debug!(%remote, "dropped a client without a certificate to accept another"),
                     () = tokio::time::sleep(limits::ANONYMOUS_LIFE) => {}
                 }
             });

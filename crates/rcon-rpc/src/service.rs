@@ -101,7 +101,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Service<S> {
         match tokio::time::timeout(limits::SHUTDOWN_GRACE, serving).await {
             Ok(result) => result.map_err(ServeError::Stopped),
             Err(_) => {
-                tracing::warn!("connections were still open when the server ended");
+                tracing::warn!("connections were still open when the server stopped");
                 Ok(())
             }
         }
@@ -171,11 +171,12 @@ fn waits(path: &str) -> bool {
 }
 
 fn too_many_clients() -> Status {
-    let message = format!("rcond has reached its limit of {} connected clients, and takes no more that wait", limits::max_local());
+    let message =
+        format!("rcond has reached its limit of {} connected clients, and accepts no more long-running requests", limits::max_local());
     let hint = "end some `wait`, `logs`, `attach` or `events` commands; the limit is lower where rcond may open fewer than 16384 files";
     failure_to_status(rcon_types::Failure::new(rcon_types::FailureKind::ResourceExhausted, message).hint(hint))
 }
 
 fn too_late() -> Status {
-    failure_to_status(rcon_types::Failure::new(rcon_types::FailureKind::DeadlineExceeded, "the request took too long"))
+    failure_to_status(rcon_types::Failure::new(rcon_types::FailureKind::DeadlineExceeded, "the request timed out"))
 }

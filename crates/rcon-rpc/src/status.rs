@@ -40,8 +40,8 @@ pub fn status_to_failure(status: Status) -> Failure {
         // tonic's own: a status that came over the wire has no source.
         Code::Unknown | Code::Internal | Code::Cancelled | Code::Unavailable if broken => broken_connection(&status),
         Code::Unimplemented if status.message().is_empty() => {
-            Failure::new(FailureKind::Unimplemented, "the server does not know this request")
-                .hint("client and server may be of different versions, or the server is no manager")
+            Failure::new(FailureKind::Unimplemented, "the server does not implement this request")
+                .hint("client and server may have different versions, or the server is not a manager")
         }
         code => Failure::new(kind(code), if status.message().is_empty() { code.description() } else { status.message() }),
     }
@@ -54,8 +54,8 @@ pub fn is_unknown_method(status: &Status) -> bool {
 }
 
 fn too_late() -> Failure {
-    Failure::new(FailureKind::DeadlineExceeded, "the server did not answer in time; whether it did what was asked is not known")
-        .hint("look before you try again: `rconctl node ls` shows whether the managers answer")
+    Failure::new(FailureKind::DeadlineExceeded, "the server did not answer in time; the outcome of the request is unknown")
+        .hint("check before you retry: `rconctl node ls` shows whether the managers are reachable")
 }
 
 fn broken_connection(status: &Status) -> Failure {
@@ -68,8 +68,8 @@ fn broken_connection(status: &Status) -> Failure {
         }
         next = cause.source();
     }
-    let mut failure = Failure::new(FailureKind::Unavailable, "the connection to the server broke")
-        .hint("try again; if it was a change, look first whether it was made");
+    let mut failure = Failure::new(FailureKind::Unavailable, "the connection to the server was lost")
+        .hint("try again; if the request was a change, check first whether it was applied");
     failure.causes = causes;
     failure
 }

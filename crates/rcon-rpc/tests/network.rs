@@ -109,7 +109,7 @@ async fn another_cluster_and_another_node_are_refused_with_the_reason() {
     let channel = rcon_rpc::connect(&server.address, &ours.member(2, Role::Manager), None).unwrap();
     let failure = renew(&channel).await;
     assert_eq!(failure.kind, FailureKind::Unauthenticated, "{failure}");
-    assert!(failure.causes[0].contains("is of cluster"), "{failure}");
+    assert!(failure.causes[0].contains("belongs to cluster"), "{failure}");
     assert!(failure.message.contains(&server.address.to_string()), "{failure}");
 
     let channel = rcon_rpc::connect(&server.address, &theirs.member(2, Role::Manager), Some(node(9))).unwrap();

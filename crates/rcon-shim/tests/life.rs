@@ -217,7 +217,7 @@ fn two_shims_do_not_share_a_run_directory() {
     let container = Container::new(&["sleep", "1000"], |_| {});
     container.start();
     let Readiness::Failed { failure, .. } = container.launch() else { panic!("a second shim started") };
-    assert!(failure.to_string().contains("another shim has"), "{failure}");
+    assert!(failure.to_string().contains("another shim is using"), "{failure}");
     assert_eq!(container.connect().state().status, ShimStatus::Running);
 }
 

@@ -60,7 +60,7 @@ impl State {
         }
         let Ok(id) = TxnId::from_slice(&txn.id) else {
             self.last_index = index;
-            return Ok(Outcome::rejected(Refusal::invalid("a transaction's id has 16 bytes").at(-1)));
+            return Ok(Outcome::rejected(Refusal::invalid("a transaction id must have 16 bytes").at(-1)));
         };
         if let Some(recorded) = self.recent.get(id).map(Arc::clone) {
             self.last_index = index;
@@ -133,9 +133,9 @@ impl State {
             let version = self.version(key);
             if version != precondition.version {
                 let message = match (precondition.version, version) {
-                    (0, _) => format!("{key} exists already"),
-                    (_, 0) => format!("{key} does not exist any more"),
-                    (expected, found) => format!("{key} was changed in between (version {found}, expected {expected})"),
+                    (0, _) => format!("{key} already exists"),
+                    (_, 0) => format!("{key} no longer exists"),
+                    (expected, found) => format!("{key} was modified concurrently (version {found}, expected {expected})"),
                 };
                 return Err(Refusal::conflict(message).hint("read it again and retry").at(-1));
             }

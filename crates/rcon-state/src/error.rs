@@ -26,7 +26,7 @@ pub enum ApplyError {
         level: u32,
     },
     /// Entries must be applied in order.
-    #[error("entry {index} was to be applied after entry {last}")]
+    #[error("entry {index} is out of order: the last applied entry is {last}")]
     OutOfOrder {
         /// Index of the entry.
         index: u64,

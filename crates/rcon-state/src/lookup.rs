@@ -83,7 +83,7 @@ impl State {
 /// The only id whose text starts with `prefix`.
 fn one_by_prefix<T: Copy + ToString>(what: &str, prefix: &str, ids: impl Iterator<Item = T>) -> Result<T, Failure> {
     if prefix.is_empty() {
-        return Err(Failure::new(FailureKind::InvalidArgument, format!("no {what} is named")));
+        return Err(Failure::new(FailureKind::InvalidArgument, format!("no {what} was given")));
     }
     let mut matching = ids.filter(|id| id.to_string().starts_with(prefix));
     let first = matching.next().ok_or_else(|| unknown(what, prefix))?;
@@ -99,6 +99,6 @@ fn unknown(what: &str, reference: &str) -> Failure {
 
 fn ambiguous(what: &str, reference: &str, ids: impl Iterator<Item = String>) -> Failure {
     let ids: Vec<String> = ids.collect();
-    let message = format!("`{reference}` is more than one {what}: {}", ids.join(", "));
-    Failure::new(FailureKind::InvalidArgument, message).hint("name it by its id")
+    let message = format!("`{reference}` is ambiguous: it matches more than one {what}: {}", ids.join(", "));
+    Failure::new(FailureKind::InvalidArgument, message).hint("use its id")
 }

@@ -91,12 +91,12 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
 
 /// The role of a node or token; it must be set.
 pub(crate) fn role(field: &str, wire: i32) -> Result<(), Refusal> {
-    convert::role(wire).map(|_| ()).ok_or_else(|| Refusal::invalid(format!("field `{field}` has no known role")))
+    convert::role(wire).map(|_| ()).ok_or_else(|| Refusal::invalid(format!("field `{field}` has an unknown role")))
 }
 
 /// Availability; unset is active.
 pub(crate) fn availability(wire: i32) -> Result<(), Refusal> {
-    v1::Availability::try_from(wire).map(|_| ()).map_err(|_| Refusal::invalid("field `availability` has no known value"))
+    v1::Availability::try_from(wire).map(|_| ()).map_err(|_| Refusal::invalid("field `availability` has an unknown value"))
 }
 
 /// Names of an endpoint, and its container.
@@ -118,7 +118,7 @@ pub(crate) fn service_name(name: &str) -> Result<(), Refusal> {
     if name.parse::<ContainerName>().is_ok() && name.len() <= 63 && !name.contains('.') {
         return Ok(());
     }
-    let refusal = Refusal::invalid(format!("--name: `{}` cannot be the name of a service", name.escape_debug()));
+    let refusal = Refusal::invalid(format!("--name: `{}` is not a valid service name", name.escape_debug()));
     Err(refusal.hint("use 1 to 63 letters, digits, `_` and `-`, starting with a letter or digit"))
 }
 

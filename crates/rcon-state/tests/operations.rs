@@ -114,7 +114,7 @@ fn a_tunnel_key_is_one_nodes_alone() {
     world.apply([create(12, 2)]).unwrap();
     for theft in [create(13, 1), describe(12, 1)] {
         let refused = world.refuse(theft);
-        assert!(refused.message.contains("has this tunnel key already"), "{refused}");
+        assert!(refused.message.contains("already has this tunnel key"), "{refused}");
     }
     // It may have another one, and then the old one is free.
     world.apply([describe(11, 3)]).unwrap();
@@ -158,7 +158,7 @@ fn what_a_network_cannot_be_is_said() {
     let mut world = World::new();
     world.apply([Op::CreateNetwork(network(1, "backend", &["10.0.0.0/24"]))]).unwrap();
     let cases: &[(v1::Network, FailureKind, &str)] = &[
-        (network(2, "backend", &[]), FailureKind::AlreadyExists, "network `backend` exists already"),
+        (network(2, "backend", &[]), FailureKind::AlreadyExists, "network `backend` already exists"),
         (
             network(2, "x", &["10.0.0.128/25"]),
             FailureKind::AlreadyExists,
@@ -170,11 +170,11 @@ fn what_a_network_cannot_be_is_said() {
             "subnet 10.0.0.0/16 overlaps with 10.0.0.0/24 of network `backend`",
         ),
         (network(2, "x", &["100.96.1.0/24"]), FailureKind::InvalidArgument, "overlaps with the cluster's VTEP pool"),
-        (network(2, "x", &["127.0.0.0/24"]), FailureKind::InvalidArgument, "cannot be an overlay's subnet"),
-        (network(2, "x", &["10.1.0.0/31"]), FailureKind::InvalidArgument, "cannot be an overlay's subnet"),
+        (network(2, "x", &["127.0.0.0/24"]), FailureKind::InvalidArgument, "is not a valid overlay subnet"),
+        (network(2, "x", &["10.1.0.0/31"]), FailureKind::InvalidArgument, "is not a valid overlay subnet"),
         (network(2, "x", &["10.1.0.0/24", "10.1.0.0/25"]), FailureKind::InvalidArgument, "of the same network"),
-        (network(2, "-x", &[]), FailureKind::InvalidArgument, "cannot be a network name"),
-        (network(2, "host", &[]), FailureKind::AlreadyExists, "every host has"),
+        (network(2, "-x", &[]), FailureKind::InvalidArgument, "invalid network name"),
+        (network(2, "host", &[]), FailureKind::AlreadyExists, "predefined network"),
     ];
     for (network, kind, words) in cases {
         let failure = world.refuse(Op::CreateNetwork(network.clone()));
@@ -195,7 +195,9 @@ fn addresses_are_allocated_requested_and_never_special() {
     assert_eq!(world.ipv4(endpoint(6, 1, 1, "f")).unwrap(), "10.0.0.4", "round to the freed one");
     let failure = world.refuse(Op::CreateEndpoint(endpoint(7, 1, 1, "g")));
     assert_eq!(failure.kind, FailureKind::ResourceExhausted, "{failure}");
-    for (last, words) in [(0, "network, broadcast or gateway"), (1, "gateway"), (7, "broadcast"), (3, "is taken"), (9, "not in subnet")] {
+    for (last, words) in
+        [(0, "network, broadcast or gateway"), (1, "gateway"), (7, "broadcast"), (3, "is already in use"), (9, "not in subnet")]
+    {
         let asked = v1::Endpoint { ipv4: Bytes::copy_from_slice(&[10, 0, 0, last]), ..endpoint(7, 1, 1, "g") };
         let failure = world.refuse(Op::CreateEndpoint(asked));
         assert!(failure.message.contains(words), "{failure}");
@@ -210,7 +212,7 @@ fn a_name_is_unique_on_its_network_and_aliases_may_repeat() {
     world.apply([Op::CreateEndpoint(aliased(1, 1, "web")), Op::CreateEndpoint(aliased(2, 1, "api"))]).unwrap();
     world.apply([Op::CreateEndpoint(aliased(3, 2, "web"))]).unwrap();
     let failure = world.refuse(Op::CreateEndpoint(endpoint(4, 1, 1, "WEB")));
-    assert_eq!(failure.message, "the name `WEB` is taken on network `one` by a container on h1");
+    assert_eq!(failure.message, "the name `WEB` is already in use on network `one` by a container on h1");
 }
 
 #[test]
@@ -240,7 +242,7 @@ fn a_removed_node_stays_removed() {
     let mut world = World::new();
     world.apply([Op::CreateNode(node(2))]).unwrap();
     let failure = world.refuse(Op::RemoveNode(id(1)));
-    assert!(failure.message.contains("still takes part in Raft"), "{failure}");
+    assert!(failure.message.contains("is still a Raft member"), "{failure}");
     world.apply([Op::RemoveNode(id(2))]).unwrap();
     assert!(world.state.is_tombstoned(NodeId::from_bytes([2; 16])));
     assert_eq!(world.refuse(Op::CreateNode(node(2))).kind, FailureKind::AlreadyExists);

@@ -62,7 +62,7 @@ impl Service {
         let _one = self.keeping.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(tables) = self.datapath.tables() else { return };
         if let Err(error) = state_file::save(&self.state_file, &tables) {
-            tracing::warn!(failure = %error.failure(), "a tunnel that starts again will have older tables");
+            tracing::warn!(failure = %error.failure(), "could not save the configuration; a restarted tunnel will use an older one");
         }
     }
 

@@ -117,9 +117,9 @@ impl Datapath {
         let (revision, peers, networks) = (origin.revision, forwarding.peers.len(), forwarding.networks.len());
         // Stations come and go all the time.
         if new_peers.is_empty() && old.is_some_and(|old| (old.peers.len(), old.networks.len()) == (peers, networks)) {
-            tracing::debug!(%revision, peers, networks, "tables in force");
+            tracing::debug!(%revision, peers, networks, "configuration applied");
         } else {
-            tracing::info!(%revision, peers, networks, "tables in force");
+            tracing::info!(%revision, peers, networks, "configuration applied");
         }
         Ok(true)
     }

@@ -32,16 +32,16 @@ pub enum TunnelError {
     #[error("a control message is damaged")]
     Message(#[source] FramingError),
     /// The other side speaks another version.
-    #[error("a control message of version {version}, where {VERSION} is spoken")]
+    #[error("a control message has version {version}; expected {VERSION}")]
     Version {
         /// Its version.
         version: u32,
     },
     /// The tables contradict themselves.
-    #[error("the tunnel's tables do not hold together")]
+    #[error("the tunnel's configuration is inconsistent")]
     Tables(#[source] TablesError),
     /// Tables that are older than those in force.
-    #[error("tables of revision {offered}, where {current} is in force already")]
+    #[error("configuration revision {offered} is older than the applied revision {current}")]
     Stale {
         /// That of the refused tables.
         offered: Revision,
@@ -95,13 +95,13 @@ pub enum TunnelError {
         source: io::Error,
     },
     /// The running tunnel did not pass on what it has.
-    #[error("could not take over from the tunnel that runs: {what}")]
+    #[error("could not take over from the running tunnel: {what}")]
     Handover {
         /// What went wrong.
         what: String,
     },
     /// The tunnel is ending and takes no requests.
-    #[error("the tunnel is ending")]
+    #[error("the tunnel is stopping")]
     Ending,
     /// A thread or a descriptor for it could not be made.
     #[error("could not {operation}")]
@@ -162,8 +162,8 @@ impl TunnelError {
             Self::Tap { source, .. } if matches!(source.raw_os_error(), Some(libc::ENOENT | libc::ENODEV)) => {
                 Some("this kernel has no TUN/TAP; load it with `modprobe tun`".to_owned())
             }
-            Self::Namespace { .. } => Some("the node's network driver makes it; restart `rcond`".to_owned()),
-            Self::Version { .. } => Some("`rcond` and `rcond tunnel` are of different releases; restart the tunnel".to_owned()),
+            Self::Namespace { .. } => Some("rcond creates it; restart `rcond`".to_owned()),
+            Self::Version { .. } => Some("`rcond` and `rcond tunnel` have different versions; restart the tunnel".to_owned()),
             _ => None,
         }
     }

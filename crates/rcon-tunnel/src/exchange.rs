@@ -73,7 +73,7 @@ pub(crate) fn receive_descriptors(stream: &UnixStream, count: usize) -> Result<V
             }
         }
         if received.len() == before {
-            return Err(TunnelError::Handover { what: "fewer descriptors came than were announced".to_owned() });
+            return Err(TunnelError::Handover { what: "received fewer file descriptors than announced".to_owned() });
         }
     }
     Ok(received)

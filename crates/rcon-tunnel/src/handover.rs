@@ -36,7 +36,7 @@ impl Inherited {
         match exchange::ask(&mut stream, &Request::new(Command::Handover))? {
             Reply::HandedOver { descriptors, peers } => {
                 let received = exchange::receive_descriptors(&stream, descriptors.len())?;
-                tracing::info!(descriptors = received.len(), peers = peers.len(), "took over from the tunnel that ran");
+                tracing::info!(descriptors = received.len(), peers = peers.len(), "took over from the previous tunnel");
                 Ok(Self { peers, ..Self::sort(descriptors, received) })
             }
             Reply::Failed(failure) => Err(TunnelError::Handover { what: failure.to_string() }),

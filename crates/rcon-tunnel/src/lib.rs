@@ -71,7 +71,7 @@ pub fn run(options: Options) -> Result<(), TunnelError> {
     let signal = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC).map_err(failed)?;
     // Each queue of each TAP is an open file.
     if let Err(error) = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most)) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "could not raise the open file limit");
     }
     let tunnel = Tunnel::start(options)?;
     while threads::wait_readable([&signal, tunnel.over()], Duration::from_secs(3600)) == [false, false] {}

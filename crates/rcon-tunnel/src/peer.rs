@@ -283,7 +283,7 @@ impl Peer {
     /// The peer has proved that it is at `from` now.
     pub(crate) fn heard_from(&self, from: SocketAddr) {
         if self.endpoint() != Some(from) {
-            tracing::info!(node = %self.node, endpoint = %from, "peer is at a new address");
+            tracing::info!(node = %self.node, endpoint = %from, "peer has a new address");
             self.endpoint.store(Some(Arc::new(from)));
         }
     }
@@ -418,7 +418,7 @@ impl Peer {
     pub(crate) fn limit_path(&self, bytes: u32) {
         let before = self.path_limit.lock().unwrap_or_else(PoisonError::into_inner).replace((bytes, Instant::now()));
         if before.is_none_or(|(known, _)| known != bytes) {
-            tracing::warn!(node = %self.node, mtu = bytes, "the path to a peer carries less than its networks need");
+            tracing::warn!(node = %self.node, mtu = bytes, "the path MTU to a peer is below the MTU of its networks");
         }
         self.path_limited.store(true, Ordering::Relaxed);
     }
@@ -426,7 +426,7 @@ impl Peer {
     /// The path to this peer carries whatever its networks send.
     pub(crate) fn free_path(&self) {
         if self.path_limited.swap(false, Ordering::Relaxed) {
-            tracing::info!(node = %self.node, "the path to a peer carries full packets again");
+            tracing::info!(node = %self.node, "the path MTU to a peer has recovered");
             *self.path_limit.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
     }

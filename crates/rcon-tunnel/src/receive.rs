@@ -305,7 +305,7 @@ impl Batch<'_> {
                 send_messages(self.shared, from, &messages);
             }
             Err(error) => {
-                tracing::debug!(node = %peer.node, %from, ?error, "refused a handshake");
+                tracing::debug!(node = %peer.node, %from, ?error, "rejected a handshake");
                 peer.drops.count(DropReason::HandshakeRefused);
             }
         }

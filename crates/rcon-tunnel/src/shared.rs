@@ -54,7 +54,7 @@ impl Shared {
     /// From now on every datagram is sent by itself.
     pub(crate) fn give_up_segmentation(&self, error: &io::Error) {
         if self.segmentation.swap(false, Ordering::Relaxed) {
-            tracing::warn!(%error, "the kernel or a device does not cut UDP (UDP_SEGMENT); the tunnel is slower");
+            tracing::warn!(%error, "the kernel or a device does not support UDP GSO (UDP_SEGMENT); the tunnel is slower");
         }
     }
 }

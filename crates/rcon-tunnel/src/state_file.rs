@@ -17,7 +17,7 @@ pub(crate) fn save(path: &Path, tables: &Tables) -> Result<(), TunnelError> {
     let failed = |operation| move |source| TunnelError::StateFile { operation, path: path.to_owned(), source };
     let body = serde_json::to_vec(tables).map_err(|error| failed("encode")(error.into()))?;
     let directory = path.parent().unwrap_or(Path::new("."));
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed("make the directory of"))?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed("create the directory of"))?;
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     let temporary = PathBuf::from(temporary);

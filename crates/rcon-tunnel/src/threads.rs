@@ -122,7 +122,7 @@ pub(crate) fn ready<'a>(epoll: &Epoll, events: &'a mut [EpollEvent]) -> nix::Res
 /// An event that nobody has signalled.
 pub(crate) fn event() -> Result<EventFd, TunnelError> {
     EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)
-        .map_err(|errno| TunnelError::Thread { operation: "make an event", source: errno.into() })
+        .map_err(|errno| TunnelError::Thread { operation: "create an eventfd", source: errno.into() })
 }
 
 /// Makes the event readable.

@@ -38,7 +38,7 @@ impl Tunnel {
             Ok(None) => {}
             Ok(Some(tables)) => {
                 if let Err(error) = datapath.apply(tables) {
-                    tracing::error!(failure = %error.failure(), "could not go on with the tables of the state file");
+                    tracing::error!(failure = %error.failure(), "could not apply the configuration from the state file");
                 }
             }
             Err(error) => tracing::error!(failure = %error.failure(), "could not use the state file"),

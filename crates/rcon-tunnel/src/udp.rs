@@ -107,9 +107,7 @@ impl UdpSocket {
         }
         if let Err(error) = set_option(&self.fd, libc::IPPROTO_UDP, UDP_GRO, 1) {
             static SAID: Once = Once::new();
-            SAID.call_once(
-                || tracing::warn!(%error, "this kernel does not merge UDP datagrams (UDP_GRO, Linux 5.0); the tunnel is slower"),
-            );
+            SAID.call_once(|| tracing::warn!(%error, "this kernel does not support UDP GRO (UDP_GRO, Linux 5.0); the tunnel is slower"));
         }
         Ok(())
     }
@@ -153,7 +151,7 @@ impl UdpSocket {
         }
         let outcome = self.send(runs);
         if let Err(error) = self.may_fragment(false) {
-            tracing::warn!(%error, "the tunnel's socket goes on sending fragments");
+            tracing::warn!(%error, "could not disable fragmentation on the tunnel's socket");
         }
         outcome
     }

@@ -63,7 +63,7 @@ impl FromStr for Role {
         match text {
             "worker" => Ok(Self::Worker),
             "manager" => Ok(Self::Manager),
-            _ => Err(format!("`{text}` is no role: worker or manager")),
+            _ => Err(format!("invalid role `{text}`: expected worker or manager")),
         }
     }
 }
@@ -85,7 +85,7 @@ impl FromStr for Availability {
             "active" => Ok(Self::Active),
             "pause" => Ok(Self::Pause),
             "drain" => Ok(Self::Drain),
-            _ => Err(format!("`{text}` is no availability: active, pause or drain")),
+            _ => Err(format!("invalid availability `{text}`: expected active, pause or drain")),
         }
     }
 }

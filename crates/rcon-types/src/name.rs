@@ -9,7 +9,7 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NameError {
     /// Empty, or longer than the kind of name allows.
-    #[error("a {what} has 1 to {max} characters, this one has {len}")]
+    #[error("a {what} must have 1 to {max} characters; this one has {len}")]
     Length {
         /// What kind of name it was to be.
         what: &'static str,
@@ -19,7 +19,7 @@ pub enum NameError {
         len: usize,
     },
     /// A character outside the allowed set.
-    #[error("`{text}` cannot be a {what}: it starts with a letter or digit and has only letters, digits, `_`, `.` and `-`")]
+    #[error("invalid {what} `{text}`: it must start with a letter or digit and contain only letters, digits, `_`, `.` and `-`")]
     Characters {
         /// What kind of name it was to be.
         what: &'static str,

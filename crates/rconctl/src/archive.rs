@@ -97,7 +97,7 @@ pub async fn save(archive: Streaming<v1::TarPiece>, output: Option<PathBuf>) -> 
 pub async fn save_for(archive: impl Stream<Item = Result<v1::TarPiece, Status>> + Unpin, output: Option<PathBuf>, mode: u32) -> Outcome {
     let Some(path) = output.filter(|path| path.as_os_str() != "-") else {
         if io::stdout().is_terminal() {
-            return Err(invalid("an archive is not written to a terminal: use --output FILE, or redirect it"));
+            return Err(invalid("refusing to write an archive to a terminal: use --output FILE, or redirect the output"));
         }
         copy(archive, tokio::io::stdout()).await?;
         return Ok(ExitCode::SUCCESS);

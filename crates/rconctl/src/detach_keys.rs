@@ -24,7 +24,7 @@ impl FromStr for DetachKeys {
             _ => None,
         };
         let keys: Option<Vec<u8>> = text.split(',').map(key).collect();
-        keys.map(Self).ok_or_else(|| invalid(format!("--detach-keys: `{text}` is no sequence of keys such as {DEFAULT} or ctrl-a,d")))
+        keys.map(Self).ok_or_else(|| invalid(format!("--detach-keys: `{text}` is not a key sequence such as {DEFAULT} or ctrl-a,d")))
     }
 }
 

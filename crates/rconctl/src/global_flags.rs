@@ -9,7 +9,7 @@ use crate::{client_config, report::Report};
 
 static LEVEL: OnceLock<LogLevel> = OnceLock::new();
 
-/// What is written to standard error. Errors always are.
+/// What is logged to standard error. Errors always are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum LogLevel {
     Debug,

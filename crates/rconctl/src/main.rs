@@ -51,7 +51,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 enum Command {
-    /// Create, join and leave a cluster
+    /// Manage the cluster
     #[command(subcommand)]
     Swarm(verb::swarm::Swarm),
     /// Manage the nodes of the cluster
@@ -60,7 +60,7 @@ enum Command {
     /// Manage services
     #[command(subcommand)]
     Service(Box<verb::service::Service>),
-    /// Manage stacks of Compose files
+    /// Manage stacks deployed from Compose files
     #[command(subcommand)]
     Stack(Box<verb::stack::Stack>),
     /// Manage secrets

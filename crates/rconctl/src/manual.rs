@@ -10,7 +10,7 @@ use crate::{
 /// Example: rconctl manual /usr/share/man/man1
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Where the pages go
+    /// Directory to write the pages to
     directory: PathBuf,
 }
 

@@ -27,13 +27,13 @@ static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal()
 /// The flags every listing verb has.
 #[derive(Debug, Args, Clone, Default)]
 pub struct ListFormat {
-    /// `json` (one object a line), `table`, or a Go template such as '{{.Name}}' or 'table {{.Name}}\t{{.ID}}'
+    /// Output format: `table`, `json` (one object per line), or a Go template such as '{{.Name}}' or 'table {{.Name}}\t{{.ID}}'
     #[arg(long)]
     pub format: Option<String>,
-    /// Print only ids
+    /// Only print ids
     #[arg(short, long)]
     pub quiet: bool,
-    /// Do not shorten ids
+    /// Do not truncate output
     #[arg(long)]
     pub no_trunc: bool,
 }
@@ -41,7 +41,7 @@ pub struct ListFormat {
 /// The flags every inspecting verb has.
 #[derive(Debug, Args, Clone, Default)]
 pub struct InspectFormat {
-    /// `json`, or a Go template such as '{{.State.Status}}'
+    /// Output format: `json`, or a Go template such as '{{.State.Status}}'
     #[arg(short, long)]
     pub format: Option<String>,
 }
@@ -98,8 +98,8 @@ pub fn inspect(format: &InspectFormat, mut objects: Vec<Value>) -> Outcome {
     objects.iter_mut().for_each(schema::complete);
     match format.given() {
         None | Some("json") => {
-            let pretty =
-                serde_json::to_string_pretty(&Value::Array(objects)).map_err(|e| local("could not print", &io::Error::other(e)))?;
+            let pretty = serde_json::to_string_pretty(&Value::Array(objects))
+                .map_err(|e| local("could not write the output", &io::Error::other(e)))?;
             line(pretty)
         }
         Some(template) => print(&each_through(&Template::parse(template)?, &objects)?),
@@ -145,7 +145,7 @@ pub fn warnings(warnings: &[String]) {
 pub fn print(text: &str) -> Outcome {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err::<_, Report>(local("could not print", &error)),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err::<_, Report>(local("could not write the output", &error)),
         _ => Ok(std::process::ExitCode::SUCCESS),
     }
 }

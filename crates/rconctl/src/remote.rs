@@ -30,7 +30,7 @@ const HINTED_NODES: usize = 3;
 pub struct OnNode<A: Args> {
     #[command(flatten)]
     verb: A,
-    /// Act on this node of the cluster (on a manager); a container there is also NODE/NAME
+    /// Act on this node of the cluster (from a manager); NODE/NAME also names a container there
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
 }
@@ -181,7 +181,7 @@ pub async fn ask_all<T>(agent: &Agent, ask: impl AsyncFn(&Agent) -> Result<T, Re
     {
         return Err(failures.swap_remove(first).1);
     }
-    let warning = |(node, report): &(String, Report)| format!("node `{node}` is left out: {}", report.summary());
+    let warning = |(node, report): &(String, Report)| format!("skipping node `{node}`: {}", report.summary());
     crate::output::warnings(&failures.iter().map(warning).collect::<Vec<_>>());
     Ok(answers)
 }

@@ -21,7 +21,7 @@ pub fn ask(question: &str) -> Result<String, Report> {
     }
     silently(|| {
         eprint!("{question}");
-        io::stderr().flush().map_err(|error| local("could not ask", &error))?;
+        io::stderr().flush().map_err(|error| local("could not prompt", &error))?;
         read()
     })
 }
@@ -32,8 +32,9 @@ pub fn silently<T>(ask: impl FnOnce() -> Result<T, Report>) -> Result<T, Report>
     let Ok(before) = tcgetattr(&stdin) else { return ask() };
     let mut silent = before.clone();
     silent.local_modes.remove(LocalModes::ECHO);
-    let set =
-        |modes: &Termios| tcsetattr(&stdin, OptionalActions::Flush, modes).map_err(|e| local("could not silence the terminal", &e.into()));
+    let set = |modes: &Termios| {
+        tcsetattr(&stdin, OptionalActions::Flush, modes).map_err(|e| local("could not turn off terminal echo", &e.into()))
+    };
     set(&silent)?;
     let answer = ask();
     set(&before)?;

@@ -19,7 +19,7 @@ use crate::{attributes, logging::LogFormat};
 
 const DEFAULT_FILE: &str = "/etc/rcond/rcond.toml";
 
-/// The daemon of an rcon node.
+/// The rcon daemon, which runs on every node
 #[derive(Debug, Parser)]
 #[command(name = "rcond", version, about, args_override_self = true)]
 pub struct Flags {
@@ -35,10 +35,10 @@ pub struct Flags {
     /// Unix group that may use the local socket besides root
     #[arg(long)]
     socket_group: Option<String>,
-    /// Parent of the containers' control groups
+    /// Parent cgroup of all containers
     #[arg(long)]
     cgroup_parent: Option<PathBuf>,
-    /// Another OCI runtime than the built-in one
+    /// OCI runtime to use instead of the built-in one
     #[arg(long)]
     runtime: Option<PathBuf>,
     /// Run containers in a user namespace: default, or USER[:GROUP] with ids in /etc/subuid and /etc/subgid
@@ -47,13 +47,13 @@ pub struct Flags {
     /// Storage driver for the root file systems of containers
     #[arg(long, value_enum)]
     storage_driver: Option<StorageSetting>,
-    /// Raft heartbeat in milliseconds
+    /// Raft heartbeat interval in milliseconds
     #[arg(long)]
     heartbeat_ms: Option<u64>,
-    /// Shortest time without a leader before an election, in milliseconds
+    /// Minimum Raft election timeout in milliseconds
     #[arg(long)]
     election_min_ms: Option<u64>,
-    /// Longest time without a leader before an election, in milliseconds
+    /// Maximum Raft election timeout in milliseconds
     #[arg(long)]
     election_max_ms: Option<u64>,
     /// Default host address of published ports; all addresses if not set
@@ -65,7 +65,7 @@ pub struct Flags {
     /// Serve Prometheus metrics at /metrics on this address
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics_address: Option<SocketAddr>,
-    /// Whether packets of encrypted networks are sealed several at once, where the processor can; off by default
+    /// Encrypt overlay packets in batches with SIMD, if the CPU supports it; off by default
     #[arg(long, value_name = "BOOL")]
     batch_cipher: Option<bool>,
     /// Label of this host, `engine.labels.KEY` in the constraints of services; may be repeated
@@ -74,25 +74,25 @@ pub struct Flags {
     /// Countable resource of this host that services can reserve, such as gpu=2; may be repeated
     #[arg(long = "generic-resource", value_name = "NAME=COUNT")]
     generic_resources: Vec<String>,
-    /// Format of the log
+    /// Log format
     #[arg(long, value_enum, default_value_t)]
     pub log_format: LogFormat,
 }
 
-/// Who keeps the root file systems of containers.
+/// Storage driver for the root file systems of containers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StorageSetting {
-    /// Layers on top of each other, on any file system
+    /// OverlayFS, on any backing file system
     #[default]
     #[value(alias = "overlay2")]
     #[serde(alias = "overlay2")]
     Overlayfs,
-    /// Snapshots, where the data directory is on btrfs
+    /// btrfs snapshots; the data directory must be on btrfs
     Btrfs,
-    /// A dataset for each container, where the data directory is on ZFS
+    /// A ZFS dataset per container; the data directory must be on ZFS
     Zfs,
-    /// btrfs where the data directory is on it, else overlayfs
+    /// btrfs if the data directory is on btrfs, otherwise overlayfs
     Auto,
 }
 
@@ -227,8 +227,7 @@ impl Config {
         let [heartbeat, shortest, longest] = self.raft_timing_ms;
         if heartbeat == 0 || shortest < heartbeat.saturating_mul(2) || longest <= shortest {
             bail!(
-                "Raft timing of heartbeat {heartbeat} ms and election {shortest} to {longest} ms cannot work: \
-                 an election takes at least two heartbeats, and its longest time is above its shortest"
+                "invalid Raft timing (heartbeat {heartbeat} ms, election timeout {shortest} to {longest} ms): the election timeout must be at least two heartbeats, and its maximum above its minimum"
             );
         }
         Ok(())

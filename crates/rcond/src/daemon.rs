@@ -32,11 +32,11 @@ use crate::{
 /// When it cannot start; what it needs is in the error.
 pub fn run(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
     if !nix::unistd::geteuid().is_root() {
-        bail!("rcond must run as root: it makes namespaces, mounts and network devices");
+        bail!("rcond must run as root: it creates namespaces, mounts and network devices");
     }
     // Registries are spoken to by a library that takes whatever the process uses.
     if rcon_identity::rustls::crypto::ring::default_provider().install_default().is_err() {
-        bail!("another cryptographic provider is installed already");
+        bail!("another cryptographic provider is already installed");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("could not start the runtime")?;
     runtime.block_on(serve(config, set_log_filter))
@@ -51,7 +51,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let store = Arc::new(IdentityStore::open(&config.data_dir).map_err(Failure::from)?);
     let capabilities = tokio::task::spawn_blocking(rcon_net::probe).await?;
     for missing in &capabilities.missing {
-        warn!(what = missing.what, failure = %missing.failure, "this host lacks something; networks that need it will say so");
+        warn!(what = missing.what, failure = %missing.failure, "this host lacks a feature; networks that need it will report an error");
     }
     let net = HostNet::open(rcon_net::Options {
         run_dir: config.run_dir.clone(),
@@ -106,7 +106,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     info!(version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "rcond is up");
     let ending = shutdown::requested().await?;
     if ending == Ending::Daemon {
-        info!("stopping; containers, networks and names go on");
+        info!("stopping; containers, networks and DNS keep running");
     }
     attended.abort();
     supervisor::stopping();
@@ -127,14 +127,18 @@ fn group_id(name: &str) -> anyhow::Result<u32> {
 }
 
 fn make_directory(path: &Path) -> anyhow::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o711).create(path).with_context(|| format!("could not make directory `{}`", path.display()))
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o711)
+        .create(path)
+        .with_context(|| format!("could not create directory `{}`", path.display()))
 }
 
 fn engine_options(config: &Config) -> anyhow::Result<EngineOptions> {
-    let own = std::env::current_exe().context("could not find rcond's own file")?;
+    let own = std::env::current_exe().context("could not find rcond's own executable")?;
     let shim_binary = own.with_file_name("rcon-shim");
     if !shim_binary.is_file() {
-        bail!("`{}` is not there: install rcon-shim beside rcond", shim_binary.display());
+        bail!("`{}` does not exist: install rcon-shim in the same directory as rcond", shim_binary.display());
     }
     Ok(EngineOptions {
         data_dir: config.data_dir.clone(),

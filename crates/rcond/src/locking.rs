@@ -40,7 +40,7 @@ impl Locked {
         // The node's own key last: whoever has that alone open gets nowhere without the other.
         files.push(self.store.node_key_file());
         if self.store.lock().follow(key, &files)? {
-            info!(locked = key.is_some(), "what this manager keeps on disk has another lock");
+            info!(locked = key.is_some(), "the encryption of this manager's data on disk was changed");
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Locked {
                 match self.follow_once(&consensus).await {
                     Ok(()) => followed = version,
                     Err(failure) => {
-                        error!(%failure, "what this manager keeps on disk is not locked as the cluster wants it; this is tried again");
+                        error!(%failure, "could not apply the cluster's autolock setting to this manager's data; retrying");
                         sleep(RETRY).await;
                         continue;
                     }

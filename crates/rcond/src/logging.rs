@@ -8,13 +8,13 @@ use tracing_subscriber::{EnvFilter, fmt, reload::Handle};
 
 use crate::log_limit::LimitedStderr;
 
-/// How a line of the log looks.
+/// Format of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text
     #[default]
     Text,
-    /// One object a line.
+    /// One JSON object per line
     Json,
 }
 

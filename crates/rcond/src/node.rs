@@ -157,7 +157,7 @@ impl Node {
         let server = rcon_rpc::serve(listener, identity.clone(), gates.routes(&self.for_members), stop.clone().cancelled_owned());
         let server = tokio::spawn(async move {
             if let Err(failure) = server.await {
-                error!(%failure, "the server for other nodes ended");
+                error!(%failure, "the server for other nodes stopped");
             }
         });
         info!(%listen, "serving other nodes");
@@ -168,7 +168,7 @@ impl Node {
     async fn lead(&self, running: &mut Running, consensus: Consensus) {
         let locked = self.locked();
         if let Err(failure) = locked.follow_once(&consensus).await {
-            error!(%failure, "what this manager keeps on disk is not locked as the cluster wants it; this is tried again");
+            error!(%failure, "could not apply the cluster's autolock setting to this manager's data; retrying");
         }
         let (following, until) = (locked.follow(consensus.clone()), running.stop.clone());
         running.tasks.push(tokio::spawn(async move { until.run_until_cancelled(following).await.unwrap_or(()) }));
@@ -194,7 +194,7 @@ impl Node {
         }));
         running.tasks.push(tokio::spawn(async move {
             if let Err(failure) = server.await {
-                error!(%failure, "the server for this process ended");
+                error!(%failure, "the in-process server stopped");
             }
         }));
         running.manager = Some(manager);
@@ -255,7 +255,7 @@ fn planted_bug() -> Planted {
     }
     let bug = std::env::var("RCON_PLANTED_BUG").unwrap_or_default();
     if !bug.is_empty() {
-        error!(bug, "a bug is planted in this daemon (RCON_PLANTED_BUG): it loses data or reads stale");
+        error!(bug, "fault injection is enabled in this daemon (RCON_PLANTED_BUG): it loses data or serves stale reads");
     }
     Planted { acknowledge_before_fsync: bug == "acknowledge-before-fsync", read_without_quorum: bug == "read-without-quorum" }
 }
@@ -265,7 +265,7 @@ async fn listen_at(address: SocketAddr) -> Result<TcpListener, Failure> {
     TcpListener::bind(address).await.map_err(|error| {
         Failure::new(FailureKind::FailedPrecondition, error.to_string())
             .during(format!("could not listen on {address}"))
-            .hint("another process may have the port (`ss -ltnp`); choose one with --listen-addr")
+            .hint("another process may be using the port (`ss -ltnp`); choose another with --listen-addr")
     })
 }
 
@@ -344,7 +344,7 @@ impl ClusterSide for Node {
             }
             Entry::Manager | Entry::NewManager { .. } => {
                 self.end(&mut Some(running)).await;
-                return Err(Failure::new(FailureKind::FailedPrecondition, "this node is a manager, but its Raft log is gone").hint(
+                return Err(Failure::new(FailureKind::FailedPrecondition, "this node is a manager, but its Raft log is missing").hint(
                     "remove the node on another manager (`rconctl node rm --force`), `rconctl swarm leave --force` here, and join again",
                 ));
             }
@@ -377,7 +377,7 @@ impl ClusterSide for Node {
         }
         let missing = consensus.missing_for_quorum()?;
         let refused = Failure::new(FailureKind::Unavailable, format!("the managers have no quorum: {} do not answer", missing.join(", ")));
-        Some(refused.hint("bring them back, or `rconctl swarm recover` where they are lost for good"))
+        Some(refused.hint("bring them back, or run `rconctl swarm recover` if they are permanently lost"))
     }
 
     async fn manager_lost(&self) {
@@ -396,8 +396,8 @@ impl ClusterSide for Node {
             && nodes_epoch.is_none()
             && !running.is_rolled_back()
         {
-            return Err(Failure::new(FailureKind::FailedPrecondition, "enough managers answer for the cluster to go on as it is")
-                .hint("`rconctl node demote` and `rconctl node rm --force` take out a manager that is lost"));
+            return Err(Failure::new(FailureKind::FailedPrecondition, "the cluster still has a quorum, and needs no recovery")
+                .hint("`rconctl node demote` and `rconctl node rm --force` remove a lost manager"));
         }
         self.end(&mut slot).await;
         let (directory, node, address) = (self.raft_directory(), identity.own().node_id, settings.advertised.to_string());

@@ -13,18 +13,18 @@ use crate::{
 
 /// `rcond tunnel`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
-#[command(name = "rcond tunnel", version, about = "The encrypted datapath of an rcon node; started by the agent")]
+#[command(name = "rcond tunnel", version, about = "The encrypted datapath of an rcon node; started by rcond")]
 struct TunnelFlags {
-    /// The socket to serve
+    /// Control socket to listen on
     #[arg(long)]
     socket: PathBuf,
-    /// The file that keeps the tables in force
+    /// File that stores the applied configuration
     #[arg(long)]
     state: PathBuf,
-    /// The network namespace of the overlays
+    /// Network namespace of the overlay networks
     #[arg(long)]
     namespace: PathBuf,
-    /// Seal and open one packet after the other, with ring alone
+    /// Encrypt and decrypt one packet at a time, with ring only
     #[arg(long)]
     no_batch_cipher: bool,
 }
@@ -58,12 +58,12 @@ pub fn tunnel(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond dns`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
-#[command(name = "rcond dns", version, about = "The name server of an rcon node's containers; started by the agent")]
+#[command(name = "rcond dns", version, about = "The DNS server for an rcon node's containers; started by rcond")]
 struct DnsFlags {
-    /// The file with the names
+    /// File with the DNS records
     #[arg(long)]
     snapshot: PathBuf,
-    /// The socket to serve
+    /// Control socket to listen on
     #[arg(long)]
     socket: PathBuf,
 }
@@ -85,9 +85,9 @@ pub fn dns(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond relay`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
-#[command(name = "rcond relay", version, about = "The holder of an rcon node's published ports; started by the agent")]
+#[command(name = "rcond relay", version, about = "Holds and proxies an rcon node's published ports; started by rcond")]
 struct RelayFlags {
-    /// The socket to serve
+    /// Control socket to listen on
     #[arg(long)]
     socket: PathBuf,
 }
@@ -123,9 +123,9 @@ pub fn unpack(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond clear`: for the end of a package.
 #[derive(Debug, Parser)]
-#[command(name = "rcond clear", version, about = "Takes the networks of an agent that does not run out of this host's kernel")]
+#[command(name = "rcond clear", version, about = "Remove the networks of a stopped rcond from this host's kernel")]
 struct ClearFlags {
-    /// The agent's configuration file
+    /// The daemon's configuration file
     #[arg(long, default_value = "/etc/rcond/rcond.toml")]
     config: PathBuf,
 }

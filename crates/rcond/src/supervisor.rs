@@ -24,7 +24,7 @@ pub async fn attend(socket: PathBuf) {
     }
     tell(&[NotifyState::Ready, NotifyState::Status("containers can be started")]);
     let Some(patience) = sd_notify::watchdog_enabled() else { return };
-    info!(patience_s = patience.as_secs(), "the service manager is told that the agent answers");
+    info!(patience_s = patience.as_secs(), "sending watchdog notifications to the service manager");
     let mut beats = interval(patience / 4);
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -32,7 +32,10 @@ pub async fn attend(socket: PathBuf) {
         match agent.info(v1::InfoRequest {}).await {
             Ok(_) => tell(&[NotifyState::Watchdog]),
             Err(status) => {
-                warn!(failure = status.message(), "the agent does not answer itself; the service manager starts it anew if that goes on")
+                warn!(
+                    failure = status.message(),
+                    "the daemon fails its own health check; the service manager restarts it if this continues"
+                )
             }
         }
     }
@@ -40,12 +43,12 @@ pub async fn attend(socket: PathBuf) {
 
 /// Says that the agent is about to end.
 pub fn stopping() {
-    tell(&[NotifyState::Stopping, NotifyState::Status("containers, networks and names go on")]);
+    tell(&[NotifyState::Stopping, NotifyState::Status("containers, networks and DNS keep running")]);
 }
 
 /// Sends a notification, if a service manager listens.
 pub fn tell(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        warn!(%error, "the service manager could not be told how the agent is");
+        warn!(%error, "could not notify the service manager");
     }
 }

@@ -7,20 +7,20 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use rcon_lab::{Daemon, DataDisk, Direction, HostOptions, Lab, LabError, LabName, LabOptions, Machine, VirtualMachine, wait};
 
-/// The lab and its verb.
+/// A lab and the command to run on it.
 #[derive(Debug, Args)]
 pub struct LabArgs {
-    /// Which lab is meant, when there are several
+    /// Name of the lab, if there are several
     #[arg(long = "lab", value_name = "ID", env = rcon_lab::ID_VARIABLE, default_value = "default", global = true)]
     pub id: String,
     #[command(subcommand)]
     pub verb: Verb,
 }
 
-/// What to do with it.
+/// Lab commands.
 #[derive(Debug, Subcommand)]
 pub enum Verb {
-    /// Make the hosts and start rcond on each
+    /// Create the hosts and start rcond on each
     Up(Up),
     /// Run a command on a host (or on `fabric`), with its input, output and exit status
     Exec {
@@ -30,7 +30,7 @@ pub enum Verb {
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "CMD")]
         command: Vec<String>,
     },
-    /// Kill rcond with SIGKILL and nothing else, or the processes of that name
+    /// Send SIGKILL to rcond only, or to the processes of the given name
     Kill {
         host: String,
         /// A program, or a program and its role: `rcond tunnel`
@@ -38,19 +38,19 @@ pub enum Verb {
     },
     /// Start rcond again after it was killed
     Start { host: String },
-    /// Power a host off: all of it but its data directory goes
+    /// Power a host off; only its data directory is kept
     Off { host: String },
     /// Power a host on and start rcond
     On { host: String },
-    /// Stop every process of a host as one
+    /// Freeze all processes of a host
     Freeze { host: String },
-    /// Let a frozen host go on
+    /// Resume a frozen host
     Thaw { host: String },
-    /// Cut hosts off from all others, until heal
+    /// Partition hosts from all others, until heal
     Partition {
         #[arg(required = true)]
         hosts: Vec<String>,
-        /// Drop only what they send: they still hear the others
+        /// Drop only the frames that they send
         #[arg(long)]
         one_way: bool,
     },
@@ -60,24 +60,24 @@ pub enum Verb {
         #[arg(required = true)]
         hosts: Vec<String>,
     },
-    /// End all partitions and losses
+    /// End all partitions and packet loss
     Heal,
-    /// What is there
+    /// Show the hosts and their state
     Status {
         #[arg(long)]
         json: bool,
     },
-    /// Take everything down, also what a crash has left
+    /// Remove the lab, including anything left by a crash
     Down,
 }
 
-/// A lab to be made.
+/// Options of a new lab.
 #[derive(Debug, Args)]
 pub struct Up {
-    /// How many hosts
+    /// Number of hosts
     #[arg(long, default_value_t = 3)]
     hosts: usize,
-    /// How many more, after those, that are virtual machines: slow, with a kernel of their own
+    /// Number of additional hosts that are virtual machines: slow, but with their own kernel
     #[arg(long, value_name = "N", default_value_t = 0)]
     vms: usize,
     /// Give each host's data directory a disk of its own of this size, in MiB

@@ -13,7 +13,7 @@ use rcon_lab::LabError;
 /// The exit status of our own failures, which `exec` leaves to us as container engines do.
 const OWN_FAILURE: u8 = 125;
 
-/// Labs, demo and benches of rcon.
+/// Labs, demo and benchmarks of rcon.
 #[derive(Debug, Parser)]
 #[command(name = "./dev", arg_required_else_help = true, disable_help_subcommand = true)]
 struct Cli {
@@ -23,13 +23,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Tell the story of three hosts, with the real commands, each step checked
+    /// Run a checked demo on three hosts, with the real commands
     Demo(demo::DemoArgs),
-    /// Measure, beside the peers that are installed
+    /// Run benchmarks, and compare with the peers that are installed
     Bench(bench::BenchArgs),
-    /// Hosts on this machine, and faults for them
+    /// Create hosts on this machine, and inject faults
     Lab(lab::LabArgs),
-    /// Virtual machines, where this machine's kernel lacks something
+    /// Run virtual machines, for features that this machine's kernel lacks
     Vms(vms::VmsArgs),
 }
 

@@ -8,10 +8,10 @@ use rcon_lab::{Binaries, Daemon, FileSystem, HostOptions, LabName, LabOptions, M
 use crate::demo::{self, Manner};
 use crate::lab::{self, LabArgs};
 
-/// The virtual machines and their verb.
+/// Virtual machines and the command to run on them.
 #[derive(Debug, Args)]
 pub struct VmsArgs {
-    /// Which lab is meant, when there are several; `./dev lab --lab ID` has the verbs for faults
+    /// Name of the lab, if there are several; `./dev lab --lab ID` injects faults
     #[arg(long = "lab", value_name = "ID", default_value = "vms", global = true)]
     id: String,
     #[command(subcommand)]
@@ -22,7 +22,7 @@ pub struct VmsArgs {
 enum Verb {
     /// Boot the machines and start rcond on each
     Up(Up),
-    /// Tell the demo's story on two machines and a host of the lab, which are one cluster
+    /// Run the demo on a cluster of two virtual machines and one lab host
     Demo(Manner),
     /// Run a command on a machine, with its input, output and exit status
     Exec {
@@ -32,27 +32,27 @@ enum Verb {
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "CMD")]
         command: Vec<String>,
     },
-    /// What is there
+    /// Show the machines and their state
     Status {
         #[arg(long)]
         json: bool,
     },
-    /// Switch all of them off and remove them
+    /// Power off and remove all machines
     Down,
 }
 
 #[derive(Debug, Args)]
 struct Up {
-    /// How many machines; each keeps a processor of this one busy while it works
+    /// Number of machines; each can keep one CPU busy
     #[arg(long, default_value_t = 1)]
     hosts: usize,
-    /// Memory of each, in MiB
+    /// Memory of each machine, in MiB
     #[arg(long, value_name = "N", default_value_t = VirtualMachine::default().memory_mebibytes)]
     memory_mib: u64,
     /// File system of /var/lib/rcond
     #[arg(long, value_enum, default_value_t)]
     file_system: DataFileSystem,
-    /// With the files of this machine in place of a Debian, and no rcond: for programs of the build
+    /// Use this machine's files instead of a Debian image, and start no rcond: for running test programs
     #[arg(long)]
     bare: bool,
 }

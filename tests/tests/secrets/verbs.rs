@@ -59,7 +59,7 @@ fn the_largest_data_is_delivered_whole_and_bad_input_is_refused() {
         ("rconctl secret create large c", "at most 500 KiB"),
         ("rconctl config create endless /dev/zero", "at most 1000 KiB"),
         ("rconctl secret create empty /dev/null", "is empty"),
-        ("rconctl secret create s s", "exists already"),
+        ("rconctl secret create s s", "already exists"),
         ("rconctl secret create a/b s", "letters, digits"),
         ("rconctl secret create new missing", "give a file's path"),
         ("rconctl secret create --driver vault new s", "no secret plugins"),

@@ -39,5 +39,5 @@ fn a_task_has_the_devices_privileges_security_options_and_shared_memory_of_its_s
     let task = task_in(&cluster, "device", 2, TaskState::Running);
     assert_eq!(exec(&cluster, &task, PROBE).unwrap().replace('\n', " "), "NoNewPrivs:0 Seccomp:2 16384");
     let refusal = h1.fail(&["service", "create", "-d", "--no-resolve-image", "--cap-add", "nonsense", IMAGE]).unwrap();
-    assert!(refusal.contains("--cap-add: there is no capability `CAP_NONSENSE`"), "{refusal}");
+    assert!(refusal.contains("--cap-add: unknown capability `CAP_NONSENSE`"), "{refusal}");
 }

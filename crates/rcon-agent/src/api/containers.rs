@@ -125,7 +125,7 @@ impl Containers for ContainersService {
     async fn attach(&self, request: Request<Streaming<v1::StreamUp>>) -> Reply<Self::AttachStream> {
         let (_, extensions, mut client) = request.into_parts();
         let Some(v1::StreamUp { up: Some(Up::Attach(head)) }) = client.message().await? else {
-            return Err(missing_head("the first message of an attachment names the container"));
+            return Err(missing_head("the first message of an attach request must name the container"));
         };
         self.0.record_origin(extensions.get(), "attach", Some(&head.container));
         reply_stream(self.0.attach(head, incoming(client)).await)
@@ -136,7 +136,7 @@ impl Containers for ContainersService {
     async fn exec(&self, request: Request<Streaming<v1::StreamUp>>) -> Reply<Self::ExecStream> {
         let (_, extensions, mut client) = request.into_parts();
         let Some(v1::StreamUp { up: Some(Up::Exec(head)) }) = client.message().await? else {
-            return Err(missing_head("the first message of an exec names the container"));
+            return Err(missing_head("the first message of an exec must name the container"));
         };
         self.0.record_origin(extensions.get(), &format!("exec {}", head.command.join(" ")), Some(&head.container));
         reply_stream(self.0.exec(head, incoming(client)).await)

@@ -30,7 +30,7 @@ impl Files for FilesService {
     async fn write(&self, request: Request<Streaming<v1::WriteFilesRequest>>) -> Reply<v1::WriteFilesResponse> {
         let (_, extensions, mut messages) = request.into_parts();
         let Some(v1::WriteFilesRequest { part: Some(Part::Head(head)) }) = messages.message().await? else {
-            return Err(missing_head("the first message of an archive names where it goes"));
+            return Err(missing_head("the first message of an archive must name its destination"));
         };
         self.0.record_origin(extensions.get(), "copy in", Some(head.into.as_ref().map_or("", |into| into.container.as_str())));
         let data = |message: v1::WriteFilesRequest| if let Some(Part::Data(data)) = message.part { Some(data) } else { None };

@@ -18,7 +18,7 @@ impl Images for ImagesService {
     async fn import(&self, request: Request<Streaming<v1::ImportRequest>>) -> Reply<v1::ImportResponse> {
         let mut messages = request.into_inner();
         let Some(v1::ImportRequest { part: Some(ImportPart::Head(head)) }) = messages.message().await? else {
-            return Err(missing_head("the first message of an import is its head"));
+            return Err(missing_head("the first message of an import must be its header"));
         };
         let data = |message: v1::ImportRequest| if let Some(ImportPart::Data(data)) = message.part { Some(data) } else { None };
         reply(self.0.import(head, upload(messages, data)).await)
@@ -27,7 +27,7 @@ impl Images for ImagesService {
     async fn load(&self, request: Request<Streaming<v1::LoadRequest>>) -> Reply<v1::LoadResponse> {
         let mut messages = request.into_inner();
         let Some(v1::LoadRequest { part: Some(LoadPart::Head(head)) }) = messages.message().await? else {
-            return Err(missing_head("the first message of a load is its head"));
+            return Err(missing_head("the first message of a load must be its header"));
         };
         let data = |message: v1::LoadRequest| if let Some(LoadPart::Data(data)) = message.part { Some(data) } else { None };
         reply(self.0.load(head, upload(messages, data)).await)

@@ -44,18 +44,18 @@ async fn to_the_end<T: Send + 'static>(change: impl Future<Output = Result<T, Fa
 async fn whole_backup(mut parts: Streaming<v1::SwarmRestoreRequest>) -> Result<(v1::SwarmInitRequest, Vec<u8>), Status> {
     let refuse = |why: &str| failure_to_status(Failure::new(FailureKind::InvalidArgument, why));
     let Some(v1::SwarmRestoreRequest { part: Some(Part::Head(head)) }) = parts.message().await? else {
-        return Err(refuse("the first message of a restoration has the addresses of this host"));
+        return Err(refuse("the first message of a restore must have the addresses of this host"));
     };
     let mut backup = Vec::new();
     while let Some(v1::SwarmRestoreRequest { part }) = parts.message().await? {
         match part {
             Some(Part::Data(data)) if backup.len() + data.len() <= limits::BACKUP_BYTES => backup.extend_from_slice(&data),
-            Some(Part::Data(_)) => return Err(refuse("the backup is larger than any cluster's")),
+            Some(Part::Data(_)) => return Err(refuse("the backup exceeds the size limit")),
             Some(Part::Complete(true)) => return Ok((head, backup)),
             _ => break,
         }
     }
-    Err(refuse("the backup broke off"))
+    Err(refuse("the backup transfer was interrupted"))
 }
 
 #[tonic::async_trait]

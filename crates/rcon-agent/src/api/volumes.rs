@@ -56,7 +56,7 @@ impl Volumes for VolumesService {
     async fn import(&self, request: Request<Streaming<v1::ImportVolumeRequest>>) -> Reply<v1::VolumeView> {
         let mut messages = request.into_inner();
         let Some(v1::ImportVolumeRequest { part: Some(Part::Head(head)) }) = messages.message().await? else {
-            return Err(missing_head("the first message of an import names the volume"));
+            return Err(missing_head("the first message of an import must name the volume"));
         };
         let data = |message: v1::ImportVolumeRequest| if let Some(Part::Data(data)) = message.part { Some(data) } else { None };
         reply(self.0.import(head, confirmed_upload(messages, data)).await)

@@ -54,7 +54,7 @@ pub fn warnings(settings: &NodeSettings) -> Vec<String> {
         )
     });
     let nat = settings.local_address.map(|local| {
-        format!("no interface has {data}, so it is taken for a public address that 1:1 NAT maps to {local}. Other hosts send container traffic there")
+        format!("no interface has {data}, so it is assumed to be a public address that 1:1 NAT maps to {local}. Other hosts send container traffic there")
     });
     loopback.into_iter().chain(nat).collect()
 }

@@ -30,7 +30,7 @@ impl Keys {
         let mut sets = self.ledger.watch();
         loop {
             if let Err(failure) = self.step().await {
-                warn!(%failure, "could not make a new key for the encrypted networks; will try again");
+                warn!(%failure, "could not rotate the WireGuard key; retrying");
             }
             tokio::select! {
                 () = sleep(limits::KEY_LOOK) => {}
@@ -52,7 +52,7 @@ impl Keys {
         let key = self.store.replace_wireguard_key(wanted.max(followed)).map_err(Failure::from)?;
         self.networking.use_key(key.public_bytes()).await;
         self.changed.notify_one();
-        info!("the encrypted networks have a new key");
+        info!("rotated the WireGuard key");
         Ok(())
     }
 }

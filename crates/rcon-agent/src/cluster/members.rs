@@ -73,14 +73,14 @@ impl Members {
         if let Some((_, members)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < FRESH) {
             return members.clone();
         }
-        let asking = view.link.ask("for the members", v1::ListMembersRequest {}, |mut manager, request| async move {
+        let asking = view.link.ask("for the member list", v1::ListMembersRequest {}, |mut manager, request| async move {
             let mut older = manager.clone();
             collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest {})).await.map(Response::new)
         });
         let members: Vec<Member> = match timeout(ANSWER, asking).await {
             Ok(Ok(answer)) => answer.members.into_iter().filter_map(member).collect(),
             Ok(Err(failure)) => {
-                debug!(%failure, "no manager tells the members");
+                debug!(%failure, "could not get the member list from a manager");
                 Vec::new()
             }
             Err(_) => Vec::new(),
@@ -93,13 +93,13 @@ impl Members {
     /// Every member; only where this host is a manager, as the others would not answer. `privilege` says what for, in the error.
     pub async fn for_manager(&self, privilege: &str) -> Result<(Arc<Identity>, Vec<Member>), Failure> {
         let refused = |why: &str, hint: &str| Failure::new(FailureKind::FailedPrecondition, why).hint(hint);
-        let own = self.own().ok_or_else(|| refused("this host is in no cluster", "`rconctl swarm init` begins one"))?;
+        let own = self.own().ok_or_else(|| refused("this host is not part of a cluster", "`rconctl swarm init` creates one"))?;
         if own.own().role != Role::Manager {
-            return Err(refused(&managers_only(privilege), "ask on a manager: `rconctl info` names them"));
+            return Err(refused(&managers_only(privilege), "run this on a manager: `rconctl info` lists them"));
         }
         let all = self.all().await;
         if all.is_empty() {
-            return Err(Failure::new(FailureKind::Unavailable, "no manager tells the members of the cluster now"));
+            return Err(Failure::new(FailureKind::Unavailable, "no manager is reachable to list the members of the cluster"));
         }
         Ok((own, all.to_vec()))
     }
@@ -110,10 +110,10 @@ impl Members {
     /// When it is not.
     pub async fn admit<T>(&self, request: &Request<T>) -> Result<PeerIdentity, Status> {
         let refuse = |why: &str| failure_to_status(Failure::new(FailureKind::PermissionDenied, why));
-        let Caller::Node(peer) = caller(request)? else { return Err(refuse("only a node can ask this")) };
+        let Caller::Node(peer) = caller(request)? else { return Err(refuse("only a node can make this request")) };
         let own_cluster = self.own().map(|own| own.own().cluster_id);
         if own_cluster != Some(peer.cluster_id) || !self.knows(&peer).await {
-            return Err(refuse("the caller is no member of this cluster"));
+            return Err(refuse("the caller is not a member of this cluster"));
         }
         Ok(peer)
     }
@@ -158,12 +158,12 @@ pub fn find<'members>(members: &'members [Member], name: &str) -> Result<&'membe
     match found[..] {
         [one] => Ok(one),
         [] => Err(Failure::new(FailureKind::NotFound, format!("there is no node `{name}`")).hint("`rconctl node ls` lists them")),
-        _ => Err(Failure::new(FailureKind::InvalidArgument, format!("`{name}` means several nodes")).hint("name it by its id")),
+        _ => Err(Failure::new(FailureKind::InvalidArgument, format!("`{name}` is ambiguous: it matches several nodes")).hint("use its id")),
     }
 }
 
 fn managers_only(privilege: &str) -> String {
-    format!("only managers {privilege} of other nodes")
+    format!("only managers may {privilege} of other nodes")
 }
 
 fn member(peer: v1::Peer) -> Option<Member> {

@@ -122,7 +122,7 @@ impl Membership {
         };
         let unserved = view.trouble.borrow().clone();
         if let Some(trouble) = unserved.or_else(|| self.manager_trouble()) {
-            return trouble.during("the manager of this node does not run");
+            return trouble.during("the manager on this node is not running");
         }
         let managers: Vec<String> = view.link.candidates().into_iter().map(|candidate| candidate.address).collect();
         refused("this node is not a manager, and cannot administer the cluster")
@@ -136,13 +136,13 @@ impl Membership {
         match self.take_place().await {
             Ok(running) => *active = running,
             Err(failure) if self.is_locked() => {
-                warn!(%failure, "this manager waits for `rconctl swarm unlock`; its containers and networks go on");
+                warn!(%failure, "this manager is locked until `rconctl swarm unlock`; its containers and networks keep running");
                 self.stay_outside(failure);
             }
             Err(failure) => {
                 let hint = failure.hint.clone().unwrap_or_else(|| "`rconctl swarm leave --force`, then join again".to_owned());
-                let failure = failure.during("this node could not take its place in the cluster again").hint(hint);
-                error!(%failure, "this node is outside of its cluster; its containers go on");
+                let failure = failure.during("this node could not rejoin its cluster").hint(hint);
+                error!(%failure, "this node is disconnected from its cluster; its containers keep running");
                 self.stay_outside(failure);
             }
         }
@@ -189,7 +189,7 @@ impl Membership {
             Ok(running) => *active = running,
             Err(failure) => {
                 self.stay_outside(failure.clone());
-                return Err(failure.during("was unlocked, but could not take its place in the cluster again"));
+                return Err(failure.during("the manager was unlocked, but could not rejoin its cluster"));
             }
         }
         self.lost_place.store(None);
@@ -204,7 +204,7 @@ impl Membership {
             return Ok(None);
         };
         let settings = NodeSettings::load(&self.parts.data_dir)?.ok_or_else(|| {
-            Failure::new(FailureKind::Internal, "this node has a certificate but not its addresses")
+            Failure::new(FailureKind::Internal, "this node has a certificate but no stored addresses")
                 .hint("`rconctl swarm leave --force`, then join again")
         })?;
         let identity = Arc::new(Identity::new(kept).map_err(Failure::from)?);
@@ -214,7 +214,7 @@ impl Membership {
         let unserved = match self.parts.side.serve(identity.clone(), &settings, entry.clone()).await {
             Ok(()) => None,
             Err(failure) => {
-                error!(%failure, "this node does not serve the cluster");
+                error!(%failure, "this node is not serving the cluster");
                 Some((entry, failure))
             }
         };
@@ -236,7 +236,7 @@ impl Membership {
         duplicate::mark(&self.parts.data_dir);
         self.parts.ledger.revoke();
         if let Err(error) = self.parts.ledger.clear() {
-            warn!(%error, "could not remove the ledger");
+            warn!(%error, "could not remove the stored assignments");
         }
         duplicate::failure(&self.parts.data_dir)
     }
@@ -250,7 +250,7 @@ impl Membership {
             warn!(%failure, "the manager did not stop cleanly");
         }
         let failure = self.disown_identity();
-        error!(%failure, "this node is outside of its cluster");
+        error!(%failure, "this node is disconnected from its cluster");
         self.stay_outside(failure);
         self.view.send_replace(None);
     }
@@ -274,11 +274,11 @@ impl Membership {
         let view = self.view().ok_or_else(|| self.outside())?;
         if view.identity.role() != Role::Manager {
             return Err(Failure::new(FailureKind::FailedPrecondition, "this node is not a manager, and does not have the cluster's state")
-                .hint("run this on a manager that is left; where there is none, `rconctl swarm restore` brings a backup back"));
+                .hint("run this on a remaining manager; if there is none, restore a backup with `rconctl swarm restore`"));
         }
         let settings = view.settings.borrow().clone();
         let kept = self.parts.side.recover(view.identity.clone(), &settings).await?;
-        info!(kept, "goes on as the only manager of the cluster");
+        info!(kept, "continuing as the only manager of the cluster");
         Ok(kept)
     }
 

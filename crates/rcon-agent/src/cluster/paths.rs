@@ -94,9 +94,9 @@ impl Paths {
         if self.narrowest.send_if_modified(|known| std::mem::replace(known, now) != now) {
             match narrowest {
                 Some((carries, other)) => {
-                    warn!(%other, carries, interface = mtu.0, "the way to a host swallows packets that its interface takes")
+                    warn!(%other, carries, interface = mtu.0, "MTU black hole: the path to a host drops packets that fit the interface's MTU")
                 }
-                None => info!("the ways to all hosts carry full packets again"),
+                None => info!("the path MTU to all hosts has recovered"),
             }
         }
     }

@@ -119,7 +119,7 @@ impl Presence {
             let was = place.unreachable.send_replace(now.unreachable.clone());
             match (was, now.unreachable) {
                 (None, Some(failure)) => warn!(%failure, "other nodes cannot reach this one"),
-                (Some(_), None) => info!("this host has its address again"),
+                (Some(_), None) => info!("this host's address is back"),
                 _ => {}
             }
         }
@@ -132,18 +132,17 @@ impl Presence {
             return None;
         }
         if now.interface_address() != before.interface_address() {
-            info!(from = %before.interface_address(), to = %now.interface_address(), "this host has another address");
+            info!(from = %before.interface_address(), to = %now.interface_address(), "this host's address has changed");
         }
         if let Err(failure) = now.store(&self.data_dir) {
-            warn!(%failure, "could not write down this host's address");
+            warn!(%failure, "could not record this host's address");
         }
         Some(now)
     }
 
     /// What the host says of itself at these addresses.
     pub async fn describe(&self, settings: &NodeSettings) -> Result<Described, Failure> {
-        let facts = Facts::read()
-            .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not ask the kernel for the host's name"))?;
+        let facts = Facts::read().map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not read the hostname"))?;
         let key = self.store.wireguard_key().map_err(Failure::from)?;
         let (mtu, unreachable) = match underlay_mtu(&self.net, settings.interface_address()).await {
             Ok(mtu) => (mtu, None),

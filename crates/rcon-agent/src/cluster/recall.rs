@@ -41,7 +41,7 @@ impl Recall for RecallService {
             {
                 peer.node_id
             }
-            _ => return Err(refused(FailureKind::PermissionDenied, "only its managers tell a node where they are")),
+            _ => return Err(refused(FailureKind::PermissionDenied, "only managers may send a node their addresses")),
         };
         view.link.recalled(manager, &address(&request.get_ref().address).map_err(failure_to_status)?);
         Ok(Response::new(v1::RecallResponse {}))

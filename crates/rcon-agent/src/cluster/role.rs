@@ -58,7 +58,7 @@ impl Follower {
             let pause = match self.step(random).await {
                 Ok(pause) => pause,
                 Err(failure) => {
-                    warn!(%failure, "could not follow the cluster's decision for this node; will try again");
+                    warn!(%failure, "could not apply this node's role or certificate; retrying");
                     ROLE_RETRY
                 }
             };
@@ -87,20 +87,20 @@ impl Follower {
             match self.standing().await {
                 // Raft has let it go. Its log is of the past, also where it is to be a manager again: that it will be under another id.
                 Ok(standing) if standing.raft_id != raft_id => {
-                    info!("Raft has let this manager go");
+                    info!("this manager was removed from Raft");
                     self.side.stop(true).await?;
                 }
                 // Demoted: its vote is needed until the others have a quorum without it.
                 Ok(standing) if convert::role(standing.role) == Some(Role::Worker) => return Ok(RETIRING),
                 Ok(_) => {}
                 Err(failure) if failure.kind == FailureKind::PermissionDenied => {
-                    warn!(%failure, "the cluster does not know this manager any more");
+                    warn!(%failure, "this manager is no longer a member of the cluster");
                     self.unserved = Some(Entry::Worker);
                     return Ok(LOOK);
                 }
                 // The last manager has nobody to ask. Others must: what this one has applied may be of the past.
                 Err(failure) if !self.view.link.candidates().is_empty() => {
-                    debug!(%failure, "no other manager says what this one is to be");
+                    debug!(%failure, "no other manager is reachable to confirm this node's role");
                     pause = ROLE_RETRY;
                 }
                 Err(_) => {}
@@ -114,14 +114,14 @@ impl Follower {
         }
         match self.renew().await {
             Err(failure) if failure.kind == FailureKind::PermissionDenied => {
-                warn!(%failure, "this node's certificate ends with its time");
+                warn!(%failure, "this node's certificate is about to expire");
                 return Ok(LOOK);
             }
             renewed => renewed?,
         }
         let now = self.view.identity.role();
         if now != has || self.is_idle_manager() {
-            info!(role = %now, "the cluster gave this node another role");
+            info!(role = %now, "this node's role was changed");
             self.unserved = Some(self.entry(now));
         }
         Ok(if now == wanted { pause } else { ROLE_RETRY })
@@ -196,7 +196,7 @@ impl Follower {
         let root = self.view.identity.roots().certificates().first().and_then(|root| Validity::of(root).ok());
         if root.is_some_and(|root| root.not_after <= self.view.identity.validity().not_after) {
             tracing::error!(
-                "the cluster's root ends with this certificate, and the cluster with it: `rconctl swarm ca --rotate` before that"
+                "the cluster's root CA expires with this certificate, which stops the cluster: run `rconctl swarm ca --rotate` before then"
             );
         }
         self.renewed.notify_one();

@@ -57,8 +57,8 @@ impl NodeSettings {
         };
         serde_json::from_slice(&bytes).map(Some).map_err(|error| {
             Failure::new(FailureKind::Internal, error.to_string())
-                .during(format!("settings of this node in `{}` make no sense", path.display()))
-                .hint("take the file from a backup, or leave the cluster with `rconctl swarm leave --force` and join again")
+                .during(format!("the node settings in `{}` are malformed", path.display()))
+                .hint("restore the file from a backup, or leave the cluster with `rconctl swarm leave --force` and join again")
         })
     }
 

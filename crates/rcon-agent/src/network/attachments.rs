@@ -259,7 +259,7 @@ impl Attachments {
                 Ok(networks) => {
                     table.insert(id, networks);
                 }
-                Err(error) => warn!(path = %path.display(), %error, "networks of a container make no sense; ignoring the file"),
+                Err(error) => warn!(path = %path.display(), %error, "a container's network file is malformed; ignoring it"),
             }
         }
         Ok(Self { directory, table: watch::Sender::new(table), writing: Mutex::new(()), arrivals: Arrivals::default() })

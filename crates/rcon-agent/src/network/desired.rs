@@ -112,7 +112,7 @@ fn settings(set: &v1::Assignments, node: &v1::Node, backend: EncryptedBackend) -
     let pool = match &cluster.vtep_pool {
         Some(pool) => match convert::prefix("vtep_pool", pool)? {
             IpNet::V4(pool) => pool,
-            IpNet::V6(_) => return Err(Malformed { field: "vtep_pool", why: "it is not of IPv4".to_owned() }),
+            IpNet::V6(_) => return Err(Malformed { field: "vtep_pool", why: "it is not an IPv4 address".to_owned() }),
         },
         None => defaults.vtep_pool,
     };

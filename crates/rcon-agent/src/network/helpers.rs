@@ -115,12 +115,12 @@ impl Helper {
         };
         let why = tokio::select! {
             stream = answer => return Ok(stream),
-            Ok(status) = end => format!("it ended with {status}"),
-            () = time::sleep(STARTING) => "it does not answer at its socket".to_owned(),
+            Ok(status) = end => format!("it exited with {status}"),
+            () = time::sleep(STARTING) => "it does not answer on its socket".to_owned(),
         };
         let stream = UnixStream::connect(&self.socket).await.map_err(|_| self.failed(why))?;
         *is_stuck = true;
-        warn!(role = self.role, log = %self.log.display(), "a helper from before the upgrade goes on: its successor could not take over");
+        warn!(role = self.role, log = %self.log.display(), "a helper process from before the upgrade keeps running: its successor could not take over");
         Ok(stream)
     }
 

@@ -67,7 +67,7 @@ impl Link {
         let (name, alias) = text.split_once(':').unwrap_or((text, text));
         let parse = |name: &str| {
             let parsed = ContainerName::parse_long(name.rsplit('/').next().unwrap_or(name)).map(|name| name.to_string());
-            parsed.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error).during("a link is CONTAINER[:ALIAS]"))
+            parsed.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error).during("a link must be CONTAINER[:ALIAS]"))
         };
         Ok(Self { container: None, name: parse(name)?, hostname: String::new(), alias: parse(alias)? })
     }
@@ -129,9 +129,10 @@ impl NameSettings {
             .iter()
             .any(|count| *count > MOST)
         {
-            return Err(invalid(format!("a container has at most {MOST} resolvers, domains, options, hosts and links each")));
+            return Err(invalid(format!("a container has at most {MOST} DNS servers, search domains, DNS options, hosts and links each")));
         }
-        let server = |bytes| convert::ip("resolver", bytes).ok().flatten().ok_or_else(|| invalid("a resolver is an IP address".to_owned()));
+        let server =
+            |bytes| convert::ip("resolver", bytes).ok().flatten().ok_or_else(|| invalid("a DNS server must be an IP address".to_owned()));
         let host = |text: &String| {
             let (name, address) = text.split_once(['=', ':']).ok_or_else(|| invalid(format!("host `{text}` is not NAME:ADDRESS")))?;
             let address = address.trim_start_matches('[').trim_end_matches(']');

@@ -100,20 +100,20 @@ impl NameServer {
         snapshot.revision += 1;
         let bytes = serde_json::to_vec(&snapshot).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
         file::replace(&self.snapshot, &bytes, Durability::Cached)
-            .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not write the containers' names"))?;
+            .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not write the DNS records of containers"))?;
         let stream = self.helper.connect().await?;
         let reply = timeout(RELOAD, reload(stream)).await;
         let reply =
-            reply.map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the name server did not take the new names in time"))??;
+            reply.map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the DNS server did not load the new records in time"))??;
         if let Some(error) = reply.error {
-            return Err(Failure::new(FailureKind::Internal, error).during("the name server could not take the new names"));
+            return Err(Failure::new(FailureKind::Internal, error).during("the DNS server could not load the new records"));
         }
-        debug!(revision = reply.revision, containers = reply.containers, "names served");
+        debug!(revision = reply.revision, containers = reply.containers, "DNS records loaded");
         *served = Some(snapshot);
         // A container that has ended since the table was read has no namespace to be served in.
         match reply.failed.into_iter().find(|(container, _)| net.container_namespace(*container).exists()) {
             Some((container, why)) => {
-                Err(Failure::new(FailureKind::Internal, why).during(format!("names are not served to container {}", container.short())))
+                Err(Failure::new(FailureKind::Internal, why).during(format!("DNS is not served to container {}", container.short())))
             }
             None => Ok(()),
         }
@@ -121,15 +121,14 @@ impl NameServer {
 }
 
 async fn reload(stream: UnixStream) -> Result<DnsReply, Failure> {
-    let broken = |e: std::io::Error| Failure::new(FailureKind::Unavailable, e.to_string()).during("could not talk to the name server");
+    let broken = |e: std::io::Error| Failure::new(FailureKind::Unavailable, e.to_string()).during("could not talk to the DNS server");
     let mut stream = BufReader::new(stream);
     let mut request = serde_json::to_vec(&DnsRequest::Reload).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
     request.push(b'\n');
     stream.write_all(&request).await.map_err(broken)?;
     let mut line = String::new();
     tokio::io::AsyncReadExt::take(&mut stream, REPLY_BYTES).read_line(&mut line).await.map_err(broken)?;
-    serde_json::from_str(&line)
-        .map_err(|e| Failure::from_error(FailureKind::Internal, &e).during("the name server's answer makes no sense"))
+    serde_json::from_str(&line).map_err(|e| Failure::from_error(FailureKind::Internal, &e).during("the DNS server's response is malformed"))
 }
 
 /// Who may ask for which names; without a revision.

@@ -190,10 +190,10 @@ impl Networking {
     fn link(&self, network: &str) -> Result<Arc<ManagerLink>, Failure> {
         self.link.load_full().ok_or_else(|| {
             if let Some(why) = self.why_no_link.load_full() {
-                return (*why).clone().during(format!("could not ask the cluster for network `{network}`"));
+                return (*why).clone().during(format!("could not look up network `{network}` in the cluster"));
             }
             Failure::new(FailureKind::NotFound, format!("there is no network `{network}`"))
-                .hint("networks between hosts need a cluster: `rconctl swarm init` or `rconctl swarm join`")
+                .hint("multi-host networks need a cluster: `rconctl swarm init` or `rconctl swarm join`")
         })
     }
 
@@ -293,12 +293,11 @@ impl Networking {
     /// Why published ports of a container lead nowhere that leaves by this network; `None` where they do not.
     fn dead_end(&self, way_out: Option<&str>) -> Option<String> {
         let Some(network) = way_out else {
-            return Some("its published ports lead nowhere: the container is on no network that has a way out".to_owned());
+            return Some("its published ports are unreachable: the container is on no network with external access".to_owned());
         };
         let is_on_a_wire = self.locals.find(network).is_some_and(|network| network.driver == Driver::Macvlan);
-        is_on_a_wire.then(|| {
-            format!("its published ports lead nowhere: on `{network}`, a network of driver `macvlan`, it is reached at its own address")
-        })
+        is_on_a_wire
+            .then(|| format!("its published ports have no effect: on the macvlan network `{network}` it is reached at its own address"))
     }
 
     /// Leaves one network; returns its name as the container knew it, or nothing where it was not on it.
@@ -332,10 +331,10 @@ impl Networking {
         self.return_interfaces(container).await;
         match self.net.delete_container_namespace(container, shared).await {
             Ok(()) => self.plugs.lose_namespace(container),
-            Err(error) => warn!(%container, %error, "could not remove the network namespace; will try again"),
+            Err(error) => warn!(%container, %error, "could not remove the network namespace; retrying"),
         }
         if let Err(error) = self.attachments.change(container, |entry| *entry = None) {
-            warn!(%container, %error, "could not write down that a container left its networks");
+            warn!(%container, %error, "could not record that a container left its networks");
         }
         held.iter().for_each(|attached| self.tell("disconnect", container, attached));
         // Whoever asks for it after its end must not be sent to an address that is free. On the default network it has no name.
@@ -362,7 +361,7 @@ impl Networking {
         }
         let (set, table, locals) = (self.ledger.current(), self.attachments.table(), self.locals.current());
         if let Err(failure) = self.names.publish(&set, &table, &locals, &self.net).await {
-            warn!(%container, %failure, "a container that has ended may still be found by name");
+            warn!(%container, %failure, "a container that has exited may still be in DNS");
         }
     }
 
@@ -386,7 +385,7 @@ impl Networking {
             }
         });
         if let Err(error) = changed {
-            warn!(%container, %error, "could not write down that a container left its networks");
+            warn!(%container, %error, "could not record that a container left its networks");
         }
     }
 
@@ -394,7 +393,7 @@ impl Networking {
         let mut passes = self.passes.clone();
         let gone = passes.wait_for(|pass| endpoints.iter().all(|endpoint| !pass.endpoints.contains(endpoint)));
         if timeout(limits::APPLY, gone).await.is_err() {
-            warn!(?endpoints, "the kernel still has endpoints that were left");
+            warn!(?endpoints, "the kernel still has interfaces of disconnected endpoints");
         }
     }
 

@@ -369,7 +369,7 @@ impl Reconciler {
                 sleep(limits::RECONNECT.0).await;
             }
         };
-        timeout(limits::MANAGER_ATTEMPT, gone).await.map_err(|_| Failure::new(FailureKind::Internal, "the tunnel did not end when told to"))
+        timeout(limits::MANAGER_ATTEMPT, gone).await.map_err(|_| Failure::new(FailureKind::Internal, "the tunnel did not stop on request"))
     }
 
     /// Says what is there already, so that nobody waits for a tunnel that he does not need. The rest of the latest pass still holds.
@@ -384,9 +384,9 @@ impl Reconciler {
     fn publish(&self, pass: Pass) {
         let known = self.passes.borrow().problems.clone();
         for problem in pass.problems.iter().filter(|problem| !known.contains(problem)) {
-            warn!(network = ?problem.network, failure = %problem.failure, "this host's network is not as it should be");
+            warn!(network = ?problem.network, failure = %problem.failure, "could not fully configure this host's network");
         }
-        debug!(revision = %pass.revision, applied = pass.applied, problems = pass.problems.len(), "network pass");
+        debug!(revision = %pass.revision, applied = pass.applied, problems = pass.problems.len(), "network reconciled");
         let (applied, revision) = (pass.applied, pass.revision);
         self.passes.send_replace(pass);
         if applied {

@@ -48,7 +48,7 @@ pub fn parse(
         }
         if *alone != (v1::NetworkAttachment { network: name.clone(), ..Default::default() }) {
             return Err(invalid(format!(
-                "with network `{name}` a container has no address or alias of its own to choose, nor any other endpoint option"
+                "with network `{name}` a container cannot have an address, an alias or any other endpoint option"
             )));
         }
         let mode = match name.strip_prefix("container:") {
@@ -83,8 +83,8 @@ fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
     }
     let network = if wire.network == DEFAULT { BRIDGE.to_owned() } else { wire.network };
     if network == BRIDGE && !wire.aliases.is_empty() {
-        return Err(invalid("containers do not find each other by name on the network `bridge`: an alias has no use there".to_owned())
-            .hint("make a network of your own with `rconctl network create`"));
+        return Err(invalid("network aliases are not supported on the default network `bridge`, which has no DNS names".to_owned())
+            .hint("create a user-defined network with `rconctl network create`"));
     }
     if network == BRIDGE && !wire.links.is_empty() {
         return Err(
@@ -98,7 +98,7 @@ fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
     let malformed = |error: convert::Malformed| Failure::from_error(FailureKind::InvalidArgument, &error);
     let mac = if wire.mac.is_empty() { None } else { Some(convert::mac("mac", &wire.mac).map_err(malformed)?) };
     if let Some(mac) = mac.filter(|mac| mac.is_multicast()) {
-        return Err(invalid(format!("{mac} is an address of many, not of one")));
+        return Err(invalid(format!("{mac} is a multicast address")));
     }
     Ok(Requested {
         network,

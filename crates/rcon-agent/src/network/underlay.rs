@@ -10,6 +10,6 @@ pub(crate) async fn underlay_mtu(net: &HostNet, address: IpAddr) -> Result<Mtu, 
     match net.underlay(address).await.map_err(|e| e.failure())? {
         Some(underlay) => Ok(underlay.mtu),
         None => Err(Failure::new(FailureKind::FailedPrecondition, format!("no interface of this host has the address {address}"))
-            .hint("give the address back to the host; where it has another one now: `rconctl swarm leave --force`, and join again")),
+            .hint("restore the host's address; if it has changed for good, run `rconctl swarm leave --force` and join again")),
     }
 }

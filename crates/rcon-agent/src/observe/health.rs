@@ -117,7 +117,7 @@ impl Seen {
         if self.abandoned {
             problems.push(Trouble::new(
                 "daemon",
-                failed("nobody looks after this host's networks any more").hint("restart rcond: no container stops for that"),
+                failed("the network reconciler of this host has stopped").hint("restart rcond: containers keep running"),
             ));
         }
         if self.starting {
@@ -126,11 +126,10 @@ impl Seen {
         let place = if self.locked { "lock" } else { "cluster" };
         problems.extend(self.troubles.into_iter().map(|failure| Trouble::new(place, failure)));
         if self.removed {
-            let removed =
-                failed("the cluster says that this node is not its member").hint("`rconctl swarm leave --force`, then join again");
+            let removed = failed("the cluster no longer has this node as a member").hint("`rconctl swarm leave --force`, then join again");
             problems.push(Trouble::new("cluster", removed));
         } else if self.unheard {
-            problems.push(Trouble::new("cluster", failed("no manager answers this node").hint("`rconctl info` names the managers")));
+            problems.push(Trouble::new("cluster", failed("this node reaches no manager").hint("`rconctl info` lists the managers")));
         }
         problems.extend(self.manager.map(|failure| Trouble::new("manager", failure)));
         problems.extend(self.networks.into_iter().map(|failure| Trouble::new("networks", failure)));

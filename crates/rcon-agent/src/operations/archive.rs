@@ -67,6 +67,6 @@ where
         Ok::<(), io::Error>(())
     };
     let (copied, outcome) = tokio::join!(copy, work(reader));
-    copied.map_err(|error| Failure::from_error(FailureKind::Unavailable, &error).during("the upload of the archive broke off"))?;
+    copied.map_err(|error| Failure::from_error(FailureKind::Unavailable, &error).during("the upload of the archive was interrupted"))?;
     Ok(outcome?)
 }

@@ -46,7 +46,7 @@ impl Caretaker {
                 }
                 Ok(_) => {}
                 Err(RecvError::Lagged(missed)) => {
-                    warn!(missed, "missed events of containers; looking at all of them");
+                    warn!(missed, "missed container events; checking all containers");
                     self.restart_all();
                 }
                 Err(RecvError::Closed) => return,
@@ -74,8 +74,8 @@ impl Caretaker {
             }
             let (name, run) = (&record.name, record.run);
             match self.starter.start(id, Cause::Policy).await {
-                Ok(_) => return info!(container = %name, restarts = record.restarts.count + 1, "started again by its restart policy"),
-                Err(failure) => warn!(container = %name, %failure, "could not start a container again"),
+                Ok(_) => return info!(container = %name, restarts = record.restarts.count + 1, "restarted by its restart policy"),
+                Err(failure) => warn!(container = %name, %failure, "could not restart a container"),
             }
             if self.pending(id, Some(run)).is_none() {
                 return;

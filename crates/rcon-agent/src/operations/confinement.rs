@@ -18,7 +18,7 @@ pub fn resources(wire: Option<v1::ResourceLimits>) -> Result<Resources, EngineEr
         memory_and_swap: ceiling("swap limit", wire.memory_swap_bytes)?,
         memory_reservation_bytes: wire.memory_reservation_bytes,
         oom_kill_disable: wire.oom_kill_disable,
-        pids: ceiling("limit of processes", wire.pids)?,
+        pids: ceiling("ulimit", wire.pids)?,
         nano_cpus: wire.nano_cpus,
         cpu_quota_us: ceiling("CPU quota", wire.cpu_quota_us)?,
         cpu_period_us: wire.cpu_period_us,
@@ -34,7 +34,7 @@ pub fn resources(wire: Option<v1::ResourceLimits>) -> Result<Resources, EngineEr
 
 fn block_io_limit(wire: &v1::BlockIoLimit) -> Result<BlockIoLimit, EngineError> {
     let kind = match wire.kind() {
-        Kind::Unspecified => return Err(EngineError::Invalid { what: "block I/O limit", reason: "its kind is not known".to_owned() }),
+        Kind::Unspecified => return Err(EngineError::Invalid { what: "block I/O limit", reason: "unknown type".to_owned() }),
         Kind::Weight => BlockIoKind::Weight,
         Kind::ReadBps => BlockIoKind::ReadBps,
         Kind::WriteBps => BlockIoKind::WriteBps,
@@ -59,9 +59,7 @@ fn ceiling(what: &'static str, number: i64) -> Result<Ceiling, EngineError> {
     match u64::try_from(number) {
         Ok(number) => Ok(Ceiling::At(number)),
         Err(_) if number == -1 => Ok(Ceiling::Unlimited),
-        Err(_) => {
-            Err(EngineError::Invalid { what, reason: format!("{number} is neither a number of something nor -1, which is no limit") })
-        }
+        Err(_) => Err(EngineError::Invalid { what, reason: format!("{number} is neither a valid limit nor -1 (unlimited)") }),
     }
 }
 
@@ -146,7 +144,7 @@ pub fn security(wire: Option<v1::Security>, engine: &Engine) -> Result<Security,
 }
 
 fn unknown(what: &'static str, text: &str, known: &str) -> EngineError {
-    EngineError::Invalid { what, reason: format!("`{text}` is not known; there are {known}") }
+    EngineError::Invalid { what, reason: format!("unknown mode `{text}`; valid modes: {known}") }
 }
 
 fn limit(wire: v1::Ulimit) -> Result<Limit, EngineError> {

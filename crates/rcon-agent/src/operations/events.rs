@@ -36,8 +36,8 @@ pub fn stream(log: Arc<EventLog>, asked: v1::EventsRequest, now_ms: u64) -> Resu
                 Found::Event(event) => Ok(event),
                 Found::Missed(missed) => {
                     let failure =
-                        Failure::new(FailureKind::ResourceExhausted, format!("{missed} events were forgotten before they could be sent"));
-                    Err(failure.hint("ask again with --since; the reader of the events is too slow"))
+                        Failure::new(FailureKind::ResourceExhausted, format!("{missed} events were dropped before they could be sent"));
+                    Err(failure.hint("the client reads events too slowly; run it again with --since"))
                 }
             };
             let is_last = message.is_err();

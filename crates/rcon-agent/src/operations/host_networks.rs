@@ -71,11 +71,11 @@ impl HostNetworks {
             return Ok(self.local_view(&network).await);
         }
         let Some((network, assignment)) = overlay else {
-            let failure = Failure::new(FailureKind::NotFound, format!("this host has no part in a network `{asked}`"));
-            return Err(failure.hint("a host takes part in a cluster's network while one of its containers is on it"));
+            let failure = Failure::new(FailureKind::NotFound, format!("network `{asked}` is not active on this host"));
+            return Err(failure.hint("a cluster network is active on a host while one of the host's containers is on it"));
         };
         let set = self.networking.ledger.current();
-        let id: NetworkId = network.id.parse().map_err(|_| Failure::new(FailureKind::Internal, "a network's id makes no sense"))?;
+        let id: NetworkId = network.id.parse().map_err(|_| Failure::new(FailureKind::Internal, "a network id is malformed"))?;
         let applied = self.networking.passes.borrow().revision;
         Ok(v1::HostNetworkView {
             backend: self.backend(network.encrypted).to_owned(),
@@ -99,7 +99,7 @@ impl HostNetworks {
     /// Removes a network of this host that no container is connected to.
     pub async fn remove(&self, asked: &str) -> Result<(), Failure> {
         if self.predefined().iter().any(|network| network.name == asked) {
-            let failure = Failure::new(FailureKind::FailedPrecondition, format!("network `{asked}` is always there and cannot be removed"));
+            let failure = Failure::new(FailureKind::FailedPrecondition, format!("network `{asked}` is predefined and cannot be removed"));
             return Err(failure);
         }
         let missing = || Failure::new(FailureKind::NotFound, format!("there is no network `{asked}`"));

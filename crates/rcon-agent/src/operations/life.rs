@@ -66,8 +66,8 @@ pub fn log_settings(wire: Option<v1::LogSettings>) -> Result<LogSettings, Failur
         "journald" => LogDriver::Journald,
         "none" => LogDriver::None,
         other => {
-            let failure = Failure::new(FailureKind::InvalidArgument, format!("there is no log driver `{other}`"));
-            return Err(failure.hint("there are json-file, which is the default, journald and none"));
+            let failure = Failure::new(FailureKind::InvalidArgument, format!("unknown log driver `{other}`"));
+            return Err(failure.hint("valid drivers: json-file (the default), journald and none"));
         }
     };
     let usual = Rotation::default();

@@ -95,8 +95,8 @@ pub fn refuse_settings(notes: &Notes, sysctls: &BTreeMap<String, String>) -> Res
 pub fn refuse_ports(notes: &Notes) -> Result<(), Failure> {
     match notes.mode {
         NetworkMode::Container(_) if notes.publish_all || !notes.publications.is_empty() => {
-            let refusal = "a container in the network of another publishes no ports";
-            Err(Failure::new(FailureKind::InvalidArgument, refusal).hint("publish them where the network is made"))
+            let refusal = "a container that shares another container's network cannot publish ports";
+            Err(Failure::new(FailureKind::InvalidArgument, refusal).hint("publish them on the container that owns the network"))
         }
         _ => Ok(()),
     }
@@ -109,7 +109,7 @@ pub fn refuse_shared(record: &ContainerRecord, notes: &Notes) -> Result<(), Fail
         NetworkMode::Host => "the host's network",
         NetworkMode::Container(_) => "the network of another container",
     };
-    Err(Failure::new(FailureKind::FailedPrecondition, format!("container `{}` is in {whose}, and joins no other", record.name)))
+    Err(Failure::new(FailureKind::FailedPrecondition, format!("container `{}` uses {whose}, and cannot join another", record.name)))
 }
 
 /// The single network of a connect request.
@@ -117,7 +117,7 @@ pub fn one(attachment: Option<v1::NetworkAttachment>) -> Result<Requested, Failu
     let refused = || {
         Failure::new(
             FailureKind::InvalidArgument,
-            "a running container is connected to a network, not to `none`, `host` or another container",
+            "a running container can be connected only to a network, not to `none`, `host` or another container",
         )
     };
     let (_, networks) = requests::parse(attachment.into_iter().collect(), |_| Err(refused()))?;

@@ -85,22 +85,23 @@ impl Starter {
             NetworkMode::Host => {
                 let mut set_up = self.networking.in_host(guest).await;
                 if notes.publish_all || !notes.publications.is_empty() {
-                    set_up
-                        .warnings
-                        .push("published ports mean nothing in the host's network: all of the container's are the host's".to_owned());
+                    set_up.warnings.push("published ports are discarded when using host network mode".to_owned());
                 }
                 Ok(set_up)
             }
             NetworkMode::Container(owner) => {
                 let owner = self.engine.inspect(owner)?;
                 if !owner.is_alive() {
-                    let message = format!("container `{}` uses the network of `{}`, which does not run", record.name, owner.name);
+                    let message = format!("container `{}` uses the network of `{}`, which is not running", record.name, owner.name);
                     return Err(
                         Failure::new(FailureKind::FailedPrecondition, message).hint(format!("`rconctl start {}` first", owner.name))
                     );
                 }
                 if !self.engine.have_same_users(owner.id, record.id)? {
-                    let message = format!("container `{}` cannot use the network of `{}`, which has other users", record.name, owner.name);
+                    let message = format!(
+                        "container `{}` cannot use the network of `{}`, which is in a different user namespace",
+                        record.name, owner.name
+                    );
                     return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("give both the same --userns"));
                 }
                 let notes = Notes::parse(&owner.notes);
@@ -124,7 +125,7 @@ impl Starter {
                     // They meet elsewhere, if at all.
                     continue;
                 }
-                let message = format!("container `{}` links to `{}`, which does not run", record.name, other.name);
+                let message = format!("container `{}` links to `{}`, which is not running", record.name, other.name);
                 return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!("`rconctl start {}` first", other.name)));
             };
             let ports = Notes::parse(&other.notes).exposed(&other.exposed_ports);

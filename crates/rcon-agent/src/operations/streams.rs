@@ -121,7 +121,7 @@ async fn drain(
         };
         client.send(down(message)).await.ok()?;
     }
-    let lost = Failure::new(FailureKind::Internal, "the container's shim ended without an exit code");
+    let lost = Failure::new(FailureKind::Internal, "the container's shim exited without an exit code");
     Some(Err(lost))
 }
 

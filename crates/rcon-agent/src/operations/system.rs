@@ -104,7 +104,7 @@ impl System {
             info.connected = view.link.current().is_some() && view.link.refusal().is_none();
             if *view.removed.borrow() {
                 info.warnings
-                    .push("the cluster says that this node is not its member: `rconctl swarm leave --force`, then join again".to_owned());
+                    .push("the cluster no longer has this node as a member: run `rconctl swarm leave --force`, then join again".to_owned());
             }
         }
         Ok(info)
@@ -113,10 +113,10 @@ impl System {
     /// Changes what the daemon logs until it restarts.
     pub fn set_log_filter(&self, filter: &str) -> Result<(), Failure> {
         (self.set_log_filter)(filter).map_err(|why| {
-            let failure = Failure::new(FailureKind::InvalidArgument, why).during(format!("`{filter}` is no filter of a log"));
-            failure.hint("error, warn, info, debug or trace, and the same for a part: rcon_agent=debug,info")
+            let failure = Failure::new(FailureKind::InvalidArgument, why).during(format!("`{filter}` is not a valid log filter"));
+            failure.hint("use error, warn, info, debug or trace, also per module: rcon_agent=debug,info")
         })?;
-        info!(filter, "another filter of the log holds");
+        info!(filter, "log filter changed");
         Ok(())
     }
 

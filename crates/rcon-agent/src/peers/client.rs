@@ -124,8 +124,8 @@ impl Peers {
     fn dial(&self, member: &Member) -> Result<Connection, Failure> {
         let failed =
             |why: String| Failure::new(FailureKind::Unavailable, why).during(format!("could not reach node `{}`", member.hostname));
-        let identity = self.members.own().ok_or_else(|| failed("this host is in no cluster".to_owned()))?;
-        let address: Address = member.address.parse().map_err(|_| failed(format!("`{}` is no address", member.address)))?;
+        let identity = self.members.own().ok_or_else(|| failed("this host is not part of a cluster".to_owned()))?;
+        let address: Address = member.address.parse().map_err(|_| failed(format!("`{}` is not a valid address", member.address)))?;
         let (offers, node, is_behind_nat) = (self.offers.clone(), member.id, member.translated.is_some());
         // The way is chosen for each connection: a cached channel may be older than the node's first offer.
         let channel = if identity.own().role == Role::Manager {

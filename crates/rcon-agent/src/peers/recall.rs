@@ -24,7 +24,7 @@ pub async fn call_missing(peers: Peers, members: Members, ledger: Arc<Ledger>) {
             |channel: Channel| async move { RecallClient::new(channel).recall(v1::RecallRequest { address: here.address.clone() }).await };
         for (member, result) in peers.call_all(missing, ANSWER, recall).await {
             if let Err(failure) = result {
-                debug!(node = member.hostname, failure = failure.message, "could not call a node that is missing");
+                debug!(node = member.hostname, failure = failure.message, "could not contact a node that is down");
             }
         }
     }

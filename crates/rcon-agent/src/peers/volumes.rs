@@ -25,7 +25,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// Pieces of an archive on their way from one node to the other.
 const PIECES: usize = 4;
 /// What only managers may do, for error messages.
-pub const PRIVILEGE: &str = "see and move the volumes";
+pub const PRIVILEGE: &str = "list and move the volumes";
 /// The only driver whose files are where the volume is.
 const LOCAL: &str = "local";
 
@@ -54,7 +54,7 @@ impl ClusterVolumes {
             match answer {
                 Ok(found) => all.volumes.extend(found),
                 Err(failure) if failure.kind == FailureKind::InvalidArgument => return Err(failure),
-                Err(failure) => all.warnings.push(format!("node `{}` does not tell its volumes: {}", member.hostname, failure.message)),
+                Err(failure) => all.warnings.push(format!("could not list the volumes of node `{}`: {}", member.hostname, failure.message)),
             }
         }
         all.volumes.sort_by(|one, other| (&one.name, &one.node).cmp(&(&other.name, &other.node)));
@@ -135,7 +135,7 @@ impl ClusterVolumes {
         if holders.len() > 1 {
             let nodes: Vec<_> = holders.iter().map(|(member, _)| member.hostname.as_str()).collect();
             let message = format!("there is a volume `{name}` on {}", nodes.join(" and on "));
-            return Err(Failure::new(FailureKind::InvalidArgument, message).hint("say which with --from NODE"));
+            return Err(Failure::new(FailureKind::InvalidArgument, message).hint("choose one with --from NODE"));
         }
         holders.pop().ok_or_else(|| Failure::new(FailureKind::NotFound, format!("no node has a volume `{name}`{also}")))
     }
@@ -146,8 +146,8 @@ fn removal(volume: &v1::VolumeView) -> v1::RemoveVolumeRequest {
 }
 
 fn name_taken(volume: &v1::VolumeView, to: &Member) -> Failure {
-    Failure::new(FailureKind::AlreadyExists, format!("node `{}` has a volume `{}` of its own", to.hostname, volume.name))
-        .hint("remove that one first, if nobody needs its files")
+    Failure::new(FailureKind::AlreadyExists, format!("node `{}` already has a volume `{}`", to.hostname, volume.name))
+        .hint("remove that one first, if its files are not needed")
 }
 
 fn has_its_files(volume: &v1::VolumeView) -> bool {
@@ -158,15 +158,15 @@ fn has_its_files(volume: &v1::VolumeView) -> bool {
 fn check(volume: &v1::VolumeView, to: &Member) -> Result<(), Failure> {
     let refuse = |why: String, hint: String| Err(Failure::new(FailureKind::FailedPrecondition, why).hint(hint));
     if volume.node == to.hostname {
-        return Err(Failure::new(FailureKind::AlreadyExists, format!("volume `{}` is on node `{}` already", volume.name, to.hostname)));
+        return Err(Failure::new(FailureKind::AlreadyExists, format!("volume `{}` is already on node `{}`", volume.name, to.hostname)));
     }
     if !volume.users.is_empty() {
         let users = volume.users.join(", ");
         let why = format!("volume `{}` is in use on node `{}` by {users}", volume.name, volume.node);
-        return refuse(why, "remove these containers first; they would not find their files".to_owned());
+        return refuse(why, "remove these containers first; they would lose their files".to_owned());
     }
     if !has_its_files(volume) {
-        let why = format!("the files of volume `{}` are elsewhere: its driver is `{}`, with options", volume.name, volume.driver);
+        let why = format!("volume `{}` is not stored on the node: its driver is `{}`, with options", volume.name, volume.driver);
         return refuse(why, format!("create it on node `{}` with the same driver and options", to.hostname));
     }
     Ok(())

@@ -35,7 +35,7 @@ pub enum AddressError {
         have: String,
     },
     /// The host is not on a network.
-    #[error("this host has no address but loopback ones")]
+    #[error("this host has only loopback addresses")]
     None,
     /// A port that is none.
     #[error("`{text}` has no valid port")]
@@ -44,7 +44,7 @@ pub enum AddressError {
         text: String,
     },
     /// An address that stands for all of them.
-    #[error("`{text}` stands for every address, other hosts cannot reach this one at it")]
+    #[error("`{text}` is a wildcard address, which other hosts cannot connect to")]
     Unspecified {
         /// What was typed.
         text: String,

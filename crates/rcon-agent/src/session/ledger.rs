@@ -32,7 +32,7 @@ use crate::{
 #[derive(Debug, Error)]
 pub enum LedgerError {
     /// A manager that lags, or one of an older life of the cluster.
-    #[error("a set of epoch {got_epoch}, revision {got} is older than this node's epoch {have_epoch}, revision {have}")]
+    #[error("assignments of epoch {got_epoch}, revision {got} are older than this node's epoch {have_epoch}, revision {have}")]
     Older {
         /// Epoch of the set at hand.
         have_epoch: u64,
@@ -44,10 +44,10 @@ pub enum LedgerError {
         got: u64,
     },
     /// A delta that does not fit; a full set mends it.
-    #[error("a change does not fit this node's ledger")]
+    #[error("a delta does not match this node's assignments")]
     Delta(#[source] Refused),
     /// The file cannot be read.
-    #[error("could not read the ledger `{path}`")]
+    #[error("could not read the stored assignments `{path}`")]
     Read {
         /// The file.
         path: PathBuf,
@@ -89,13 +89,13 @@ impl Ledger {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Assignments::default(),
             Err(source) => return Err(LedgerError::Read { path, source }),
             Ok(metadata) if metadata.len() > limits::LEDGER_BYTES => {
-                warn!(path = %path.display(), bytes = metadata.len(), "ledger is larger than any this node wrote; starting empty");
+                warn!(path = %path.display(), bytes = metadata.len(), "the stored assignments exceed the size limit; starting without them");
                 Assignments::default()
             }
             Ok(_) => {
                 let bytes = fs::read(&path).map_err(|source| LedgerError::Read { path: path.clone(), source })?;
                 Assignments::decode(&bytes[..]).unwrap_or_else(|error| {
-                    warn!(path = %path.display(), %error, "ledger is damaged; starting empty, the next session fills it");
+                    warn!(path = %path.display(), %error, "the stored assignments are damaged; starting without them until the next session");
                     Assignments::default()
                 })
             }
@@ -185,9 +185,9 @@ impl Ledger {
         if (told == node && told.is_some()) || *set == Assignments::default() {
             return;
         }
-        warn!(path = %self.path.display(), "forgetting assignments that are not this node's: the host was in another cluster");
+        warn!(path = %self.path.display(), "discarding stored assignments from a previous cluster");
         if let Err(error) = self.clear() {
-            warn!(path = %self.path.display(), %error, "could not remove the old ledger");
+            warn!(path = %self.path.display(), %error, "could not remove the old assignments");
         }
     }
 
@@ -205,7 +205,7 @@ impl Ledger {
     pub async fn flush(self: Arc<Self>) {
         let written = tokio::task::spawn_blocking(move || self.write().map_err(|error| (self.path.clone(), error)));
         if let Ok(Err((path, error))) = written.await {
-            warn!(path = %path.display(), %error, "could not write the ledger; a restart without a manager would use an older one");
+            warn!(path = %path.display(), %error, "could not store the assignments; a restart without a manager would use older ones");
         }
     }
 

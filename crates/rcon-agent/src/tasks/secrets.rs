@@ -76,7 +76,7 @@ impl Executor {
             match self.ask_for_secret(request.clone()).await {
                 Ok(data) => return Ok((used, data)),
                 Err(failure) if matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded) => {
-                    warn!(name = used.name, %failure, "could not fetch a secret or config; will retry");
+                    warn!(name = used.name, %failure, "could not fetch a secret or config; retrying");
                     sleep(limits::TASK_RETRY).await;
                 }
                 Err(failure) => return Err(failure.during(format!("could not fetch {} `{}`", used.kind().noun(), used.name))),
@@ -85,7 +85,7 @@ impl Executor {
     }
 
     async fn ask_for_secret(&self, request: v1::GetSecretRequest) -> Result<v1::SecretData, Failure> {
-        let link = self.membership.view().ok_or_else(|| Failure::new(FailureKind::Unavailable, "this node is in no cluster"))?.link;
+        let link = self.membership.view().ok_or_else(|| Failure::new(FailureKind::Unavailable, "this node is not part of a cluster"))?.link;
         link.ask("for a secret or config", request, |mut manager, request| async move { manager.get_secret(request).await }).await
     }
 }

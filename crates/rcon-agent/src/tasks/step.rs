@@ -217,7 +217,7 @@ fn without_run(assigned: &Assigned, observed: &Observed) -> (TaskStatus, Action)
         (Some(TaskRun::Created), _) if !has_run && assigned.confirmed => return (status::plain(TaskState::Starting), Action::Start),
         (None, Started::Never) if !has_run && assigned.confirmed => return (status::plain(TaskState::Preparing), Action::Prepare),
         (Some(TaskRun::Created), _) | (_, Started::Never) if !has_run => status::plain(TaskState::Accepted),
-        _ => status::failed("its container was removed", "use `rconctl service scale` or `rconctl service rm` to end tasks"),
+        _ => status::failed("its container was removed", "use `rconctl service scale` or `rconctl service rm` to stop tasks"),
     };
     (status, Action::Wait)
 }

@@ -61,7 +61,7 @@ impl Worker {
                 Ok(()) if action == Action::Remove => return,
                 Ok(()) => {}
                 Err(failure) => {
-                    warn!(?action, %failure, "an operation on a task failed; will retry");
+                    warn!(?action, %failure, "an operation on a task failed; retrying");
                     sleep(limits::TASK_RETRY).await;
                 }
             }
@@ -109,7 +109,7 @@ impl Worker {
                 self.observed.outcome = self.start().await.err().map(|failure| status::of_failure(TaskState::Failed, &failure));
             }
             Action::Restart => {
-                info!("no manager has logged the task's end; restarting it in place");
+                info!("no manager has recorded the task's exit; restarting it in place");
                 (self.exit_noticed, self.observed.outcome) = (None, None);
                 if self.deliver_secrets().await? {
                     self.executor.start(self.id).await?;

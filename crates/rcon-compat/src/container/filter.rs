@@ -48,7 +48,7 @@ impl Filter {
     pub fn parse(texts: &[String], now_ms: u64) -> Result<Self, Failure> {
         let filters = Filters::parse(texts, KEYS)?;
         if let Some(value) = filters.values("exited").find(|value| value.parse::<i32>().is_err()) {
-            return Err(invalid(format!("--filter: exited: `{value}` is no exit code")));
+            return Err(invalid(format!("--filter: exited: `{value}` is not an exit code")));
         }
         filters.require("status", &["created", "restarting", "running", "removing", "paused", "exited", "dead"])?;
         filters.require("health", &["starting", "healthy", "unhealthy", "none"])?;

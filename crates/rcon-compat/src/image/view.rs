@@ -41,7 +41,7 @@ fn row(image: &v1::ImageView, (repository, tag): (&str, &str), no_trunc: bool, n
 /// When the configuration is not JSON.
 pub fn object(detail: v1::ImageDetail) -> Result<Value, Failure> {
     let configuration: Value = serde_json::from_slice(&detail.configuration)
-        .map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("the image's configuration makes no sense"))?;
+        .map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("the image's configuration is malformed"))?;
     let text = |key: &str| configuration.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
     let image = detail.image.unwrap_or_default();
     Ok(json!({

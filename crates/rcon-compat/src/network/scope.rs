@@ -21,12 +21,12 @@ pub fn spans_hosts(driver: &str) -> bool {
 /// When a network of this host has the name, or the option is not a boolean.
 pub fn cluster_spec(mut spec: v1::NetworkSpec, host: &[v1::HostNetwork]) -> Result<v1::NetworkSpec, Failure> {
     if host.iter().any(|network| network.scope == "local" && network.name == spec.name) {
-        return Err(invalid(format!("this host has a network `{}` of its own: its containers would find that one", spec.name)));
+        return Err(invalid(format!("this host has a local network named `{}`, which its containers would use instead", spec.name)));
     }
     spec.encrypted |= match spec.options.remove("encrypted").as_deref() {
         None | Some("false") => false,
         Some("" | "true") => true,
-        Some(other) => return Err(invalid(format!("option `encrypted` is true or false, not `{other}`"))),
+        Some(other) => return Err(invalid(format!("option `encrypted` must be true or false, not `{other}`"))),
     };
     Ok(spec)
 }
@@ -50,9 +50,9 @@ pub fn details(
     cluster: Option<Result<v1::NetworkView, Failure>>,
 ) -> Result<v1::NetworkDetails, Failure> {
     match cluster {
-        Some(Ok(_)) if host.as_ref().is_ok_and(|host| host.description.is_some()) => Err(invalid(
-            "there are two networks of this name, one of this host and one of the cluster: `rconctl network ls` shows their ids",
-        )),
+        Some(Ok(_)) if host.as_ref().is_ok_and(|host| host.description.is_some()) => {
+            Err(invalid("a local network and a cluster network have this name: `rconctl network ls` shows their ids"))
+        }
         Some(Ok(cluster)) => Ok(v1::NetworkDetails { host: host.ok(), cluster: Some(cluster) }),
         Some(Err(failure)) if failure.kind != FailureKind::NotFound || host.is_err() => Err(failure),
         _ => Ok(v1::NetworkDetails { host: Some(host?), cluster: None }),

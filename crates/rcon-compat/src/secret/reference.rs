@@ -18,14 +18,16 @@ pub fn parse(kind: SecretKind, text: &str) -> Result<v1::SecretReference, Failur
     for field in text.split(',') {
         let whole = (field == text).then_some(("source", field));
         let (key, value) = field.split_once('=').or(whole).ok_or_else(|| invalid(format!("`{field}` is not KEY=VALUE")))?;
-        let number = || value.parse().map_err(|_| invalid(format!("{key} is a number, not `{value}`")));
+        let number = || value.parse().map_err(|_| invalid(format!("{key} must be a number, not `{value}`")));
         match key.to_ascii_lowercase().as_str() {
             "source" | "src" => value.clone_into(&mut reference.name),
             "target" => value.clone_into(&mut reference.target),
             "uid" => reference.uid = number()?,
             "gid" => reference.gid = number()?,
-            "mode" => reference.mode = Some(mode(value).ok_or_else(|| invalid("mode is an octal number with a leading 0, such as 0440"))?),
-            _ => return Err(invalid(format!("`{key}` is not known; there are source, target, uid, gid and mode"))),
+            "mode" => {
+                reference.mode = Some(mode(value).ok_or_else(|| invalid("mode must be an octal number with a leading 0, such as 0440"))?)
+            }
+            _ => return Err(invalid(format!("`{key}` is unknown; valid values: source, target, uid, gid and mode"))),
         }
     }
     if reference.name.is_empty() {
@@ -86,7 +88,7 @@ mod tests {
             ("src=a,uid=www", "number"),
             ("src=a,mode=644", "leading 0"),
             ("src=a,mode=0999", "octal"),
-            ("src=a,owner=1", "there are"),
+            ("src=a,owner=1", "valid values"),
         ] {
             assert!(parse(SecretKind::Secret, text).unwrap_err().message.contains(reason), "{text}");
         }

@@ -40,7 +40,7 @@ fn long_form(text: &str) -> Result<(String, v1::PublishMode), Failure> {
             ("mode", "ingress") => mode = v1::PublishMode::Ingress,
             ("mode", "host") => mode = v1::PublishMode::Host,
             ("mode", _) => return Err(invalid(format!("mode `{value}` is neither ingress nor host"))),
-            _ => return Err(invalid(format!("`{key}` is not known; there are published, target, protocol and mode"))),
+            _ => return Err(invalid(format!("`{key}` is unknown; valid values: published, target, protocol and mode"))),
         }
     }
     let target = target.ok_or_else(|| invalid("target=PORT is required"))?;

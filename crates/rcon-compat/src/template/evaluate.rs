@@ -29,8 +29,8 @@ pub enum Problem {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoField { name, known } if known.is_empty() => write!(f, "there is no field `{name}`: nothing is below it"),
-            Self::NoField { name, known } => write!(f, "there is no field `{name}`; there are: {}", known.join(", ")),
+            Self::NoField { name, known } if known.is_empty() => write!(f, "there is no field `{name}`: the value has no fields"),
+            Self::NoField { name, known } => write!(f, "there is no field `{name}`; available fields: {}", known.join(", ")),
             Self::Other(why) => f.write_str(why),
         }
     }
@@ -125,7 +125,7 @@ impl Walk<'_> {
                 Box::new((0..count.as_i64().unwrap_or(0)).map(|index| (Value::from(index), Value::from(index))))
             }
             Value::Null => Box::new(std::iter::empty()),
-            other => return Err(format!("`range` goes over lists, objects and integers, not over `{other}`").into()),
+            other => return Err(format!("`range` iterates over lists, objects and integers, not over `{other}`").into()),
         };
         let mut entries = entries.peekable();
         if entries.peek().is_none() {
@@ -170,7 +170,7 @@ impl Walk<'_> {
         for command in &pipeline.commands {
             last = Some(self.command(command, last, dot)?);
         }
-        last.ok_or_else(|| Problem::Other("something is missing in an action".into()))
+        last.ok_or_else(|| Problem::Other("missing value in an action".into()))
     }
 
     fn command(&self, command: &[Operand], last: Option<Data>, dot: &Data) -> Result<Data, Problem> {

@@ -36,7 +36,7 @@ pub fn call(name: &str, arguments: &[Data], budget: &Budget) -> Result<Data, Str
         ("printf", [Data { value: Value::String(format), .. }, rest @ ..]) => Some(Data::plain(printf(format, rest, budget)?)),
         _ => comparison(name, &values).map(Value::from).or_else(|| on_text(name, arguments, &values)).map(Data::plain),
     };
-    let result = result.ok_or_else(|| format!("`{name}` does not go with {} arguments like these", arguments.len()))?;
+    let result = result.ok_or_else(|| format!("wrong number or type of arguments for `{name}`: got {}", arguments.len()))?;
     budget.spend_on(&result.value)?;
     Ok(result)
 }

@@ -108,7 +108,7 @@ fn tokens(action: &str) -> Result<Vec<Token>, String> {
             ':' if after.starts_with('=') => (Token::Mark(":="), 2),
             '-' | '+' | '0'..='9' => as_token(literal::number(rest)?),
             _ if !name_at(rest).is_empty() => (Token::Word(name_at(rest).to_owned()), name_at(rest).len()),
-            other => return Err(format!("`{other}` means nothing in an action")),
+            other => return Err(format!("unexpected `{other}` in an action")),
         };
         tokens.push(token);
         rest = &rest[length..];

@@ -12,7 +12,7 @@ pub fn number(text: &str) -> Result<(Value, usize), String> {
     };
     let length = text.char_indices().find(|(position, character)| !is_part(*position, *character)).map_or(text.len(), |(at, _)| at);
     let value = parse_number(&text[..length].replace('_', "").to_ascii_lowercase());
-    Ok((value.ok_or_else(|| format!("`{}` is no number", &text[..length]))?, length))
+    Ok((value.ok_or_else(|| format!("`{}` is not a number", &text[..length]))?, length))
 }
 
 fn parse_number(text: &str) -> Option<Value> {
@@ -37,7 +37,7 @@ pub fn quoted(text: &str, quote: char) -> Result<(Value, usize), String> {
         match rest.next() {
             None => return Err(format!("a {quote} is not closed")),
             Some(character) if character == quote => break,
-            Some('\\') if quote != '`' => bytes.extend(escape(&mut rest).ok_or("a backslash starts no valid escape sequence")?),
+            Some('\\') if quote != '`' => bytes.extend(escape(&mut rest).ok_or("invalid escape sequence")?),
             Some(character) => bytes.extend(character.encode_utf8(&mut [0; 4]).bytes()),
         }
     }

@@ -95,6 +95,6 @@ impl Template {
 fn tree(text: &str, expands_escapes: bool) -> Result<Tree, Failure> {
     lex::pieces(text, expands_escapes).and_then(parse::tree).map_err(|why| {
         let quoted = text.char_indices().nth(QUOTED_CHARACTERS).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]));
-        invalid(format!("the template `{quoted}` is not understood: {why}"))
+        invalid(format!("invalid template `{quoted}`: {why}"))
     })
 }

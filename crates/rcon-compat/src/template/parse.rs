@@ -86,8 +86,8 @@ pub fn tree(pieces: Vec<Piece>) -> Result<Tree, String> {
     let mut parser = Parser { pieces: pieces.into_iter(), definitions: BTreeMap::new() };
     match parser.list(0, false)? {
         (nodes, Stop::Nothing) => Ok(Tree { nodes, definitions: parser.definitions }),
-        (_, Stop::End) => Err("there is an `end` too many".into()),
-        (_, Stop::Else(_)) => Err("an `else` belongs to no `if`, `with` or `range`".into()),
+        (_, Stop::End) => Err("unexpected `end`".into()),
+        (_, Stop::Else(_)) => Err("`else` outside of `if`, `with` or `range`".into()),
     }
 }
 
@@ -139,7 +139,7 @@ impl Parser {
                 },
                 // `else if` shares its `end` with the `if` before.
                 Some((Token::Word(word), rest)) if matches!(word.as_str(), "if" | "with") => vec![self.block(word, rest, depth, in_range)?],
-                Some(_) => return Err("after `else` there may be `if`, `with` or nothing".into()),
+                Some(_) => return Err("only `if` or `with` may follow `else`".into()),
             },
         };
         Ok(match keyword {
@@ -169,7 +169,7 @@ fn deeper(depth: usize) -> Result<usize, String> {
 fn pipeline(tokens: &[Token], depth: usize) -> Result<Pipeline, String> {
     let mut rest = tokens;
     let pipeline = pipeline_at(&mut rest, depth)?;
-    if rest.is_empty() { Ok(pipeline) } else { Err("there is a `)` too many".into()) }
+    if rest.is_empty() { Ok(pipeline) } else { Err("unexpected `)`".into()) }
 }
 
 fn pipeline_at(rest: &mut &[Token], depth: usize) -> Result<Pipeline, String> {
@@ -191,7 +191,7 @@ fn pipeline_at(rest: &mut &[Token], depth: usize) -> Result<Pipeline, String> {
 }
 
 fn filled(command: Vec<Operand>) -> Result<Vec<Operand>, String> {
-    if command.is_empty() { Err("something is missing in an action".into()) } else { Ok(command) }
+    if command.is_empty() { Err("missing value in an action".into()) } else { Ok(command) }
 }
 
 /// `$a :=`, `$a =` or `$a, $b :=`.
@@ -206,7 +206,7 @@ fn declaration(rest: &mut &[Token]) -> Pipeline {
 }
 
 fn operand(rest: &mut &[Token], depth: usize) -> Result<Operand, String> {
-    let (first, after) = rest.split_first().ok_or("something is missing in an action")?;
+    let (first, after) = rest.split_first().ok_or("missing value in an action")?;
     *rest = after;
     let start = match first {
         Token::Literal(value) => return Ok(Operand::Constant(Data::plain(value.clone()))),
@@ -216,7 +216,7 @@ fn operand(rest: &mut &[Token], depth: usize) -> Result<Operand, String> {
                 "false" => Operand::Constant(Data::plain(false)),
                 "nil" => Operand::Constant(Data::zero(Type::NIL)),
                 name if KNOWN.contains(&name) || matches!(name, "secret" | "config" | "env") => Operand::Function(word.clone()),
-                name => return Err(format!("there is no function `{name}`; there are: {}", KNOWN.join(", "))),
+                name => return Err(format!("there is no function `{name}`; available functions: {}", KNOWN.join(", "))),
             });
         }
         Token::Field(name) => return Ok(Operand::Path(Start::Dot, way(Some(name), rest))),
@@ -227,7 +227,7 @@ fn operand(rest: &mut &[Token], depth: usize) -> Result<Operand, String> {
             *rest = after;
             Start::Group(group)
         }
-        Token::Mark(mark) => return Err(format!("a `{mark}` stands where a value should")),
+        Token::Mark(mark) => return Err(format!("expected a value, found `{mark}`")),
     };
     Ok(Operand::Path(start, way(None, rest)))
 }

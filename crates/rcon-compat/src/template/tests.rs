@@ -53,22 +53,22 @@ fn templates_that_people_use_with_docker_give_the_same() {
 #[test]
 fn a_template_that_makes_no_sense_says_why() {
     for (template, expected) in [
-        ("{{.Nmae}}", "there are: Config, Labels, Name, Names, NetworkSettings, State"),
+        ("{{.Nmae}}", "available fields: Config, Labels, Name, Names, NetworkSettings, State"),
         ("{{.Name", "has no `}}`"),
         ("{{range .Names}}", "`range` has no `end`"),
-        ("{{end}}", "an `end` too many"),
-        ("{{range .Name}}{{end}}", "goes over lists"),
-        ("{{nonsense .Name}}", "no function `nonsense`; there are: and"),
+        ("{{end}}", "unexpected `end`"),
+        ("{{range .Name}}{{end}}", "iterates over lists"),
+        ("{{nonsense .Name}}", "no function `nonsense`; available functions: and"),
         ("{{.Name .State}}", "a function must come first"),
-        ("{{index .Names 5}}", "`index` does not go"),
+        ("{{index .Names 5}}", "arguments for `index`"),
         ("{{$x}}", "no variable `$x`"),
         ("{{break}}", "outside of a `range`"),
         ("{{template \"a\"}}", "no template `a`"),
-        ("{{slice .Name 2 1}}", "`slice` does not go"),
+        ("{{slice .Name 2 1}}", "arguments for `slice`"),
         ("{{index .Config 'Env'}}", "use double quotes"),
-        ("{{}}", "something is missing"),
+        ("{{}}", "missing value"),
         ("{{(.Name}}", "a `(` is not closed"),
-        ("{{.Name)}}", "a `)` too many"),
+        ("{{.Name)}}", "unexpected `)`"),
         ("{{\"a}}", "has no `}}`"),
     ] {
         let said = rendered(template).unwrap_err();

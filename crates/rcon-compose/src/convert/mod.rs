@@ -90,7 +90,7 @@ impl<'a> Converter<'a> {
         let name = self.scoped(key);
         if key.contains('.') || key.parse::<ContainerName>().is_err() || name.parse::<ContainerName>().is_err() {
             let hint = "with the stack's name it has at most 63 letters, digits, `-` and `_`, and it starts with a letter or digit";
-            service.error(format!("`{name}` cannot be the name of a service"), hint);
+            service.error(format!("`{name}` is not a valid service name"), hint);
         }
         let mut task = container::task(service, self.host);
         let container = task.container.get_or_insert_default();
@@ -141,7 +141,7 @@ impl<'a> Converter<'a> {
     fn definition(&mut self, section: &'a str, key: &'a str, reference: Field<'a>) -> Field<'a> {
         let definition = self.root.get(section).get(key);
         if !definition.is_present() && (section, key) != ("networks", "default") {
-            let hint = format!("add `{key}:` under the top-level `{section}`, with `external: true` if it exists already");
+            let hint = format!("add `{key}:` under the top-level `{section}`, with `external: true` if it already exists");
             reference.error(format!("`{key}` is not defined"), hint);
         }
         self.used.insert((section, key));

@@ -74,7 +74,7 @@ impl<'a> Converter<'a> {
         let (driver, options, ipam) = (definition.get("driver"), definition.get("driver_opts"), definition.get("ipam"));
         match driver.text() {
             None | Some("" | "overlay") => {}
-            Some("bridge") => driver.ignore("the networks of a stack are overlays, which reach all nodes"),
+            Some("bridge") => driver.ignore("the networks of a stack are overlay networks, which span all nodes"),
             Some(other) => driver.error(format!("services cannot use a network of driver `{other}`"), "use the driver overlay"),
         }
         for (field, default) in [(ipam.get("driver"), "default"), (definition.get("enable_ipv4"), "true")] {

@@ -55,7 +55,7 @@ fn device(item: Field<'_>) -> Option<v1::DeviceMapping> {
         _ => ("", "", ""),
     };
     if !host.starts_with('/') || !(inside.is_empty() || inside.starts_with('/')) || !is_access(access) {
-        item.error("this is not the path of a device", "write HOST[:INSIDE][:rwm], such as /dev/fuse");
+        item.error("this is not the path of a device", "write HOST[:CONTAINER][:rwm], such as /dev/fuse");
         return None;
     }
     Some(v1::DeviceMapping { host: host.to_owned(), inside: inside.to_owned(), access: access.to_owned() })

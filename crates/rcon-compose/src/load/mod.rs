@@ -105,7 +105,8 @@ impl Loader<'_> {
             Source { path, named_at: Position::of_file(&name, &outside), name }
         };
         let sources: Vec<Source> = options.files.iter().map(source).collect();
-        let first = sources.first().ok_or_else(|| Position::of_file("--compose-file", &outside).problem("no file is named", "name one"))?;
+        let first =
+            sources.first().ok_or_else(|| Position::of_file("--compose-file", &outside).problem("no file was given", "give one"))?;
         let directory = first.path.parent().filter(|parent| parent.is_absolute()).unwrap_or(&options.directory).to_owned();
         let env_files: Vec<Source> = options.env_files.iter().map(source).collect();
         let mut scope = self.scope(directory, &env_files, &outside)?;

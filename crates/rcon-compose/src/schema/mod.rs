@@ -244,7 +244,7 @@ fn list(node: &mut Node) -> Result<&mut Vec<Node>, Problem> {
         node.value = Value::List(vec![node.derive(node.value.clone())]);
     }
     if let Some(empty) = node.items().iter().find(|item| item.is_null() && item.tag != Tag::Reset) {
-        return Err(empty.position.problem("the item is empty", "remove it, or write \"\" for an empty text"));
+        return Err(empty.position.problem("the item is empty", "remove it, or write \"\" for an empty string"));
     }
     match &mut node.value {
         Value::List(items) => Ok(items),

@@ -102,7 +102,7 @@ impl Inner {
         if outcome.is_err() && !was_there && !is_others {
             // Nobody has seen more of it than its name.
             if let Err(error) = self.remove_volume(&name, true, None).await {
-                tracing::warn!(volume = %name, error = %error.failure(), "a volume that could not be filled is still there");
+                tracing::warn!(volume = %name, error = %error.failure(), "could not remove a volume whose import failed");
             }
         }
         outcome.map(|()| name)

@@ -41,7 +41,7 @@ impl Inner {
             if container.record().is_alive()
                 && let Err(error) = self.freeze(&container, false).await
             {
-                tracing::error!(container = %container.name(), error = %error.failure(), "a container is still frozen: use `rconctl unpause`");
+                tracing::error!(container = %container.name(), error = %error.failure(), "a container is still paused: use `rconctl unpause`");
             }
             // It goes with the run directory at the latest.
             let _ = fs::remove_file(self.mark(container.id));

@@ -46,16 +46,15 @@ impl Inner {
         late_limits::writes(&request.resources, self.host.cgroup)?;
         self.check_runtime(&request.security.runtime)?;
         if request.log.driver == LogDriver::Journald && !Path::new(JOURNAL_SOCKET).exists() {
-            return Err(EngineError::Journal { reason: format!("nobody listens at {JOURNAL_SOCKET}") });
+            return Err(EngineError::Journal { reason: format!("nothing listens on {JOURNAL_SOCKET}") });
         }
         if let Some(profile) = request.security.needed_apparmor().filter(|profile| !apparmor::is_loaded(profile)) {
-            let reason = format!("the kernel knows no `{profile}`; `apparmor_parser --replace FILE` loads it");
+            let reason = format!("the profile `{profile}` is not loaded; `apparmor_parser --replace FILE` loads it");
             return Err(EngineError::Invalid { what: "AppArmor profile", reason });
         }
         if request.size_bytes.is_some() && self.options.storage == StorageDriver::Overlayfs && !quota::is_counted(&self.options.data_dir) {
             let reason = format!(
-                "nothing limits it in `{}`: with overlayfs that takes XFS or ext4 with quotas for projects (mount option `prjquota`), and Linux \
-                 5.14; btrfs can limit it, too",
+                "`{}` does not support size limits: overlayfs needs XFS or ext4 with project quotas (mount option `prjquota`) and Linux 5.14; btrfs also supports them",
                 self.options.data_dir.display()
             );
             return Err(EngineError::Invalid { what: "storage option `size`", reason });
@@ -68,7 +67,7 @@ impl Inner {
         }
         if request.security.uts_host {
             if !request.hostname.is_empty() {
-                let reason = "with --uts host the container has the host's name".to_owned();
+                let reason = "with --uts host the container uses the host's hostname".to_owned();
                 return Err(EngineError::Invalid { what: "host name", reason });
             }
             request.hostname = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -140,7 +139,7 @@ impl Inner {
     fn running_process(&self, guest: &ContainerRecord, other: ContainerId) -> Result<u32, EngineError> {
         let record = self.container(other)?.record();
         if self.remap(guest).map(|remap| remap.ids) != self.users(&record) {
-            return Err(EngineError::Users { reason: "cannot share the namespaces of a container that has other users" });
+            return Err(EngineError::Users { reason: "cannot share the namespaces of a container in a different user namespace" });
         }
         match record.pid.filter(|_| record.state == ContainerState::Running) {
             Some(pid) => Ok(pid),

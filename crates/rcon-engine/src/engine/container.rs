@@ -131,7 +131,7 @@ impl Container {
         }
         pending.retain(|kept| !kept.output.is_closed());
         if pending.len() >= PENDING_ATTACHMENTS {
-            return Err(EngineError::TooMany { what: "attachments before a start", limit: PENDING_ATTACHMENTS });
+            return Err(EngineError::TooMany { what: "clients attached before the start", limit: PENDING_ATTACHMENTS });
         }
         pending.push(attachment);
         Ok(())

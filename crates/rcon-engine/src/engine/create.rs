@@ -38,7 +38,7 @@ impl Inner {
         if request.size_bytes.is_some() && self.options.storage == StorageDriver::Btrfs {
             // Before the turn: others need not wait for it.
             let data_dir = self.options.data_dir.clone();
-            blocking(move || btrfs::count(&data_dir).map_err(EngineError::io("count what containers hold in", data_dir))).await?;
+            blocking(move || btrfs::count(&data_dir).map_err(EngineError::io("measure the disk usage of containers in", data_dir))).await?;
         }
         let _image_use = self.image_use.read().await;
         let images = self.images.clone();

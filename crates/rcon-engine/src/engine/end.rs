@@ -96,7 +96,7 @@ impl Inner {
             };
             match answer {
                 Ok(Response::Exited { exit }) => return exit_of(&exit),
-                outcome => tracing::debug!(container = %container.name(), ?outcome, "the shim's watch broke off"),
+                outcome => tracing::debug!(container = %container.name(), ?outcome, "lost the connection to the shim"),
             }
             // It hung up: has it gone, and how?
             if let Recovery::Ended { exit, .. } = decide(&container.record(), &observe(run).await, now_ms()) {
@@ -127,7 +127,7 @@ impl Inner {
                 tracing::warn!(
                     container = container.name(),
                     lines = exit.lost_log_records,
-                    "a log has gaps: it was too slow, or had no room"
+                    "a container's log has gaps: writing was too slow, or the disk was full"
                 );
             }
         }
@@ -151,7 +151,7 @@ impl Inner {
         let dismissed = self.dismiss(container.id).await;
         self.unmount_volumes(&record).await;
         if let Err(error) = dismissed {
-            tracing::error!(container = %name, error = %error.failure(), "could not clear up after a container");
+            tracing::error!(container = %name, error = %error.failure(), "could not clean up after a container");
         } else if record.goes_after_its_end() {
             let noting = container.noting.lock().await;
             let removed = match container.change(ContainerRecord::removing) {
@@ -159,18 +159,18 @@ impl Inner {
                 Err(error) => Err(error),
             };
             if let Err(error) = removed {
-                tracing::error!(container = %name, error = %error.failure(), "could not remove a container that has ended");
+                tracing::error!(container = %name, error = %error.failure(), "could not remove a container that has exited");
             }
         } else {
             let root = self.root(&record);
             if let Err(error) = blocking(move || root.keep()).await {
-                tracing::error!(container = %name, error = %error.failure(), "the files of a container may not be on disk");
+                tracing::error!(container = %name, error = %error.failure(), "the files of a container may not be synced to disk");
             }
             let _noting = container.noting.lock().await;
             match self.put(&container.record()).await {
                 // Only now: until the record says so, the exit file does.
                 Ok(()) => self.drop_run_directory(container.id).await,
-                Err(error) => tracing::error!(container = %name, error = %error.failure(), "could not note the end of a container"),
+                Err(error) => tracing::error!(container = %name, error = %error.failure(), "could not record the exit of a container"),
             }
         }
         container.settle();
@@ -181,7 +181,7 @@ impl Inner {
         let run = self.run_directory(id);
         match ShimConnection::ask_once(&run, &Request::Shutdown { force: true }).await {
             Ok(_) => {}
-            Err(error) => tracing::debug!(%id, %error, "the shim has gone before"),
+            Err(error) => tracing::debug!(%id, %error, "the shim has already exited"),
         }
         let dir = self.paths(id).dir().to_owned();
         let cgroup = self.cgroup(id);
@@ -269,7 +269,7 @@ impl Inner {
         self.tasks.spawn(async move {
             inner.bury_volumes_of_container(doomed_volumes).await;
             if let Err(error) = blocking(move || remove_all(&doomed)).await {
-                tracing::warn!(%id, error = %error.failure(), "the files of a removed container are still there; the next start removes them");
+                tracing::warn!(%id, error = %error.failure(), "could not delete the files of a removed container; the next start removes them");
             }
         });
         Ok(())

@@ -60,7 +60,7 @@ impl Engine {
     pub async fn file_info(&self, id: ContainerId, path: &str, follow: bool) -> Result<Option<FileInfo>, EngineError> {
         let path = path.to_owned();
         let look = move |view: &View| {
-            let failed = EngineError::io("look at", &path);
+            let failed = EngineError::io("stat", &path);
             let found = view.root.find(Path::new(&path), follow).and_then(|found| Ok(found.map(fstat).transpose()?)).map_err(failed)?;
             Ok(found.map(|stat| {
                 let kind = match FileType::from_raw_mode(stat.st_mode) {

@@ -130,7 +130,7 @@ impl Engine {
 /// Removes the subvolumes of layers that are gone. Blocks, and needs that no container comes to be.
 pub(super) fn sweep(snapshots: &Snapshots, images: &ImageStore) {
     if let Err(error) = snapshots.sweep(|layer| images.dirs_of(&[*layer]).iter().all(|dir| dir.exists())) {
-        tracing::warn!(error = %error.failure(), "a subvolume that no image needs could not be removed; the next start tries again");
+        tracing::warn!(error = %error.failure(), "could not remove an unused subvolume; the next start tries again");
     }
 }
 

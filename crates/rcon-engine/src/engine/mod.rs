@@ -131,7 +131,7 @@ impl Engine {
         inner.stopping.cancel();
         inner.tasks.close();
         if tokio::time::timeout(CLOSE_DEADLINE, inner.tasks.wait()).await.is_err() {
-            tracing::warn!("work on containers is still in flight; the next start takes it up");
+            tracing::warn!("container operations are still in progress; the next start resumes them");
         }
         let store = inner.store.write().await.take();
         // It joins its thread.

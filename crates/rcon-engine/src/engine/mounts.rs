@@ -136,7 +136,7 @@ impl Inner {
         for volume in claimed.fresh {
             let name = volume.record.name.clone();
             if let Err(error) = self.publish_volume(volume).await {
-                tracing::error!(volume = %name, error = %error.failure(), "the next start of the daemon finishes this volume");
+                tracing::error!(volume = %name, error = %error.failure(), "the next start of the daemon completes this volume");
             }
             self.volumes.table.hold(&name, id);
         }
@@ -240,7 +240,7 @@ impl Inner {
             Err(error) => Err(error),
         };
         if let Err(error) = unmounted {
-            tracing::warn!(volume = %name, error = %error.failure(), "a volume that nobody uses is still mounted");
+            tracing::warn!(volume = %name, error = %error.failure(), "an unused volume is still mounted");
         }
     }
 }
@@ -303,7 +303,7 @@ fn needed_source(mount: &Mount) -> Option<String> {
 fn check_source(source: String) -> Result<(), EngineError> {
     match fs::metadata(&source) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Err(EngineError::NoBindSource(source)),
-        other => other.map(drop).map_err(EngineError::io("look at", source)),
+        other => other.map(drop).map_err(EngineError::io("stat", source)),
     }
 }
 
@@ -345,7 +345,7 @@ pub(super) fn runtime_mounts(
             }
             MountPointSource::Bind(bind) => {
                 if bind.make_missing {
-                    make_missing(Path::new(&bind.source), remap).map_err(EngineError::io("make the host's directory", &bind.source))?;
+                    make_missing(Path::new(&bind.source), remap).map_err(EngineError::io("create the host directory", &bind.source))?;
                 }
                 check_source(bind.source.clone())?;
                 MountKind::Bind { source: bind.source.clone().into(), propagation: bind.propagation, recursion: bind.recursion }
@@ -370,7 +370,9 @@ fn bind_subpath(data: &Path, subpath: &str, place: &Path, remap: Option<&Remap>)
         if let Some(remap) = remap {
             match tree.shift(&fs::File::open(&remap.namespace)?) {
                 // A file system that cannot do that, such as NFS or a plugin's, keeps its own idea of owners.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => tracing::debug!(volume = %data.display(), "owners stay"),
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    tracing::debug!(volume = %data.display(), "ownership left unchanged")
+                }
                 other => other?,
             }
         }

@@ -66,7 +66,7 @@ impl Inner {
         }
         let lock = DirectoryLock::take(data_dir)?;
         if options.storage == StorageDriver::Btrfs && !is_btrfs(data_dir) {
-            let reason = format!("btrfs needs a data directory on btrfs, and `{}` is not", data_dir.display());
+            let reason = format!("the storage driver btrfs needs a data directory on btrfs, and `{}` is not", data_dir.display());
             return Err(EngineError::Invalid { what: "storage driver", reason });
         }
         if options.storage == StorageDriver::Zfs {
@@ -88,7 +88,7 @@ impl Inner {
         // What an interrupted import or removal left.
         let in_use: Vec<_> = records.iter().flat_map(|record| &record.layers).chain(&unrecorded.layers).copied().collect();
         if let Err(error) = images.collect_garbage(&in_use) {
-            tracing::warn!(error = %error.failure(), "content that no image refers to could not be removed");
+            tracing::warn!(error = %error.failure(), "could not remove unreferenced image content");
         }
         let snapshots = Snapshots::new(data_dir);
         sweep(&snapshots, &images);
@@ -122,7 +122,7 @@ impl Inner {
         self.table().insert(container.clone());
         for name in container.record().mounts.iter().filter_map(MountPoint::volume) {
             if self.volumes.table.hold(name, id).is_none() {
-                tracing::error!(container = %container.name(), volume = %name, "a volume of a container is gone");
+                tracing::error!(container = %container.name(), volume = %name, "a volume of a container is missing");
             }
         }
         let work = container.work.lock().await;
@@ -204,16 +204,12 @@ fn check_remap(options: &EngineOptions, remap: &Remap) -> Result<(), EngineError
     if let Some(runtime) = &options.runtime {
         // What it is to mount lies where only the host's root may go, and it looks there as the container's.
         let runtime = runtime.display();
-        return Err(refused(format!(
-            "`{runtime}` cannot give containers other users; leave `runtime` out of rcond.toml, or `userns_remap`"
-        )));
+        return Err(refused(format!("`{runtime}` does not support user namespaces; remove `runtime` or `userns_remap` from rcond.toml")));
     }
     try_remap(&options.data_dir, options.storage, remap).map_err(|error| {
         let why = std::error::Error::source(&error).map_or_else(|| error.to_string(), |source| format!("{error}: {source}"));
         let data_dir = options.data_dir.display();
-        refused(format!(
-            "files in `{data_dir}` cannot have other owners in containers ({why}): that takes Linux 5.19 and ext4, XFS or btrfs"
-        ))
+        refused(format!("`{data_dir}` does not support idmapped mounts ({why}): they need Linux 5.19 and ext4, XFS or btrfs"))
     })
 }
 

@@ -73,7 +73,7 @@ impl Inner {
         };
         let exit_code = running.await;
         if exit_code.is_none() {
-            output = format!("the probe took longer than {} ms", check.timeout.as_millis()).into_bytes();
+            output = format!("the health check timed out after {} ms", check.timeout.as_millis()).into_bytes();
         }
         let output = String::from_utf8_lossy(&output).into_owned();
         Probe { started_ms, finished_ms: now_ms(), exit_code: exit_code.unwrap_or(LATE), output }
@@ -95,7 +95,7 @@ impl Inner {
         if record.health.status != before {
             self.tell(container, EventKind::Health(record.health.status));
             if let Err(error) = self.note(container).await {
-                tracing::warn!(container = %record.name, %error, "the health of a container could not be noted");
+                tracing::warn!(container = %record.name, %error, "could not record the health of a container");
             }
         }
     }

@@ -166,7 +166,7 @@ impl Inner {
     async fn update_report(&self) {
         let (data_dir, run_dir, items) = (self.options.data_dir.clone(), self.options.run_dir.clone(), self.set_aside());
         if let Err(error) = blocking(move || write_report(&data_dir, &run_dir, items)).await {
-            tracing::warn!(error = %error.failure(), "could not write the list of what is set aside; `rconctl doctor` will not show it");
+            tracing::warn!(error = %error.failure(), "could not write the list of set-aside objects; `rconctl doctor` will not show them");
         }
     }
 }

@@ -131,7 +131,7 @@ impl Inner {
                     self.note_later(record);
                 } else if let Err(error) = self.note(container).await {
                     // Only a power-off in its first run would matter: it would not come back by itself.
-                    tracing::warn!(container = %record.name, %error, "that the container runs could not be noted");
+                    tracing::warn!(container = %record.name, %error, "could not record that the container is running");
                 }
                 Ok(())
             }
@@ -201,7 +201,7 @@ impl Inner {
                 && now.is_alive()
                 && let Err(error) = inner.put(&now).await
             {
-                tracing::warn!(container = %record.name, %error, "that the container runs could not be noted");
+                tracing::warn!(container = %record.name, %error, "could not record that the container is running");
             }
         });
     }
@@ -243,7 +243,7 @@ impl Preparation {
         write_network_files(paths, &files)?;
         let (user_id, group_id) = remap.as_ref().map_or((0, 0), |remap| (remap.ids.users.first, remap.ids.groups.first));
         for file in [hostname, paths.hosts(), paths.resolv_conf()] {
-            chown(&file, Some(user_id), Some(group_id)).map_err(EngineError::io("give to the container", file))?;
+            chown(&file, Some(user_id), Some(group_id)).map_err(EngineError::io("change the owner of", file))?;
         }
         let mut specification = plan::specification(&record, paths, &user, &namespace, &cgroup_parent);
         let own_keys: HashSet<&str> = specification.env.iter().map(|text| plan::env_key(text)).collect();

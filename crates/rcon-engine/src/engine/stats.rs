@@ -46,7 +46,7 @@ impl Engine {
         };
         let command = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output();
         let failed = |reason: String| EngineError::Ps { reason };
-        let output = timeout(PS_DEADLINE, command).await.map_err(|_| failed("it did not end in time".to_owned()))?;
+        let output = timeout(PS_DEADLINE, command).await.map_err(|_| failed("it timed out".to_owned()))?;
         let output = output.map_err(|error| failed(error.to_string()))?;
         if !output.status.success() {
             return Err(failed(String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ")));

@@ -101,7 +101,7 @@ impl Engine {
         let Ok(container) = self.inner.container(id) else { return };
         let asks_to_end = [SIGKILL, Signal::SIGINT as i32, Signal::SIGTERM as i32, container.record().stop_signal].contains(&signal);
         if asks_to_end && let Err(error) = self.inner.give_up(&container).await {
-            tracing::warn!(container = %container.name(), %error, "that somebody ends a container could not be noted");
+            tracing::warn!(container = %container.name(), %error, "could not record that a container is being killed");
         }
     }
 }
@@ -127,7 +127,7 @@ impl Inner {
             Ok(()) => self.see_off(container, record.run, patience).await,
             Err(_) if !container.record().is_alive() => Ok(()),
             Err(error) => {
-                tracing::warn!(container = %record.name, %error, "the stop signal could not be sent, the container is killed");
+                tracing::warn!(container = %record.name, %error, "could not send the stop signal; killing the container");
                 self.see_off(container, record.run, Duration::ZERO).await
             }
         }
@@ -149,7 +149,7 @@ impl Inner {
             && container.record().is_alive()
         {
             // A full disk is no reason to let it run.
-            tracing::warn!(container = %container.name(), %error, "that a container is being stopped could not be noted");
+            tracing::warn!(container = %container.name(), %error, "could not record that a container is being stopped");
         }
     }
 
@@ -181,7 +181,7 @@ impl Inner {
         let left = Duration::from_millis(kill_at_ms.saturating_sub(now_ms()));
         self.tasks.spawn(async move {
             if let Err(error) = inner.see_off(&container, run, left).await {
-                tracing::error!(container = %container.name(), error = %error.failure(), "a container that was being stopped still runs");
+                tracing::error!(container = %container.name(), error = %error.failure(), "a container that was being stopped is still running");
             }
         });
     }
@@ -218,7 +218,7 @@ impl Inner {
     pub(super) async fn await_death(&self, container: &Container, run: u32) -> Result<(), EngineError> {
         timeout(KILL_DEADLINE, container.stopped(run)).await.map_err(|_| EngineError::Shim {
             container: container.name(),
-            reason: format!("the container outlived SIGKILL by {} s", KILL_DEADLINE.as_secs()),
+            reason: format!("the container is still running {} s after SIGKILL", KILL_DEADLINE.as_secs()),
         })
     }
 }

@@ -89,11 +89,11 @@ impl Inner {
         }
         let invalid = |what, reason: &str| EngineError::Invalid { what, reason: reason.to_owned() };
         let Some(command) = request.command.first().filter(|command| !command.is_empty()).cloned() else {
-            return Err(invalid("command", "there is none"));
+            return Err(invalid("command", "it is empty"));
         };
         crate::plan::check_command_size(&request.command, &request.env)?;
         if !request.workdir.is_empty() && !request.workdir.starts_with('/') {
-            return Err(invalid("working directory", "it is an absolute path"));
+            return Err(invalid("working directory", "it must be an absolute path"));
         }
         let workdir = request.workdir.clone();
         let mut env = request.env;

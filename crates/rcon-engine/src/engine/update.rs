@@ -32,7 +32,7 @@ impl Engine {
             return Err(plan::removed_and_restarted());
         }
         if changes.memory_swappiness.is_some() || !changes.block_io.is_empty() {
-            let reason = "swappiness and limits of block devices are fixed when a container is created".to_owned();
+            let reason = "swappiness and block device limits cannot be changed after a container is created".to_owned();
             return Err(EngineError::Invalid { what: "update", reason });
         }
         let (wanted, warnings) = record.resources.updated(&changes).checked(&inner.host)?;

@@ -82,7 +82,7 @@ impl Inner {
     fn preparation(&self, container: &Container, sight: Sight) -> Result<Preparation, EngineError> {
         let record = container.record();
         if record.state == ContainerState::Removing {
-            return Err(record.refusal("look into"));
+            return Err(record.refusal("access the files of"));
         }
         Ok(Preparation {
             own: self.root(&record),

@@ -200,7 +200,7 @@ impl Inner {
         }
         let (volumes, name) = (self.volumes.clone(), volume.record.name.clone());
         if let Err(error) = blocking(move || volumes.paths.discard(&name)).await {
-            tracing::warn!(volume = %volume.record.name, error = %error.failure(), "a volume that never was is removed at the next start");
+            tracing::warn!(volume = %volume.record.name, error = %error.failure(), "an incomplete volume will be removed at the next start");
         }
     }
 
@@ -266,7 +266,7 @@ impl Inner {
             match self.doom_volume(&name, Some(container)).await {
                 Ok(Ok(doomed)) => all.push(doomed),
                 Ok(Err(_)) => {}
-                Err(error) => tracing::warn!(volume = %name, error = %error.failure(), "an anonymous volume stays"),
+                Err(error) => tracing::warn!(volume = %name, error = %error.failure(), "could not remove an anonymous volume"),
             }
         }
         all
@@ -290,7 +290,7 @@ impl Inner {
             Err(error) => Err(error),
         };
         if let Err(error) = forgotten {
-            tracing::warn!(volume = %volume.name, error = %error.failure(), "the driver still has a volume that is gone here");
+            tracing::warn!(volume = %volume.name, error = %error.failure(), "the volume driver still has a volume that was removed here");
         }
     }
 
@@ -307,7 +307,7 @@ impl Inner {
         for Doomed { volume, dir } in doomed {
             self.tell_of_volume(&volume.record, VolumeEventKind::Removed);
             if let Err(error) = blocking(move || remove_files(&dir)).await {
-                tracing::warn!(volume = %volume.record.name, error = %error.failure(), "files of a removed volume are still there; the next start removes them");
+                tracing::warn!(volume = %volume.record.name, error = %error.failure(), "could not delete the files of a removed volume; the next start removes them");
             }
         }
     }

@@ -124,7 +124,7 @@ struct Watch(Option<AsyncFd<OwnedFd>>);
 
 impl Watch {
     fn new(log: &Path) -> Self {
-        Self(Self::notifications(log).inspect_err(|error| tracing::debug!(%error, "a followed log is polled")).ok())
+        Self(Self::notifications(log).inspect_err(|error| tracing::debug!(%error, "polling a followed log")).ok())
     }
 
     #[allow(unsafe_code)]

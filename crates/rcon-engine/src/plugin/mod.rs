@@ -36,7 +36,7 @@ pub enum PluginError {
     #[error("there is no plugin `{0}`")]
     NotFound(String),
     /// The plugin's `.spec` or `.json` file is unusable.
-    #[error("`{}` does not give a plugin's address: {reason}", path.display())]
+    #[error("`{}` does not contain a plugin address: {reason}", path.display())]
     Spec {
         /// The file.
         path: PathBuf,

@@ -22,7 +22,7 @@ const READ_BYTES: usize = 64 * 1024;
 #[derive(Debug, Error)]
 pub(crate) enum ShimError {
     /// Nobody answers at its socket.
-    #[error("nobody answers at its socket: {0}")]
+    #[error("nothing answers on its socket: {0}")]
     Gone(#[source] io::Error),
     /// The connection broke, or what came was no answer.
     #[error("{0}")]
@@ -89,8 +89,8 @@ impl ShimConnection {
                 Response::Failed { failure, exit_code } => Err(ShimError::Refused { failure, exit_code }),
                 other => Ok(other),
             },
-            Some(_) => Err(ShimError::Protocol("output came where an answer was due".into())),
-            None => Err(ShimError::Protocol("it hung up".into())),
+            Some(_) => Err(ShimError::Protocol("received output instead of a response".into())),
+            None => Err(ShimError::Protocol("it closed the connection".into())),
         }
     }
 
@@ -114,7 +114,7 @@ impl ShimConnection {
 }
 
 pub(super) fn unexpected(response: &Response) -> ShimError {
-    ShimError::Protocol(format!("an answer was not expected: {response:?}"))
+    ShimError::Protocol(format!("unexpected response: {response:?}"))
 }
 
 pub(super) async fn send(stream: &mut (impl AsyncWriteExt + Unpin), frame: &Frame) -> Result<(), ShimError> {

@@ -36,7 +36,7 @@ impl InitProgram {
     }
 
     async fn find(&self, shim: &ShimProgram) -> Result<PathBuf, EngineError> {
-        let failed = |error| EngineError::io("get the init of containers from", &self.shim_binary)(error);
+        let failed = |error| EngineError::io("read the container init program from", &self.shim_binary)(error);
         let output = timeout(SHIM_DEADLINE, shim.command().arg(EXPORT_INIT).kill_on_drop(true).output()).await;
         let output = output.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(failed)?;
         if !matches!(output.status.code(), Some(0 | USAGE_ERROR)) {
@@ -47,7 +47,7 @@ impl InitProgram {
         }
         let path = self.exported.clone();
         let written = tokio::task::spawn_blocking(move || install(&path, &output.stdout)).await.map_err(|_| EngineError::ShuttingDown)?;
-        written.map_err(EngineError::io("write the init of containers to", &self.exported))?;
+        written.map_err(EngineError::io("write the container init program to", &self.exported))?;
         Ok(self.exported.clone())
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn observe(run: &RunDirectory) -> Observed {
             // It may not have its socket yet, or no longer.
             outcome if Instant::now() < deadline => tracing::debug!(run = %run.path().display(), ?outcome, "a shim does not answer yet"),
             outcome => {
-                tracing::error!(run = %run.path().display(), ?outcome, "a shim does not answer, it is killed");
+                tracing::error!(run = %run.path().display(), ?outcome, "a shim does not answer; killing it");
                 kill_shim(run);
             }
         }

@@ -85,12 +85,12 @@ impl ShimProgram {
                 let _ = child.start_kill();
                 Err(StartFailure::new(format!("it was not created within {} s", CREATE_DEADLINE.as_secs())))
             }
-            Ok(line) => Readiness::from_line(line).map_err(|_| StartFailure::new(format!("the shim gave up{}", log_tail(&run)))),
+            Ok(line) => Readiness::from_line(line).map_err(|_| StartFailure::new(format!("the shim failed{}", log_tail(&run)))),
         };
         // It may go on as our child; then somebody must collect its status.
         tokio::spawn(async move { child.wait().await });
         match readiness? {
-            Readiness::Ready { pid, .. } => u32::try_from(pid).map_err(|_| StartFailure::new("the shim named no process")),
+            Readiness::Ready { pid, .. } => u32::try_from(pid).map_err(|_| StartFailure::new("the shim reported no process id")),
             Readiness::Failed { failure, exit_code } => Err(StartFailure::refused(&failure, exit_code)),
         }
     }

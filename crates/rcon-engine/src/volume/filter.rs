@@ -24,7 +24,7 @@ impl Filters {
             // `label!=x` is split before the `=`.
             let (key, wanted) = key.strip_suffix('!').map_or((key.as_str(), true), |key| (key, false));
             if !known.contains(&key) || (!wanted && key != "label") {
-                return Err(invalid(format!("`{key}` is not known; there are {}", known.join(", "))));
+                return Err(invalid(format!("unknown filter `{key}`; valid filters: {}", known.join(", "))));
             }
             match key {
                 "name" => parsed.names.push(Pattern::regex(value).map_err(|error| invalid(error.to_string()))?),
@@ -33,7 +33,7 @@ impl Filters {
                     let truth = match value {
                         "true" | "1" => true,
                         "false" | "0" => false,
-                        _ => return Err(invalid(format!("dangling is true or false, not `{value}`"))),
+                        _ => return Err(invalid(format!("dangling must be true or false, not `{value}`"))),
                     };
                     parsed.dangling = Some(truth);
                 }

@@ -68,7 +68,7 @@ impl VolumePaths {
     /// Gives a prepared volume its name; its record is on disk.
     pub(crate) fn publish(&self, name: &VolumeName) -> Result<(), EngineError> {
         let dir = self.dir(name);
-        fs::rename(self.new_dir(name), &dir).map_err(EngineError::io("name the volume", dir))
+        fs::rename(self.new_dir(name), &dir).map_err(EngineError::io("rename the volume", dir))
     }
 
     /// An empty directory beside a volume's files, to become them.
@@ -82,7 +82,7 @@ impl VolumePaths {
     /// Makes what was filled the volume's files; they were none before.
     pub(crate) fn finish_filling(&self, name: &VolumeName) -> Result<(), EngineError> {
         let data = self.data(name);
-        fs::rename(self.dir(name).join(FILLING), &data).map_err(EngineError::io("fill the volume", data))
+        fs::rename(self.dir(name).join(FILLING), &data).map_err(EngineError::io("populate the volume", data))
     }
 
     /// Takes a volume's name from its directory; returns where it waits for its removal.
@@ -130,7 +130,7 @@ impl VolumePaths {
             remove(&dir.join(FILLING))?;
             // What is mounted there may be broken; that is not a reason to make another directory.
             if fs::symlink_metadata(dir.join("_data")).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
-                tracing::error!(volume = %record.name, "the files of a volume are gone; it is empty now");
+                tracing::error!(volume = %record.name, "the files of a volume are missing; it is empty now");
                 make_data(&dir)?;
             }
         }

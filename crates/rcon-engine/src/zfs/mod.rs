@@ -58,7 +58,10 @@ impl Datasets {
     pub(crate) fn prepare(data_dir: &Path) -> Result<(), EngineError> {
         dataset_of(data_dir).map_err(|error| EngineError::Invalid {
             what: "storage driver",
-            reason: format!("zfs needs a data directory on ZFS, and `{}` is not known to be: {error}", data_dir.display()),
+            reason: format!(
+                "the storage driver zfs needs a data directory on ZFS, and `{}` does not appear to be: {error}",
+                data_dir.display()
+            ),
         })?;
         let datasets = Self::new(data_dir);
         datasets.create_root().map_err(EngineError::io("create the ZFS dataset for", &datasets.dir))

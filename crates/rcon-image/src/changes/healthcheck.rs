@@ -11,14 +11,14 @@ pub(super) fn parse(mut text: &str) -> Result<Option<ImageHealth>, &'static str>
     }
     let mut health = ImageHealth::default();
     loop {
-        let (word, rest) = text.split_once(char::is_whitespace).ok_or("it is NONE, or CMD and a command")?;
+        let (word, rest) = text.split_once(char::is_whitespace).ok_or("expected NONE, or CMD and a command")?;
         text = rest.trim_start();
         if word.eq_ignore_ascii_case("CMD") {
             health.command = super::command(text)?;
             return if health.command.is_empty() { Err("the command is empty") } else { Ok(Some(health)) };
         }
         let (option, value) = word.split_once('=').unwrap_or((word, ""));
-        let time = || duration_ms(value).ok_or("a time is like 30s or 1m30s");
+        let time = || duration_ms(value).ok_or("expected a duration such as 30s or 1m30s");
         match option {
             "--interval" => health.interval_ms = time()?,
             "--timeout" => health.timeout_ms = time()?,

@@ -75,8 +75,8 @@ impl<'env> Expander<'env> {
             (Some('-' | '?'), Some(value)) => Ok(value.to_owned()),
             (Some('-'), None) | (Some('+'), Some(_)) => Ok(alternative),
             (Some('+'), None) => Ok(String::new()),
-            (Some('?'), None) => Err("a variable that it requires is not set"),
-            _ => Err("a variable is $A, ${A}, ${A:-DEFAULT}, ${A:+ALTERNATIVE} or ${A:?}"),
+            (Some('?'), None) => Err("a required variable is not set"),
+            _ => Err("expected $A, ${A}, ${A:-DEFAULT}, ${A:+ALTERNATIVE} or ${A:?}"),
         }
     }
 

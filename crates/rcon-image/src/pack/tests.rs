@@ -158,5 +158,5 @@ fn copies_go_into_a_tree_that_is_lived_in_and_never_out_of_it() {
     let _ = copy("/out");
     assert!(!dir.path().join("sub").exists());
     fs::write(root.join("srv/sub"), "a file").unwrap();
-    assert!(copy("/srv").unwrap_err().to_string().contains("a file is there"));
+    assert!(copy("/srv").unwrap_err().to_string().contains("a directory cannot replace a file"));
 }

@@ -203,7 +203,7 @@ fn is_wanted(entry: &Descriptor, entries: &[Descriptor], platform: &Platform) ->
 
 fn limited<T>(images: &[T]) -> Result<&[T], ImageError> {
     if images.len() > IMAGES_AN_ARCHIVE {
-        return Err(ImageError::Archive(format!("it has {} images, at most {IMAGES_AN_ARCHIVE} are taken at once", images.len())));
+        return Err(ImageError::Archive(format!("it has {} images; the limit is {IMAGES_AN_ARCHIVE}", images.len())));
     }
     Ok(images)
 }
@@ -257,7 +257,7 @@ impl Layout {
         };
         // Opening a device could do something.
         if FileType::from_raw_mode(fstat(&found).map_err(failed)?.st_mode) != FileType::RegularFile {
-            return Err(ImageError::Archive(format!("`{}` is no file", path.escape_debug())));
+            return Err(ImageError::Archive(format!("`{}` is not a regular file", path.escape_debug())));
         }
         let readable = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&found));
         File::options().read(true).write(true).open(readable).map(Some).map_err(ImageError::io("open", path))
@@ -269,7 +269,7 @@ impl Layout {
         let mut bytes = Vec::new();
         file.take(DOCUMENT_BYTES + 1).read_to_end(&mut bytes).map_err(ImageError::io("read", path))?;
         if bytes.len() as u64 > DOCUMENT_BYTES {
-            return Err(ImageError::Archive(format!("`{}` is too large for a document", path.escape_debug())));
+            return Err(ImageError::Archive(format!("`{}` is too large for a manifest or configuration", path.escape_debug())));
         }
         Ok(Some(bytes))
     }

@@ -104,7 +104,7 @@ impl ImageStore {
                     images.insert(image.id, Arc::new(image));
                 }
                 Err(error) => {
-                    tracing::error!(%manifest, names = ?entry.references, %error, "an image is damaged and left out; remove it and import it again");
+                    tracing::error!(%manifest, names = ?entry.references, %error, "skipping a damaged image; remove it and import it again");
                     damaged.push(entry);
                 }
             }
@@ -166,7 +166,7 @@ impl ImageStore {
     /// When a layer is missing and its blob is, too, or has changed.
     pub fn layer_dirs(&self, image: &Image) -> Result<Vec<PathBuf>, ImageError> {
         if image.layers.iter().any(|chain_id| self.layers.note(chain_id).is_none()) {
-            tracing::warn!(image = %image.id, "a layer is missing, it is unpacked again");
+            tracing::warn!(image = %image.id, "a layer is missing; unpacking it again");
             self.unpack_layers(&self.pins(), &image.manifest)?;
         }
         Ok(self.dirs_of(&image.layers))

@@ -170,7 +170,7 @@ impl ImageStore {
     /// Removes what neither an image nor an operation under way refers to. The caller holds `sweep` alone.
     pub(super) fn collect(&self, images: &BTreeMap<ImageId, Arc<Image>>, keep: &[Digest]) -> Result<Collected, ImageError> {
         if !self.damaged().is_empty() {
-            tracing::warn!("no garbage is collected while a damaged image is there: what it refers to is not known");
+            tracing::warn!("skipping garbage collection while an image is damaged: its references are unknown");
             return Ok(Collected::default());
         }
         let mut used_blobs: BTreeSet<Digest> = self.pins.all();

@@ -62,7 +62,7 @@ impl ClientCertificate {
             return Err(invalid(&path, "it has no certificate"));
         }
         if !key_path.exists() {
-            return Err(invalid(&path, "a client certificate needs a .key file of the same name; an authority's file ends in .crt"));
+            return Err(invalid(&path, "a client certificate needs a .key file of the same name; a CA certificate ends in .crt"));
         }
         let key = PrivateKeyDer::from_pem_slice(tidy_pem(&read_file(&key_path)?).as_bytes())
             .map_err(|_| invalid(&key_path, "it has no private key in PEM, or the key is encrypted"))?;

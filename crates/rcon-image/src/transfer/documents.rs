@@ -56,7 +56,7 @@ impl Inner {
                 Err(error) => last = error,
             }
             if registry.endpoint().mirror {
-                tracing::warn!(?registry, error = %last, "a mirror did not give a manifest; the next address is tried");
+                tracing::warn!(?registry, error = %last, "a mirror returned no manifest; trying the next address");
             } else if registry.has_answered() {
                 break;
             }

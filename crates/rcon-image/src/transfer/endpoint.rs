@@ -62,7 +62,7 @@ impl RegistrySettings {
     pub fn check(&self) -> Result<(), String> {
         for mirror in &self.mirrors {
             if split_mirror(mirror).is_none() {
-                return Err(format!("registry_mirrors: `{mirror}` is not like https://mirror.example.org"));
+                return Err(format!("registry_mirrors: `{mirror}` is not a URL such as https://mirror.example.org"));
             }
         }
         for insecure in &self.insecure {

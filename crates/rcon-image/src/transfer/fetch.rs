@@ -78,7 +78,7 @@ impl Inner {
             let error = match route.attempt(sink, wanted, progress).await {
                 Ok(()) => return Ok(()),
                 Err((Broken::Here(ImageError::Digest { expected, found }), _)) => {
-                    tracing::warn!(%expected, %found, from = %route.name(), "a blob came damaged and was thrown away");
+                    tracing::warn!(%expected, %found, from = %route.name(), "discarded a corrupt blob");
                     faults += 1;
                     if !route.leave_peers() && faults >= TRUSTED_FAULTS {
                         return Err(ImageError::Digest { expected, found });
@@ -96,7 +96,7 @@ impl Inner {
             if attempt >= FETCH_ATTEMPTS && !route.leave_peers() {
                 return Err(ImageError::registry("fetch a blob from", route.name(), error));
             }
-            tracing::info!(blob = %digest, from = %route.name(), %error, "a transfer broke off and goes on");
+            tracing::info!(blob = %digest, from = %route.name(), %error, "a transfer was interrupted; resuming");
             sleep(backoff(attempt)).await;
         }
     }
@@ -132,7 +132,7 @@ impl Route<'_> {
                 Offer::Nobody(duty) => (self.peers, self._duty) = (None, Some(duty)),
             }
         }
-        let registry = self.registry.ok_or_else(|| RegistryError::Missing("no other node has it any more".into()))?;
+        let registry = self.registry.ok_or_else(|| RegistryError::Missing("no other node has it any longer".into()))?;
         let (goes_on, stream) = registry.blob(&digest, offset).await?;
         Ok((goes_on, stream, PartStep::Fetching))
     }
@@ -163,7 +163,7 @@ async fn receive(mut stream: BlobStream, sink: &mut Sink, wanted: Wanted, (progr
                 sink.write(data).await.map_err(Broken::Here)?;
             }
             Some(Err(error)) => return Err(Broken::Transfer(RegistryError::Unreachable(error.to_string()))),
-            None => return Err(Broken::Transfer(RegistryError::Unreachable("it ended before the blob did".into()))),
+            None => return Err(Broken::Transfer(RegistryError::Unreachable("the response ended before the end of the blob".into()))),
         }
     }
     Ok(())

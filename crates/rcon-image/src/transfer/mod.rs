@@ -106,7 +106,7 @@ impl Transfers {
     /// Has other nodes asked for content from now on. Only the first call counts.
     pub fn ask_peers(&self, peers: Arc<dyn Peers>) {
         if self.inner.peers.set(peers).is_err() {
-            tracing::error!("other nodes are asked for images already");
+            tracing::error!("a source of images on other nodes is already set");
         }
     }
 
@@ -153,7 +153,7 @@ impl Inner {
     async fn registries(&self, repository: &Repository, credentials: Option<&Credentials>) -> Result<Vec<Registry>, ImageError> {
         let (settings, repository, credentials) = (self.settings.clone(), repository.clone(), credentials.cloned());
         blocking(move || {
-            let failed = |error| ImageError::registry("prepare for", repository.host(), error);
+            let failed = |error| ImageError::registry("set up a client for", repository.host(), error);
             let registry = |endpoint| Registry::new(endpoint, &repository, credentials.as_ref()).map_err(failed);
             settings.endpoints(repository.host())?.into_iter().map(registry).collect()
         })

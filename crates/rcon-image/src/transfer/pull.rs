@@ -89,7 +89,7 @@ impl Transfers {
             };
             // Nodes and mirrors may have a manifest without all of its blobs.
             let Some(next) = found.fallback.filter(|_| error.is_senders_fault()) else { return Err(error) };
-            tracing::warn!(image = %name, from = ?found.registry, %error, "not all of an image came; the next address is tried");
+            tracing::warn!(image = %name, from = ?found.registry, %error, "the image is incomplete; trying the next address");
             found = inner.find_at_registries(request, next).await.map_err(|_| error)?;
         };
         let names = Names {
@@ -169,7 +169,7 @@ impl Inner {
                 Some(Found { registry: None, fallback: Some(0), digest, manifest: manifest.into(), index, digests: image.digests })
             }
             Err(error) => {
-                tracing::warn!(image = %request.name, %error, "a node has an image but does not give it");
+                tracing::warn!(image = %request.name, %error, "a node has an image but does not serve it");
                 None
             }
         }

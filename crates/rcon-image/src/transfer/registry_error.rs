@@ -11,10 +11,10 @@ pub enum RegistryError {
     #[error("access is denied{}", reason(.0))]
     Denied(String),
     /// It has no such thing.
-    #[error("it is not there{}", reason(.0))]
+    #[error("not found{}", reason(.0))]
     Missing(String),
     /// It has had enough of us for now.
-    #[error("it takes no more requests for now{}", reason(.0))]
+    #[error("rate limit exceeded{}", reason(.0))]
     Busy(String),
     /// Nobody answers as a registry does.
     #[error("no answer: {0}")]
@@ -42,17 +42,17 @@ impl RegistryError {
         match self {
             Self::Denied(_) => (
                 FailureKind::PermissionDenied,
-                Some("check the name, and log in with `rconctl login`: many registries say this also of images that are not there"),
+                Some("check the name, and log in with `rconctl login`: many registries also deny access to images that do not exist"),
             ),
             Self::Missing(_) => (FailureKind::NotFound, Some("check the name and the tag")),
             Self::Busy(_) => (FailureKind::ResourceExhausted, Some("try again later, log in, or set registry_mirrors in rcond.toml")),
             Self::Unreachable(_) => (
                 FailureKind::Unavailable,
-                Some("check the name and this host's network; a registry without TLS is named in insecure_registries of rcond.toml"),
+                Some("check the name and this host's network; list a registry without TLS under insecure_registries in rcond.toml"),
             ),
             Self::Untrusted(_) => (
                 FailureKind::Unavailable,
-                Some("put its authority's certificate into HOST[:PORT]/ca.crt below registry_certificates (/etc/docker/certs.d)"),
+                Some("put its CA certificate into HOST[:PORT]/ca.crt below registry_certificates (/etc/docker/certs.d)"),
             ),
             Self::Other(_) => (FailureKind::Unavailable, None),
         }
@@ -131,8 +131,8 @@ mod tests {
         for (status, body, expected) in [
             (401, r#"{"errors": [{"code": "UNAUTHORIZED", "message": "log in", "detail": null}]}"#, "access is denied: log in"),
             (401, r#"{"details": "wrong password"}"#, "access is denied: wrong password"),
-            (400, r#"{"errors": [{"code": "NAME_UNKNOWN", "message": "no such name"}]}"#, "it is not there: no such name"),
-            (403, r#"{"errors": [{"code": "TOOMANYREQUESTS"}]}"#, "it takes no more requests for now"),
+            (400, r#"{"errors": [{"code": "NAME_UNKNOWN", "message": "no such name"}]}"#, "not found: no such name"),
+            (403, r#"{"errors": [{"code": "TOOMANYREQUESTS"}]}"#, "rate limit exceeded"),
             (502, "<html>Bad Gateway</html>", "no answer: HTTP status 502"),
             (400, "plain\x1b text\n", "HTTP status 400: plain  text"),
         ] {

@@ -101,7 +101,7 @@ impl<'input> Archive<'input> {
         }
         let read = self.source.read(&mut buffer[..want])?;
         if read == 0 {
-            return Err(self.malformed("it ends within an entry"));
+            return Err(self.malformed("it is truncated within an entry"));
         }
         self.data -= read as u64;
         Ok(read)
@@ -127,7 +127,7 @@ impl<'input> Archive<'input> {
             0 if self.source.offset() == 0 => return Err(self.malformed("it is empty")),
             0 => return Ok(None),
             BLOCK => {}
-            _ => return Err(self.malformed("it ends within a header")),
+            _ => return Err(self.malformed("it is truncated within a header")),
         }
         if block.iter().all(|byte| *byte == 0) {
             return Ok(None);
@@ -176,7 +176,7 @@ impl<'input> Archive<'input> {
             EntryType::Fifo => Kind::Fifo,
             EntryType::GNUSparse => return Err(UnpackError::refused(&header.path_bytes(), "sparse files are not supported")),
             other => {
-                let reason = format!("its type `{}` is not known", other.as_byte().escape_ascii());
+                let reason = format!("unknown entry type `{}`", other.as_byte().escape_ascii());
                 return Err(UnpackError::refused(&header.path_bytes(), reason));
             }
         })

@@ -66,7 +66,7 @@ pub(super) fn marker(name: &[u8]) -> Result<Option<Marker<'_>>, &'static str> {
     match hidden {
         b".wh..opq" => Ok(Some(Marker::Opaque)),
         _ if hidden.starts_with(b".wh.") => Ok(Some(Marker::Ignored)),
-        b"" | b"." | b".." => Err("it hides what is no name"),
+        b"" | b"." | b".." => Err("it is a whiteout with an invalid name"),
         _ => Ok(Some(Marker::Whiteout(hidden))),
     }
 }

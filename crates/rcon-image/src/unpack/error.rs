@@ -11,7 +11,7 @@ use thiserror::Error;
 #[serde(rename_all = "snake_case")]
 pub enum UnpackError {
     /// The bytes are no tar archive, or a damaged one.
-    #[error("not a sound tar archive: {reason} (at byte {offset} of the unpacked stream)")]
+    #[error("not a valid tar archive: {reason} (at byte {offset} of the unpacked stream)")]
     Malformed {
         /// What is wrong.
         reason: String,
@@ -22,7 +22,7 @@ pub enum UnpackError {
     #[error("the archive could not be decompressed: {0}")]
     Decompress(String),
     /// An entry that would leave the directory, or be something that it may not.
-    #[error("entry `{path}` is refused: {reason}")]
+    #[error("entry `{path}` was rejected: {reason}")]
     Refused {
         /// The entry's path, as the archive has it.
         path: String,
@@ -30,7 +30,7 @@ pub enum UnpackError {
         reason: String,
     },
     /// A hard link to a file that must be in a layer below, if anywhere.
-    #[error("entry `{path}` is a hard link to `{target}`, which is not there")]
+    #[error("entry `{path}` is a hard link to `{target}`, which does not exist")]
     MissingTarget {
         /// The entry's path.
         path: String,
@@ -105,9 +105,9 @@ impl UnpackError {
         match self {
             Self::Malformed { .. } | Self::Decompress(_) => Some("give a root file system as tar, plain or compressed with gzip or zstd"),
             Self::Refused { .. } | Self::MissingTarget { .. } => {
-                Some("make the archive again from the root directory itself, e.g. `tar -C ROOTFS -c . `")
+                Some("create the archive again from the root directory itself, e.g. `tar -C ROOTFS -c . `")
             }
-            Self::Limit { .. } => Some("an archive that grows this much is taken for an attack"),
+            Self::Limit { .. } => Some("an archive that expands this much is treated as a decompression bomb"),
             Self::Write { .. } | Self::Process(_) => None,
         }
     }

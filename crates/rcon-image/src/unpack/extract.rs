@@ -116,7 +116,7 @@ impl Extractor<'_> {
         }
         match entry.kind {
             Kind::Directory => {
-                let directory = self.tree.make_directory(place.parent, place.name).map_err(failed("make directory"))?;
+                let directory = self.tree.make_directory(place.parent, place.name).map_err(failed("create directory"))?;
                 self.set_metadata(directory.as_fd(), entry)?;
                 self.remember(&path, entry)
             }
@@ -124,7 +124,7 @@ impl Extractor<'_> {
             Kind::File => self.write_file(place, entry, archive),
             Kind::HardLink => self.link(place, entry),
             Kind::Symlink => self.symlink(place, entry),
-            Kind::CharDevice | Kind::BlockDevice | Kind::Fifo => self.node(place, entry).map_err(failed("make node")),
+            Kind::CharDevice | Kind::BlockDevice | Kind::Fifo => self.node(place, entry).map_err(failed("create device node")),
         }
     }
 
@@ -144,11 +144,11 @@ impl Extractor<'_> {
     fn check_kind(&self, place: Split<'_>, entry: &Entry) -> Result<(), UnpackError> {
         let found = match self.tree.existing(place.parent).and_then(|parent| statat(&parent, place.name, AtFlags::SYMLINK_NOFOLLOW)) {
             Err(Errno::NOENT | Errno::NOTDIR) => return Ok(()),
-            other => other.map_err(|error| UnpackError::write("look at", &entry.path, error.into()))?,
+            other => other.map_err(|error| UnpackError::write("stat", &entry.path, error.into()))?,
         };
         match (FileType::from_raw_mode(found.st_mode) == FileType::Directory, entry.kind == Kind::Directory) {
-            (true, false) => Err(UnpackError::refused(&entry.path, "a directory is there, and what comes is none")),
-            (false, true) => Err(UnpackError::refused(&entry.path, "a file is there, and a directory comes")),
+            (true, false) => Err(UnpackError::refused(&entry.path, "a non-directory cannot replace a directory")),
+            (false, true) => Err(UnpackError::refused(&entry.path, "a directory cannot replace a file")),
             _ => Ok(()),
         }
     }
@@ -175,7 +175,7 @@ impl Extractor<'_> {
     }
 
     fn write_file(&mut self, place: Split<'_>, entry: &Entry, archive: &mut Archive<'_>) -> Result<(), UnpackError> {
-        let failed = |error: Errno| UnpackError::write("make file", &entry.path, error.into());
+        let failed = |error: Errno| UnpackError::write("create file", &entry.path, error.into());
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let mode = Mode::from_raw_mode(0o600);
         let made = match openat(self.tree.directory(place.parent).map_err(failed)?, place.name, flags, mode) {
@@ -307,7 +307,7 @@ impl Extractor<'_> {
 
     fn symlink(&mut self, place: Split<'_>, entry: &Entry) -> Result<(), UnpackError> {
         if entry.link.is_empty() || entry.link.len() >= PATH_BYTES || entry.link.contains(&0) {
-            return Err(UnpackError::refused(&entry.path, "the target of the link cannot be one"));
+            return Err(UnpackError::refused(&entry.path, "invalid link target"));
         }
         let failed = |error: Errno| UnpackError::write("link", &entry.path, error.into());
         self.tree.clear(place.parent, place.name).map_err(failed)?;
@@ -344,7 +344,7 @@ impl Extractor<'_> {
     fn remember(&mut self, path: &[u8], entry: &Entry) -> Result<(), UnpackError> {
         self.remembered_bytes += path.len();
         if self.remembered_bytes > REMEMBERED_BYTES {
-            return Err(UnpackError::Limit { what: "bytes of directories' names".into(), limit: REMEMBERED_BYTES as u64 });
+            return Err(UnpackError::Limit { what: "bytes of directory names".into(), limit: REMEMBERED_BYTES as u64 });
         }
         self.directories.push((path.to_vec(), entry.modified));
         Ok(())
@@ -386,7 +386,7 @@ fn set_metadata(file: BorrowedFd<'_>, entry: &Entry, purpose: &Purpose) -> Resul
     fchmod(file, Mode::from_raw_mode(entry.mode)).map_err(failed("set the mode of"))?;
     for (name, value) in entry.attributes.iter().filter(|(name, _)| purpose.keeps_attribute(name)) {
         if value.len() > XATTR_BYTES || name.contains(&0) {
-            return Err(UnpackError::refused(&entry.path, "an extended attribute cannot be one"));
+            return Err(UnpackError::refused(&entry.path, "invalid extended attribute"));
         }
         match fsetxattr(file, &name[..], value, XattrFlags::empty()) {
             // The file system has no attributes of users', or no access control lists.

@@ -24,21 +24,21 @@ pub(super) fn clean(path: &[u8]) -> Result<Vec<u8>, &'static str> {
         return Err("its path is too long");
     }
     if path.contains(&0) {
-        return Err("its path has a NUL");
+        return Err("its path contains a NUL byte");
     }
     let mut components: Vec<&[u8]> = Vec::new();
     for component in path.split(|byte| *byte == b'/') {
         match component {
             b"" | b"." => {}
             b".." => {
-                components.pop().ok_or("its path leaves the root")?;
+                components.pop().ok_or("its path escapes the root")?;
             }
             name if name.len() > NAME_BYTES => return Err("a name in its path is too long"),
             name => components.push(name),
         }
     }
     if components.len() > DEPTH as usize {
-        return Err("it lies too deep");
+        return Err("its path is nested too deeply");
     }
     Ok(components.join(&b'/'))
 }

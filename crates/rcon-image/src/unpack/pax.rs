@@ -19,7 +19,7 @@ pub(super) fn records(mut header: &[u8]) -> Result<Vec<Record<'_>>, &'static str
             break;
         }
         let space = header.iter().position(|byte| *byte == b' ').ok_or("a PAX record has no length")?;
-        let length = usize::try_from(decimal(&header[..space])?).map_err(|_| "a PAX record's length is absurd")?;
+        let length = usize::try_from(decimal(&header[..space])?).map_err(|_| "a PAX record's length is out of range")?;
         if length <= space + 1 || length > header.len() {
             return Err("a PAX record's length is wrong");
         }
@@ -35,7 +35,7 @@ pub(super) fn records(mut header: &[u8]) -> Result<Vec<Record<'_>>, &'static str
 /// An unsigned decimal number.
 pub(super) fn decimal(digits: &[u8]) -> Result<u64, &'static str> {
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return Err("a PAX number is none");
+        return Err("a PAX number is invalid");
     }
     std::str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).ok_or("a PAX number is too large")
 }
@@ -47,7 +47,7 @@ pub(super) fn time(text: &[u8]) -> Result<Timespec, &'static str> {
     let (whole, fraction) = point.map_or((digits, &[][..]), |point| (&digits[..point], &digits[point + 1..]));
     let seconds = i64::try_from(decimal(whole)?).map_err(|_| "a PAX time is too large")?;
     if !fraction.iter().all(u8::is_ascii_digit) {
-        return Err("a PAX time is none");
+        return Err("a PAX time is invalid");
     }
     let nanoseconds = (0..9).fold(0i64, |sum, place| sum * 10 + fraction.get(place).map_or(0, |digit| i64::from(digit - b'0')));
     Ok(match (negative, nanoseconds) {

@@ -75,7 +75,7 @@ impl Unpacker {
         match outcome {
             Outcome::Done { report, locked } => {
                 if !locked {
-                    tracing::warn!("this kernel has no Landlock: archives are unpacked without their second wall");
+                    tracing::warn!("this kernel has no Landlock: archives are unpacked without that additional sandbox");
                 }
                 Ok(report)
             }
@@ -106,7 +106,7 @@ fn run_child(program: &Path, args: &[OsString], archive: File, root: &Path, task
     let heard = child.stdout.take().map_or(Ok(0), |out| out.take(REPORT_BYTES).read_to_end(&mut said));
     let status = child.wait().map_err(|error| failed(&error))?;
     heard.map_err(|error| failed(&error))?;
-    serde_json::from_slice(&said).map_err(|_| failed(&format!("{status}, and it said nothing that is understood")))
+    serde_json::from_slice(&said).map_err(|_| failed(&format!("{status}, with no readable output")))
 }
 
 fn run_thread(archive: File, root: &Path, task: Task) -> Result<Outcome, UnpackError> {
@@ -125,7 +125,7 @@ fn run_thread(archive: File, root: &Path, task: Task) -> Result<Outcome, UnpackE
 fn unpack_here(archive: impl Read, root: &Path, task: &Task) -> Result<Outcome, UnpackError> {
     rustix::process::umask(Mode::empty());
     let root = open_root(root)?;
-    let below = Below::open(&task.below).map_err(|error| UnpackError::Process(format!("a layer below: {error}")))?;
+    let below = Below::open(&task.below).map_err(|error| UnpackError::Process(format!("a lower layer: {error}")))?;
     if let Purpose::Copy { ids: Some(ids), .. } = &task.purpose {
         // Locked in, it may not any more.
         act_as_root_of(ids).map_err(|error| UnpackError::Process(format!("setfsuid: {error}")))?;
@@ -159,7 +159,7 @@ fn settle(parent: u32) -> Result<(), UnpackError> {
     let failed = |error: rustix::io::Errno| UnpackError::Process(error.to_string());
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).map_err(failed)?;
     if rustix::process::getppid().is_none_or(|now| now.as_raw_nonzero().get().unsigned_abs() != parent) {
-        return Err(UnpackError::Process("its parent is gone".into()));
+        return Err(UnpackError::Process("its parent process has exited".into()));
     }
     let limit = |bytes| Rlimit { current: Some(bytes), maximum: Some(bytes) };
     rustix::process::setrlimit(Resource::As, limit(ADDRESS_SPACE_BYTES)).map_err(failed)?;

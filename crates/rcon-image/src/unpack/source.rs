@@ -93,7 +93,7 @@ impl<'input> Source<'input> {
         }
         let by_ratio = self.packed_bytes.get().saturating_mul(limits.ratio).max(limits.ratio_free_bytes);
         if self.compression != Compression::None && self.offset > by_ratio {
-            return Err(UnpackError::Limit { what: "times its packed size".into(), limit: limits.ratio });
+            return Err(UnpackError::Limit { what: "times its compressed size".into(), limit: limits.ratio });
         }
         Ok(())
     }

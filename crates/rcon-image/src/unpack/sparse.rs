@@ -41,7 +41,7 @@ impl Records {
         match self {
             Self { is_there: false, .. } => Ok(None),
             Self { major: 1, name: Some(name), size: Some(size), .. } if size <= FILE_BYTES => Ok(Some((name, Sparse { size }))),
-            _ => Err("it has holes in an old format; make the archive with `tar --format=posix --sparse`"),
+            _ => Err("it is a sparse file in an old format; create the archive with `tar --format=posix --sparse`"),
         }
     }
 }
@@ -59,7 +59,7 @@ impl Sparse {
         for _ in 0..count {
             let (begin, length) = (map.number()?, map.number()?);
             if begin < end || begin.checked_add(length).is_none_or(|end| end > self.size) {
-                return Err(malformed("the map of a file with holes goes back or beyond its end"));
+                return Err(malformed("the map of a sparse file is out of order or exceeds the file's size"));
             }
             end = begin + length;
             extents.push((begin, length));
@@ -81,7 +81,7 @@ impl Map<'_, '_> {
         loop {
             match self.byte()? {
                 b'\n' => return decimal(&digits).map_err(malformed),
-                _ if digits.len() > 20 => return Err(malformed("a number in the map of a file with holes is too long")),
+                _ if digits.len() > 20 => return Err(malformed("a number in the map of a sparse file is too long")),
                 digit => digits.push(digit),
             }
         }
@@ -92,7 +92,7 @@ impl Map<'_, '_> {
             let mut filled = 0;
             while filled < self.block.len() {
                 match self.archive.read(&mut self.block[filled..])? {
-                    0 => return Err(malformed("the map of a file with holes has no end")),
+                    0 => return Err(malformed("the map of a sparse file is truncated")),
                     read => filled += read,
                 }
             }

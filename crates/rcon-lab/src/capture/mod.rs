@@ -60,7 +60,7 @@ impl Lab {
         hear: impl FnOnce(PacketSocket, &OwnedFd) -> Result<T, LabError> + Send + 'static,
     ) -> Result<Listening<T>, LabError> {
         let fabric = network::namespace_of(self.lock()?.fabric()?);
-        let (stopped, stop) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| LabError::system("make a pipe", error))?;
+        let (stopped, stop) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| LabError::system("create a pipe", error))?;
         let (tell_begun, begun) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().name("capture".into()).spawn(move || {
             let socket = match PacketSocket::open(&fabric) {

@@ -91,5 +91,5 @@ fn chain(error: &dyn std::error::Error) -> String {
 
 /// A pipe whose ends are closed by `exec`.
 fn pipe() -> Result<(OwnedFd, OwnedFd), LabError> {
-    nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| LabError::system("make a pipe", error))
+    nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| LabError::system("create a pipe", error))
 }

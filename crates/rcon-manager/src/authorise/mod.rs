@@ -41,7 +41,7 @@ impl Authorised {
     /// # Errors
     /// Where the table lets a caller without a node pass.
     pub fn node(&self) -> Result<NodeId, Failure> {
-        self.node.ok_or_else(|| Failure::new(FailureKind::Unauthenticated, "only a node can ask this"))
+        self.node.ok_or_else(|| Failure::new(FailureKind::Unauthenticated, "only a node can make this request"))
     }
 }
 
@@ -98,22 +98,22 @@ fn refusal(rule: &Rule, class: CallerClass, node: Option<NodeId>, state: &State)
         CallerClass::Removed => denied(format!("{who} was removed from the cluster"))
             .hint("leave with `rconctl swarm leave --force`, then join again with a token"),
         CallerClass::Expired => unauthenticated(format!("the certificate of {who} has expired"))
-            .hint("the node renews it by itself when it reaches a manager; check the clocks of both hosts"),
+            .hint("the node renews it automatically when it reaches a manager; check the clocks of both hosts"),
         CallerClass::Unknown => Failure::new(FailureKind::Unavailable, format!("this manager does not know {who} yet"))
             .hint("it may be catching up: try again, or another manager"),
-        CallerClass::WrongKey => denied(format!("the certificate of {who} is not for the key on record"))
-            .hint("two hosts may share one data directory: remove the copy, and join that host anew"),
+        CallerClass::WrongKey => denied(format!("the certificate of {who} does not match the key on record"))
+            .hint("two hosts may share one data directory: remove the copy, and join that host again"),
         CallerClass::Foreign => {
-            unauthenticated("the certificate is of another cluster".to_owned()).hint("leave that cluster first: `rconctl swarm leave`")
+            unauthenticated("the certificate belongs to another cluster".to_owned()).hint("leave that cluster first: `rconctl swarm leave`")
         }
         CallerClass::Anonymous => {
-            unauthenticated("the caller showed no certificate".to_owned()).hint("join the cluster first: `rconctl swarm join`")
+            unauthenticated("the caller presented no certificate".to_owned()).hint("join the cluster first: `rconctl swarm join`")
         }
     }
 }
 
 fn member_already(who: &str) -> Failure {
-    Failure::new(FailureKind::AlreadyExists, format!("{who} is a member of the cluster already")).hint("leave first: `rconctl swarm leave`")
+    Failure::new(FailureKind::AlreadyExists, format!("{who} is already a member of the cluster")).hint("leave first: `rconctl swarm leave`")
 }
 
 /// A hint that names some managers with their addresses.

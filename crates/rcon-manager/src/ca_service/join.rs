@@ -26,7 +26,7 @@ const REQUEST_ID_BYTES: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(super) enum JoinError {
     /// No token has this secret: wrong, used up, or replaced. One answer for all, so that nothing is learnt from it.
-    #[error("the join token is not valid: it is wrong, used up, or was replaced")]
+    #[error("the join token is not valid: it is wrong, used up, or was rotated")]
     Token,
     /// Its time is over.
     #[error("the join token has expired")]
@@ -51,10 +51,10 @@ impl From<JoinError> for Failure {
     fn from(error: JoinError) -> Self {
         let (kind, hint) = match error {
             JoinError::Token | JoinError::Expired => {
-                (FailureKind::PermissionDenied, "print a good one on a manager: `rconctl swarm join-token worker` (or `manager`)")
+                (FailureKind::PermissionDenied, "print a valid one on a manager: `rconctl swarm join-token worker` (or `manager`)")
             }
             JoinError::FeatureLevel { .. } => {
-                (FailureKind::FailedPrecondition, "upgrade rcond on this host, or join as a worker while no root is rotated")
+                (FailureKind::FailedPrecondition, "upgrade rcond on this host, or join as a worker while no CA rotation is in progress")
             }
             JoinError::Malformed(_) => (FailureKind::InvalidArgument, "the versions of rcond may differ too much"),
             JoinError::Limited => (FailureKind::ResourceExhausted, "wait a minute"),
@@ -75,7 +75,7 @@ pub(super) enum Decision {
 /// Looks at a joiner. `digest` is that of the key which it has proved to hold.
 pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8], now_ms: u64) -> Result<Decision, JoinError> {
     if request.request_id.len() != REQUEST_ID_BYTES {
-        return Err(JoinError::Malformed("its id has not 16 bytes"));
+        return Err(JoinError::Malformed("its id is not 16 bytes long"));
     }
     if let Some(member) = state.node_by_public_key(digest) {
         return Ok(Decision::Member(member));
@@ -109,7 +109,7 @@ pub(super) async fn join(shared: &Shared, request: v1::JoinRequest, from: Option
         && matches!(failure.kind, FailureKind::PermissionDenied | FailureKind::InvalidArgument)
     {
         lock(&shared.join_failures).failed(from, clock);
-        tracing::warn!(?from, error = %failure.message, "a host was not let in");
+        tracing::warn!(?from, error = %failure.message, "refused a join request");
     }
     joined
 }
@@ -145,10 +145,10 @@ async fn admit(shared: &Shared, request: &v1::JoinRequest) -> Result<v1::JoinRes
         Err(failure) if failure.kind == FailureKind::AlreadyExists => Some(state.node_by_public_key(&key.digest()).ok_or(failure)?),
         Err(failure) => return Err(failure),
     };
-    let node = node.ok_or_else(|| Failure::new(FailureKind::Internal, "nobody was admitted"))?;
+    let node = node.ok_or_else(|| Failure::new(FailureKind::Internal, "the join created no node"))?;
     let answer = welcome(&state, node, &key, SystemTime::now())?;
     let hostname = request.description.as_ref().map_or("", |d| d.hostname.as_str());
-    tracing::info!(%node, hostname, role = answer.role, "a host has joined");
+    tracing::info!(%node, hostname, role = answer.role, "a node has joined");
     Ok(answer)
 }
 

@@ -84,7 +84,7 @@ async fn renew(shared: &Shared, node: NodeId, request: &v1::RenewRequest) -> Res
     let key = RequestedKey::from_request(&request.csr)?;
     let state = match shared.replica.read().await {
         Err(failure) if renews_alone(shared, node) => {
-            tracing::warn!(%failure, "this manager renews its certificate, which is over, without the others");
+            tracing::warn!(%failure, "this manager is renewing its expired certificate without the other managers");
             shared.replica.state()
         }
         read => read?,
@@ -116,7 +116,7 @@ struct Issued {
 fn issue(state: &State, node: NodeId, key: &RequestedKey, now: SystemTime) -> Result<Issued, Failure> {
     let record = state.node(node).ok_or_else(|| unknown(node))?;
     if record.public_key_digest != key.digest().as_slice() {
-        return Err(Failure::new(FailureKind::PermissionDenied, "the certificate request is not for the key on record")
+        return Err(Failure::new(FailureKind::PermissionDenied, "the certificate signing request does not match the key on record")
             .hint("a node keeps its key for as long as it is a member; leave and join again to change it"));
     }
     let role = convert::role(record.role).ok_or_else(|| Failure::new(FailureKind::Internal, format!("node {node} has no role")))?;

@@ -24,7 +24,7 @@ pub(super) async fn rotate(shared: &Shared, request: v1::RotateAuthorityRequest)
         next.as_ref().map(|next| rotation::begin(state, next, now)).transpose()
     };
     shared.replica.change(decide).await?;
-    tracing::info!("the cluster turns to another root");
+    tracing::info!("root CA rotation started");
     rotation::view(&shared.replica.state())
 }
 
@@ -33,7 +33,7 @@ fn made(state: &State, request: &v1::RotateAuthorityRequest, now: SystemTime) ->
     let text = |bytes: &[u8]| {
         std::str::from_utf8(bytes)
             .map(str::to_owned)
-            .map_err(|_| Failure::new(FailureKind::InvalidArgument, "a certificate or key is no PEM"))
+            .map_err(|_| Failure::new(FailureKind::InvalidArgument, "the certificate or key is not in PEM format"))
     };
     let cluster = authority(state)?.cluster_id();
     let life_s = match request.certificate_life_s {

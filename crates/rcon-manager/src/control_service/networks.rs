@@ -23,10 +23,10 @@ use crate::{
 pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -> Result<v1::CreateNetworkResponse, Failure> {
     let spec = normalise(request.spec)?;
     if spec.subnets.iter().any(|subnet| !subnet.reserved.is_empty()) {
-        requires_level(&shared.replica.state(), ADDRESSING_LEVEL, "keep auxiliary addresses")?;
+        requires_level(&shared.replica.state(), ADDRESSING_LEVEL, "store auxiliary addresses")?;
     }
     if !(spec.dns_servers.is_empty() && spec.dns_search.is_empty() && spec.dns_options.is_empty()) {
-        requires_level(&shared.replica.state(), NAMES_LEVEL, "keep DNS settings of a network")?;
+        requires_level(&shared.replica.state(), NAMES_LEVEL, "store the DNS settings of a network")?;
     }
     let id: NetworkId = random::id().map_err(RandomError::failure)?;
     let network =
@@ -37,7 +37,7 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let applied = created.map_err(|failure| match failure.kind {
         // A full disk has the same kind, and its own remedy.
         FailureKind::ResourceExhausted if failure.hint.as_ref().is_some_and(|hint| hint.contains("--subnet")) => {
-            failure.hint("give the cluster more: `rconctl swarm update --add-addr-pool SUBNET`; or name a subnet with --subnet")
+            failure.hint("add a pool with `rconctl swarm update --add-addr-pool SUBNET`, or choose a subnet with --subnet")
         }
         _ => failure,
     })?;

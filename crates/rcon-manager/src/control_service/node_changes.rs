@@ -29,7 +29,7 @@ pub(super) async fn update(shared: &Shared, request: &v1::UpdateNodeRequest) -> 
         Ok(Some(Change::new(vec![v1::op::Op::UpdateNodeSpec(next)]).relying_on(ObjectKey::Node(id))))
     };
     shared.replica.change(decide).await?;
-    let id = target.ok_or_else(|| Failure::new(FailureKind::Internal, "no node was looked at"))?;
+    let id = target.ok_or_else(|| Failure::new(FailureKind::Internal, "no node was examined"))?;
     tracing::info!(node = %id, "a node was updated");
     view(shared, &shared.replica.state(), id).await
 }
@@ -43,12 +43,12 @@ fn updated(node: &v1::Node, request: &v1::UpdateNodeRequest) -> Result<v1::Node,
     let invalid = |message: &str| Failure::new(FailureKind::InvalidArgument, message);
     let mut next = node.clone();
     if let Some(role) = request.role {
-        let role = convert::role(role).ok_or_else(|| invalid("a node's role is worker or manager"))?;
+        let role = convert::role(role).ok_or_else(|| invalid("the role must be worker or manager"))?;
         next.role = v1::Role::from(role).into();
     }
     if let Some(availability) = request.availability {
         match v1::Availability::try_from(availability) {
-            Ok(v1::Availability::Unspecified) | Err(_) => return Err(invalid("a node's availability is active, pause or drain")),
+            Ok(v1::Availability::Unspecified) | Err(_) => return Err(invalid("the availability must be active, pause or drain")),
             Ok(availability) => next.availability = availability.into(),
         }
     }
@@ -68,7 +68,7 @@ pub(super) async fn remove(shared: &Shared, request: &v1::RemoveNodeRequest) -> 
     let refuse = |message: String, hint: String| Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     if id == shared.identity.node_id() {
         return refuse(
-            format!("node `{name}` is this one"),
+            format!("node `{name}` is this node"),
             "leave: `rconctl swarm leave --force`; or remove it on another manager".to_owned(),
         );
     }
@@ -97,8 +97,9 @@ pub(crate) async fn leave(shared: &Shared, id: NodeId, force: bool) -> Result<v1
         }
     }
     if id == shared.identity.node_id() {
-        return Err(Failure::new(FailureKind::Unavailable, "a manager cannot see itself out: it would be gone before it could answer")
-            .hint("the node asks another manager by itself"));
+        return Err(
+            Failure::new(FailureKind::Unavailable, "a manager cannot remove itself").hint("the node asks another manager automatically")
+        );
     }
     retire(shared, id).await?;
     Ok(v1::LeaveResponse {})
@@ -132,8 +133,8 @@ async fn out_of_raft(shared: &Shared, id: NodeId) -> Result<(), Failure> {
         Ok(_) => Ok(()),
         Err(_) => {
             let seconds = RETIREMENT_DEADLINE.as_secs();
-            Err(Failure::new(FailureKind::DeadlineExceeded, format!("the node was demoted, but is still in Raft after {seconds} s"))
-                .hint("`rconctl node ls` shows which managers answer; repeat this when they do"))
+            Err(Failure::new(FailureKind::DeadlineExceeded, format!("the node was demoted, but is still a Raft member after {seconds} s"))
+                .hint("`rconctl node ls` shows which managers are reachable; repeat this when they are"))
         }
     }
 }
@@ -144,12 +145,12 @@ pub(super) async fn transfer_leader(shared: &Shared, reference: &str) -> Result<
     let membership = shared.replica.membership();
     if !membership.voters().contains(&id) {
         let name = state.node(id).and_then(|n| n.description.as_ref()).map_or_else(|| id.short(), |d| d.hostname.clone());
-        return Err(Failure::new(FailureKind::FailedPrecondition, format!("node `{name}` does not vote, so it cannot lead"))
-            .hint("`rconctl node ls` shows who votes; promote a node first"));
+        return Err(Failure::new(FailureKind::FailedPrecondition, format!("node `{name}` is not a voter, so it cannot be the leader"))
+            .hint("`rconctl node ls` shows the managers; promote the node first"));
     }
     if membership.leader() != Some(id) {
         shared.replica.consensus().transfer_leader(id).await?;
-        tracing::info!(node = %id, "the leadership was handed over");
+        tracing::info!(node = %id, "leadership was transferred");
     }
     Ok(v1::TransferLeaderResponse { leader: convert::id_bytes(id) })
 }

@@ -27,12 +27,12 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         let old = cluster(state)?;
         let mut new = changed(old, asked)?;
         if asked.task_history_limit.is_some() {
-            requires_level(state, SERVICES_LEVEL, "keep a history of tasks")?;
+            requires_level(state, SERVICES_LEVEL, "keep a task history")?;
         }
         shown = None;
         match asked.autolock {
             Some(true) if old.unlock_key.is_empty() => {
-                requires_level(state, LOCK_LEVEL, "lock its managers")?;
+                requires_level(state, LOCK_LEVEL, "enable autolock")?;
                 new.unlock_key = new_key.as_bytes().to_vec().into();
                 shown = Some(new_key.reveal());
             }
@@ -43,7 +43,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
     };
     let changed = shared.replica.change(decide).await?;
     let Some(applied) = changed.applied else { return Ok(v1::UpdateClusterResponse::default()) };
-    tracing::info!(?asked, "settings of the cluster have changed");
+    tracing::info!(?asked, "cluster settings changed");
     // Of the rest no node's networks know.
     let moves = asked.data_path_port.is_some() || asked.encrypted_port.is_some();
     let behind = if moves { behind(shared, &changed.before, applied.index).await } else { Vec::new() };
@@ -58,7 +58,7 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
         ..old.clone()
     };
     if let Some(port) = [new.data_path_port, new.encrypted_port].into_iter().find(|port| u16::try_from(*port).is_err()) {
-        return Err(Failure::new(FailureKind::InvalidArgument, format!("{port} is no port")));
+        return Err(Failure::new(FailureKind::InvalidArgument, format!("{port} is not a valid port")));
     }
     for pool in &asked.add_address_pools {
         let pool: IpNet = convert::prefix("add_address_pools", pool).map_err(|e| Failure::from_error(FailureKind::InvalidArgument, &e))?;
@@ -117,7 +117,7 @@ pub(super) async fn unlock_key(shared: &Shared, request: v1::GetUnlockKeyRequest
         Ok(Some(Change::new(vec![v1::op::Op::PutCluster(next)]).relying_on(ObjectKey::Cluster)))
     };
     let state = shared.replica.change(decide).await?.before;
-    tracing::info!("the managers' unlock key was changed");
+    tracing::info!("the unlock key was rotated");
     let is_down = |node: &v1::Node| rcon_proto::convert::node_state(node.state) == NodeState::Down;
     let later = state.managers().filter(|(_, node)| is_down(node));
     let later = later.map(|(_, node)| node.description.as_ref().map(|described| described.hostname.clone()).unwrap_or_default());
@@ -133,7 +133,7 @@ pub(super) fn certificate_life(life_s: u64) -> Result<u64, Failure> {
     if (MINIMUM_CERTIFICATE_LIFE.as_secs()..=CERTIFICATE_LIFE_S).contains(&life_s) {
         return Ok(life_s);
     }
-    let message = format!("a certificate lives from 1 hour to {} hours, not {life_s} s", CERTIFICATE_LIFE_S / 3600);
+    let message = format!("the certificate expiry must be from 1 hour to {} hours, not {life_s} s", CERTIFICATE_LIFE_S / 3600);
     Err(Failure::new(FailureKind::InvalidArgument, message))
 }
 

@@ -26,7 +26,7 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         if leads.wait_for(|leads| *leads).await.is_err() {
             return;
         }
-        tracing::info!("this manager leads");
+        tracing::info!("this manager is now the leader");
         *lock(&shared.liveness) = Some(Liveness::new(shared.sessions.now()));
         let mut work = JoinSet::new();
         work.spawn(loops::liveness(Arc::clone(&shared)));
@@ -41,6 +41,6 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         if ended {
             return;
         }
-        tracing::info!("this manager leads no more");
+        tracing::info!("this manager is no longer the leader");
     }
 }

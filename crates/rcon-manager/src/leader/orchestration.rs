@@ -24,7 +24,7 @@ use crate::{
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let Err(failure) = plan_until_failure(&shared).await;
-        tracing::debug!(%failure, "the planner starts again");
+        tracing::debug!(%failure, "restarting the planner");
         sleep(PLANNER_RETRY).await;
     }
 }

@@ -57,10 +57,10 @@ impl Counters {
     pub fn text(&self, state: &State) -> String {
         type Value = fn(&v1::ServiceView, ServiceCounters) -> u64;
         let per_service: [(&str, &str, &str, Value); 5] = [
-            ("gauge", "service_desired_tasks", "Tasks of a service that are meant to run.", |view, _| view.desired_tasks),
-            ("gauge", "service_running_tasks", "Tasks of a service that run on nodes that are not down.", |view, _| view.running_tasks),
+            ("gauge", "service_desired_tasks", "Desired number of tasks of a service.", |view, _| view.desired_tasks),
+            ("gauge", "service_running_tasks", "Running tasks of a service, on nodes that are not down.", |view, _| view.running_tasks),
             ("gauge", "service_up_to_date_tasks", "Slots that run the current specification.", |view, _| view.up_to_date_tasks),
-            ("counter", "service_task_restarts_total", "Restarts of tasks that ended by themselves.", |_, counted| counted.restarts),
+            ("counter", "service_task_restarts_total", "Restarts of tasks that exited on their own.", |_, counted| counted.restarts),
             ("counter", "service_task_failures_total", "Tasks that failed or were rejected.", |_, counted| counted.failures),
         ];
         // The name of a service has no character that needs escaping.
@@ -73,7 +73,7 @@ impl Counters {
         for (kind, name, help, value) in per_service {
             metric(&mut text, kind, name, help, services.iter().map(|(labels, view, counted)| (labels.as_str(), value(view, *counted))));
         }
-        metric(&mut text, "gauge", "pending_tasks", "Tasks that wait for a node.", [("", state.pending_tasks().count())]);
+        metric(&mut text, "gauge", "pending_tasks", "Pending tasks, which wait for a node.", [("", state.pending_tasks().count())]);
         let seconds = format!("{}.{:03}", self.scheduling_ms / 1_000, self.scheduling_ms % 1_000);
         let help = "Time from the creation of a task to its assignment.";
         metric(&mut text, "summary", "task_scheduling_seconds", help, [("_sum", seconds), ("_count", self.scheduled.to_string())]);

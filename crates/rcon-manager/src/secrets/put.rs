@@ -24,7 +24,7 @@ pub(super) struct Decision {
 
 /// `new_id` is for a secret that does not exist yet.
 pub(super) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: SecretId, now_ms: u64) -> Result<Decision, Failure> {
-    require_level(state, SECRETS_LEVEL, "keep secrets and configs")?;
+    require_level(state, SECRETS_LEVEL, "store secrets and configs")?;
     let kind = known_kind(request.kind)?;
     let mode = PutMode::try_from(request.mode).map_err(|_| invalid("this version does not know that mode"))?;
     let (id, old) = find(state, kind, mode, &request.name)?.map_or((new_id, None), |(id, old)| (id, Some(old)));
@@ -77,8 +77,8 @@ fn find<'a>(state: &'a State, kind: SecretKind, mode: PutMode, name: &str) -> Re
     secrets::check_name(kind, name).map_err(invalid)?;
     let (found, noun) = (state.secret_by_name(kind, name), kind.noun());
     if mode == PutMode::Create && found.is_some() {
-        let failure = Failure::new(FailureKind::AlreadyExists, format!("{noun} `{name}` exists already"));
-        return Err(failure.hint(format!("`rconctl {noun} update {name} FILE` gives it new data")));
+        let failure = Failure::new(FailureKind::AlreadyExists, format!("{noun} `{name}` already exists"));
+        return Err(failure.hint(format!("`rconctl {noun} update {name} FILE` replaces its data")));
     }
     Ok(found)
 }

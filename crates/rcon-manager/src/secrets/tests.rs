@@ -117,7 +117,7 @@ fn bad_requests_are_refused_without_quoting_the_data() {
         (request(""), "is empty"),
         (request(&"x".repeat(SecretKind::Secret.max_bytes() + 1)), "500 KiB"),
         (v1::PutSecretRequest { name: "../key".to_owned(), ..request("5ecret") }, "letters"),
-        (v1::PutSecretRequest { mode: PutMode::Create.into(), ..request("5ecret") }, "exists already"),
+        (v1::PutSecretRequest { mode: PutMode::Create.into(), ..request("5ecret") }, "already exists"),
         (v1::PutSecretRequest { mode: PutMode::Update.into(), kind: SecretKind::Config.into(), ..request("5ecret") }, "no config"),
         (v1::PutSecretRequest { template_driver: Some("jinja".to_owned()), ..request("5ecret") }, "golang"),
         (v1::PutSecretRequest { template_driver: Some("golang".to_owned()), ..request("{{ 5ecret ") }, "template"),

@@ -43,7 +43,7 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
 pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -> Result<v1::ServiceView, Failure> {
     change(shared, &request.service, ServiceChange::Update, request.login, |state, service| {
         if ![0, service.spec_version].contains(&request.spec_version) {
-            return Err(Failure::new(FailureKind::Conflict, "the service was changed in between").hint("read it again and retry"));
+            return Err(Failure::new(FailureKind::Conflict, "the service was modified concurrently").hint("read it again and retry"));
         }
         let spec = normalise(state, request.spec.clone().unwrap_or_default())?;
         Ok(Some(spec).filter(|spec| !request.skip_unchanged || service.spec.as_ref() != Some(spec)))
@@ -105,7 +105,7 @@ async fn change(
     let changed = shared.replica.change(decide).await?;
     let (id, _) = changed.before.service_by_reference(reference)?;
     if changed.applied.is_some() {
-        tracing::info!(service = %id, change = ?kind, "a service was changed");
+        tracing::info!(service = %id, change = ?kind, "a service was updated");
     }
     views::of(&shared.replica.state(), &id.to_string())
 }

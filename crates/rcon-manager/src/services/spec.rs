@@ -43,7 +43,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     Ok(spec)
 }
 
-const UNKNOWN: &str = "this version does not know that value";
+const UNKNOWN: &str = "this version does not support that value";
 
 fn refusal(flag: &str, why: impl std::fmt::Display) -> Failure {
     Failure::new(FailureKind::InvalidArgument, format!("{flag}: {why}"))
@@ -84,7 +84,7 @@ fn update_config(prefix: &str, config: Option<v1::UpdateConfig>, mode: ServiceMo
     duration(&flag("delay"), config.delay_ms)?;
     duration(&flag("monitor"), *config.monitor_ms.get_or_insert(DEFAULT_MONITOR_MS))?;
     duration(&flag("deadline"), *config.deadline_ms.get_or_insert(DEFAULT_UPDATE_DEADLINE_MS))?;
-    check(config.max_failure_ppm <= 1_000_000, &flag("max-failure-ratio"), "a ratio is from 0 to 1")?;
+    check(config.max_failure_ppm <= 1_000_000, &flag("max-failure-ratio"), "the ratio must be from 0 to 1")?;
     check(v1::UpdateOrder::try_from(config.order).is_ok(), &flag("order"), UNKNOWN)?;
     let action = v1::FailureAction::try_from(config.failure_action).map_err(|_| refusal(&flag("failure-action"), UNKNOWN))?;
     check(action != v1::FailureAction::Rollback || prefix == "--update", &flag("failure-action"), "a rollback is never rolled back")?;
@@ -111,7 +111,11 @@ fn task_settings(task: &mut v1::TaskSpec, mode: ServiceMode) -> Result<(), Failu
 
 fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), Failure> {
     let is_printable = !container.image.contains(|c: char| c.is_whitespace() || c.is_control());
-    check(!container.image.is_empty() && is_printable, "--image", format!("`{}` is no image reference", container.image.escape_debug()))?;
+    check(
+        !container.image.is_empty() && is_printable,
+        "--image",
+        format!("`{}` is not a valid image reference", container.image.escape_debug()),
+    )?;
     drop_empty(&mut container.restart);
     drop_empty(&mut container.health);
     drop_empty(&mut container.log);
@@ -154,7 +158,7 @@ fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>) -> Result<
         }
         let (id, _) = state.network_by_reference(&attachment.network).map_err(|failure| match failure.kind {
             FailureKind::NotFound => Failure::new(FailureKind::NotFound, format!("{FLAG}: the cluster has no overlay network `{name}`"))
-                .hint(format!("`rconctl network create --driver overlay {name}` makes it")),
+                .hint(format!("`rconctl network create --driver overlay {name}` creates it")),
             _ => failure,
         })?;
         check(id != INGRESS_NETWORK, FLAG, format!("`{name}` belongs to the routing mesh; --publish attaches tasks where needed"))?;
@@ -185,7 +189,7 @@ fn ports(endpoint: &mut v1::EndpointSpec, networks: &[v1::NetworkAttachment]) ->
         }
         let in_mesh = PublishMode::try_from(port.mode).map_err(|_| refusal(FLAG, UNKNOWN))? == PublishMode::Ingress;
         check(["tcp", "udp", "sctp"].contains(&port.protocol.as_str()), FLAG, "the protocols are tcp, udp and sctp")?;
-        check((1..=0xffff).contains(&port.target) && port.published <= 0xffff, FLAG, "a port is from 1 to 65535")?;
+        check((1..=0xffff).contains(&port.target) && port.published <= 0xffff, FLAG, "a port must be from 1 to 65535")?;
         convert::ip("address", &port.address).map_err(|error| refusal(FLAG, error))?;
         check(!has_no_interface, FLAG, "tasks on network `host` or `none` have no ports to publish")?;
         check(!in_mesh || port.protocol != "sctp", FLAG, "the routing mesh carries tcp and udp; publish sctp with mode=host")?;

@@ -43,7 +43,7 @@ fn plan_network(preview: &mut Preview, spec: &v1::NetworkSpec) -> Result<(), Fai
 }
 
 fn plan_secret(preview: &mut Preview, planned: &v1::SecretName) -> Result<(), Failure> {
-    require_level(&preview.state, SECRETS_LEVEL, "keep secrets and configs")?;
+    require_level(&preview.state, SECRETS_LEVEL, "store secrets and configs")?;
     let mut put = v1::PutSecret {
         secret: Some(v1::Secret { id: random_id()?, kind: planned.kind, name: planned.name.clone(), ..Default::default() }),
         data: Some(v1::SecretData { data: Bytes::from_static(b"planned"), ..Default::default() }),

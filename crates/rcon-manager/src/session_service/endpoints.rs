@@ -96,7 +96,7 @@ async fn rename(
 
 /// What gives an endpoint another name, with the aliases that go with it, and leaves it all else; nothing, where it has the name.
 fn renamed(state: &State, id: EndpointId, name: &str, aliases: &[String]) -> Result<Option<Change>, Failure> {
-    let existing = state.endpoint(id).ok_or_else(|| Failure::new(FailureKind::NotFound, format!("there is no endpoint {id} any more")))?;
+    let existing = state.endpoint(id).ok_or_else(|| Failure::new(FailureKind::NotFound, format!("endpoint {id} no longer exists")))?;
     if existing.name == name {
         return Ok(None);
     }
@@ -120,25 +120,27 @@ fn check(network: &v1::Network, node: Option<&v1::Node>, translated: Option<IpAd
     let spec = network.spec.clone().unwrap_or_default();
     let refuse = |message: String, hint: &str| Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     if !spec.attachable {
-        let message = format!("network `{}` does not take single containers", spec.name);
+        let message = format!("network `{}` is not attachable", spec.name);
         return refuse(message, "create it with `--attachable`");
     }
     let description = node.and_then(|n| n.description.clone()).unwrap_or_default();
     if let (Some(address), false) = (translated, spec.encrypted) {
         let message = format!(
-            "node `{}` is behind a router that translates its address to {address}: network `{}` is not encrypted, and its packets cannot cross that",
+            "node `{}` is behind NAT (public address {address}): network `{}` is not encrypted, and plain VXLAN cannot cross NAT",
             description.hostname, spec.name
         );
         return refuse(message, "encrypted networks can: `rconctl network create --opt encrypted`");
     }
     if network.subnets.len() > 1 + usize::from(spec.ipv6) && description.feature_level < ADDRESSING_LEVEL {
-        let message =
-            format!("network `{}` has several subnets of one family, and node `{}` is too old for that", spec.name, description.hostname);
+        let message = format!(
+            "network `{}` has several subnets of one address family, and node `{}` is too old for that",
+            spec.name, description.hostname
+        );
         return refuse(message, "upgrade rcond there");
     }
     if spec.encrypted && description.wireguard_public_key.len() != 32 {
         let message = format!("network `{}` is encrypted, and node `{}` has no tunnel key", spec.name, description.hostname);
-        return refuse(message, "restart rcond there; it makes its key and tells the cluster");
+        return refuse(message, "restart rcond there; it generates its key and reports it to the cluster");
     }
     Ok(())
 }
@@ -154,7 +156,7 @@ fn repeated(
         && existing.network_id == convert::id_bytes(network)
         && existing.container_id == request.container_id;
     if !same {
-        return Err(Failure::new(FailureKind::AlreadyExists, "another endpoint has this id already"));
+        return Err(Failure::new(FailureKind::AlreadyExists, "another endpoint already has this id"));
     }
     let network = state.network(network).cloned();
     Ok(v1::AttachResponse { endpoint: Some(existing.clone()), network, revision: existing.version })
@@ -184,7 +186,7 @@ fn release(state: &State, node: NodeId, ids: &[EndpointId]) -> Result<Option<Cha
     for id in ids {
         let Some(endpoint) = state.endpoint(*id) else { continue };
         if endpoint.node_id != convert::id_bytes(node) {
-            return Err(Failure::new(FailureKind::PermissionDenied, format!("endpoint {id} is another node's")));
+            return Err(Failure::new(FailureKind::PermissionDenied, format!("endpoint {id} belongs to another node")));
         }
         // A task's endpoint goes when the task has finished.
         if endpoint.task_id.is_empty() && !change.relies_on.contains(&ObjectKey::Endpoint(*id)) {
@@ -243,7 +245,7 @@ mod tests {
         };
         let keyed = v1::Node { description: Some(crate::fixture::description(2)), ..Default::default() };
         check(&network(true, true), Some(&keyed), None).unwrap();
-        assert!(check(&network(false, false), Some(&keyed), None).unwrap_err().message.contains("single containers"));
+        assert!(check(&network(false, false), Some(&keyed), None).unwrap_err().message.contains("is not attachable"));
         assert!(check(&network(true, true), Some(&v1::Node::default()), None).unwrap_err().message.contains("no tunnel key"));
     }
 }

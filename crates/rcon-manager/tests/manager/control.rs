@@ -57,13 +57,13 @@ async fn networks_that_cannot_be_are_refused_with_the_reason() {
     let mut bridge = network("other");
     bridge.spec.as_mut().unwrap().driver = "bridge".to_owned();
     let refused = [
-        (network("taken"), FailureKind::AlreadyExists, "`taken` exists already"),
+        (network("taken"), FailureKind::AlreadyExists, "`taken` already exists"),
         (subnet(network("other"), [10, 7, 7, 0]), FailureKind::AlreadyExists, "overlaps with 10.7.7.0/24 of network `taken`"),
         (subnet(network("other"), [10, 7, 8, 1]), FailureKind::InvalidArgument, "host bits"),
-        (subnet(network("other"), [224, 0, 0, 0]), FailureKind::InvalidArgument, "cannot be an overlay's subnet"),
+        (subnet(network("other"), [224, 0, 0, 0]), FailureKind::InvalidArgument, "is not a valid overlay subnet"),
         (network("-x"), FailureKind::InvalidArgument, "network name"),
         (unknown_option, FailureKind::InvalidArgument, "no option `encripted`"),
-        (bridge, FailureKind::InvalidArgument, "no driver of cluster-wide networks"),
+        (bridge, FailureKind::InvalidArgument, "not a cluster-wide network driver"),
         (v1::CreateNetworkRequest::default(), FailureKind::InvalidArgument, "describes no network"),
     ];
     for (request, kind, expected) in refused {
@@ -133,7 +133,7 @@ async fn nodes_are_listed_and_changed_and_the_last_manager_stays() {
     assert_eq!(last.kind, FailureKind::FailedPrecondition);
     assert!(last.message.contains("only manager"), "{last}");
     let own = failure(control.remove_node(v1::RemoveNodeRequest { node: "h1".to_owned(), force: true }).await);
-    assert!(own.message.contains("is this one"), "{own}");
+    assert!(own.message.contains("is this node"), "{own}");
     let unknown = failure(control.inspect_node(v1::NodeReference { node: "h9".to_owned() }).await);
     assert_eq!(unknown.kind, FailureKind::NotFound);
     let leader = control.transfer_leader(v1::NodeReference { node: "h1".to_owned() }).await.unwrap().into_inner().leader;

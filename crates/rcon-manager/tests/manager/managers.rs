@@ -196,7 +196,7 @@ async fn a_manager_that_leaves_by_force_is_seen_out_by_another() {
     let [one, _, three] = &cluster.hosts;
     let mut own = NodeSessionClient::new(three.at(three));
     let by_itself = own.leave(v1::LeaveRequest { force: true }).await.unwrap_err();
-    assert!(by_itself.message().contains("cannot see itself out"), "{by_itself}");
+    assert!(by_itself.message().contains("cannot remove itself"), "{by_itself}");
     let mut another = NodeSessionClient::new(three.at(one));
     let unforced = another.leave(v1::LeaveRequest { force: false }).await.unwrap_err();
     assert!(unforced.message().contains("is a manager"), "{unforced}");

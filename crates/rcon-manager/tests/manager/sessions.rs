@@ -133,7 +133,7 @@ async fn attaching_is_idempotent_and_names_are_unique_on_a_node() {
     let another = v1::AttachRequest { container_id: "cd".repeat(32), ..attach(2, "web") };
     let taken = failure(two.sessions().attach(another).await);
     assert_eq!(taken.kind, FailureKind::AlreadyExists);
-    assert!(taken.message.contains("`web` is taken on network `backend`") && taken.message.contains("h2"), "{taken}");
+    assert!(taken.message.contains("`web` is already in use on network `backend`") && taken.message.contains("h2"), "{taken}");
     let unknown = v1::AttachRequest { network: "nowhere".to_owned(), ..attach(3, "x") };
     assert_eq!(failure(three.sessions().attach(unknown).await).kind, FailureKind::NotFound);
 

@@ -13,7 +13,7 @@ pub enum IpamError {
     #[error("subnet {0} is too small: it has no room for a gateway and a container")]
     TooSmall(IpNet),
     /// Loopback, multicast and the like.
-    #[error("subnet {0} is not for hosts: it is loopback, multicast or link-local")]
+    #[error("subnet {0} cannot be used: it is loopback, multicast or link-local")]
     NotForHosts(IpNet),
     /// Somebody else has these addresses.
     #[error("subnet {prefix} overlaps with {other}, which is {by}")]
@@ -26,10 +26,10 @@ pub enum IpamError {
         by: String,
     },
     /// Every pool overlaps with something.
-    #[error("no pool is free on this host: 172.17 to 172.31 and 192.168 all overlap with something")]
+    #[error("no address pool is free on this host: 172.17 to 172.31 and 192.168 all overlap with other networks or routes")]
     NoSubnet,
     /// An address that lies elsewhere, or names the network itself.
-    #[error("{what} {address} is no address for a host in {prefix}")]
+    #[error("{what} {address} is not a host address in {prefix}")]
     Outside {
         /// Gateway, range or reserved address.
         what: &'static str,
@@ -53,9 +53,9 @@ pub enum IpamError {
         by: &'static str,
     },
     /// Two containers of one network cannot have one Ethernet address.
-    #[error("Ethernet address {0} is another container's")]
+    #[error("MAC address {0} is in use by another container")]
     MacInUse(MacAddr),
     /// Nothing is left.
-    #[error("the network has no free address any more")]
+    #[error("the network has no free address left")]
     Exhausted,
 }

@@ -70,8 +70,8 @@ impl Pool {
     /// Why a container cannot have this address, whoever has which.
     fn refuses(&self, address: IpAddr) -> Option<&'static str> {
         match () {
-            () if !self.is_for_hosts(address) => Some("the network's own"),
-            () if address == self.gateway => Some("the gateway's"),
+            () if !self.is_for_hosts(address) => Some("the network or broadcast address"),
+            () if address == self.gateway => Some("in use by the gateway"),
             () if self.reserved.values().any(|reserved| *reserved == address) => Some("reserved"),
             () => None,
         }
@@ -93,7 +93,7 @@ pub fn lease(pools: &[Pool], ipv6: bool, asked: Option<IpAddr>, in_use: &BTreeSe
     let mut of_family = pools.iter().filter(|pool| pool.prefix.addr().is_ipv6() == ipv6).peekable();
     if let Some(address) = asked {
         let pool = of_family.find(|pool| pool.prefix.contains(&address)).ok_or(IpamError::InNoSubnet(address))?;
-        let by = pool.refuses(address).or_else(|| in_use.contains(&address).then_some("another container's"));
+        let by = pool.refuses(address).or_else(|| in_use.contains(&address).then_some("in use by another container"));
         return by.map_or(Ok(Some(address)), |by| Err(IpamError::InUse { address, by }));
     }
     if of_family.peek().is_none() {
@@ -146,9 +146,9 @@ mod tests {
             lease(std::slice::from_ref(&pool), false, Some(ip(address)), &in_use.iter().map(|a| ip(a)).collect())
         };
         assert_eq!(ask("10.1.0.9", &[]), Ok(Some(ip("10.1.0.9"))));
-        assert_eq!(ask("10.1.0.9", &["10.1.0.9"]).unwrap_err().to_string(), "address 10.1.0.9 is another container's");
-        assert_eq!(ask("10.1.0.1", &[]).unwrap_err().to_string(), "address 10.1.0.1 is the gateway's");
-        assert_eq!(ask("10.1.0.255", &[]).unwrap_err().to_string(), "address 10.1.0.255 is the network's own");
+        assert_eq!(ask("10.1.0.9", &["10.1.0.9"]).unwrap_err().to_string(), "address 10.1.0.9 is in use by another container");
+        assert_eq!(ask("10.1.0.1", &[]).unwrap_err().to_string(), "address 10.1.0.1 is in use by the gateway");
+        assert_eq!(ask("10.1.0.255", &[]).unwrap_err().to_string(), "address 10.1.0.255 is the network or broadcast address");
         assert_eq!(ask("10.2.0.1", &[]), Err(IpamError::InNoSubnet(ip("10.2.0.1"))));
         assert_eq!(lease(std::slice::from_ref(&pool), false, None, &BTreeSet::new()), Ok(Some(ip("10.1.0.128"))));
         assert_eq!(lease(&[pool], true, None, &BTreeSet::new()), Ok(None), "a network without IPv6 gives none");

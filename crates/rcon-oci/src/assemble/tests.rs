@@ -262,5 +262,5 @@ fn descriptions_that_cannot_run_are_refused() {
     assert_eq!(refuse(|s| s.args.clear()), "container `0123456789abcdef` has no command");
     assert_eq!(refuse(|s| s.cwd = "here".into()), "the working directory `here` is not an absolute path");
     assert_eq!(refuse(|s| s.env.push("A=\0".into())), "the environment contains a NUL byte");
-    assert_eq!(refuse(|s| s.capabilities.add.push("FLY".into())), "there is no capability `FLY`");
+    assert_eq!(refuse(|s| s.capabilities.add.push("FLY".into())), "unknown capability `FLY`");
 }

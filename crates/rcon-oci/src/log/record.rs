@@ -30,14 +30,14 @@ pub struct LogRecord {
 #[derive(Debug, Error)]
 pub enum LogRecordError {
     /// No JSON, or another object; a line cut short by a full disk or a crash is one.
-    #[error("a line of the log is not a record")]
+    #[error("a log line is not a valid record")]
     Malformed {
         /// Why.
         #[source]
         source: serde_json::Error,
     },
     /// A record without a time.
-    #[error("a record of the log has no time")]
+    #[error("a log record has no timestamp")]
     Time {
         /// Why.
         #[source]

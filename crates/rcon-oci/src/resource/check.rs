@@ -34,15 +34,15 @@ impl Resources {
         }
         drop_unless(controllers.pids, &mut kept.pids, "the number of processes", &mut warnings);
         if kept.blkio_weight.is_some_and(|weight| !WEIGHTS.contains(&weight)) {
-            return Err(refuse("block I/O weight", "it is from 10 to 1000"));
+            return Err(refuse("block I/O weight", "it must be from 10 to 1000"));
         }
-        drop_unless(controllers.blkio_weight, &mut kept.blkio_weight, "the weight of block I/O", &mut warnings);
+        drop_unless(controllers.blkio_weight, &mut kept.blkio_weight, "the block I/O weight", &mut warnings);
         kept.check_block_devices(controllers, &mut warnings)?;
         if kept.memory_swappiness.is_some_and(|swappiness| swappiness > 100) {
-            return Err(refuse("memory swappiness", "it is from 0 to 100"));
+            return Err(refuse("memory swappiness", "it must be from 0 to 100"));
         }
         if (host.cgroup == CgroupVersion::V2 || !controllers.memory) && kept.memory_swappiness.take().is_some() {
-            warnings.push("only the memory controller of cgroup v1 has a swappiness: --memory-swappiness has no effect".to_owned());
+            warnings.push("--memory-swappiness has no effect: only cgroup v1 supports it".to_owned());
         }
         Ok((kept, warnings))
     }
@@ -52,11 +52,11 @@ impl Resources {
         let is_weight = |limit: &BlockIoLimit| limit.kind == BlockIoKind::Weight;
         let is_valid_weight = |limit: &BlockIoLimit| u16::try_from(limit.value).is_ok_and(|weight| WEIGHTS.contains(&weight));
         if self.block_io.iter().any(|limit| is_weight(limit) && !is_valid_weight(limit)) {
-            return Err(refuse("block I/O weight", "it is from 10 to 1000"));
+            return Err(refuse("block I/O weight", "it must be from 10 to 1000"));
         }
         self.block_io.retain(|limit| {
             let can = if is_weight(limit) { controllers.blkio_weight } else { controllers.blkio_throttle };
-            drop_unless(can, &mut Some(limit), &format!("block I/O on {} in that way", limit.path.display()), warnings);
+            drop_unless(can, &mut Some(limit), &format!("this kind of block I/O on {}", limit.path.display()), warnings);
             can
         });
         Ok(())
@@ -64,7 +64,7 @@ impl Resources {
 
     fn check_memory(&mut self, controllers: &Controllers, warnings: &mut Vec<String>) -> Result<(), SpecError> {
         let too_small = |bytes: u64| bytes < MIN_MEMORY_BYTES;
-        let least = format!("it is at least {}", ByteSize(MIN_MEMORY_BYTES));
+        let least = format!("it must be at least {}", ByteSize(MIN_MEMORY_BYTES));
         let limit = self.memory.and_then(Ceiling::bytes);
         if limit.is_some_and(too_small) {
             return Err(refuse("memory limit", &least));
@@ -74,28 +74,28 @@ impl Resources {
         }
         match (limit, self.memory_and_swap) {
             (Some(memory), Some(Ceiling::At(both))) if both < memory => {
-                let reason = "it counts memory and swap together, and so is not below the memory limit";
+                let reason = "it counts memory and swap together, so it must not be below the memory limit";
                 return Err(refuse("swap limit", reason));
             }
-            (None, Some(Ceiling::At(_))) => return Err(refuse("swap limit", "it needs a memory limit (--memory) beside it")),
+            (None, Some(Ceiling::At(_))) => return Err(refuse("swap limit", "it requires a memory limit (--memory)")),
             _ => {}
         }
         if let (Some(memory), Some(reservation)) = (limit, self.memory_reservation_bytes)
             && reservation > memory
         {
-            return Err(refuse("memory reservation", "it is not above the memory limit"));
+            return Err(refuse("memory reservation", "it must not be above the memory limit"));
         }
         if limit.is_some() && controllers.memory && !controllers.swap {
-            warnings.push("this kernel does not count swap (boot it with swapaccount=1): memory is limited, swap is not".to_owned());
+            warnings.push("this kernel has no swap accounting (boot it with swapaccount=1): memory is limited, swap is not".to_owned());
             self.memory_and_swap = Some(Ceiling::Unlimited);
         }
         drop_unless(controllers.memory, &mut self.memory, "memory", warnings);
-        drop_unless(controllers.memory_reservation, &mut self.memory_reservation_bytes, "the reservation of memory", warnings);
+        drop_unless(controllers.memory_reservation, &mut self.memory_reservation_bytes, "the memory reservation", warnings);
         if self.memory.is_none() {
             self.memory_and_swap = None;
         }
         if self.oom_kill_disable && !controllers.oom_kill_disable {
-            warnings.push("this kernel cannot keep its out-of-memory killer off a container: --oom-kill-disable has no effect".to_owned());
+            warnings.push("this kernel cannot disable the OOM killer for a container: --oom-kill-disable has no effect".to_owned());
             self.oom_kill_disable = false;
         } else if self.oom_kill_disable && limit.is_none() {
             warnings.push("without a memory limit, --oom-kill-disable lets the container take all memory of the host".to_owned());
@@ -105,21 +105,21 @@ impl Resources {
 
     fn check_cpu(&mut self, controllers: &Controllers, warnings: &mut Vec<String>) -> Result<(), SpecError> {
         if self.nano_cpus.is_some() && (self.cpu_quota_us.is_some() || self.cpu_period_us.is_some()) {
-            return Err(refuse("CPU limit", "--cpus stands for a quota and a period: give either it or them"));
+            return Err(refuse("CPU limit", "--cpus conflicts with --cpu-quota and --cpu-period"));
         }
         let (quota, period) = self.cpu_time();
         if period.is_some_and(|period| !PERIODS_US.contains(&period)) {
-            return Err(refuse("CPU period", "it is from 1000 to 1000000 microseconds"));
+            return Err(refuse("CPU period", "it must be from 1000 to 1000000 microseconds"));
         }
         if matches!(quota, Some(Ceiling::At(quota)) if quota < *PERIODS_US.start()) {
-            return Err(refuse("CPU quota", "it is at least 1000 microseconds, or 0.01 with --cpus"));
+            return Err(refuse("CPU quota", "it must be at least 1000 microseconds, or 0.01 with --cpus"));
         }
         let online = controllers.cpus.len() as u64;
         if online > 0 && self.nano_cpus.is_some_and(|nano| nano > online * 1_000_000_000) {
             return Err(refuse("number of CPUs", &format!("this host has {online}")));
         }
         if self.cpu_shares.is_some_and(|shares| !SHARES.contains(&shares)) {
-            return Err(refuse("CPU shares", "they are from 2 to 262144, 1024 being normal"));
+            return Err(refuse("CPU shares", "they must be from 2 to 262144; the default is 1024"));
         }
         for field in [&mut self.nano_cpus, &mut self.cpu_period_us] {
             drop_unless(controllers.cpu_quota, field, "CPU time", warnings);
@@ -138,9 +138,9 @@ impl Resources {
             let Some(text) = field else { continue };
             let asked: IndexSet = text.parse().map_err(|error: crate::IndexSetError| refuse(what, &error.to_string()))?;
             if !online.is_empty() && !asked.is_within(online) {
-                return Err(refuse(what, &format!("`{text}` is not all there: this host has {online}")));
+                return Err(refuse(what, &format!("`{text}` is not available: this host has {online}")));
             }
-            drop_unless(controllers.cpuset, field, "the processors of a container", warnings);
+            drop_unless(controllers.cpuset, field, "the cpuset of a container", warnings);
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ impl SeccompProfile {
         }
         let bad_kernel = |conditions: &Conditions| conditions.min_kernel.as_deref().is_some_and(|v| KernelVersion::parse(v).is_none());
         if profile.syscalls.iter().any(|rule| bad_kernel(&rule.includes) || bad_kernel(&rule.excludes)) {
-            return Err(refuse("a minKernel is no version such as 4.8".to_owned()));
+            return Err(refuse("a minKernel is not a version such as 4.8".to_owned()));
         }
         Ok(profile)
     }

@@ -36,7 +36,7 @@ fn what_the_host_or_its_daemon_cannot_grant_is_refused_with_the_reason() {
                 s.ipc = IpcNamespace::Host;
                 s.shm_size_bytes = Some(1);
             }),
-            "none of its own",
+            "no /dev/shm of its own",
         ),
     ] {
         assert!(refusal.contains(reason), "{refusal:?} does not say {reason:?}");

@@ -220,7 +220,7 @@ pub enum Readiness {
 #[derive(Debug, Error)]
 pub enum MessageError {
     /// No JSON, or not of a message that this version knows.
-    #[error("a message could not be understood")]
+    #[error("a message could not be decoded")]
     Malformed {
         /// Why.
         #[source]

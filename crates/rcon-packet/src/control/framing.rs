@@ -13,7 +13,7 @@ pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
 #[derive(Debug, Error)]
 pub enum FramingError {
     /// Longer than [`MAX_MESSAGE_BYTES`].
-    #[error("a message of {len} bytes, where at most {MAX_MESSAGE_BYTES} are taken")]
+    #[error("a message has {len} bytes; the limit is {MAX_MESSAGE_BYTES}")]
     TooLong {
         /// Its length in bytes.
         len: usize,

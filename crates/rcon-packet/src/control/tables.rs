@@ -129,7 +129,7 @@ pub struct Station {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TablesError {
     /// More of something than the limits at the top of this module.
-    #[error("{count} {what}, where at most {limit} are taken")]
+    #[error("{count} {what}; the limit is {limit}")]
     TooMany {
         /// Peers, networks or stations.
         what: &'static str,
@@ -155,7 +155,7 @@ pub enum TablesError {
         node: NodeId,
     },
     /// The name cannot be that of an interface.
-    #[error("`{name}` cannot be the name of an interface")]
+    #[error("`{name}` is not a valid interface name")]
     TapName {
         /// The name.
         name: String,
@@ -169,7 +169,7 @@ pub enum TablesError {
         mtu: Mtu,
     },
     /// A station with a group address.
-    #[error("network {vni} has the group address {mac} as a station")]
+    #[error("network {vni} has the multicast address {mac} as a remote endpoint")]
     GroupStation {
         /// The network.
         vni: Vni,
@@ -188,7 +188,7 @@ impl TablesError {
     /// As it crosses the socket.
     #[must_use]
     pub fn failure(&self) -> Failure {
-        Failure::from_error(FailureKind::InvalidArgument, self).during("refused the tunnel's tables")
+        Failure::from_error(FailureKind::InvalidArgument, self).during("invalid tunnel configuration")
     }
 }
 

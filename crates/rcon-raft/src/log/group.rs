@@ -173,7 +173,7 @@ impl raft_log::Callback for FlushDone {
         let mut guard = shared.write().unwrap_or_else(PoisonError::into_inner);
         let Some(open) = guard.as_mut() else { return };
         if let Err(error) = open.pump(&self.shared) {
-            tracing::error!(%error, "the log cannot be synced any more");
+            tracing::error!(%error, "the Raft log can no longer be synced");
         }
     }
 }
@@ -181,7 +181,7 @@ impl raft_log::Callback for FlushDone {
 impl Drop for FlushDone {
     fn drop(&mut self) {
         if let Some(waiters) = self.waiters.take() {
-            self.queue.finish(waiters, Err(io::Error::other("the log's writer ended before this was written; see its error")));
+            self.queue.finish(waiters, Err(io::Error::other("the log writer stopped before this was written; see its error")));
         }
     }
 }

@@ -62,7 +62,7 @@ impl Mark {
         });
         let synced = slots.into_iter().flatten().max();
         let synced =
-            synced.ok_or_else(|| RaftError::Damaged { path: PathBuf::from(path), offset: 0, why: "neither slot is whole".to_owned() })?;
+            synced.ok_or_else(|| RaftError::Damaged { path: PathBuf::from(path), offset: 0, why: "both slots are corrupt".to_owned() })?;
         // Never overwrite the better slot first.
         let next_slot = if slots[0] == Some(synced) { SLOT } else { 0 };
         Ok(Self { file, state: Mutex::new(State { synced, next_slot }) })

@@ -107,7 +107,7 @@ impl Decode for RecordVote {
     fn decode<R: io::Read>(mut reader: R) -> Result<Self, io::Error> {
         let [term, node_id, committed] = take_numbers(&mut reader)?;
         if committed > 1 {
-            return Err(invalid("a vote is committed or not"));
+            return Err(invalid("invalid committed flag in a vote"));
         }
         Ok(Self(types::Vote { leader_id: LeaderId { term, node_id }, committed: committed == 1 }))
     }
@@ -137,7 +137,7 @@ pub(crate) struct SealedPayload {
 
 impl std::fmt::Debug for SealedPayload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} sealed bytes", self.sealed.len())
+        write!(f, "{} encrypted bytes", self.sealed.len())
     }
 }
 
@@ -158,7 +158,7 @@ impl SealedPayload {
         match &self.plain {
             Some(plain) => Ok(Payload::clone(plain)),
             None => {
-                let text = sealer.open_sealed(id.kind(), &self.sealed).map_err(|Broken| invalid("the seal of an entry is broken"))?;
+                let text = sealer.open_sealed(id.kind(), &self.sealed).map_err(|Broken| invalid("an entry fails authentication"))?;
                 wire::to_payload(text.into()).map_err(|e| invalid(&e.to_string()))
             }
         }

@@ -76,7 +76,7 @@ pub enum ArgumentsError {
         verb: String,
     },
     /// An option of no verb, or of another.
-    #[error("`{option}` is not an option here")]
+    #[error("unknown option `{option}`")]
     UnknownOption {
         /// As given.
         option: String,
@@ -100,7 +100,7 @@ pub enum ArgumentsError {
         signal: String,
     },
     /// A name that cannot be a directory's.
-    #[error("`{id}` cannot be a container's id")]
+    #[error("`{id}` is not a valid container id")]
     BadId {
         /// As given.
         id: String,
@@ -226,8 +226,8 @@ mod tests {
             ("fly abc", "`fly` is not one of create, start, state, kill, delete, exec"),
             ("start", "the container's id is missing"),
             ("create abc", "--bundle is missing"),
-            ("start --fly abc", "`--fly` is not an option here"),
-            ("start ../x", "`../x` cannot be a container's id"),
+            ("start --fly abc", "unknown option `--fly`"),
+            ("start ../x", "`../x` is not a valid container id"),
             ("kill abc FLY", "`FLY` is not a signal"),
             ("--root", "`--root` needs a value"),
         ] {

@@ -58,7 +58,7 @@ impl CgroupMounts {
             let wanted = Wanted { attributes, propagation: MsFlags::MS_PRIVATE.bits(), ..Wanted::default() };
             for name in found.names.iter().filter(|name| !is_covered(&above.join(name))) {
                 let own = Path::new(CGROUP_ROOT).join(name).join(path.strip_prefix("/").unwrap_or(&path));
-                fs::create_dir_all(&own).map_err(|error| format!("could not make the cgroup `{}`: {error}", own.display()))?;
+                fs::create_dir_all(&own).map_err(|error| format!("could not create the cgroup `{}`: {error}", own.display()))?;
                 taken.hierarchies.push(TakenMount::take(&own, above.join(name), wanted)?);
             }
             // systemd's has no controller, and nobody gives containers a cgroup of their own there.
@@ -82,11 +82,11 @@ impl CgroupMounts {
             let place = hierarchy.destination();
             let made =
                 fs::create_dir(place).or_else(|error| if error.kind() == io::ErrorKind::AlreadyExists { Ok(()) } else { Err(error) });
-            made.map_err(|error| format!("could not make `{}`: {error}", place.display()))?;
+            made.map_err(|error| format!("could not create `{}`: {error}", place.display()))?;
             hierarchy.attach()?;
         }
         for (link, target) in &self.links {
-            symlink(target, link).map_err(|error| format!("could not make `{}`: {error}", link.display()))?;
+            symlink(target, link).map_err(|error| format!("could not create `{}`: {error}", link.display()))?;
         }
         Ok(())
     }

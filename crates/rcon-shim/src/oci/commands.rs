@@ -91,8 +91,8 @@ pub fn start(arguments: &Arguments) -> Result<(), OciError> {
 
 /// Prints the state.
 pub fn state(arguments: &Arguments) -> Result<(), OciError> {
-    let mut container = load(arguments, "look at")?;
-    container.refresh_status().map_err(failed(arguments, "look at"))?;
+    let mut container = load(arguments, "stat")?;
+    container.refresh_status().map_err(failed(arguments, "stat"))?;
     let state = &container.state;
     let text = serde_json::json!({
         "ociVersion": "1.0.2",

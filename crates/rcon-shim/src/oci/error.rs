@@ -61,21 +61,21 @@ pub enum OciError {
         reason: String,
     },
     /// The user namespace of a container.
-    #[error("could not join the container's users")]
+    #[error("could not join the container's user namespace")]
     Users {
         /// Why not.
         #[source]
         source: io::Error,
     },
     /// A signal that libcontainer does not know.
-    #[error("could not name the signal")]
+    #[error("could not parse the signal")]
     Signal {
         /// Why not.
         #[source]
         source: libcontainer::signal::SignalError<i32>,
     },
     /// Too little memory or too many descriptors.
-    #[error("could not make a pipe")]
+    #[error("could not create a pipe")]
     Pipe {
         /// Why not.
         #[source]

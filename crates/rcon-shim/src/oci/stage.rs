@@ -32,7 +32,7 @@ fn namespaces(spec: &Spec) -> Vec<LinuxNamespace> {
 /// Has a specification name places that the container's root can reach.
 pub fn bring_within_reach(spec: &mut Spec) -> Result<(), String> {
     let mut namespaces = namespaces(spec);
-    let mut stage = Stage::open().map_err(|error| format!("could not make `{STAGE}`: {error}"))?;
+    let mut stage = Stage::open().map_err(|error| format!("could not create `{STAGE}`: {error}"))?;
     if let Some(root) = spec.root_mut() {
         root.set_path(stage.show(root.path(), true)?);
     }
@@ -93,6 +93,6 @@ impl Stage {
         };
         bound()
             .map(|()| place.clone())
-            .map_err(|error| format!("could not bring `{}` within the container's reach: {error}", source.display()))
+            .map_err(|error| format!("could not stage `{}` for the container's user namespace: {error}", source.display()))
     }
 }

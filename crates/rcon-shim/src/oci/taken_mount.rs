@@ -39,7 +39,7 @@ pub struct TakenMount {
 impl TakenMount {
     /// Takes it; to be called in the host's mount namespace.
     pub fn take(source: &Path, destination: PathBuf, wanted: Wanted) -> Result<Self, String> {
-        let failed = |error: &dyn std::fmt::Display| format!("could not take the mount of `{}`: {error}", source.display());
+        let failed = |error: &dyn std::fmt::Display| format!("could not clone the mount of `{}`: {error}", source.display());
         let below = if wanted.recursive { AT_RECURSIVE } else { 0 };
         let syscall = create_syscall();
         let mount = syscall.open_tree(libc::AT_FDCWD, source.to_str(), libc::OPEN_TREE_CLOEXEC | libc::OPEN_TREE_CLONE | below);

@@ -51,7 +51,7 @@ pub(super) fn create_container(
     let pid_file = run_dir.init_pid_file();
     let files = CallFiles { pid_file: pid_file.clone(), console_socket: console.as_ref().map(|socket| socket.path().to_owned()) };
     let pipes = Streams::pipes(options.stdin && !terminal, host_user(process, users));
-    let (mut streams, mut ends) = pipes.map_err(|source| RunError::System { action: "make a pipe", source })?;
+    let (mut streams, mut ends) = pipes.map_err(|source| RunError::System { action: "create a pipe", source })?;
     if terminal {
         ends = ProcessEnds { stdin: None, stdout: None, stderr: None };
     }

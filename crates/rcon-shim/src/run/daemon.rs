@@ -59,7 +59,7 @@ pub fn detach(run_dir: &RunDirectory) -> Result<Side, RunError> {
         ForkResult::Parent { .. } => Ok(Side::Starter),
         ForkResult::Child => settle(log, null)
             .map(|output| Side::Daemon(Starter(Some(output))))
-            .map_err(|source| RunError::System { action: "detach from the starter", source }),
+            .map_err(|source| RunError::System { action: "detach from the parent process", source }),
     }
 }
 

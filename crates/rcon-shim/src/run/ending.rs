@@ -253,7 +253,7 @@ impl Shim {
     pub(super) fn shutdown(&mut self, number: u64, force: bool) {
         if self.exit.is_none() {
             if !force {
-                let failure = Failure::new(FailureKind::FailedPrecondition, "the container has not ended");
+                let failure = Failure::new(FailureKind::FailedPrecondition, "the container has not exited");
                 return self.respond(number, &Response::Failed { failure, exit_code: None });
             }
             if self.first_ended.is_none() {

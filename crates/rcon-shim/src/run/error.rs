@@ -50,7 +50,7 @@ pub enum RunError {
         path: PathBuf,
     },
     /// Another shim has the run directory.
-    #[error("another shim has `{}`", path.display())]
+    #[error("another shim is using `{}`", path.display())]
     Taken {
         /// The directory.
         path: PathBuf,
@@ -99,8 +99,8 @@ impl RunError {
         };
         let failure = Failure::from_error(kind, self);
         match self {
-            Self::Runtime { exit_code: Some(127), .. } => failure.hint("look for the program in the image, and at its PATH"),
-            Self::Runtime { exit_code: Some(_), .. } => failure.hint("the file must be executable, and made for this machine"),
+            Self::Runtime { exit_code: Some(127), .. } => failure.hint("check that the image contains the program, and check its PATH"),
+            Self::Runtime { exit_code: Some(_), .. } => failure.hint("the file must be executable, and built for this architecture"),
             _ => failure,
         }
     }

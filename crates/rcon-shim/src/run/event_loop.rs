@@ -175,7 +175,7 @@ impl Shim {
             signals.add(signal);
         }
         let signals = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK);
-        let signals = signals.map_err(|errno| RunError::System { action: "take signals by descriptor", source: errno.into() })?;
+        let signals = signals.map_err(|errno| RunError::System { action: "create a signalfd", source: errno.into() })?;
         let runtime = Runtime::new(options, &run_dir);
         let (streams, pid) = create_container(options, &run_dir, &runtime, (&process, &users), &signals)?;
         let oom = OomCounter::of_process(pid);

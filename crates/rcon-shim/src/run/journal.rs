@@ -41,7 +41,7 @@ impl Journal {
     /// Reads the common fields, and makes a socket.
     pub fn open(options: &JournalOptions) -> Result<Self, RunError> {
         let common = fs::read(&options.fields).map_err(|source| RunError::File { action: "read", path: options.fields.clone(), source })?;
-        let socket = UnixDatagram::unbound().map_err(|source| RunError::System { action: "make a socket for the journal", source })?;
+        let socket = UnixDatagram::unbound().map_err(|source| RunError::System { action: "create a socket for the journal", source })?;
         let way = Way { socket, path: options.socket.clone(), stalled: false, lost_records: 0 };
         Ok(Self { way, common, stdout: LineSplitter::new(), stderr: LineSplitter::new() })
     }

@@ -93,7 +93,7 @@ impl Shim {
                 self.respond(number, &Response::Hello { version: PROTOCOL_VERSION, id: self.id.clone() });
             }
             (Role::New, _) => self.respond(number, &refuse(FailureKind::FailedPrecondition, "the first request must be hello")),
-            (_, Request::Hello { .. }) => self.respond(number, &refuse(FailureKind::InvalidArgument, "hello was said already")),
+            (_, Request::Hello { .. }) => self.respond(number, &refuse(FailureKind::InvalidArgument, "duplicate hello")),
             (_, Request::State) => {
                 let state = self.state();
                 self.respond(number, &Response::State { state });
@@ -123,7 +123,7 @@ impl Shim {
             },
             (_, Request::Shutdown { force }) => self.shutdown(number, force),
             (_, Request::Detach | Request::HangUp) => {
-                self.respond(number, &refuse(FailureKind::FailedPrecondition, "there is no stream to leave"));
+                self.respond(number, &refuse(FailureKind::FailedPrecondition, "there is no stream to detach from"));
             }
         }
     }
@@ -144,7 +144,7 @@ impl Shim {
     fn start(&mut self, number: u64) {
         let starting = self.jobs.values().any(|job| matches!(job, Job::Start(_)));
         if self.status != ShimStatus::Created || self.first_ended.is_some() || starting {
-            return self.respond(number, &refuse(FailureKind::FailedPrecondition, "the container was started already"));
+            return self.respond(number, &refuse(FailureKind::FailedPrecondition, "the container was already started"));
         }
         let started_at_ns = now_ns();
         match self.runtime.start() {
@@ -165,7 +165,7 @@ impl Shim {
     fn kill_first(&self, signal: i32) -> Response {
         // The process is our child and not reaped, so that its id cannot be another's.
         if self.first_ended.is_some() {
-            return refuse(FailureKind::FailedPrecondition, "the container has ended");
+            return refuse(FailureKind::FailedPrecondition, "the container has exited");
         }
         signal_process(self.pid, signal)
     }

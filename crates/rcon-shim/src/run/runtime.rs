@@ -76,7 +76,7 @@ impl Runtime {
     /// Why a call failed that ended with `status`: the last error in its log.
     pub fn failure(&self, action: &'static str, status: i32) -> RunError {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
-        let reason = last_error(&text).unwrap_or_else(|| format!("the OCI runtime ended with status {status}"));
+        let reason = last_error(&text).unwrap_or_else(|| format!("the OCI runtime exited with status {status}"));
         let exit_code = match status {
             126 | 127 => Some(status),
             _ if self.own => None,

@@ -40,9 +40,9 @@ impl ConsoleSocket {
     /// The terminal's master.
     pub fn receive(self) -> Result<OwnedFd, RunError> {
         readable(&self.listener)?;
-        let (connection, _) = self.listener.accept().map_err(|source| RunError::System { action: "take the terminal", source })?;
+        let (connection, _) = self.listener.accept().map_err(|source| RunError::System { action: "receive the terminal", source })?;
         readable(&connection)?;
-        let terminal = descriptor::receive(&connection).map_err(|source| RunError::System { action: "take the terminal", source })?;
+        let terminal = descriptor::receive(&connection).map_err(|source| RunError::System { action: "receive the terminal", source })?;
         terminal.ok_or(RunError::NoTerminal)
     }
 }

@@ -22,7 +22,7 @@ impl Transition {
 
     pub(super) fn init_cluster(&mut self, cluster: &v1::Cluster) -> Done {
         if self.state.cluster.is_some() || !self.state.nodes.is_empty() {
-            return Err(Refusal::already_exists("the cluster is initialised already").into());
+            return Err(Refusal::already_exists("the cluster is already initialised").into());
         }
         check(cluster)?;
         self.check_feature_level(cluster.feature_level)?;
@@ -34,10 +34,10 @@ impl Transition {
         let old = self.cluster()?;
         check(cluster)?;
         if cluster.id != old.id || cluster.created_ms != old.created_ms || cluster.ipv6_pool != old.ipv6_pool {
-            return Err(Refusal::invalid("the cluster's id, creation time and IPv6 pool never change").into());
+            return Err(Refusal::invalid("the cluster's id, creation time and IPv6 pool cannot be changed").into());
         }
         if cluster.epoch < old.epoch || cluster.feature_level < old.feature_level {
-            return Err(Refusal::invalid("the cluster's epoch and feature level never go back").into());
+            return Err(Refusal::invalid("the cluster's epoch and feature level cannot decrease").into());
         }
         let (pool, old_pool) =
             (validate::prefix("vtep_pool", cluster.vtep_pool.as_ref())?, validate::prefix("vtep_pool", old.vtep_pool.as_ref())?);
@@ -80,8 +80,7 @@ fn check(cluster: &v1::Cluster) -> Result<(), Refusal> {
     let pools = pools(cluster)?;
     let vtep_pool = validate::prefix("vtep_pool", cluster.vtep_pool.as_ref())?;
     if !matches!(vtep_pool, IpNet::V4(_)) || vtep_pool.prefix_len() > LONGEST_IPV4_SUBNET || !validate::is_for_hosts(vtep_pool) {
-        return Err(Refusal::invalid(format!("{vtep_pool} cannot be the pool of VTEP addresses"))
-            .hint("take a private IPv4 prefix of at most 30 bits"));
+        return Err(Refusal::invalid(format!("invalid VTEP pool {vtep_pool}")).hint("use a private IPv4 prefix of at most 30 bits"));
     }
     if let Some(pool) = pools.iter().find(|pool| validate::overlap(**pool, vtep_pool)) {
         return Err(Refusal::invalid(format!("address pool {pool} overlaps with the VTEP pool {vtep_pool}")));
@@ -93,7 +92,7 @@ fn check(cluster: &v1::Cluster) -> Result<(), Refusal> {
     }
     let ports = [cluster.data_path_port, cluster.encrypted_port];
     if ports[0] == ports[1] || ports.iter().any(|port| u16::try_from(*port).unwrap_or(0) == 0) {
-        return Err(Refusal::invalid("the two UDP ports of overlays are different and from 1 to 65535"));
+        return Err(Refusal::invalid("the two overlay UDP ports must differ and be from 1 to 65535"));
     }
     if cluster.root_certificates_pem.len() > MAX_ROOT_CERTIFICATES || cluster.ca_key_pkcs8.len() > MAX_ROOT_CERTIFICATES {
         return Err(Refusal::invalid("the cluster's root certificates or key are too large"));
@@ -114,11 +113,11 @@ fn pools(cluster: &v1::Cluster) -> Result<Vec<IpNet>, Refusal> {
     for wire in &cluster.default_address_pools {
         let pool = validate::prefix("default_address_pools", Some(wire))?;
         if !matches!(pool, IpNet::V4(_)) || !validate::is_for_hosts(pool) {
-            return Err(Refusal::invalid(format!("{pool} cannot be a pool of overlay subnets")).hint("take a private IPv4 prefix"));
+            return Err(Refusal::invalid(format!("invalid address pool {pool}")).hint("use a private IPv4 prefix"));
         }
         if length < pool.prefix_len() || !(SHORTEST_IPV4_SUBNET..=LONGEST_IPV4_SUBNET).contains(&length) {
-            let why = format!("lengths from {SHORTEST_IPV4_SUBNET} to {LONGEST_IPV4_SUBNET} are possible");
-            return Err(Refusal::invalid(format!("subnets of {} bits do not fit into pool {pool}", cluster.subnet_length)).hint(why));
+            let why = format!("the prefix length must be from {SHORTEST_IPV4_SUBNET} to {LONGEST_IPV4_SUBNET}");
+            return Err(Refusal::invalid(format!("/{} subnets do not fit into pool {pool}", cluster.subnet_length)).hint(why));
         }
         if let Some(other) = pools.iter().find(|other| validate::overlap(**other, pool)) {
             return Err(Refusal::invalid(format!("address pools {other} and {pool} overlap")));
@@ -126,7 +125,7 @@ fn pools(cluster: &v1::Cluster) -> Result<Vec<IpNet>, Refusal> {
         pools.push(pool);
     }
     if pools.is_empty() {
-        return Err(Refusal::invalid("there is no pool of overlay subnets"));
+        return Err(Refusal::invalid("there is no address pool for overlay subnets"));
     }
     Ok(pools)
 }

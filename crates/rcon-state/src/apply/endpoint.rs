@@ -27,7 +27,7 @@ impl Transition {
             return Err(Refusal::not_found(format!("there is no node {}", ids.node)).into());
         }
         if self.state.endpoints.contains_key(&ids.endpoint) {
-            return Err(Refusal::already_exists(format!("endpoint {} exists already", ids.endpoint)).into());
+            return Err(Refusal::already_exists(format!("endpoint {} already exists", ids.endpoint)).into());
         }
         self.check_name(ids.network, &network, endpoint)?;
         let ipv4: Option<IpAddr> = convert::ipv4("endpoint.ipv4", &endpoint.ipv4)?.map(Into::into);
@@ -38,7 +38,7 @@ impl Transition {
         let mac = if endpoint.mac.is_empty() { derived } else { convert::mac("endpoint.mac", &endpoint.mac)? };
         if mac != derived {
             if !self.has_level(ADDRESSING_LEVEL) {
-                let refusal = Refusal::invalid("a MAC address on an overlay is a function of the IP address");
+                let refusal = Refusal::invalid("the MAC address on an overlay network is derived from the IP address");
                 return Err(refusal.hint(format!("leave it out; here it is {derived}")).into());
             }
             self.check_mac(endpoint, mac)?;
@@ -61,9 +61,11 @@ impl Transition {
         let id: EndpointId = convert::id("endpoint_id", id)?;
         let endpoint = self.state.endpoints.get(&id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no endpoint {id}")))?;
         if !endpoint.task_id.is_empty() {
-            return Err(
-                Refusal::in_use(format!("endpoint {id} belongs to task `{}`, and goes when that has finished", endpoint.name)).into()
-            );
+            return Err(Refusal::in_use(format!(
+                "endpoint {id} belongs to task `{}`, and is removed when the task finishes",
+                endpoint.name
+            ))
+            .into());
         }
         self.drop_endpoint(EndpointIds::of(&endpoint)?);
         Ok(removed(ObjectKey::Endpoint(id)))
@@ -87,26 +89,31 @@ impl Transition {
         let node = convert::id("node_id", &other.node_id).ok().and_then(|node| self.state.node(node));
         let hostname = node.and_then(|n| n.description.as_ref()).map_or("?", |d| d.hostname.as_str());
         let network = network.spec.as_ref().map_or("", |s| s.name.as_str());
-        let refusal = Refusal::already_exists(format!("the name `{name}` is taken on network `{network}` by a container on {hostname}"));
-        Err(refusal.hint("choose another name, or remove that container; aliases may repeat"))
+        let refusal =
+            Refusal::already_exists(format!("the name `{name}` is already in use on network `{network}` by a container on {hostname}"));
+        Err(refusal.hint("choose another name, or remove that container; aliases need not be unique"))
     }
 
     /// Whether an endpoint may have a MAC address of its own choice: one that no other container has or will get, on whichever network. Firewalls
     /// know by that address alone who may speak for whom.
     fn check_mac(&self, endpoint: &v1::Endpoint, mac: MacAddr) -> Result<(), Refusal> {
         if mac.is_multicast() || mac == MacAddr([0; 6]) || mac == MacAddr::GATEWAY {
-            return Err(Refusal::invalid(format!("{mac} cannot be the MAC address of a container")).hint("choose another, or none"));
+            return Err(Refusal::invalid(format!("{mac} is not a valid MAC address for a container")).hint("choose another, or none"));
         }
         let MacAddr([_, _, octets @ ..]) = mac;
         let owner = IpAddr::from(octets);
         if mac == MacAddr::for_ip(owner) {
-            return Err(Refusal::invalid(format!("{mac} goes with the address {owner}")).hint("choose one that does not begin with 02:42"));
+            return Err(
+                Refusal::invalid(format!("{mac} is reserved for the address {owner}")).hint("choose one that does not begin with 02:42")
+            );
         }
         let is_itself_elsewhere = |other: &v1::Endpoint| {
             (&other.node_id, &other.container_id) == (&endpoint.node_id, &endpoint.container_id) && other.network_id != endpoint.network_id
         };
         if let Some((_, other)) = self.state.endpoints().find(|(_, other)| other.mac[..] == mac.0 && !is_itself_elsewhere(other)) {
-            return Err(Refusal::already_exists(format!("MAC address {mac} is taken by `{}`", other.name)).hint("choose another, or none"));
+            return Err(
+                Refusal::already_exists(format!("MAC address {mac} is already in use by `{}`", other.name)).hint("choose another, or none")
+            );
         }
         Ok(())
     }
@@ -132,9 +139,8 @@ impl Transition {
                 return Err(Refusal::invalid(format!("{asked} is the network, broadcast or gateway address of {}", space.prefix)));
             }
             if is_taken(asked) {
-                return Err(
-                    Refusal::already_exists(format!("address {asked} is taken on network `{name}`")).hint("choose another, or none")
-                );
+                return Err(Refusal::already_exists(format!("address {asked} is already in use on network `{name}`"))
+                    .hint("choose another, or none"));
             }
             return Ok(Some(asked));
         }
@@ -145,7 +151,7 @@ impl Transition {
         };
         let found = spaces.iter().find_map(|space| space.allocate(last, is_taken)).ok_or_else(|| {
             let ranges: Vec<String> = spaces.iter().map(|space| space.range.to_string()).collect();
-            Refusal::exhausted(format!("all addresses of {} on network `{name}` are taken", ranges.join(" and ")))
+            Refusal::exhausted(format!("all addresses of {} on network `{name}` are in use", ranges.join(" and ")))
         })?;
         match found {
             IpAddr::V4(address) => cursor.ipv4 = Some(address),

@@ -29,18 +29,18 @@ impl Transition {
         let spec = network.spec.as_ref().ok_or_else(|| Refusal::invalid("field `spec` is missing"))?;
         check_spec(spec)?;
         if self.state.networks.contains_key(&id) {
-            return Err(Refusal::already_exists(format!("network {id} exists already")).into());
+            return Err(Refusal::already_exists(format!("network {id} already exists")).into());
         }
         if let Some(other) = self.state.network_by_name(&spec.name) {
-            return Err(Refusal::already_exists(format!("network `{}` exists already ({})", spec.name, other.short())).into());
+            return Err(Refusal::already_exists(format!("network `{}` already exists ({})", spec.name, other.short())).into());
         }
         if network.vni != 0 || !network.subnets.is_empty() {
-            return Err(Refusal::invalid("a network's VNI and subnets are allocated; ask for subnets in its spec").into());
+            return Err(Refusal::invalid("a network's VNI and subnets are allocated by the cluster; request subnets in its spec").into());
         }
         let subnets = self.subnets(&cluster, spec)?;
         let in_use = |vni: rcon_types::Vni| self.state.index.vnis.contains_key(&vni.get());
         let vni =
-            allocate::vni(self.state.next_vni, in_use).ok_or_else(|| Refusal::exhausted("all VXLAN network identifiers are taken"))?;
+            allocate::vni(self.state.next_vni, in_use).ok_or_else(|| Refusal::exhausted("all VXLAN network identifiers are in use"))?;
         self.state.next_vni = allocate::following_vni(vni);
         let network = v1::Network { version: self.index, vni: vni.get(), subnets, ..network.clone() };
         self.state.index.insert_network(id, &network);
@@ -66,7 +66,7 @@ impl Transition {
         if !services.is_empty() {
             let name = network.spec.as_ref().map_or("", |s| s.name.as_str());
             let refusal = Refusal::in_use(format!("network `{name}` is in use by service {}", services.join(", ")));
-            return Err(refusal.hint("remove the service first, or take it off the network with `rconctl service update --network-rm`"));
+            return Err(refusal.hint("remove the service first, or detach it from the network with `rconctl service update --network-rm`"));
         }
         let mut named: Vec<String> = Vec::new();
         let mut count = 0_usize;
@@ -111,7 +111,9 @@ impl Transition {
                 validate::within("auxiliary address", address, prefix)?;
             }
             if prefix.addr().is_ipv6() && !spec.ipv6 {
-                return Err(Refusal::invalid(format!("{prefix} is IPv6, and the network is not")).hint("add --ipv6"));
+                return Err(
+                    Refusal::invalid(format!("{prefix} is an IPv6 subnet, but IPv6 is not enabled on the network")).hint("add --ipv6")
+                );
             }
             self.check_free(cluster, prefix)?;
             subnets.push((prefix, subnet));
@@ -170,7 +172,7 @@ impl Transition {
 fn check_spec(spec: &v1::NetworkSpec) -> Result<(), Refusal> {
     spec.name.parse::<NetworkName>().map_err(|e| Refusal::invalid(e.to_string()))?;
     if ["host", "none", "bridge", "default"].contains(&spec.name.as_str()) {
-        return Err(Refusal::already_exists(format!("`{}` is the name of a network that every host has", spec.name)));
+        return Err(Refusal::already_exists(format!("`{}` is the name of a predefined network", spec.name)));
     }
     if spec.driver != "overlay" {
         return Err(Refusal::invalid(format!("networks of driver `{}` are not cluster-wide", spec.driver)).hint("use --driver overlay"));
@@ -178,7 +180,7 @@ fn check_spec(spec: &v1::NetworkSpec) -> Result<(), Refusal> {
     validate::labels("labels", &spec.labels)?;
     validate::labels("options", &spec.options)?;
     if spec.mtu != 0 && !(MIN_MTU..=MAX_MTU).contains(&spec.mtu) {
-        return Err(Refusal::invalid(format!("an MTU of {} is not from {MIN_MTU} to {MAX_MTU}", spec.mtu)));
+        return Err(Refusal::invalid(format!("an MTU of {} is out of range: {MIN_MTU} to {MAX_MTU}", spec.mtu)));
     }
     Ok(())
 }
@@ -191,8 +193,8 @@ fn check_subnet(wire: &v1::Subnet) -> Result<(IpNet, v1::Subnet), Refusal> {
         IpNet::V6(_) => SHORTEST_IPV6_SUBNET..=LONGEST_IPV6_SUBNET,
     };
     if !lengths.contains(&prefix.prefix_len()) || !validate::is_for_hosts(prefix) {
-        let why = format!("lengths from {} to {} of private address space are possible", lengths.start(), lengths.end());
-        return Err(Refusal::invalid(format!("{prefix} cannot be an overlay's subnet")).hint(why));
+        let why = format!("use private address space with a prefix length from {} to {}", lengths.start(), lengths.end());
+        return Err(Refusal::invalid(format!("{prefix} is not a valid overlay subnet")).hint(why));
     }
     let range = match &wire.range {
         Some(range) => validate::prefix("range", Some(range))?,

@@ -21,7 +21,7 @@ impl Transition {
         let id: NodeId = convert::id("node.id", &node.id)?;
         check_new(node)?;
         if self.state.nodes.contains_key(&id) {
-            return Err(Refusal::already_exists(format!("node {id} exists already")).into());
+            return Err(Refusal::already_exists(format!("node {id} already exists")).into());
         }
         if self.state.tombstones.contains_key(&id) {
             return Err(Refusal::already_exists(format!("node {id} was removed from the cluster"))
@@ -29,8 +29,8 @@ impl Transition {
                 .into());
         }
         if let Some(other) = self.state.node_by_public_key(&node.public_key_digest) {
-            return Err(Refusal::already_exists(format!("node {other} has this TLS key already"))
-                .hint("each node makes its own key")
+            return Err(Refusal::already_exists(format!("node {other} already has this TLS key"))
+                .hint("each node generates its own key")
                 .into());
         }
         self.check_wireguard_key(id, node.description.as_ref())?;
@@ -41,13 +41,13 @@ impl Transition {
                 return Err(Refusal::invalid(format!("{asked} is not in the VTEP pool {pool}")).into());
             }
             Some(asked) if self.state.index.vteps.contains_key(&asked) => {
-                return Err(Refusal::already_exists(format!("VTEP address {asked} is taken")).into());
+                return Err(Refusal::already_exists(format!("VTEP address {asked} is in use")).into());
             }
             Some(asked) => asked.into(),
             None => {
                 let in_use = |address| matches!(address, std::net::IpAddr::V4(a) if self.state.index.vteps.contains_key(&a));
                 let allocated = space.allocate(self.state.last_vtep.map(Into::into), in_use);
-                allocated.ok_or_else(|| Refusal::exhausted(format!("all VTEP addresses of {pool} are taken")).hint("extend the pool"))?
+                allocated.ok_or_else(|| Refusal::exhausted(format!("all VTEP addresses of {pool} are in use")).hint("extend the pool"))?
             }
         };
         if let (std::net::IpAddr::V4(address), true) = (vtep, node.vtep_address.is_empty()) {
@@ -93,7 +93,7 @@ impl Transition {
         let (id, node) = self.find_node(&set.node_id)?;
         validate::text("message", &set.message)?;
         if !matches!(set.state(), v1::NodeState::Ready | v1::NodeState::Down) {
-            return Err(Refusal::invalid("a node's state is set to ready or down").into());
+            return Err(Refusal::invalid("a node's state must be ready or down").into());
         }
         let state_changed_ms = if node.state != set.state && self.has_level(SERVICES_LEVEL) { self.time_ms } else { node.state_changed_ms };
         Ok(self
@@ -129,7 +129,7 @@ impl Transition {
         let cluster = self.cluster()?;
         let (id, node) = self.find_node(id)?;
         if node.manager.is_some() {
-            let refusal = Refusal::in_use(format!("node `{}` still takes part in Raft", hostname(&node)));
+            let refusal = Refusal::in_use(format!("node `{}` is still a Raft member", hostname(&node)));
             return Err(refusal.hint("demote it first").into());
         }
         self.node_changed(id);
@@ -156,7 +156,7 @@ impl Transition {
         let key = description.map(|description| &description.wireguard_public_key[..]).unwrap_or_default();
         match self.state.index.wireguard_keys.get(key) {
             Some(other) if *other != id => {
-                Err(Refusal::invalid(format!("node {other} has this tunnel key already")).hint("each node makes its own key"))
+                Err(Refusal::invalid(format!("node {other} already has this tunnel key")).hint("each node generates its own key"))
             }
             _ => Ok(()),
         }
@@ -210,7 +210,7 @@ fn check_new(node: &v1::Node) -> Result<(), Refusal> {
         validate::address("control_address_override", &node.control_address_override)?;
     }
     if node.manager.is_some() {
-        return Err(Refusal::invalid("a node takes part in Raft by reserving a Raft id, not by being created"));
+        return Err(Refusal::invalid("a node becomes a Raft member by reserving a Raft id, not at creation"));
     }
-    v1::NodeState::try_from(node.state).map(|_| ()).map_err(|_| Refusal::invalid("field `state` has no known value"))
+    v1::NodeState::try_from(node.state).map(|_| ()).map_err(|_| Refusal::invalid("field `state` has an unknown value"))
 }

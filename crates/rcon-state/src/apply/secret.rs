@@ -131,6 +131,6 @@ impl Transition {
 }
 
 fn changed_in_between(secret: &v1::Secret) -> Refusal {
-    let message = format!("{} `{}` or a service that uses it was changed in between", secret.kind().noun(), secret.name);
+    let message = format!("{} `{}` or a service that uses it was modified concurrently", secret.kind().noun(), secret.name);
     Refusal::conflict(message).hint("read it again and retry")
 }

@@ -28,7 +28,7 @@ impl Transition {
         let id: ServiceId = convert::id("service.id", &service.id)?;
         let name = service_name(service);
         if let Some(other) = self.state.service_by_name(name).or(self.state.service(id).map(|_| id)) {
-            let refusal = Refusal::already_exists(format!("service `{name}` exists already ({})", other.short()));
+            let refusal = Refusal::already_exists(format!("service `{name}` already exists ({})", other.short()));
             return Err(refusal.hint(format!("change it with `rconctl service update {name}`, or choose another --name")).into());
         }
         let new = v1::Service {
@@ -49,16 +49,16 @@ impl Transition {
         let old = self.find_service(id)?;
         let name = service_name(&old);
         if old.spec_version != update.spec_version {
-            return Err(Refusal::conflict(format!("service `{name}` was changed in between")).hint("read it again and retry").into());
+            return Err(Refusal::conflict(format!("service `{name}` was modified concurrently")).hint("read it again and retry").into());
         }
         let (spec, previous_spec) = match update.change() {
             ServiceChange::Update => (update.spec.clone(), old.spec.clone()),
             ServiceChange::Rollback => (old.previous_spec.clone(), old.spec.clone()),
             ServiceChange::Rebalance => (old.spec.clone(), old.previous_spec.clone()),
-            ServiceChange::Create | ServiceChange::AutomaticRollback => return Err(Refusal::invalid("that is no kind of update").into()),
+            ServiceChange::Create | ServiceChange::AutomaticRollback => return Err(Refusal::invalid("unknown kind of update").into()),
         };
         if spec.as_ref().map(|spec| (&spec.name, spec.mode)) != old.spec.as_ref().map(|spec| (&spec.name, spec.mode)) {
-            return Err(Refusal::invalid(format!("the name and mode of service `{name}` never change")).into());
+            return Err(Refusal::invalid(format!("the name and mode of service `{name}` cannot be changed")).into());
         }
         self.store_spec(id, v1::Service { spec, previous_spec, change: update.change, status: update.status.clone(), ..(*old).clone() })
     }
@@ -132,7 +132,7 @@ impl Transition {
     pub(super) fn put_registry_login(&mut self, login: &v1::RegistryLogin) -> Result<(), Halt> {
         validate::text("host", &login.host)?;
         if login.host.is_empty() || login.encoded_len() > MAX_LOGIN_BYTES {
-            return Err(Refusal::invalid(format!("a registry login has a host, and at most {MAX_LOGIN_BYTES} bytes")).into());
+            return Err(Refusal::invalid(format!("a registry login needs a host, and has at most {MAX_LOGIN_BYTES} bytes")).into());
         }
         let logins = &mut self.state.workloads.logins;
         logins.insert(login.host.clone(), Arc::new(login.clone()));
@@ -198,7 +198,7 @@ impl Transition {
             let Ok(network) = attachment.network.parse::<NetworkId>() else { continue };
             let network_id = convert::id_bytes(network);
             if self.state.network(network).is_none() {
-                return Err(Refusal::not_found(format!("there is no network {network} any more")));
+                return Err(Refusal::not_found(format!("network {network} no longer exists")));
             }
             if network == INGRESS_NETWORK || addresses.iter().any(|other| other.network_id == network_id) {
                 return Err(Refusal::invalid(format!("network {network} is the ingress network, or is named twice")));

@@ -28,7 +28,7 @@ impl Transition {
         let slot = Slot::of(asked);
         let fits_mode = if is_global { matches!(slot, Slot::Node(_)) } else { asked.slot > 0 && asked.node_id.is_empty() };
         if !fits_mode || !matches!(asked.desired_state(), TaskState::Ready | TaskState::Running | TaskState::Complete) {
-            return Err(Refusal::invalid("a new task is meant to run, and has a slot, or in global modes a node").into());
+            return Err(Refusal::invalid("a new task must have the desired state running, and a slot or, in global modes, a node").into());
         }
         let newest = self.state.tasks_of_slot(service_id, slot).next_back().map_or(0, |(_, task)| task.sequence);
         let lost_node = asked.node().is_some_and(|node| self.state.node(node).is_none());

@@ -29,7 +29,7 @@ impl Transition {
     pub(super) fn use_token(&mut self, id: &[u8]) -> Done {
         let (id, token) = self.find_token(id)?;
         if token.expires_ms != 0 && self.time_ms >= token.expires_ms {
-            return Err(Refusal::invalid("the join token has expired").hint("make a new one with `rconctl swarm join-token`").into());
+            return Err(Refusal::invalid("the join token has expired").hint("create a new one with `rconctl swarm join-token`").into());
         }
         match token.uses_left {
             0 => Ok(self.write_token(id, token.as_ref().clone())),
@@ -44,8 +44,7 @@ impl Transition {
     fn find_token(&self, id: &[u8]) -> Result<(TokenId, Arc<v1::JoinToken>), Refusal> {
         let id: TokenId = convert::id("token_id", id)?;
         let refuse = || {
-            Refusal::not_found("the join token is unknown, used up or was replaced")
-                .hint("ask a manager: `rconctl swarm join-token worker`")
+            Refusal::not_found("the join token is unknown, used up or was rotated").hint("ask a manager: `rconctl swarm join-token worker`")
         };
         self.state.tokens.get(&id).map(|token| (id, Arc::clone(token))).ok_or_else(refuse)
     }
@@ -68,13 +67,13 @@ fn check(token: &v1::JoinToken) -> Result<TokenId, Refusal> {
     validate::role("token.role", token.role)?;
     validate::bytes("token.secret_sha256", &token.secret_sha256, 32)?;
     if token.secret_sha256[..16] != token.id[..] {
-        return Err(Refusal::invalid("a token's id is the start of its secret's SHA-256"));
+        return Err(Refusal::invalid("a token's id must be a prefix of its secret's SHA-256"));
     }
     if token.standing && (token.expires_ms != 0 || token.uses_left != 0) {
-        return Err(Refusal::invalid("a standing token has no limits"));
+        return Err(Refusal::invalid("the default join token cannot have limits"));
     }
     if token.standing == token.secret.is_empty() || token.secret.len() > MAX_TEXT {
-        return Err(Refusal::invalid("the secret of a standing token is kept, that of another is not"));
+        return Err(Refusal::invalid("only the secret of the default join token is stored"));
     }
     if token.standing && Sha256::digest(&token.secret)[..] != token.secret_sha256[..] {
         return Err(Refusal::invalid("the token's secret does not have the given SHA-256"));

@@ -189,7 +189,7 @@ pub enum MountError {
         reason: &'static str,
     },
     /// A volume's name that is none.
-    #[error("'{name}' is no name of a volume; a directory of the host is given by its absolute path")]
+    #[error("'{name}' is not a valid volume name; to mount a host directory, use an absolute path")]
     Name {
         /// As it was given.
         name: String,

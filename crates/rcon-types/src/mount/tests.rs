@@ -46,7 +46,7 @@ fn what_is_wrong_with_the_flag_v_is_said_in_dockers_words() {
         ("data:data", "invalid mount path: 'data' mount path must be absolute"),
         ("data", "invalid mount path: 'data' mount path must be absolute"),
         ("data:/x/..", "invalid mount path: '/x/..' destination can't be '/'"),
-        ("a/b:/data", "'a/b' is no name of a volume; a directory of the host is given by its absolute path"),
+        ("a/b:/data", "'a/b' is not a valid volume name; to mount a host directory, use an absolute path"),
     ] {
         assert_eq!(Mount::from_volume_flag(text).unwrap_err().to_string(), expected, "{text}");
     }

@@ -19,7 +19,7 @@ pub async fn get(name: &str, key: &str) -> Result<Option<RegistryCredentials>, R
         return Ok(None);
     }
     let answer: Value = serde_json::from_slice(&succeeded(name, output)?)
-        .map_err(|error| invalid(format!("the credential helper `{name}` answered with something else than JSON: {error}")))?;
+        .map_err(|error| invalid(format!("the credential helper `{name}` returned invalid JSON: {error}")))?;
     let text = |field: &str| {
         let found = answer.as_object().into_iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case(field));
         found.and_then(|(_, value)| value.as_str()).unwrap_or_default().to_owned()

@@ -48,7 +48,7 @@ pub async fn keep(host: &str, credentials: &RegistryCredentials, token: Option<&
     }
     config.set_entry(key, credentials, token);
     config.save()?;
-    Ok(format!("{}, readable by you alone but not encrypted", config.path().display()))
+    Ok(format!("{}, readable only by you but not encrypted", config.path().display()))
 }
 
 /// Forgets credentials; whether there were some.

@@ -23,8 +23,8 @@ impl Endpoint {
         }
         let path = host.strip_prefix("unix://").unwrap_or(host);
         if path.is_empty() || path.contains("://") {
-            let message = format!("`{host}` is not the socket of an agent: give a path or unix:///path");
-            return Err(Failure::new(FailureKind::InvalidArgument, message).hint("another host is reached as ssh://[USER@]HOST").into());
+            let message = format!("`{host}` is not a daemon socket: give a path or unix:///path");
+            return Err(Failure::new(FailureKind::InvalidArgument, message).hint("to reach another host, use ssh://[USER@]HOST").into());
         }
         Ok(Self::Socket(path.into()))
     }

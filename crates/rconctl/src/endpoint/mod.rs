@@ -25,7 +25,7 @@ pub struct EndpointFlags {
     /// Context to use instead of RCON_HOST, RCON_CONTEXT and the current one
     #[arg(long, value_name = "NAME", global = true)]
     context: Option<String>,
-    /// --context, before the verb
+    /// Short for --context, before the command
     #[arg(short = 'c', value_name = "NAME", hide = true)]
     short_context: Option<String>,
 }

@@ -22,7 +22,7 @@ const MAX_DESCRIPTION_BYTES: usize = 1024;
 /// The verbs of `rconctl context`.
 #[derive(Debug, Subcommand)]
 pub enum ContextVerb {
-    /// Save the daemon that --host names as a context
+    /// Create a context for the daemon that --host names
     #[command(after_help = "Example: rconctl context create prod --host ssh://admin@10.0.0.1")]
     Create {
         #[command(flatten)]
@@ -43,19 +43,19 @@ pub enum ContextVerb {
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Make a context the current one
+    /// Set the current context
     #[command(after_help = "Example: rconctl context use prod")]
     Use {
         /// Its name; `default` is this host
         name: String,
     },
-    /// Print the name of the context in effect
+    /// Print the name of the current context
     #[command(after_help = "Example: rconctl context show")]
     Show,
     /// Show the details of contexts
     #[command(after_help = "Example: rconctl context inspect --format '{{.Host}}' prod")]
     Inspect {
-        /// Names; the context in effect if none are given
+        /// Names; the current context if none are given
         contexts: Vec<String>,
         #[command(flatten)]
         format: InspectFormat,
@@ -66,7 +66,7 @@ pub enum ContextVerb {
         /// Names
         #[arg(required = true)]
         contexts: Vec<String>,
-        /// Also the current one; one that does not exist is no failure
+        /// Remove the current context too, and ignore one that does not exist
         #[arg(short, long)]
         force: bool,
     },
@@ -77,10 +77,10 @@ pub enum ContextVerb {
 pub struct Settings {
     /// Name of the context
     name: String,
-    /// Text that `context ls` shows
+    /// Description, shown by `context ls`
     #[arg(long)]
     description: Option<String>,
-    /// --host, as Docker's client takes it
+    /// Endpoint in Docker's syntax, host=HOST; the same as --host
     #[arg(long, value_name = "host=HOST")]
     docker: Option<String>,
 }
@@ -143,10 +143,12 @@ fn create(saved: &mut Contexts, settings: Settings, from: Option<String>, flags:
     let name = &settings.name;
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
     if name.len() > MAX_NAME_BYTES || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !is_plain {
-        return Err(invalid(format!("a context's name has up to {MAX_NAME_BYTES} letters, digits and `_.+-`, a letter or digit first")));
+        return Err(invalid(format!(
+            "a context name has at most {MAX_NAME_BYTES} letters, digits and `_.+-`, and starts with a letter or digit"
+        )));
     }
     if find(saved, name, flags).is_ok() {
-        let failure = Failure::new(FailureKind::AlreadyExists, format!("context `{name}` exists already"));
+        let failure = Failure::new(FailureKind::AlreadyExists, format!("context `{name}` already exists"));
         return Err(failure.hint("choose another name, or change it with `rconctl context update`").into());
     }
     let host = match (settings.host(flags)?, from) {

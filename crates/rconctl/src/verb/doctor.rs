@@ -10,13 +10,13 @@ use crate::{
 
 /// Example: sudo rconctl doctor
 ///
-/// Ends with 1 where an agent cannot do its work, has stopped, or is cut off from its cluster.
+/// Exits with 1 if rcond cannot run on this host, has stopped, or is cut off from its cluster.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The agent's configuration file
+    /// The daemon's configuration file
     #[arg(long, value_name = "FILE", default_value = "/etc/rcond/rcond.toml")]
     config: PathBuf,
-    /// table, or json: an object a line
+    /// Output format: table, or json (one object per line)
     #[arg(long, default_value = "table", value_parser = ["table", "json"])]
     format: String,
 }
@@ -34,5 +34,5 @@ pub fn run(args: &Args, endpoint: &Endpoint) -> Outcome {
         command.arg("--socket").arg(socket);
     }
     let error = command.exec();
-    Err(local(format!("could not run `{}`, which looks", program.display()), &error))
+    Err(local(format!("could not run `{}`, which performs the checks", program.display()), &error))
 }

@@ -26,7 +26,7 @@ pub struct Args {
     /// User name; asked for if none is given
     #[arg(short, long)]
     username: Option<String>,
-    /// Password or token; others on this host can see it while the command runs
+    /// Password or token; other users of this host can see it while the command runs
     #[arg(short, long, conflicts_with = "password_stdin")]
     password: Option<String>,
     /// Read the password from standard input
@@ -65,7 +65,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let granted = answer(agent.images().log_in(LogInRequest { host: host.clone(), credentials: Some(credentials.clone()) })).await?;
     let token = Some(granted.identity_token).filter(|token| !token.is_empty());
     let place = credentials::keep(&host, &credentials, token.as_deref()).await?;
-    eprintln!("{} is kept by {place}.", if token.is_some() { "A token in place of the password" } else { "The password" });
+    eprintln!("{} is stored in {place}.", if token.is_some() { "An identity token" } else { "The password" });
     line("Login Succeeded")
 }
 
@@ -81,9 +81,9 @@ pub async fn logout(args: LogoutArgs) -> Outcome {
 
 fn ask(question: &str) -> Result<String, Report> {
     if !io::stdin().is_terminal() {
-        return Err(invalid("there is no terminal to ask on: use --username and --password-stdin"));
+        return Err(invalid("cannot prompt without a terminal: use --username and --password-stdin"));
     }
-    let failed = |error: io::Error| local("could not ask", &error);
+    let failed = |error: io::Error| local("could not prompt", &error);
     eprint!("{question}");
     io::stderr().flush().map_err(failed)?;
     let mut answer = String::new();

@@ -11,11 +11,11 @@ const NEARLY_FULL_PERCENT: u64 = 80;
 /// The finding on this host's table.
 pub fn finding() -> Finding {
     let [count, max] = ["count", "max"].map(|name| number(&format!("/proc/sys/net/netfilter/nf_conntrack_{name}")));
-    let Some((count, max)) = count.zip(max) else { return Finding::unknown("conntrack", "the size of the table cannot be read") };
-    let message = format!("the kernel tracks {count} connections of at most {max}");
+    let Some((count, max)) = count.zip(max) else { return Finding::unknown("conntrack", "the size of the conntrack table cannot be read") };
+    let message = format!("the conntrack table has {count} of at most {max} entries");
     if max == 0 || count * 100 < max * NEARLY_FULL_PERCENT {
         return Finding::ok("conntrack", message);
     }
-    let fix = format!("`sysctl -w net.netfilter.nf_conntrack_max={}`, and for good in /etc/sysctl.d", max * 2);
+    let fix = format!("`sysctl -w net.netfilter.nf_conntrack_max={}`, and persist it in /etc/sysctl.d", max * 2);
     Finding::bad("conntrack", Verdict::Warning, message, fix)
 }

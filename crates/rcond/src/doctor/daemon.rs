@@ -77,7 +77,7 @@ impl Daemon {
                 return vec![Finding::bad("daemon", Verdict::Warning, "rcond has never run here", "`systemctl enable --now rcond`")];
             }
             Self::Silent(why) => {
-                let fix = "`systemctl restart rcond`, which stops no container; `journalctl -u rcond` says why it ended";
+                let fix = "`systemctl restart rcond`, which stops no container; `journalctl -u rcond` shows why it exited";
                 return vec![Finding::bad("daemon", Verdict::Error, why, fix), Finding::unknown("cluster", "not checked without rcond")];
             }
             Self::Running(info, check) => (info, check),
@@ -108,25 +108,26 @@ fn reported(subject: &'static str, verdict: Verdict, line: &str) -> Finding {
 
 fn session(info: &v1::InfoResponse) -> Finding {
     if info.connected {
-        return Finding::ok("cluster", "a manager answers this node");
+        return Finding::ok("cluster", "this node reaches a manager");
     }
-    let fix = format!("see whether most managers run, and whether this host reaches them: {}", info.manager_addresses.join(", "));
-    Finding::bad("cluster", Verdict::Error, "no manager answers this node", fix)
+    let fix =
+        format!("check that a majority of managers is running, and that this host reaches them: {}", info.manager_addresses.join(", "));
+    Finding::bad("cluster", Verdict::Error, "this node reaches no manager", fix)
 }
 
 fn probe(probe: &v1::PeerProbe) -> Finding {
     let peer = &probe.hostname;
     if !probe.outbound_error.is_empty() {
-        let message = format!("node {peer} does not answer this one: {}", probe.outbound_error);
+        let message = format!("node {peer} does not answer this node: {}", probe.outbound_error);
         return Finding::bad("cluster", Verdict::Warning, message, format!("run `rconctl doctor` on {peer}"));
     }
     match probe.inbound_error.as_deref() {
-        Some("") => Finding::ok("cluster", format!("node {peer} and this one connect to each other")),
+        Some("") => Finding::ok("cluster", format!("node {peer} and this node can connect to each other")),
         Some(why) => {
-            let fix = "open that TCP port to the other nodes, in this host's firewall and in those on the way";
-            Finding::bad("cluster", Verdict::Error, format!("node {peer} cannot connect to this one at {why}"), fix)
+            let fix = "open that TCP port to the other nodes, in this host's firewall and in any on the path";
+            Finding::bad("cluster", Verdict::Error, format!("node {peer} cannot connect to this node at {why}"), fix)
         }
-        None => Finding::unknown("cluster", format!("node {peer} answers this one; a connection the other way was not tried")),
+        None => Finding::unknown("cluster", format!("node {peer} answers this node; the reverse direction was not tested")),
     }
 }
 

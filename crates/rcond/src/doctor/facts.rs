@@ -158,7 +158,7 @@ fn layers() -> Option<(&'static str, Failure)> {
     };
     let error = thread::spawn(attempt).join().ok()?.err()?;
     let failure = Failure::new(FailureKind::Unimplemented, error.to_string());
-    Some(("overlayfs", failure.during("this host has no overlayfs that containers could use").hint("load it with `modprobe overlay`")))
+    Some(("overlayfs", failure.during("this host has no usable overlayfs").hint("load it with `modprobe overlay`")))
 }
 
 /// Of version 2 where that has any, else of version 1.

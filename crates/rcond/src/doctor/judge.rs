@@ -84,8 +84,8 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
 fn kernel(facts: &Facts) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     if facts.modules == Some(false) {
-        let message = format!("the modules of the kernel that runs, {}, are not on the disk", facts.kernel);
-        findings.push(Finding::bad("kernel", Verdict::Warning, message, "reboot into the kernel that is installed"));
+        let message = format!("the modules of the running kernel, {}, are not installed", facts.kernel);
+        findings.push(Finding::bad("kernel", Verdict::Warning, message, "reboot into the installed kernel"));
     }
     for (what, failure) in &facts.missing {
         // Without IPv6 or limits on connections there are networks still.
@@ -94,8 +94,8 @@ fn kernel(facts: &Facts) -> Vec<Finding> {
         findings.push(Finding { subject: "kernel", verdict, message, fix: failure.hint.clone() });
     }
     if findings.is_empty() {
-        let cipher = if facts.wireguard { "its own WireGuard" } else { "rcon's WireGuard, as it has none" };
-        findings.push(Finding::ok("kernel", format!("Linux {} can do all that containers need, and encrypts with {cipher}", facts.kernel)));
+        let cipher = if facts.wireguard { "kernel WireGuard" } else { "userspace WireGuard (the kernel has none)" };
+        findings.push(Finding::ok("kernel", format!("Linux {} has all required features, and encrypts with {cipher}", facts.kernel)));
     }
     findings
 }
@@ -103,12 +103,12 @@ fn kernel(facts: &Facts) -> Vec<Finding> {
 fn control_groups(facts: &Facts) -> Finding {
     let missing: Vec<&str> = CONTROLLERS.into_iter().filter(|name| !facts.controllers.contains(*name)).collect();
     if missing.is_empty() {
-        return Finding::ok("cgroups", format!("containers can be limited in {}", CONTROLLERS.join(", ")));
+        return Finding::ok("cgroups", format!("cgroups can limit {}", CONTROLLERS.join(", ")));
     }
-    let message = format!("containers cannot be limited in {}: this host has no control groups for that", missing.join(", "));
+    let message = format!("this host has no cgroup controller to limit {}", missing.join(", "));
     let fix = match missing[..] {
         ["memory"] => "boot with `cgroup_enable=memory` on the kernel's command line",
-        _ => "mount control groups as systemd does, or boot without `cgroup_disable`",
+        _ => "mount the cgroups as systemd does, or boot without `cgroup_disable`",
     };
     Finding::bad("cgroups", Verdict::Warning, message, fix)
 }
@@ -119,28 +119,28 @@ fn ports(facts: &Facts) -> Vec<Finding> {
         Holder::Process(who) if who.starts_with("`rcond`") || who.starts_with("`rcond-tunnel`") => None,
         Holder::Process(who) => Some(who.clone()),
         Holder::Kernel if facts.agent => None,
-        Holder::Kernel => Some("a device of the kernel that another program has made".to_owned()),
+        Holder::Kernel => Some("a kernel device that another program created".to_owned()),
     };
     let bad = facts.ports.iter().enumerate().filter_map(|(position, port)| {
-        let message = format!("port {}/{} is taken by {}", port.number, port.protocol, taken(port)?);
+        let message = format!("port {}/{} is in use by {}", port.number, port.protocol, taken(port)?);
         let fix = match position {
-            0 => "end that, or give `swarm init` and `swarm join` another port with --listen-addr and --advertise-addr",
-            1 => "end that, or give `swarm init` another port with --data-path-port",
-            _ => "end that, or give `swarm init` another port with --encrypted-port",
+            0 => "stop that, or give `swarm init` and `swarm join` another port with --listen-addr and --advertise-addr",
+            1 => "stop that, or give `swarm init` another port with --data-path-port",
+            _ => "stop that, or give `swarm init` another port with --encrypted-port",
         };
         Some(Finding::bad("ports", Verdict::Error, message, fix))
     });
     let bad: Vec<Finding> = bad.collect();
     if bad.is_empty() {
         let all: Vec<String> = facts.ports.iter().map(|port| format!("{}/{}", port.number, port.protocol)).collect();
-        return vec![Finding::ok("ports", format!("nobody else has {}", all.join(", ")))];
+        return vec![Finding::ok("ports", format!("no other program uses {}", all.join(", ")))];
     }
     bad
 }
 
 fn firewall(facts: &Facts) -> Vec<Finding> {
     if let Some(error) = &facts.firewall_error {
-        return vec![Finding::unknown("firewall", format!("the rules could not be read: {error}"))];
+        return vec![Finding::unknown("firewall", format!("the firewall rules could not be read: {error}"))];
     }
     let obstacles = facts.obstacles.iter().map(|obstacle| Finding::bad("firewall", Verdict::Warning, obstacle.message(), &obstacle.hint));
     let doubts = facts.doubts.iter().map(|doubt| {
@@ -155,7 +155,7 @@ fn firewall(facts: &Facts) -> Vec<Finding> {
         }
     }
     if findings.is_empty() {
-        findings.push(Finding::ok("firewall", "no rule of this host drops the cluster's ports or the containers' traffic"));
+        findings.push(Finding::ok("firewall", "no firewall rule of this host blocks the cluster's ports or container traffic"));
     }
     findings
 }
@@ -166,8 +166,8 @@ fn disk(disk: &Disk) -> Finding {
         return Finding::bad(
             "disk",
             Verdict::Error,
-            format!("nothing can be written where `{path}` is: {error}"),
-            "run this as root; mount that disk writable",
+            format!("the file system of `{path}` is not writable: {error}"),
+            "run this as root, and mount that file system read-write",
         );
     }
     match disk.special {
@@ -175,17 +175,17 @@ fn disk(disk: &Disk) -> Finding {
             return Finding::bad(
                 "disk",
                 Verdict::Error,
-                format!("`{path}` is in memory, and gone with the next boot"),
-                "set data_dir to a place on a disk",
+                format!("`{path}` is in memory, and is lost on reboot"),
+                "set data_dir to a directory on a disk",
             );
         }
         Some(kind) => {
-            let message = format!("`{path}` is on {kind}, which cannot hold the layers of containers");
+            let message = format!("`{path}` is on {kind}, which cannot hold container layers");
             return Finding::bad(
                 "disk",
                 Verdict::Error,
                 message,
-                "set data_dir to a place on ext4, XFS or btrfs; in a container, mount a volume there",
+                "set data_dir to a directory on ext4, XFS or btrfs; in a container, mount a volume there",
             );
         }
         None => {}
@@ -196,23 +196,23 @@ fn disk(disk: &Disk) -> Finding {
             "disk",
             Verdict::Warning,
             format!("`{path}` has only {free} left"),
-            "make room, or set data_dir to a larger disk",
+            "free some space, or set data_dir to a larger disk",
         );
     }
     let sync = disk.sync.unwrap_or_default();
     let time = format!("{:.1} ms", sync.as_secs_f64() * 1000.0);
     if sync > SLOW_SYNC {
-        let message = format!("`{path}` takes {time} until a write has reached the disk, for which managers wait with each change");
+        let message = format!("an fsync in `{path}` takes {time}, and managers wait for one with each change");
         return Finding::bad("disk", Verdict::Warning, message, "keep managers off this host, or set data_dir to a faster disk");
     }
-    Finding::ok("disk", format!("`{path}` has {free} left, and a write reaches the disk in {time}"))
+    Finding::ok("disk", format!("`{path}` has {free} free, and an fsync takes {time}"))
 }
 
 fn clock(facts: &Facts) -> Finding {
-    let message = "the clock is not kept right: certificates of other nodes may look as if they were not valid yet, or no longer";
+    let message = "the clock is not synchronised: certificates of other nodes may appear expired or not yet valid";
     match facts.clock {
         None => Finding::unknown("clock", "`timedatectl` does not say whether the clock is synchronised"),
-        Some(true) => Finding::ok("clock", "the clock is kept right"),
+        Some(true) => Finding::ok("clock", "the clock is synchronised"),
         Some(false) => Finding::bad("clock", Verdict::Warning, message, "install systemd-timesyncd or chrony: `timedatectl set-ntp true`"),
     }
 }
@@ -222,20 +222,21 @@ fn neighbours(facts: &Facts) -> Finding {
         return Finding::unknown("neighbours", "the size of the kernel's neighbour table cannot be read here");
     };
     if remembered >= NEIGHBOURS {
-        return Finding::ok("neighbours", format!("the kernel remembers {remembered} neighbours"));
+        return Finding::ok("neighbours", format!("the neighbour table holds {remembered} entries"));
     }
-    let message =
-        format!("the kernel remembers {remembered} neighbours, of all containers together: some hundred that talk to each other fill that");
+    let message = format!(
+        "the neighbour table holds {remembered} entries for all containers together: a few hundred communicating containers fill it"
+    );
     Finding::bad(
         "neighbours",
         Verdict::Warning,
         message,
-        "`sysctl -w net.ipv4.neigh.default.gc_thresh3=65536`, and for good in /etc/sysctl.d",
+        "`sysctl -w net.ipv4.neigh.default.gc_thresh3=65536`, and persist it in /etc/sysctl.d",
     )
 }
 
 fn hostname(facts: &Facts) -> Option<Finding> {
-    let message = format!("this host calls itself `{}`, by which nobody can tell nodes apart", facts.hostname);
+    let message = format!("the hostname is `{}`, which does not distinguish this node from others", facts.hostname);
     matches!(facts.hostname.as_str(), "" | "localhost" | "localhost.localdomain" | "debian")
         .then(|| Finding::bad("hostname", Verdict::Warning, message, "`hostnamectl set-hostname NAME`"))
 }
@@ -294,7 +295,7 @@ mod tests {
                 facts.missing = vec![("vxlan", failure)];
             }),
             ("cgroups", Verdict::Warning, "cgroup_enable=memory", |facts| _ = facts.controllers.remove("memory")),
-            ("ports", Verdict::Error, "2377/tcp is taken by `dockerd`", |facts| {
+            ("ports", Verdict::Error, "2377/tcp is in use by `dockerd`", |facts| {
                 facts.ports[0].holder = Holder::Process("`dockerd` (process 8)".into())
             }),
             ("ports", Verdict::Error, "--data-path-port", |facts| facts.agent = false),

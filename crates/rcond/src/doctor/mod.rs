@@ -27,17 +27,17 @@ use crate::config::{Config, Flags};
 const DEFAULT_CONFIG: &str = "/etc/rcond/rcond.toml";
 const DEFAULT_DATA_DIR: &str = "/var/lib/rcond";
 
-/// Whether this host is fit for rcon, what is not, and how to mend it
+/// Check this host for problems, and show how to fix them
 #[derive(Debug, Parser)]
 #[command(name = "rconctl doctor", version)]
 pub struct DoctorFlags {
-    /// The agent's configuration file
+    /// The daemon's configuration file
     #[arg(long, default_value = DEFAULT_CONFIG)]
     config: PathBuf,
-    /// The agent's socket, if it is not in the configured run directory
+    /// The daemon's socket, if it is not in the configured run directory
     #[arg(long)]
     socket: Option<PathBuf>,
-    /// For people, or one JSON object a line
+    /// Output format: a table, or one JSON object per line
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -83,7 +83,7 @@ fn print(findings: &[Finding], format: Format) -> io::Result<()> {
 
 fn examine(file: &Path, socket: Option<&Path>) -> Vec<Finding> {
     if !nix::unistd::geteuid().is_root() {
-        let message = "only root can find out what this host can do";
+        let message = "only root can check this host";
         return vec![Finding::bad("user", Verdict::Error, message, "`sudo rconctl doctor`")];
     }
     let flags = ["rcond".into(), "--config".into(), OsString::from(file)];
@@ -109,7 +109,7 @@ fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>) -> Ve
     }
     let mut findings = judge(&Facts::gather(&config, &daemon));
     if matches!(daemon, Daemon::Silent(_)) && !is_chosen && !config.data_dir.exists() {
-        let message = format!("`{}` does not exist, and rcond does not say which data directory it has", config.data_dir.display());
+        let message = format!("`{}` does not exist, and rcond did not report its data directory", config.data_dir.display());
         findings.retain(|finding| finding.subject != "disk");
         findings.push(Finding::unknown("disk", message));
     }

@@ -27,10 +27,10 @@ struct Series {
     count: usize,
 }
 
-const SHORT: Series = Series { id: "short", what: "connections outlive it", seconds: 0.5..3.0, count: 10 };
-const DOWN: Series = Series { id: "down", what: "the node is given up", seconds: 6.0..8.3, count: 5 };
-const LONG: Series = Series { id: "long", what: "neighbours and WireGuard sessions end", seconds: 186.0..189.0, count: 2 };
-const DEGRADED: Series = Series { id: "degraded", what: "a manager stays away", seconds: 4.0..10.0, count: 7 };
+const SHORT: Series = Series { id: "short", what: "shorter than connection timeouts", seconds: 0.5..3.0, count: 10 };
+const DOWN: Series = Series { id: "down", what: "the node is marked down", seconds: 6.0..8.3, count: 5 };
+const LONG: Series = Series { id: "long", what: "neighbour entries and WireGuard sessions expire", seconds: 186.0..189.0, count: 2 };
+const DEGRADED: Series = Series { id: "degraded", what: "a manager stays partitioned", seconds: 4.0..10.0, count: 7 };
 
 /// Cuts off a worker and a manager that follows, each by itself; at last the worker alone, with a manager switched off.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {

@@ -55,7 +55,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
         let row = |what: &str, words: &str, unit: &str, value| {
             Row::new(&format!("idle.{what}.{role}"), &format!("{words} of rcond on a {role} of 4 idle hosts"), unit, vec![value])
         };
-        rows.push(row("cpu", "processor time", "s per hour", processor));
+        rows.push(row("cpu", "CPU time", "s per hour", processor));
         rows.push(row("wakeups", "wake-ups of all threads", "per s", wakeups));
         rows.push(row("memory", "private memory", "MB", private_memory(*daemon)?));
     }

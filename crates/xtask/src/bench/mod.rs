@@ -35,15 +35,15 @@ use clap::Args;
 
 pub use report::Row;
 
-/// What to measure, and where the rows go.
+/// Which benchmarks to run, and where to write the results.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// Which benches; all of them when none is named
+    /// Benchmarks to run; all of them if none is given
     name: Vec<String>,
-    /// Also write the rows to this file, as JSON
+    /// Also write the results to this file, as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Fewer runs of each, to see that they work: no numbers to quote
+    /// Do fewer runs, as a smoke test; the results are not meaningful
     #[arg(long)]
     short: bool,
 }
@@ -106,7 +106,7 @@ impl Bench {
 pub fn run(arguments: &BenchArgs) -> anyhow::Result<ExitCode> {
     let known: Vec<&str> = BENCHES.iter().map(|bench| bench.name).collect();
     for name in &arguments.name {
-        ensure!(BENCHES.iter().any(|bench| bench.is_called(name)), "there is no bench `{name}`; there are: {}", known.join(", "));
+        ensure!(BENCHES.iter().any(|bench| bench.is_called(name)), "unknown benchmark `{name}`; available: {}", known.join(", "));
     }
     rcon_lab::wait::stop_on_signals()?;
     let effort = if arguments.short { Effort::Short } else { Effort::Full };

@@ -12,15 +12,15 @@ const SETTLED: Duration = Duration::from_secs(20);
 
 /// One host is a cluster of its own.
 pub const FIRST_MANAGER: &[Step] = &[Step {
-    title: "cluster begun",
-    about: "h1 makes a certificate authority, an identity for itself and a Raft log, and leads a cluster of one.",
+    title: "cluster initialised",
+    about: "h1 creates a certificate authority, its own identity and a Raft log, and becomes the leader of a one-node cluster.",
     run: begin,
 }];
 
 /// The others join as managers.
 pub const THREE_MANAGERS: &[Step] = &[Step {
     title: "three managers",
-    about: "h2 and h3 check the authority's fingerprint in the token before they send its secret; then each gets a certificate and becomes a voter.",
+    about: "h2 and h3 verify the CA fingerprint in the join token before they send its secret; then each gets a certificate and becomes a voter.",
     run: join,
 }];
 
@@ -32,7 +32,7 @@ fn begin(story: &mut Story<'_>) -> anyhow::Result<String> {
         Ok(())
     })?;
     story.on("h1", "rconctl node ls")?;
-    Ok("one node, ready, leading".into())
+    Ok("one node, ready, and the leader".into())
 }
 
 fn join(story: &mut Story<'_>) -> anyhow::Result<String> {
@@ -44,5 +44,5 @@ fn join(story: &mut Story<'_>) -> anyhow::Result<String> {
         story.wait_until_whole(host, SETTLED)?;
     }
     story.on("h3", "rconctl node ls")?;
-    Ok("three nodes, ready, and every one of them says so".into())
+    Ok("three nodes, ready, as seen from each of them".into())
 }

@@ -14,12 +14,12 @@ const REMOVED: Duration = Duration::from_secs(5);
 pub const ON_ONE_HOST: &[Step] = &[
     Step {
         title: "image imported",
-        about: "A root file system made of Debian's busybox-static becomes an image: checked, unpacked, found by its digest. No registry is asked.",
+        about: "A root file system with Debian's busybox-static is imported as an image. No registry is contacted.",
         run: import,
     },
     Step {
         title: "container run on one host",
-        about: "Its own processes, mounts and cgroup, Docker's capabilities and seccomp profile; the exit status is the command's.",
+        about: "It has its own PID and mount namespaces and cgroup, and Docker's default capabilities and seccomp profile.",
         run: run_one,
     },
 ];
@@ -44,5 +44,5 @@ fn run_one(story: &mut Story<'_>) -> anyhow::Result<String> {
         ensure!(left.is_empty(), "{left:?}");
         Ok(())
     })?;
-    Ok("it ran, its exit status came through, nothing is left of it".into())
+    Ok("it ran, returned its exit status, and was removed".into())
 }

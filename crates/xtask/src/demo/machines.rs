@@ -17,13 +17,13 @@ const RAFT_MS: [(&str, u32); 3] = [("heartbeat", 500), ("election-min", 3000), (
 
 const BOTH_KINDS: &[Step] = &[
     Step {
-        title: "packages, systemd and control groups of version 2 on h2 and h3",
+        title: "package, systemd and cgroup v2 on h2 and h3",
         about: "These are virtual machines with a small Debian: the package was installed, and systemd has started its service.",
         run: look_at_machines,
     },
     Step {
-        title: "page read by name through both kinds of WireGuard",
-        about: "h1 has none in its kernel and encrypts with rcon's own; h2 and h3 leave that to their kernels. They are on one network.",
+        title: "page read by name through kernel and userspace WireGuard",
+        about: "h1 has no kernel WireGuard and uses rcon's userspace tunnel; h2 and h3 use their kernels'. They share one network.",
         run: read_from_the_other_kind,
     },
 ];
@@ -61,7 +61,7 @@ fn read_from_the_other_kind(story: &mut Story<'_>) -> anyhow::Result<String> {
     story.on("h3", "rconctl exec witness wget -qO- http://web/")?;
     for host in ["h2", "h3"] {
         let peers = story.on(host, "nsenter --net=/run/rcond/netns/rcon-overlay wg show rcw0 latest-handshakes")?;
-        ensure!(peers.lines().any(|peer| !peer.ends_with("\t0")), "{host} has shaken no hands: {peers}");
+        ensure!(peers.lines().any(|peer| !peer.ends_with("\t0")), "{host} has had no handshake: {peers}");
     }
     story.on("h3", "rconctl rm --force witness")?;
     Ok("h1 has read the page; the kernels of h2 and h3 show their sessions".into())

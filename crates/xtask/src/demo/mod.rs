@@ -26,23 +26,23 @@ use teller::Teller;
 /// Hosts of the story: h1, h2 and h3.
 const HOSTS: usize = 3;
 
-/// How the story is told.
+/// How the demo reports its steps.
 #[derive(Debug, Args)]
 pub struct Manner {
-    /// Print one line a step, for scripts: `ok N title` or `not ok N title: why`
+    /// Print one line per step, for scripts: `ok N title` or `not ok N title: why`
     #[arg(long)]
     check: bool,
-    /// Leave the hosts up afterwards, for `./dev lab`
+    /// Leave the hosts running afterwards, for `./dev lab`
     #[arg(long)]
     keep: bool,
 }
 
-/// The story of three hosts of a lab.
+/// A demo on three hosts of a lab.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
     #[command(flatten)]
     manner: Manner,
-    /// Which lab the hosts are, when there are several
+    /// Name of the lab, if there are several
     #[arg(long = "lab", value_name = "ID", env = rcon_lab::ID_VARIABLE, default_value = "default")]
     id: String,
 }

@@ -9,16 +9,16 @@ use super::story::{IMAGE, Story};
 pub const ENCRYPTED: &[Step] = &[
     Step {
         title: "encrypted network created",
-        about: "One entry in the cluster's log. A host sets it up when it first has a container there, with a WireGuard key that never leaves the host.",
+        about: "This is one entry in the Raft log. A host sets the network up for its first container there; its WireGuard key never leaves it.",
         run: create,
     },
-    Step { title: "web server started on h2", about: "A container with one page, on that network.", run: serve },
+    Step { title: "web server started on h2", about: "A container that serves one page on that network.", run: serve },
     Step {
         title: "page read by name across hosts",
-        about: "A container on h3 asks for `web`: the name comes out of the cluster's log, the packets go through WireGuard.",
+        about: "A container on h3 requests `web`: the embedded DNS server resolves the name, and the packets go through WireGuard.",
         run: read,
     },
-    Step { title: "ping across hosts", about: "The same way, there and back.", run: ping },
+    Step { title: "ping across hosts", about: "The round-trip time over the same path.", run: ping },
 ];
 
 fn create(story: &mut Story<'_>) -> anyhow::Result<String> {
@@ -47,5 +47,5 @@ fn ping(story: &mut Story<'_>) -> anyhow::Result<String> {
     let report = story.on("h3", &format!("rconctl run --rm --network backend {IMAGE} ping -c 10 -i 0.1 -W 2 web"))?;
     ensure!(report.contains(" 0% packet loss"), "some were lost: {report}");
     let times = report.lines().find_map(|line| line.strip_prefix("round-trip min/avg/max = ")).context("no round-trip times")?;
-    Ok(format!("10 of 10 came back; round trip min/avg/max {times}"))
+    Ok(format!("10 of 10 replies; round trip min/avg/max {times}"))
 }

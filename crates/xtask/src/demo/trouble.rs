@@ -24,12 +24,12 @@ const LOOKUPS: &str = "while :; do nslookup web >/dev/null 2>&1 && echo found ||
 pub const LEADER: &[Step] = &[
     Step {
         title: "leadership moved to h2",
-        about: "To the host with the web server, so that the next step hits both at once.",
+        about: "The leader is now on the web server's host, so the next step affects both.",
         run: move_leader,
     },
     Step {
-        title: "rcond of the leader killed, traffic and cluster go on",
-        about: "A stream from h2 to h3 and name lookups on h2 run meanwhile. Containers, tunnel and names are processes of their own; the other managers choose a new leader.",
+        title: "rcond of the leader killed, traffic and cluster continue",
+        about: "A TCP stream from h2 to h3 and DNS lookups on h2 run meanwhile. Containers, tunnel and DNS server are separate processes; the other managers elect a new leader.",
         run: kill_leader,
     },
     Step {
@@ -43,10 +43,10 @@ pub const LEADER: &[Step] = &[
 pub const POWER: &[Step] = &[
     Step {
         title: "h1 powered off and on",
-        about: "Every process of it is gone at once. The cluster says so, goes on, and takes it back.",
+        about: "All its processes stop at once. The cluster marks it down, keeps working, and readmits it.",
         run: power,
     },
-    Step { title: "node ls is whole again", about: "As every host sees it; and the stream has run all the time.", run: whole },
+    Step { title: "all nodes are ready again", about: "Every host sees that, and the stream was never interrupted.", run: whole },
 ];
 
 /// A stream and lookups that have been running since before the trouble.
@@ -72,7 +72,7 @@ fn move_leader(story: &mut Story<'_>) -> anyhow::Result<String> {
         Ok(())
     })?;
     story.on("h3", "rconctl node ls")?;
-    Ok("h2 leads and h3 knows it".into())
+    Ok("h2 is the leader, as h3 sees it".into())
 }
 
 fn kill_leader(story: &mut Story<'_>) -> anyhow::Result<String> {
@@ -87,7 +87,7 @@ fn kill_leader(story: &mut Story<'_>) -> anyhow::Result<String> {
     let accepted = killed.elapsed();
     let watch = story.watch.as_ref().context("the stream is not watched")?;
     let silence = watch.wait_for_lines(20)?;
-    Ok(format!("next write accepted after {} ms; the longest silence of the stream was {} ms", accepted.as_millis(), silence.as_millis()))
+    Ok(format!("next write accepted after {} ms; the longest pause of the stream was {} ms", accepted.as_millis(), silence.as_millis()))
 }
 
 fn come_back(story: &mut Story<'_>) -> anyhow::Result<String> {
@@ -113,7 +113,7 @@ fn power(story: &mut Story<'_>) -> anyhow::Result<String> {
     story.wait_until_whole("h1", WHOLE_AGAIN)?;
     let networks = story.rows("h1", "rconctl network ls")?;
     ensure!(networks.iter().any(|network| network["Name"] == "written-without-h1"), "h1 has not caught up: {networks:?}");
-    Ok("h1 was missed, came back, and knows what was written without it".into())
+    Ok("h1 was marked down, came back, and caught up with the log".into())
 }
 
 fn whole(story: &mut Story<'_>) -> anyhow::Result<String> {
@@ -122,7 +122,7 @@ fn whole(story: &mut Story<'_>) -> anyhow::Result<String> {
     }
     story.on("h1", "rconctl node ls")?;
     let silence = story.watch.take().context("the stream is not watched")?.wait_for_lines(5)?;
-    Ok(format!("three nodes, ready; the longest silence of the stream was {} ms", silence.as_millis()))
+    Ok(format!("three nodes, ready; the longest pause of the stream was {} ms", silence.as_millis()))
 }
 
 impl Watch {

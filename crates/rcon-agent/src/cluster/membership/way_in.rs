@@ -83,7 +83,7 @@ impl Membership {
                     .hint
                     .clone()
                     .unwrap_or_else(|| "the node may be listed as down: `rconctl node rm --force` removes it".to_owned());
-                return Err(failure.during("was accepted by the cluster, but could not take part in it").hint(hint));
+                return Err(failure.during("this node was accepted by the cluster, but could not start as a member").hint(hint));
             }
         }
         Ok(v1::SwarmJoinResponse { node_id: joined.node_id, role: joined.role, warnings: addresses::warnings(&settings) })
@@ -93,7 +93,7 @@ impl Membership {
     async fn first_set(&self) {
         let mut sets = self.parts.ledger.watch();
         if timeout(limits::FIRST_SET, sets.wait_for(|set| set.node.is_some())).await.is_err() {
-            warn!("no manager has opened a session with this node yet; it will go on trying");
+            warn!("no manager has opened a session with this node yet; still trying");
         }
     }
 
@@ -128,7 +128,7 @@ impl Membership {
             request_id: key.request_id().to_vec().into(),
         };
         if settings.managers.is_empty() {
-            return Err(Failure::new(FailureKind::InvalidArgument, "no manager to join was named")
+            return Err(Failure::new(FailureKind::InvalidArgument, "no manager address was given")
                 .hint("rconctl swarm join --token TOKEN HOST:2377"));
         }
         let asked = &asked;
@@ -159,7 +159,7 @@ impl Membership {
             Ok(identity) => identity,
             Err(failure) => {
                 self.undo().await;
-                return Err(failure.during("could not bring the cluster back"));
+                return Err(failure.during("could not restore the cluster"));
             }
         };
         let node = identity.own().node_id;
@@ -183,7 +183,7 @@ async fn port_is_free(settings: &NodeSettings) -> Result<(), Failure> {
     bound.map(drop).map_err(|error| {
         Failure::new(FailureKind::FailedPrecondition, error.to_string())
             .during(format!("could not listen on {}", settings.listen))
-            .hint("another process may have the port (`ss -ltnp`); choose one with --listen-addr")
+            .hint("another process may be using the port (`ss -ltnp`); choose another with --listen-addr")
     })
 }
 

@@ -35,7 +35,7 @@ impl Membership {
                 // It is no member any more, perhaps through an earlier attempt whose answer was lost.
                 Err(failure) if matches!(failure.kind, FailureKind::PermissionDenied | FailureKind::NotFound) => {}
                 Err(failure) if !force => return Err(failure),
-                Err(failure) => warn!(failure = %failure.message, "leaving without the cluster's consent"),
+                Err(failure) => warn!(failure = %failure.message, "leaving without notifying the cluster"),
                 Ok(()) => {}
             }
         }
@@ -51,8 +51,11 @@ impl Membership {
 
     fn may_leave(&self, view: &View) -> Result<(), Failure> {
         if view.identity.role() == Role::Manager {
-            return Err(Failure::new(FailureKind::FailedPrecondition, "this node is a manager, and the cluster may need its vote")
-                .hint("`rconctl node demote` it first, or `rconctl swarm leave --force`"));
+            return Err(Failure::new(
+                FailureKind::FailedPrecondition,
+                "this node is a manager, and the cluster may need it for its quorum",
+            )
+            .hint("`rconctl node demote` it first, or `rconctl swarm leave --force`"));
         }
         let attached = self.parts.networking.attached_containers();
         if attached.is_empty() {
@@ -71,8 +74,9 @@ impl Membership {
         }
         let ask = |channel: Channel, request| async move { NodeSessionClient::new(channel).leave(request).await };
         view.link.ask_in_turn(others, limits::LEAVE, v1::LeaveRequest { force }, ask).await.map(drop).map_err(|failure| {
-            let hint = failure.hint.clone().unwrap_or_else(|| "`rconctl node ls` on a manager shows which of them answer".to_owned());
-            failure.during("no manager lets this node go").hint(hint)
+            let hint =
+                failure.hint.clone().unwrap_or_else(|| "`rconctl node ls` on a manager shows which managers are reachable".to_owned());
+            failure.during("no manager confirmed that this node may leave").hint(hint)
         })
     }
 
@@ -93,8 +97,8 @@ impl Membership {
         for (what, outcome) in [
             ("ledger", self.parts.ledger.clear()),
             ("settings", NodeSettings::remove(&self.parts.data_dir)),
-            ("mark of a copy", duplicate::unmark(&self.parts.data_dir)),
-            ("tunnel's tables", file::remove(&tunnel_state(&self.parts.data_dir))),
+            ("duplicate marker", duplicate::unmark(&self.parts.data_dir)),
+            ("tunnel configuration", file::remove(&tunnel_state(&self.parts.data_dir))),
         ] {
             if let Err(error) = outcome {
                 warn!(%error, "could not remove the {what}");

@@ -71,7 +71,7 @@ pub(super) enum CallError {
     Long { plugin: String, verb: &'static str },
     #[error("the CNI plugin `{plugin}` refused {verb}: {why}")]
     Refused { plugin: String, verb: &'static str, why: String },
-    #[error("the CNI plugin `{plugin}` answered {verb} with what is no JSON: {why}")]
+    #[error("the CNI plugin `{plugin}` answered {verb} with invalid JSON: {why}")]
     Nonsense { plugin: String, verb: &'static str, why: String },
 }
 
@@ -79,7 +79,7 @@ impl CallError {
     pub(super) fn failure(&self) -> Failure {
         match self {
             Self::Missing { directories, .. } => Failure::from_error(FailureKind::FailedPrecondition, self)
-                .hint(format!("plugins are looked for in {directories}; Debian has them in the package containernetworking-plugins")),
+                .hint(format!("plugins are searched in {directories}; Debian has them in the package containernetworking-plugins")),
             Self::Slow { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self),
             _ => Failure::from_error(FailureKind::Internal, self),
         }

@@ -30,19 +30,19 @@ pub struct Conflist {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ConflistError {
     /// No JSON, or something else's.
-    #[error("it is no list of CNI plugins: {0}")]
+    #[error("it is not a CNI configuration list: {0}")]
     Nonsense(String),
     /// Another protocol.
-    #[error("it is of version `{0}` of the CNI specification")]
+    #[error("it uses version `{0}` of the CNI specification")]
     Version(String),
     /// The plugins would refuse it.
-    #[error("its name `{0}` has other characters than letters, digits, `_`, `.` and `-`")]
+    #[error("its name `{0}` has characters other than letters, digits, `_`, `.` and `-`")]
     Name(String),
     /// Nobody to make a network, or more than anybody needs.
-    #[error("it names {0} plugins")]
+    #[error("it lists {0} plugins")]
     Count(usize),
     /// Plugins are found by their file's name.
-    #[error("plugin number {0} has no type that could be a program's name")]
+    #[error("plugin number {0} has a missing or invalid type")]
     Type(usize),
 }
 
@@ -50,7 +50,7 @@ impl From<ConflistError> for Failure {
     fn from(error: ConflistError) -> Self {
         let failure = Self::from_error(FailureKind::InvalidArgument, &error);
         match error {
-            ConflistError::Version(_) => failure.hint("0.3.0, 0.3.1, 0.4.0, 1.0.0 and 1.1.0 are understood"),
+            ConflistError::Version(_) => failure.hint("0.3.0, 0.3.1, 0.4.0, 1.0.0 and 1.1.0 are supported"),
             _ => failure.hint(r#"such a file looks like {"cniVersion": "1.0.0", "name": "front", "plugins": [{"type": "bridge", …}]}"#),
         }
     }

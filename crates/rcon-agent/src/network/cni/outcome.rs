@@ -17,13 +17,13 @@ const MOST: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OutcomeError {
     /// Not what the specification says.
-    #[error("the plugins' result makes no sense: {0}")]
+    #[error("the plugins' result is malformed: {0}")]
     Nonsense(String),
     /// The container was left out.
-    #[error("the plugins made no interface `{0}` in the container")]
+    #[error("the plugins created no interface `{0}` in the container")]
     NoInterface(String),
     /// Loopback, multicast and the like.
-    #[error("the plugins gave the container the address {0}, which is no host's")]
+    #[error("the plugins gave the container the address {0}, which is not a host address")]
     Address(IpAddr),
 }
 

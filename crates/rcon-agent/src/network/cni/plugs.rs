@@ -86,7 +86,7 @@ impl Plugs {
                     table.insert(id, plug);
                 }
                 Err(error) => {
-                    warn!(path = %path.display(), %error, "what CNI plugins have made makes no sense; it stays until somebody takes it down by hand")
+                    warn!(path = %path.display(), %error, "the record of a CNI attachment is malformed; remove the attachment manually")
                 }
             }
         }
@@ -102,7 +102,7 @@ impl Plugs {
     }
 
     fn write(&self, id: EndpointId, plug: &Plug) -> Result<(), Failure> {
-        let failed = |error: String| Failure::new(FailureKind::Internal, error).during("could not write down what is asked of CNI plugins");
+        let failed = |error: String| Failure::new(FailureKind::Internal, error).during("could not record a CNI attachment");
         let bytes = serde_json::to_vec(plug).map_err(|error| failed(error.to_string()))?;
         file::replace(&self.path(id), &bytes, Durability::Synced).map_err(|error| failed(error.to_string()))?;
         self.table().insert(id, plug.clone());
@@ -148,7 +148,7 @@ impl Plugs {
         if made.is_err()
             && let Err(failure) = self.remove(id).await
         {
-            warn!(container = %plug.container, %failure, "CNI plugins could not take down what they had begun; will try again");
+            warn!(container = %plug.container, %failure, "CNI plugins could not roll back a failed attachment; retrying");
         }
         made
     }
@@ -161,7 +161,7 @@ impl Plugs {
             // Whoever adds nothing may say nothing.
             made = answer.or(made);
         }
-        made.ok_or_else(|| Failure::new(FailureKind::Internal, "the CNI plugins did not say what they have made"))
+        made.ok_or_else(|| Failure::new(FailureKind::Internal, "the CNI plugins returned no result"))
     }
 
     /// Asks the plugins if a place is as they have made it.
@@ -194,7 +194,7 @@ impl Plugs {
             return Err(failure);
         }
         file::remove(&self.path(id)).map_err(|error| {
-            Failure::new(FailureKind::Internal, error.to_string()).during("could not write down that CNI plugins have taken a place down")
+            Failure::new(FailureKind::Internal, error.to_string()).during("could not record the removal of a CNI attachment")
         })?;
         self.table().remove(&id);
         Ok(())
@@ -210,7 +210,7 @@ impl Plugs {
             interface: &plug.interface,
             namespace: plug.namespace.as_deref(),
         };
-        debug!(container = %plug.container, plugin = program, ?verb, "asking a CNI plugin");
+        debug!(container = %plug.container, plugin = program, ?verb, "calling a CNI plugin");
         call(&self.plugins, program, &order, config).await.map_err(|error| error.failure())
     }
 }

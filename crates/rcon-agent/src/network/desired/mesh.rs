@@ -132,7 +132,10 @@ impl LocalTask<'_> {
 
 fn request(wire: &v1::ServicePort) -> Result<MeshRequest, Malformed> {
     let number = |field, value: u32| {
-        u16::try_from(value).ok().filter(|port| *port != 0).ok_or_else(|| Malformed { field, why: "a port is from 1 to 65535".to_owned() })
+        u16::try_from(value)
+            .ok()
+            .filter(|port| *port != 0)
+            .ok_or_else(|| Malformed { field, why: "a port must be from 1 to 65535".to_owned() })
     };
     let protocol = if wire.protocol.is_empty() { Ok(Protocol::Tcp) } else { wire.protocol.parse() };
     Ok(MeshRequest {

@@ -23,7 +23,7 @@ impl TryFrom<u32> for BridgeMtu {
         if (MIN_MTU..=MAX_MTU).contains(&bytes) {
             Ok(Self(bytes))
         } else {
-            Err(format!("an MTU is {MIN_MTU} to {MAX_MTU} bytes, not {bytes}"))
+            Err(format!("the MTU must be {MIN_MTU} to {MAX_MTU} bytes, not {bytes}"))
         }
     }
 }

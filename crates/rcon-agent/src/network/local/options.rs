@@ -73,10 +73,11 @@ impl From<OptionError> for Failure {
     fn from(error: OptionError) -> Self {
         let failure = Self::from_error(FailureKind::InvalidArgument, &error);
         match error {
-            OptionError::Unknown { driver: "macvlan", .. } => failure.hint("it has parent, macvlan_mode and mtu"),
-            OptionError::Unknown { driver: "cni", .. } => failure.hint("it has conflist"),
-            OptionError::Unknown { .. } => failure
-                .hint("it has name, mtu, enable_icc, enable_ip_masquerade, host_binding_ipv4, gateway_mode_ipv4 and gateway_mode_ipv6"),
+            OptionError::Unknown { driver: "macvlan", .. } => failure.hint("valid options: parent, macvlan_mode and mtu"),
+            OptionError::Unknown { driver: "cni", .. } => failure.hint("valid option: conflist"),
+            OptionError::Unknown { .. } => failure.hint(
+                "valid options: name, mtu, enable_icc, enable_ip_masquerade, host_binding_ipv4, gateway_mode_ipv4 and gateway_mode_ipv6",
+            ),
             OptionError::Value { .. } => failure,
         }
     }
@@ -107,7 +108,7 @@ impl BridgeOptions {
             match short.unwrap_or(option) {
                 "name" => {
                     options.device =
-                        Some(device(value).ok_or_else(|| refuse("an interface's name has 1 to 15 letters, digits, `-`, `_` or `.`"))?)
+                        Some(device(value).ok_or_else(|| refuse("an interface name of 1 to 15 letters, digits, `-`, `_` or `.`"))?)
                 }
                 "mtu" => options.mtu = mtu(value).ok_or_else(|| refuse("a number of bytes from 68 to 65535"))?,
                 "enable_icc" | "icc" => options.talking = yes_or_no(value).ok_or_else(|| refuse("true or false"))?,

@@ -38,7 +38,7 @@ impl PluginOptions {
                     return Err(OptionError::Value {
                         option: option.clone(),
                         value: value.clone(),
-                        expected: "the path of a file of this host, from `/` on",
+                        expected: "an absolute path of a file on this host",
                     });
                 }
                 _ => return Err(OptionError::Unknown { driver: "cni", option: option.clone() }),
@@ -55,7 +55,7 @@ impl PluginOptions {
         let Some(path) = &self.conflist else { return Ok(None) };
         let failed = |error: io::Error| {
             Failure::new(FailureKind::InvalidArgument, error.to_string())
-                .during(format!("could not read the list of CNI plugins `{}`", path.display()))
+                .during(format!("could not read the CNI configuration list `{}`", path.display()))
         };
         // Nobody waits for what a pipe may say one day.
         let file =

@@ -35,7 +35,7 @@ impl LocalNetworks {
                 Err(why) => {
                     let aside = path.with_extension("damaged");
                     fs::rename(&path, &aside)?;
-                    error!(path = %aside.display(), error = %why, "the table of this host's networks makes no sense; it was set aside, and there are none now");
+                    error!(path = %aside.display(), error = %why, "the file of this host's networks is malformed; it was set aside, and there are no local networks now");
                     Vec::new()
                 }
             },
@@ -111,7 +111,7 @@ impl LocalNetworks {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut table = (*self.current()).clone();
         let result = change(&mut table)?;
-        let failed = |error: String| Failure::new(FailureKind::Internal, error).during("could not write down this host's networks");
+        let failed = |error: String| Failure::new(FailureKind::Internal, error).during("could not record this host's networks");
         let bytes = serde_json::to_vec_pretty(&table.values().collect::<Vec<_>>()).map_err(|error| failed(error.to_string()))?;
         file::replace(&self.path, &bytes, Durability::Synced).map_err(|error| failed(error.to_string()))?;
         self.table.send_replace(Arc::new(table));

@@ -47,7 +47,7 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
     let name: NetworkName = spec.name.parse().map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
     let taken_name = around.networks.values().any(|network| network.name == name);
     if taken_name || (PREDEFINED.contains(&name.as_str()) && name.as_str() != BRIDGE) {
-        return Err(Failure::new(FailureKind::AlreadyExists, format!("there is a network `{name}`")));
+        return Err(Failure::new(FailureKind::AlreadyExists, format!("network `{name}` already exists")));
     }
     let driver = match spec.driver.as_str() {
         "" | "bridge" => Driver::Bridge,
@@ -55,8 +55,8 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
         "cni" => Driver::Cni,
         _ if around.remote.driver.is_some() => Driver::Plugin,
         other => {
-            let failure = Failure::new(FailureKind::InvalidArgument, format!("`{other}` is no driver of networks of one host"));
-            return Err(failure.hint("there are `bridge`, `macvlan`, `cni`, and network plugins with a socket in /run/docker/plugins; `overlay` spans the hosts of a cluster"));
+            let failure = Failure::new(FailureKind::InvalidArgument, format!("unknown network driver `{other}`"));
+            return Err(failure.hint("the local drivers are `bridge`, `macvlan`, `cni`, and network plugins with a socket in /run/docker/plugins; `overlay` spans the hosts of a cluster"));
         }
     };
     let (makes_parent, taken) = match driver {
@@ -113,10 +113,11 @@ fn check_ipam(spec: &v1::NetworkSpec, driver: Driver, remote: &Remote) -> Result
 fn plugins(spec: &v1::NetworkSpec, around: Surrounding<'_>) -> Result<Conflist, Failure> {
     let invalid = |message: &str| Failure::new(FailureKind::InvalidArgument, message);
     if !spec.subnets.is_empty() || spec.ipv6 || spec.internal {
-        return Err(invalid("the addresses of a network of driver `cni`, and its way out, are its plugins' business")
-            .hint("say it in the conflist"));
+        return Err(invalid("the CNI plugins of a network of driver `cni` manage its addresses and external access")
+            .hint("set them in the conflist"));
     }
-    let missing = || invalid("a network of driver `cni` needs a list of plugins").hint("add `-o conflist=/etc/cni/net.d/NAME.conflist`");
+    let missing =
+        || invalid("a network of driver `cni` needs a CNI configuration list").hint("add `-o conflist=/etc/cni/net.d/NAME.conflist`");
     Ok(Conflist::parse(around.conflist.ok_or_else(missing)?)?)
 }
 
@@ -128,7 +129,7 @@ fn check_bridge(spec: &v1::NetworkSpec, around: Surrounding<'_>) -> Result<(), F
         );
     }
     if let Some(device) = options.device.filter(|device| around.interfaces.contains(device)) {
-        let failure = Failure::new(FailureKind::AlreadyExists, format!("this host has an interface `{device}`"));
+        let failure = Failure::new(FailureKind::AlreadyExists, format!("this host already has an interface `{device}`"));
         return Err(failure.hint("give the bridge another name, or none"));
     }
     Ok(())
@@ -138,11 +139,11 @@ fn check_bridge(spec: &v1::NetworkSpec, around: Surrounding<'_>) -> Result<(), F
 fn check_macvlan(spec: &v1::NetworkSpec, around: Surrounding<'_>) -> Result<bool, Failure> {
     let invalid = |message: String| Failure::new(FailureKind::InvalidArgument, message);
     let parent = MacvlanOptions::parse(&spec.options)?.parent;
-    let parent = parent
-        .ok_or_else(|| invalid("a network of driver `macvlan` needs an interface of this host".to_owned()).hint("add `-o parent=eth0`"))?;
+    let parent =
+        parent.ok_or_else(|| invalid("a network of driver `macvlan` needs a parent interface".to_owned()).hint("add `-o parent=eth0`"))?;
     if spec.subnets.is_empty() {
-        return Err(invalid("a network of driver `macvlan` has the addresses of its wire".to_owned())
-            .hint("name them with --subnet, and the router with --gateway"));
+        return Err(invalid("a network of driver `macvlan` needs the subnet of its parent's LAN".to_owned())
+            .hint("give it with --subnet, and the router with --gateway"));
     }
     let shared = around.networks.values().any(|other| other.makes_parent && other.device() == parent);
     if shared || !around.interfaces.contains(&parent) {
@@ -278,13 +279,15 @@ mod tests {
             overlap.contains("overlaps with 192.0.2.0/24, which is routed by this host through `eth0`") && overlap.contains("hint"),
             "{overlap}"
         );
-        assert!(refusal(spec("host", &[])).contains("there is a network `host`"));
-        assert!(refusal(spec("a b", &[])).contains("cannot be a network name"));
-        assert!(refusal(v1::NetworkSpec { driver: "ipvlan".into(), ..spec("one", &[]) }).contains("no driver"));
+        assert!(refusal(spec("host", &[])).contains("network `host` already exists"));
+        assert!(refusal(spec("a b", &[])).contains("invalid network name"));
+        assert!(refusal(v1::NetworkSpec { driver: "ipvlan".into(), ..spec("one", &[]) }).contains("unknown network driver"));
         assert!(refusal(v1::NetworkSpec { ipam_options: [("a".into(), "b".into())].into(), ..spec("one", &[]) }).contains("--ipam-opt"));
         assert!(refusal(v1::NetworkSpec { dns_options: vec!["a b".into()], ..spec("one", &[]) }).contains("--dns-option"));
         let plugged = |subnets: &[&str]| v1::NetworkSpec { driver: "cni".into(), ..spec("one", subnets) };
-        assert!(refusal(plugged(&["10.0.0.0/24"])).contains("plugins' business") && make(plugged(&[]), &empty).unwrap().pools.is_empty());
+        assert!(
+            refusal(plugged(&["10.0.0.0/24"])).contains("manage its addresses") && make(plugged(&[]), &empty).unwrap().pools.is_empty()
+        );
         let named = |device: &str| v1::NetworkSpec { options: [("name".to_owned(), device.to_owned())].into(), ..spec("one", &[]) };
         assert!(refusal(named("eth0")).contains("interface `eth0`") && make(named("br-dev"), &empty).is_ok());
         let one = make(spec("one", &[]), &empty).unwrap();

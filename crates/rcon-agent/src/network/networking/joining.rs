@@ -30,9 +30,9 @@ impl Networking {
         }
         let here = if requested.reach == Some(Reach::Cluster) { None } else { self.local(&requested.network).await? };
         if here.is_none() && requested.reach == Some(Reach::Host) {
-            let message = format!("this host has no network `{}` any more", requested.network);
+            let message = format!("network `{}` no longer exists on this host", requested.network);
             return Err(Failure::new(FailureKind::NotFound, message)
-                .hint(format!("`rconctl network disconnect {} {name}`, or make it again", requested.network)));
+                .hint(format!("`rconctl network disconnect {} {name}`, or create it again", requested.network)));
         }
         requests::check_for_driver(requested, here.as_ref())?;
         let joined = match here {
@@ -129,7 +129,7 @@ impl Networking {
             let most = limits::NETWORKS_A_CONTAINER;
             return Err(Failure::new(
                 FailureKind::ResourceExhausted,
-                format!("container `{name}` is on {most} networks, which is the most"),
+                format!("container `{name}` has reached the limit of {most} networks"),
             ));
         }
         if held.iter().any(|attached| attached.network_name == requested.network || attached.network_id.to_string() == requested.network) {
@@ -164,7 +164,7 @@ impl Networking {
             Ok(())
         });
         changed.map_err(|error| {
-            Failure::new(FailureKind::Internal, error.to_string()).during("could not write down the container's networks")
+            Failure::new(FailureKind::Internal, error.to_string()).during("could not record the container's networks")
         })??;
         Ok(attached)
     }
@@ -180,7 +180,7 @@ impl Networking {
             return Err(match why {
                 Some(failure) => failure.during(message),
                 None => {
-                    Failure::new(FailureKind::DeadlineExceeded, message).hint("`rconctl info` shows whether a manager answers this node")
+                    Failure::new(FailureKind::DeadlineExceeded, message).hint("`rconctl info` shows whether this node reaches a manager")
                 }
             });
         }
@@ -194,7 +194,7 @@ impl Networking {
             return Ok(warnings);
         }
         let missing = self.tunnel.without_handshake(&self.ledger.current(), attached.network_id, limits::HANDSHAKE).await;
-        for (what, hosts) in [("no encrypted session yet with", missing.mute), ("not reached, as they are down:", missing.down)] {
+        for (what, hosts) in [("no WireGuard handshake yet with", missing.mute), ("unreachable because they are down:", missing.down)] {
             if !hosts.is_empty() {
                 warnings.push(format!("network `{}`: {what} {}", attached.network_name, hosts.join(", ")));
             }
@@ -241,7 +241,7 @@ pub(super) struct Door {
 fn door(leased: &v1::AttachResponse) -> Result<Door, Failure> {
     let network = leased.network.clone().unwrap_or_default();
     let id = convert::id::<rcon_types::id::NetworkKind>("network", &network.id)
-        .map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("the manager's answer makes no sense"))?;
+        .map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("the manager's response is malformed"))?;
     Ok(Door { id, name: network.spec.unwrap_or_default().name, has_names: true })
 }
 

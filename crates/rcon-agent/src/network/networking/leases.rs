@@ -67,10 +67,9 @@ impl Networking {
     pub(super) async fn release(&self, endpoints: Vec<EndpointId>) -> bool {
         let Some(link) = self.link.load_full().filter(|_| self.has_session()) else { return endpoints.is_empty() };
         for asked in requests(&endpoints) {
-            let answer =
-                link.ask("to take addresses back", asked, |mut manager, request| async move { manager.detach(request).await }).await;
+            let answer = link.ask("to release addresses", asked, |mut manager, request| async move { manager.detach(request).await }).await;
             if let Err(failure) = answer {
-                debug!(failure = %failure.message, "leases stay until a manager answers");
+                debug!(failure = %failure.message, "addresses stay allocated until a manager is reachable");
                 break;
             }
         }

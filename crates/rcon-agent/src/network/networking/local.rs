@@ -37,9 +37,9 @@ impl Networking {
         match (named, self.is_in_cluster(wanted, limits::NAME_LOOK).await) {
             (true, true) => Err(Failure::new(
                 FailureKind::FailedPrecondition,
-                format!("there are two networks `{wanted}`: one of this host and one of the cluster"),
+                format!("there are two networks `{wanted}`: a local one and a cluster one"),
             )
-            .hint("say which by its id: `rconctl network ls`")),
+            .hint("use its id: `rconctl network ls`")),
             (false, true) => Ok(Reach::Cluster),
             (_, false) => Ok(Reach::Host),
         }
@@ -70,7 +70,7 @@ impl Networking {
     pub async fn create_network(&self, spec: v1::NetworkSpec) -> Result<LocalNetwork, Failure> {
         let name = spec.name.clone();
         if name == BRIDGE || self.is_in_cluster(&name, limits::MANAGER_ATTEMPT).await {
-            return Err(Failure::new(FailureKind::AlreadyExists, format!("there is a network `{name}`")));
+            return Err(Failure::new(FailureKind::AlreadyExists, format!("network `{name}` already exists")));
         }
         let network = self.add_local(spec).await?;
         if self.is_made(network.id).await {
@@ -80,7 +80,7 @@ impl Networking {
         let why = self.problems(network.id).into_iter().next();
         self.locals.remove(network.id)?;
         self.delete_in_plugins(network.id).await;
-        let why = why.unwrap_or_else(|| Failure::new(FailureKind::DeadlineExceeded, "the kernel did not have it in time"));
+        let why = why.unwrap_or_else(|| Failure::new(FailureKind::DeadlineExceeded, "the kernel was not configured in time"));
         Err(why.during(format!("network `{name}` could not be set up on this host")))
     }
 
@@ -90,7 +90,7 @@ impl Networking {
     /// When there is no room for it.
     pub async fn default_network(&self) -> Result<LocalNetwork, Failure> {
         let known = self.locals.find(BRIDGE);
-        let missing = || Failure::new(FailureKind::Internal, "the default network is gone again");
+        let missing = || Failure::new(FailureKind::Internal, "the default network was removed concurrently");
         let network = self.local(BRIDGE).await?.ok_or_else(missing)?;
         if known.is_none() {
             // What keeps it from being there is shown with it.
@@ -113,7 +113,7 @@ impl Networking {
         let hidden = host.beyond.iter().filter(|(place, _)| network.pools.iter().any(|pool| overlaps(&pool.prefix, place)));
         hidden
             .map(|(place, interface)| {
-                format!("this host routes {place} through `{interface}`: what is in the network's subnet is out of reach there")
+                format!("this host routes {place} through `{interface}`: addresses in the network's subnet are unreachable there")
             })
             .collect()
     }
@@ -135,7 +135,7 @@ impl Networking {
     pub async fn remove_network(&self, network: &LocalNetwork) -> Result<(), Failure> {
         let name = &network.name;
         if network.is_default() {
-            return Err(Failure::new(FailureKind::FailedPrecondition, format!("network `{name}` is always there and cannot be removed")));
+            return Err(Failure::new(FailureKind::FailedPrecondition, format!("network `{name}` is predefined and cannot be removed")));
         }
         let _removing = self.journal.changing_networks.read().await;
         self.attachments.still(|table| {
@@ -145,7 +145,7 @@ impl Networking {
                 return self.locals.remove(network.id);
             }
             let failure = Failure::new(FailureKind::FailedPrecondition, format!("network `{name}` has containers: {}", names.join(", ")));
-            Err(failure.hint("stop them, or take them off it with `rconctl network disconnect`"))
+            Err(failure.hint("stop them, or disconnect them with `rconctl network disconnect`"))
         })?;
         let mut passes = self.passes.clone();
         // What stays is told of by the pass that fails.
@@ -273,7 +273,7 @@ impl Networking {
         // Its end does not end the namespace any more.
         let shared = self.attachments.change(owner.id, |entry| entry.as_mut().into_iter().for_each(|networks| networks.shared = true));
         if let Err(error) = shared {
-            warn!(container = %owner.name, %error, "could not write down that another container has its network, too");
+            warn!(container = %owner.name, %error, "could not record that another container shares its network namespace");
         }
         SetUp {
             namespace: NetworkNamespace { path: self.net.container_namespace(owner.id) },

@@ -62,7 +62,7 @@ impl Networking {
         if leads_nowhere {
             joined
                 .warnings
-                .push(format!("published ports lead nowhere: no plugin of network `{}` has the capability {PORTS}", network.name));
+                .push(format!("published ports have no effect: no plugin of network `{}` has the capability {PORTS}", network.name));
         }
         Ok(joined)
     }
@@ -79,7 +79,7 @@ impl Networking {
     /// Has the plugins take a place down, if they have made it. Where they fail, [`Networking::tidy_plugs`] tries again.
     pub(super) async fn unplug(&self, endpoint: EndpointId) {
         if let Err(failure) = self.plugs.remove(endpoint).await {
-            warn!(%endpoint, %failure, "CNI plugins did not take down what they have made; will try again");
+            warn!(%endpoint, %failure, "CNI plugins could not remove an attachment; retrying");
         }
     }
 
@@ -112,8 +112,8 @@ impl Networking {
             plugs.iter().filter_map(|(_, plug)| Some((plug.container.to_string(), plug.result.clone()?))).collect();
         let checks = plugs.iter().map(|(_, plug)| async move {
             let failure = self.plugs.check(plug).await.err()?;
-            let hint = r#"start the container again; `"disableCheck": true` in the conflist is for plugins that check wrongly"#;
-            Some(failure.during(format!("container {} is not as its network's plugins have made it", plug.container.short())).hint(hint))
+            let hint = r#"restart the container; `"disableCheck": true` in the conflist turns off a faulty CHECK"#;
+            Some(failure.during(format!("container {} failed the CNI CHECK of its network", plug.container.short())).hint(hint))
         });
         let found = tokio::time::timeout(limits::PLUG_CHECK, futures::future::join_all(checks)).await;
         let late = |_| vec![Some(Failure::new(FailureKind::DeadlineExceeded, "the CNI plugins did not finish CHECK in time"))];
@@ -163,8 +163,10 @@ fn wishes(requested: &Requested, ports: &[PublishedPort]) -> Wishes {
 /// A plugin without the capability for it gives what it likes.
 fn refuse_others(requested: &Requested, lease: &Lease) -> Result<(), Failure> {
     let refusal = |what: String, capability: &str| {
-        let failure = Failure::new(FailureKind::FailedPrecondition, format!("the network's plugins did not give the address {what}"));
-        Err(failure.hint(format!(r#"a plugin that takes wishes has `"capabilities": {{"{capability}": true}}` in the network's conflist"#)))
+        let failure = Failure::new(FailureKind::FailedPrecondition, format!("the network's plugins did not assign the address {what}"));
+        Err(failure.hint(format!(
+            r#"a plugin that accepts requested addresses needs `"capabilities": {{"{capability}": true}}` in the network's conflist"#
+        )))
     };
     let addresses = [requested.ipv4.map(IpAddr::from), requested.ipv6.map(IpAddr::from)];
     if let Some(address) = addresses.into_iter().flatten().find(|address| !lease.addresses.contains(address)) {

@@ -28,7 +28,7 @@ impl Networking {
         let mut entry = guest.without_networks();
         entry.ports = ports;
         let changed = self.attachments.change(guest.id, |there| *there = Some(entry));
-        changed.map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("could not write down the container's ports"))
+        changed.map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("could not record the container's ports"))
     }
 
     /// The ports of this host that are a container's own.

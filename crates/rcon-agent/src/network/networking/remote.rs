@@ -86,7 +86,7 @@ impl Networking {
         if is_ignored && !ports.is_empty() {
             joined
                 .warnings
-                .push(format!("published ports lead nowhere: the plugin `{name}` does not implement ProgramExternalConnectivity"));
+                .push(format!("published ports have no effect: the plugin `{name}` does not implement ProgramExternalConnectivity"));
         }
         Ok(joined)
     }
@@ -178,7 +178,7 @@ impl Networking {
         for owner in owners {
             let late = |_| Err(Failure::new(FailureKind::DeadlineExceeded, "the plugin did not answer in time"));
             if let Err(failure) = timeout(CLEANUP_WAIT, Box::pin(self.journal.unwind(owner))).await.unwrap_or_else(late) {
-                warn!(network = %owner.network, %failure, "could not clean up in a network plugin; will try again");
+                warn!(network = %owner.network, %failure, "could not clean up in a network plugin; retrying");
                 is_done = false;
             }
         }

@@ -28,7 +28,7 @@ impl Networking {
                     return Err(failure);
                 }
                 Err(failure) => warnings.push(format!(
-                    "`{name}` is found on network `{}` under its old name until it is started again: {}",
+                    "`{name}` keeps its old DNS name on network `{}` until it is restarted: {}",
                     attached.network_name, failure.message
                 )),
             }
@@ -38,14 +38,13 @@ impl Networking {
                 networks.name = name.clone();
             }
         });
-        changed
-            .map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("could not write down the container's name"))?;
+        changed.map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("could not record the container's name"))?;
         let mut passes = self.passes.clone();
         let told = passes
             .wait_for(|pass| pass.revision.0 >= revision && pass.names.as_ref().and_then(|names| names.get(&container)) == Some(name));
         if timeout(limits::APPLY, told).await.is_err() {
             warnings
-                .push(format!("`{name}` is not found by its new name yet: `rconctl info` shows what is wrong with this host's networks"));
+                .push(format!("the new name of `{name}` is not in DNS yet: `rconctl info` shows what is wrong with this host's networks"));
         }
         Ok(warnings)
     }
@@ -67,7 +66,7 @@ impl Networking {
             ..Default::default()
         };
         let link = self.link(&attached.network_name)?;
-        let answer = link.ask("for another name", asked, |mut manager, request| async move { manager.attach(request).await }).await?;
+        let answer = link.ask("to rename an endpoint", asked, |mut manager, request| async move { manager.attach(request).await }).await?;
         if answer.endpoint.is_some_and(|endpoint| endpoint.name != name.as_str()) {
             return Err(Failure::new(FailureKind::Unimplemented, "the managers are older than this host"));
         }

@@ -42,7 +42,7 @@ impl Networking {
         }
         let joining = Joining { endpoint_id: id, ..joining };
         let attached = self.keep(joining, door, |_| Ok(None))?;
-        info!(container = %joining.guest.name, network = attached.network_name, "no manager answers; the container keeps its last address");
+        info!(container = %joining.guest.name, network = attached.network_name, "no manager is reachable; the container keeps its last address");
         self.arrive(joining, &attached).await
     }
 
@@ -78,7 +78,7 @@ impl Networking {
             return true;
         }
         let Err(failure) = self.restore(container, &attached, lease).await else { return true };
-        warn!(container = lease.name, network = attached.network_name, %failure, "a container has lost its lease");
+        warn!(container = lease.name, network = attached.network_name, %failure, "a container has lost its address lease");
         failure.kind != FailureKind::NotFound
     }
 

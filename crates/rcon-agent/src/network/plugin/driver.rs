@@ -50,7 +50,7 @@ impl<'journal> NetworkDriver<'journal> {
         let Capabilities { scope, .. } = self.plugin.call("NetworkDriver.GetCapabilities", &json!({})).await.map_err(failure)?;
         if scope != "local" {
             let message = format!("the plugin `{}` has the scope `{scope:.32}`, and only `local` is supported", self.plugin.name());
-            return Err(Failure::new(FailureKind::Unimplemented, message).hint("networks between hosts have the driver `overlay`"));
+            return Err(Failure::new(FailureKind::Unimplemented, message).hint("for a multi-host network use the driver `overlay`"));
         }
         let create = ("NetworkDriver.CreateNetwork", wire::create_network(network));
         self.journal.call::<IgnoredAny>(self.owner, &self.plugin, create, ("NetworkDriver.DeleteNetwork", self.ids())).await.map(drop)

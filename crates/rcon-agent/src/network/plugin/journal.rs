@@ -132,7 +132,7 @@ impl Journal {
         let moved = self.records().get_mut(&owner).and_then(|record| record.interface.take());
         let Some(MovedInterface { namespace, name, source, mac }) = moved else { return };
         if let Err(error) = (ContainerInterface { namespace, name }).move_out(source, mac).await {
-            warn!(failure = %error.failure(), "a network plugin does not get its interface back");
+            warn!(failure = %error.failure(), "could not return an interface to its network plugin");
         }
     }
 

@@ -142,7 +142,7 @@ fn optional<T: FromStr>(field: &str, text: &str) -> Result<Option<T>, Failure> {
 }
 
 fn malformed(reason: String) -> Failure {
-    Failure::new(FailureKind::Internal, reason).during("the plugin's answer cannot be used")
+    Failure::new(FailureKind::Internal, reason).during("invalid response from the plugin")
 }
 
 /// An id as plugins expect it: 64 hexadecimal digits, of which they often use the first few in names of interfaces.

@@ -88,7 +88,7 @@ fn plan(requests: &[MeshRequest], default_address: Option<IpAddr>, table: &Table
 fn explain(refused: &Refused) -> Failure {
     if refused.busy {
         let process = holder::find(&refused.port).unwrap_or_else(|| "another process".to_owned());
-        return taken(&refused.port, format!("{process} has it"));
+        return taken(&refused.port, format!("{process} is using it"));
     }
     not_published(&refused.port, refused.why.clone()).hint("publish it on an address that every node has, or on all addresses")
 }

@@ -139,7 +139,7 @@ impl Ports {
             }
             busy.extend(ours);
         }
-        Err(Failure::new(FailureKind::ResourceExhausted, "no free port of this host was found"))
+        Err(Failure::new(FailureKind::ResourceExhausted, "found no free port on this host"))
     }
 
     /// Has the relay hold what the table says, and no more. Quick where nothing changed.
@@ -187,7 +187,7 @@ impl Ports {
             }
         }
         let why = last.map_or_else(String::new, |error| error.to_string());
-        Err(Failure::new(FailureKind::Unavailable, why).during("could not tell the relay which ports to hold"))
+        Err(Failure::new(FailureKind::Unavailable, why).during("could not send the published ports to the relay"))
     }
 }
 
@@ -234,25 +234,25 @@ fn explain(unavailable: &Unavailable, table: &Table, mesh: &[PublishedPort], bus
             match refused.map(|refused| holder::find(&refused.port)) {
                 Some(Some(process)) => format!("is in use by {process}"),
                 Some(None) => "is in use by another process".to_owned(),
-                None => "is asked for twice, or in use".to_owned(),
+                None => "is requested twice, or in use".to_owned(),
             }
         }
     };
     Failure::new(FailureKind::FailedPrecondition, format!("{asked} {by}"))
-        .hint(format!("publish another port of the host, or any that is free: `-p {}`", wish.container))
+        .hint(format!("publish another host port, or any free one: `-p {}`", wish.container))
 }
 
 /// A port that nobody can have, such as one of an address that the host does not have.
 fn impossible(refused: &Refused) -> Failure {
     Failure::new(FailureKind::FailedPrecondition, refused.why.clone())
         .during(format!("could not publish {}", words(&refused.port)))
-        .hint("`ip address` shows the host's addresses; without one the port is published at all of them")
+        .hint("`ip address` shows the host's addresses; without one the port is published on all of them")
 }
 
 /// A port that the relay had, and somebody else took while it did not run.
 fn lost(refused: &Refused) -> Failure {
-    let by = holder::find(&refused.port).map_or_else(|| refused.why.clone(), |process| format!("{process} has it"));
-    Failure::new(FailureKind::FailedPrecondition, by).during(format!("{} is published, but not reserved any more", words(&refused.port)))
+    let by = holder::find(&refused.port).map_or_else(|| refused.why.clone(), |process| format!("{process} is using it"));
+    Failure::new(FailureKind::FailedPrecondition, by).during(format!("{} is published, but no longer reserved", words(&refused.port)))
 }
 
 fn words(port: &HeldPort) -> String {

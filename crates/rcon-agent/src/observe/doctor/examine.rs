@@ -81,7 +81,7 @@ async fn whole_network(found: &Found, name: &str) -> Result<Vec<v1::ExaminedPair
     if !is_local {
         let silent = found.answers.iter().zip(&found.nodes).filter_map(|(answer, node)| Some((&answer.hostname, node.as_ref().err()?)));
         unexamined.extend(silent.map(|(node, why)| from_node::silent(node, why)));
-        let why = "no manager lists them, so they were not asked";
+        let why = "no manager listed them, so they were not checked";
         unexamined.extend(found.is_partial().then(|| from_node::unprobed(name, "other nodes", why, "see `rconctl info`")));
     }
     let pairs = match party::whole_network(name, &found.answers) {
@@ -105,7 +105,7 @@ async fn without_common_network(found: &Found, a: &Party<'_>, b: &Party<'_>) -> 
             let gateway = endpoints.find_map(|endpoint| convert::ip("gateway", &endpoint.ipv4_gateway).ok().flatten());
             match gateway.or_else(|| found.address_of(node)) {
                 Some(address) => way_out(found, a, b.name, (address, None)).await,
-                None => Ok(from_node::unprobed(a.name, b.name, "no address of the node is known", "name an address instead")),
+                None => Ok(from_node::unprobed(a.name, b.name, "no address of the node is known", "give an address instead")),
             }
         }
         _ => Ok(strangers(found, a, b)),
@@ -130,7 +130,7 @@ async fn to_service(found: &Found, client: &Party<'_>, service: &Party<'_>) -> R
     let paths = tasks::paths(client, service);
     let Some(seat) = paths.first().map(|path| path.from.0) else {
         let why = "the service has no port in the routing mesh, and the node has no container on its networks";
-        let of_node = from_node::unprobed(client.name, service.name, why, "name a container on a network of the service");
+        let of_node = from_node::unprobed(client.name, service.name, why, "give a container on a network of the service");
         return Ok(vec![if client.is_node { of_node } else { strangers(found, client, service) }]);
     };
     let client = Party { name: client.name, is_node: false, seats: vec![seat] };
@@ -166,7 +166,7 @@ async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPa
     let both = || join(look(found, ends[0].0, asked[0].clone()), look(found, ends[1].0, asked[1].clone()));
     let before = both().await;
     let mtu = pair.from.1.mtu;
-    let ((mut there, mut back), mut whole_families) = (unprobed("they have no addresses of one family"), 0);
+    let ((mut there, mut back), mut whole_families) = (unprobed("they have no address family in common"), 0);
     let families = meetings(&places);
     for at in &families {
         let end = |which: usize| -> Result<End, String> {
@@ -239,12 +239,12 @@ fn strangers(found: &Found, a: &Party<'_>, b: &Party<'_>) -> v1::ExaminedPair {
     } else if a.is_node && b.is_node {
         pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Skipped.into(), detail });
         pair.code = "ok".into();
-        pair.verdict = format!("nodes {} and {} answer, and no network joins containers of both, so no overlay was probed", a.name, b.name);
+        pair.verdict = format!("nodes {} and {} answer, but their containers share no network, so no overlay was probed", a.name, b.name);
     } else {
         pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Bad.into(), detail });
         pair.code = "no-common-network".into();
-        pair.verdict = format!("`{}` and `{}` do not reach each other: no network joins them", a.name, b.name);
-        pair.hint = "bring one of them to a network of the other: `rconctl network connect NETWORK CONTAINER`".into();
+        pair.verdict = format!("`{}` and `{}` do not reach each other: they share no network", a.name, b.name);
+        pair.hint = "connect one of them to a network of the other: `rconctl network connect NETWORK CONTAINER`".into();
     }
     pair
 }
@@ -265,9 +265,9 @@ async fn resolved(found: &Found, party: &Party<'_>, name: &str) -> Result<IpAddr
     let facts = look(found, seat, look_out(seat, name)).await.map_err(|why| Failure::new(FailureKind::Unavailable, why))?;
     let first = facts.resolved.iter().find_map(|bytes| convert::ip("address", bytes).ok().flatten());
     first.ok_or_else(|| {
-        let why = if facts.resolve_error.is_empty() { "there is no such name".to_owned() } else { facts.resolve_error };
-        let failure = Failure::new(FailureKind::NotFound, why).during(format!("`{}` cannot look up `{name}`", seat.container.name));
-        failure.hint("see `/etc/resolv.conf` of its host, or give the container resolvers of its own with `--dns`")
+        let why = if facts.resolve_error.is_empty() { "no such name (NXDOMAIN)".to_owned() } else { facts.resolve_error };
+        let failure = Failure::new(FailureKind::NotFound, why).during(format!("`{}` cannot resolve `{name}`", seat.container.name));
+        failure.hint("check `/etc/resolv.conf` of its host, or set the container's DNS servers with `--dns`")
     })
 }
 
@@ -304,14 +304,14 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
     check(
         "route",
         has_gateway,
-        if has_gateway { "one of its networks has a way out".into() } else { "none of its networks has a way out".into() },
+        if has_gateway { "one of its networks has external access".into() } else { "none of its networks has external access".into() },
     );
     let facts = facts.unwrap_or_else(|why| NodeFacts { differences: vec![format!("unknown: {why}")], ..Default::default() });
     let difference = facts.differences.first();
     check(
         "kernel",
         difference.is_none(),
-        difference.map_or_else(|| format!("node {node} is as it should be"), |text| format!("missing: {text}")),
+        difference.map_or_else(|| format!("node {node} is configured correctly"), |text| format!("missing: {text}")),
     );
     let trouble = facts.troubles.first();
     if let Some(trouble) = trouble {
@@ -329,14 +329,15 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
         ("ok".into(), format!("`{who}` reaches {name}"), String::new())
     } else if !has_gateway {
         let hint = "its networks are internal, or have no gateway: `rconctl network connect` it to one that has".to_owned();
-        ("no-way-out".into(), format!("`{who}` does not reach {name}: no network of it has a way out"), hint)
+        ("no-way-out".into(), format!("`{who}` does not reach {name}: none of its networks has external access"), hint)
     } else if !facts.own_settings.is_empty() {
-        let verdict = format!("`{who}` does not reach {name}, and has changed its own network: {}", facts.own_settings.join(", "));
+        let verdict =
+            format!("`{who}` does not reach {name}, and has changed its own network configuration: {}", facts.own_settings.join(", "));
         ("own-settings".into(), verdict, OWN_SETTINGS_HINT.to_owned())
     } else if let Some(trouble) = trouble {
-        ("trouble".into(), format!("`{who}` does not reach {name}: node {node} says: {}", trouble.text), trouble.hint.clone())
+        ("trouble".into(), format!("`{who}` does not reach {name}: node {node} reports: {}", trouble.text), trouble.hint.clone())
     } else {
-        let hint = format!("see whether node {node} itself reaches {name}; a ping may be ignored there: ask with a port, ADDRESS:PORT");
+        let hint = format!("check whether node {node} itself reaches {name}; it may ignore pings, so try a port: ADDRESS:PORT");
         ("unreachable".into(), format!("`{who}` does not reach {name}: {}", reached.error), hint)
     };
     Ok(pair)

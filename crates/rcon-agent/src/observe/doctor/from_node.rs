@@ -23,7 +23,7 @@ pub fn silent(node: &str, why: &str) -> v1::ExaminedPair {
         checks: vec![v1::Check { what: "state".into(), outcome: Outcome::Bad.into(), detail: why.to_owned() }],
         code: "node-silent".into(),
         verdict: format!("node {node} does not answer: {why}"),
-        hint: format!("see `rconctl node ls`, and whether rcond runs on {node} and its port 2377/tcp can be reached"),
+        hint: format!("see `rconctl node ls`, and check that rcond runs on {node} and its port 2377/tcp is reachable"),
         ..Default::default()
     }
 }
@@ -52,7 +52,7 @@ pub async fn to_container(found: &Found, from: usize, seat: Seat<'_>) -> v1::Exa
         return unprobed(node, name, &why, &format!("start a container on {node} on that network, or use a published port of `{name}`"));
     };
     let (outcome, code, detail, verdict, hint) = match reach(found, from, address, 0).await {
-        Err(why) => return unprobed(node, name, &why, "ask on a manager, or on that node"),
+        Err(why) => return unprobed(node, name, &why, "run this on a manager, or on that node"),
         Ok(None) => (Outcome::Ok, "ok", format!("{address} answers a ping"), format!("node {node} reaches `{name}`"), ""),
         Ok(Some(why)) => {
             let verdict = format!("node {node} does not reach `{name}` at {address}: {why}");
@@ -70,9 +70,9 @@ pub async fn through_mesh(found: &Found, entry: usize, service: &Party<'_>) -> V
         Ok(client) => client,
         Err(why) => return vec![silent(node, &why)],
     };
-    let not_probed = |why: &str| vec![unprobed(node, service.name, why, "ask on a manager, and see `rconctl node ls`")];
+    let not_probed = |why: &str| vec![unprobed(node, service.name, why, "run this on a manager, and see `rconctl node ls`")];
     let Some(service_id) = service.seats.iter().map(|seat| seat.container.service_id.clone()).find(|id| !id.is_empty()) else {
-        return not_probed("no node with a task of it says which service that is");
+        return not_probed("no node with a task of it could identify the service");
     };
     let facts = match client.probe_mesh(v1::ProbeMeshRequest { service_id }).await {
         Ok(facts) => facts.into_inner(),

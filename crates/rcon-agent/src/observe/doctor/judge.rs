@@ -11,7 +11,7 @@ use rcon_proto::v1::{ExaminedPair, NodeFacts, check::Outcome};
 const SESSION_MS: u64 = 180_000;
 
 /// The remedy for a container that has cut itself off.
-pub const OWN_SETTINGS_HINT: &str = "rcond never undoes that: change it back, or restart the container";
+pub const OWN_SETTINGS_HINT: &str = "rcond never reverts that: change it back, or restart the container";
 
 /// One end of the way.
 #[derive(Debug, Clone)]
@@ -189,7 +189,7 @@ pub fn judge(case: &Case) -> ExaminedPair {
                 _ if flows => "reach each other, but",
                 _ => "do not reach each other:",
             };
-            let family = if case.is_ipv6_alone { " (over IPv6; IPv4 is well)" } else { "" };
+            let family = if case.is_ipv6_alone { " (over IPv6; IPv4 works)" } else { "" };
             pair.verdict = format!("`{from}` and `{to}` {result} {}{family}", wrong.text);
             pair.hint = wrong.hint.clone();
         }
@@ -198,32 +198,32 @@ pub fn judge(case: &Case) -> ExaminedPair {
 }
 
 fn names(case: &Case, findings: &mut Findings) {
-    let Some(name) = &case.name else { return findings.show("name", Outcome::Skipped, "no name was looked up") };
+    let Some(name) = &case.name else { return findings.show("name", Outcome::Skipped, "no name was resolved") };
     let Ok(facts) = &case.from.facts else { return findings.show("name", Outcome::Skipped, "") };
     let asker = &case.from.container;
     if !facts.resolve_error.is_empty() {
-        let text = format!("`{asker}` cannot look up `{name}`: {}", facts.resolve_error);
+        let text = format!("`{asker}` cannot resolve `{name}`: {}", facts.resolve_error);
         let hint = format!("see the log of rcond on {}; a firewall inside the container may block port 53", case.from.node);
         return findings.bad("name", Cause::Name, text, hint);
     }
     let resolved: Vec<IpAddr> = facts.resolved.iter().filter_map(|bytes| address(bytes)).collect();
     let list = resolved.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if resolved.iter().any(|address| case.addresses.contains(address)) {
-        findings.show("name", Outcome::Ok, format!("`{asker}` finds `{name}` at {list}"));
+        findings.show("name", Outcome::Ok, format!("`{asker}` resolves `{name}` to {list}"));
     } else {
-        let found = if list.is_empty() { "nobody".to_owned() } else { format!("somebody else ({list})") };
+        let found = if list.is_empty() { "nothing".to_owned() } else { format!("another address ({list})") };
         let hint = "another container may have that name on another network of this one: see `rconctl network inspect`";
-        findings.bad("name", Cause::Name, format!("`{asker}` finds {found} under the name `{name}`"), hint);
+        findings.bad("name", Cause::Name, format!("`{asker}` resolves `{name}` to {found}"), hint);
     }
 }
 
 fn policy(case: &Case, findings: &mut Findings) {
     let network = &case.network.name;
     if case.network.silent {
-        let text = format!("network `{network}` keeps its containers from each other");
+        let text = format!("network `{network}` isolates its containers from each other");
         return findings.bad("policy", Cause::Policy, text, "it was created with the option `icc=false`: use another network for both");
     }
-    findings.show("policy", Outcome::Ok, format!("both are on network `{network}`, which lets them talk"));
+    findings.show("policy", Outcome::Ok, format!("both are on network `{network}`, which allows traffic between containers"));
 }
 
 /// What one node says of itself: does it follow the cluster, and does its kernel follow it.
@@ -232,41 +232,41 @@ fn node(case: &Case, side: &Side, findings: &mut Findings) {
     let facts = match &side.facts {
         Ok(facts) => facts,
         Err(why) => {
-            let hint = format!("see `rconctl node ls`, and whether rcond runs on {node} and its port 2377/tcp can be reached");
+            let hint = format!("see `rconctl node ls`, and check that rcond runs on {node} and its port 2377/tcp is reachable");
             return findings.bad("state", Cause::Node, format!("node {node} does not answer: {why}"), hint);
         }
     };
     let other = if std::ptr::eq(side, &case.from) { &case.to.container } else { &case.from.container };
     let behind = facts.in_cluster && (!facts.connected || facts.applied_revision < facts.revision);
     if !facts.knows_other {
-        let why = if facts.connected { "" } else { ", and no manager answers it" };
-        let hint = format!("see whether {node} reaches port 2377/tcp of a manager");
+        let why = if facts.connected { "" } else { ", and it reaches no manager" };
+        let hint = format!("check whether {node} reaches port 2377/tcp of a manager");
         findings.bad("state", Cause::State, format!("node {node} does not know of `{other}` yet{why}"), hint);
     } else if behind {
         let text = match facts.connected {
-            false => format!("no manager answers node {node}: it stays at revision {}", facts.revision),
-            true => format!("the kernel of node {node} follows revision {} instead of {}", facts.applied_revision, facts.revision),
+            false => format!("node {node} reaches no manager: it stays at revision {}", facts.revision),
+            true => format!("node {node} has applied revision {} instead of {}", facts.applied_revision, facts.revision),
         };
         findings.bad(
             "state",
             Cause::State,
             text,
-            format!("see whether {node} reaches port 2377/tcp of a manager, and the log of its rcond"),
+            format!("check whether {node} reaches port 2377/tcp of a manager, and the log of its rcond"),
         );
     } else if facts.in_cluster {
-        findings.show("state", Outcome::Ok, format!("node {node} follows revision {} and knows `{other}`", facts.revision));
+        findings.show("state", Outcome::Ok, format!("node {node} has applied revision {} and knows `{other}`", facts.revision));
     }
     match facts.differences.as_slice() {
-        [] => findings.show("kernel", Outcome::Ok, format!("node {node} has interfaces, neighbours and forwarding entries as it should")),
+        [] => findings.show("kernel", Outcome::Ok, format!("node {node} has the expected interfaces, neighbours and forwarding entries")),
         [first, rest @ ..] => {
             let more = if rest.is_empty() { String::new() } else { format!(", and {} more", rest.len()) };
-            let text = format!("the kernel of node {node} was not as it should be (missing: {first}{more})");
-            let hint = "somebody changed it by hand; rcond has just been told to mend it: ask again in a second";
+            let text = format!("the kernel state of node {node} differed from the desired state (missing: {first}{more})");
+            let hint = "it was changed outside rcond, which is repairing it now: run this again in a second";
             findings.bad("kernel", Cause::Kernel, text, hint);
         }
     }
     if !facts.own_settings.is_empty() {
-        let text = format!("`{}` has changed its own network: {}", side.container, facts.own_settings.join(", "));
+        let text = format!("`{}` has changed its own network configuration: {}", side.container, facts.own_settings.join(", "));
         if [&case.there, &case.back].iter().all(|way| way.is_whole(case.network.mtu)) {
             findings.show("settings", Outcome::Ok, text);
         } else {
@@ -274,7 +274,7 @@ fn node(case: &Case, side: &Side, findings: &mut Findings) {
         }
     }
     for trouble in &facts.troubles {
-        findings.bad("trouble", Cause::Trouble, format!("node {node} says: {}", trouble.text), trouble.hint.clone());
+        findings.bad("trouble", Cause::Trouble, format!("node {node} reports: {}", trouble.text), trouble.hint.clone());
     }
 }
 
@@ -287,7 +287,7 @@ fn handshake(case: &Case, findings: &mut Findings) {
         let (here, there) = (&side.node, &other.node);
         match tunnel.handshake_age_ms {
             Some(age) if age < SESSION_MS => {
-                findings.show("handshake", Outcome::Ok, format!("node {here} and {there} shook hands {} s ago", age / 1000));
+                findings.show("handshake", Outcome::Ok, format!("the last handshake of nodes {here} and {there} was {} s ago", age / 1000));
             }
             _ if !tunnel.knows_peer => {
                 let text = format!("the tunnel of node {here} does not know node {there}");
@@ -297,8 +297,7 @@ fn handshake(case: &Case, findings: &mut Findings) {
                 let since = age.map_or_else(String::new, |age| format!(" for {} s", age / 1000));
                 let text = format!("nodes {here} and {there} have had no handshake{since}, and nothing is sent unencrypted");
                 let at = if tunnel.endpoint.is_empty() { there } else { &tunnel.endpoint };
-                let hint =
-                    format!("let UDP port {} through between the two, in firewalls on the way, too ({here} calls {at})", tunnel.port);
+                let hint = format!("allow UDP port {} between the two, also in firewalls on the path ({here} sends to {at})", tunnel.port);
                 findings.bad("handshake", Cause::Handshake, text, hint);
             }
         }
@@ -312,18 +311,18 @@ fn ways(case: &Case, findings: &mut Findings) {
         if !way.error.is_empty() {
             findings.show("probe", Outcome::Skipped, format!("{line}: {}", way.error));
             let text = format!("no probe could be sent from {line}: {}", way.error);
-            findings.wrong.push(Wrong { cause: Cause::Unprobed, text, hint: "see whether both still run, and ask again".into() });
+            findings.wrong.push(Wrong { cause: Cause::Unprobed, text, hint: "check that both are still running, and try again".into() });
             continue;
         }
         if !way.refused.is_empty() {
             let text = format!("`{}` cannot send to `{}`: {}", from.container, to.container, way.refused);
-            let hint = "a firewall or the routes inside the container forbid it";
+            let hint = "a firewall or the routes inside the container block it";
             findings.bad("probe", Cause::Path, text, hint);
             continue;
         }
         let refused = to.dropped.get(WRONG_CHECKSUMS).copied().unwrap_or_default();
         if way.damaged > 0 || arrived < sent && refused > 0 {
-            let text = format!("packets from node {} to node {} arrive damaged", from.node, to.node);
+            let text = format!("packets from node {} to node {} arrive corrupted", from.node, to.node);
             let hint = "a network card or its driver computes checksums wrongly: try `ethtool -K INTERFACE tx off rx off` on both";
             findings.bad("probe", Cause::Checksum, text, hint);
             continue;
@@ -337,11 +336,11 @@ fn ways(case: &Case, findings: &mut Findings) {
             let text = format!("{} of {sent} packets from node {} to node {} were lost", sent - arrived, from.node, to.node);
             findings.bad("probe", Cause::Loss, text, "the network between the hosts loses packets, or one of them is overloaded");
         } else {
-            findings.show("probe", Outcome::Ok, format!("{line}: {arrived} of {sent} packets arrived whole"));
+            findings.show("probe", Outcome::Ok, format!("{line}: {arrived} of {sent} packets arrived intact"));
         }
         if way.largest < case.network.mtu {
             let text = format!(
-                "packets of more than {} bytes do not get from node {} to node {}, where network `{}` has an MTU of {}",
+                "MTU black hole: packets of more than {} bytes do not get from node {} to node {}, but network `{}` has an MTU of {}",
                 way.largest, from.node, to.node, case.network.name, case.network.mtu
             );
             findings.bad("mtu", Cause::Mtu, text, small_path(case, way.largest));
@@ -353,13 +352,16 @@ fn ways(case: &Case, findings: &mut Findings) {
 
 fn lost(case: &Case, from: &Side, to: &Side) -> String {
     if from.node == to.node {
-        return format!("a firewall inside one of the containers may drop it: `nft list ruleset` in the network of `{}`", to.container);
+        return format!(
+            "a firewall inside one of the containers may drop it: run `nft list ruleset` in the network namespace of `{}`",
+            to.container
+        );
     }
     match case.network.encrypted {
         true => format!("something between {} and {} drops UDP, perhaps in one direction only", from.node, to.node),
         false => {
             let port = from.facts.as_ref().map_or(0, |facts| facts.data_path_port);
-            format!("let UDP port {port} through from {} to {}", from.node, to.node)
+            format!("allow UDP port {port} from {} to {}", from.node, to.node)
         }
     }
 }
@@ -367,7 +369,7 @@ fn lost(case: &Case, from: &Side, to: &Side) -> String {
 fn small_path(case: &Case, largest: u32) -> String {
     let missing = case.network.mtu - largest;
     format!(
-        "something between the hosts carries less than their interfaces claim: lower the MTU of these by {missing}, or create the network with `--opt mtu={largest}`"
+        "the path MTU between the hosts is below the MTU of their interfaces: lower that by {missing}, or create the network with `--opt mtu={largest}`"
     )
 }
 
@@ -389,10 +391,10 @@ fn firewall(case: &Case, findings: &mut Findings) {
                 "firewall",
                 Cause::Firewall,
                 text,
-                "if that is a firewall's rule, remove it, or accept the network's packets before it",
+                "if that is a firewall rule, remove it, or accept the network's packets before it",
             );
         }
-        None => findings.show("firewall", Outcome::Skipped, "no rule that counts was seen to drop the probes"),
+        None => findings.show("firewall", Outcome::Skipped, "no rule with a counter was seen to drop the probes"),
     }
 }
 
@@ -465,8 +467,8 @@ mod tests {
     fn each_broken_link_of_the_chain_has_its_verdict() {
         type Damage = fn(&mut Case);
         let cases: [(&str, &str, Damage); 19] = [
-            ("name", "cannot look up `db`: no answer came", |case| facts(&mut case.from).resolve_error = "no answer came".into()),
-            ("name", "finds nobody under the name `db`", |case| facts(&mut case.from).resolved.clear()),
+            ("name", "cannot resolve `db`: no response", |case| facts(&mut case.from).resolve_error = "no response".into()),
+            ("name", "resolves `db` to nothing", |case| facts(&mut case.from).resolved.clear()),
             ("policy", "icc=false", |case| {
                 case.network.silent = true;
                 deaf(case);
@@ -476,13 +478,13 @@ mod tests {
                 case.there.error = "h2 does not answer".into();
                 deaf(case);
             }),
-            ("stale", "node h1 does not know of `db` yet, and no manager answers it", |case| {
+            ("stale", "node h1 does not know of `db` yet, and it reaches no manager", |case| {
                 facts(&mut case.from).knows_other = false;
                 facts(&mut case.from).connected = false;
                 deaf(case);
             }),
-            ("stale", "no manager answers node h2: it stays at revision 41", |case| facts(&mut case.to).connected = false),
-            ("stale", "follows revision 40 instead of 41", |case| facts(&mut case.to).applied_revision = 40),
+            ("stale", "node h2 reaches no manager: it stays at revision 41", |case| facts(&mut case.to).connected = false),
+            ("stale", "has applied revision 40 instead of 41", |case| facts(&mut case.to).applied_revision = 40),
             ("kernel", "missing: overlay: set eth0 up, and 1 more", |case| {
                 facts(&mut case.to).differences = vec!["overlay: set eth0 up".into(), "more".into()];
                 deaf(case);
@@ -495,13 +497,13 @@ mod tests {
             }),
             ("mtu", "more than 1200 bytes do not get from node h1 to node h2", |case| case.there.largest = 1200),
             ("path", "nothing that `db` sends arrives at `web`", |case| (case.back.small.1, case.back.largest) = (0, 0)),
-            ("path", "let UDP port 4789 through from h2 to h1", |case| {
+            ("path", "allow UDP port 4789 from h2 to h1", |case| {
                 case.network.encrypted = false;
                 (case.back.small.1, case.back.largest) = (0, 0);
             }),
             ("path", "`db` cannot send to `web`: not permitted", |case| case.back.refused = "not permitted".into()),
-            ("checksum", "from node h1 to node h2 arrive damaged", |case| case.there.damaged = 3),
-            ("checksum", "from node h1 to node h2 arrive damaged", |case| {
+            ("checksum", "from node h1 to node h2 arrive corrupted", |case| case.there.damaged = 3),
+            ("checksum", "from node h1 to node h2 arrive corrupted", |case| {
                 (case.there.small.1, case.there.largest) = (0, 0);
                 case.to.dropped = [(WRONG_CHECKSUMS.to_owned(), 12)].into();
             }),

@@ -51,7 +51,7 @@ pub fn judge_mesh(path: &MeshPath<'_>) -> v1::ExaminedPair {
     let from = format!("port {}/{} of node {node}", port.port, port.protocol);
     let mut checks = Checks::default();
     if !port.published {
-        let hint = format!("`rconctl info` on {node} names who has the port");
+        let hint = format!("`rconctl info` on {node} shows what is using the port");
         checks.fail("port", "port-taken", format!("node {node} does not publish the port"), hint);
     }
     if port.backends.is_empty() {
@@ -60,22 +60,22 @@ pub fn judge_mesh(path: &MeshPath<'_>) -> v1::ExaminedPair {
     }
     port.backends.iter().for_each(|backend| judge_backend(path, backend, &mut checks));
     for trouble in path.troubles {
-        checks.fail("trouble", "trouble", format!("node {node} says: {}", trouble.text), trouble.hint.clone());
+        checks.fail("trouble", "trouble", format!("node {node} reports: {}", trouble.text), trouble.hint.clone());
     }
     match &path.entry {
         EntryProbe::Skipped(why) => checks.show("entry", Outcome::Skipped, why.clone()),
         EntryProbe::Connected(client) => checks.show("entry", Outcome::Ok, format!("node {client} connects to the published port")),
         EntryProbe::Failed(client, why) => {
-            let hint = format!("run `rconctl doctor` on {node}, and open the port in the firewalls before it");
+            let hint = format!("run `rconctl doctor` on {node}, and open the port in any firewall in front of it");
             checks.fail("entry", "unreachable", format!("node {client} cannot connect to the published port: {why}"), hint);
         }
     }
     let (code, verdict, hint) = match (checks.first_fault, &path.entry) {
-        (Some((code, fault, hint)), _) => (code, format!("{from} does not lead to all tasks of service `{service}`: {fault}"), hint),
+        (Some((code, fault, hint)), _) => (code, format!("{from} does not reach all tasks of service `{service}`: {fault}"), hint),
         (None, EntryProbe::Skipped(why)) => {
             ("ok", format!("the backends of {from} answer; the port itself is unknown: {why}"), String::new())
         }
-        (None, _) => ("ok", format!("{from} leads to the tasks of service `{service}`"), String::new()),
+        (None, _) => ("ok", format!("{from} reaches the tasks of service `{service}`"), String::new()),
     };
     let to = format!("service {service}");
     v1::ExaminedPair { from, to, checks: checks.shown, code: code.to_owned(), verdict, hint, ..Default::default() }
@@ -90,15 +90,15 @@ fn judge_backend(path: &MeshPath<'_>, backend: &v1::MeshBackendFacts, checks: &m
         (None, "") => checks.show("backend", Outcome::Ok, format!("node {other} answers a ping through the mesh")),
         (Some(why), "") => {
             let hint =
-                format!("see whether it listens on the target port, and not only on loopback: `rconctl service logs {}`", path.service);
+                format!("check that it listens on the target port, and not only on loopback: `rconctl service logs {}`", path.service);
             checks.fail("backend", "not-listening", format!("{who} accepts no connection: {why}"), hint);
         }
         (_, why) if other.is_empty() => {
-            let hint = "a firewall or the routes inside the container may forbid it".to_owned();
+            let hint = "a firewall or the routes inside the container may block it".to_owned();
             checks.fail("backend", "path", format!("{who} does not answer: {why}"), hint);
         }
         (_, why) => {
-            let hint = format!("let the port of encrypted networks (51820/udp by default) through between {entry} and {other}");
+            let hint = format!("allow the port of encrypted networks (51820/udp by default) between {entry} and {other}");
             checks.fail("backend", "path", format!("node {other} does not answer through the mesh: {why}"), hint);
         }
     }

@@ -73,7 +73,7 @@ pub fn party<'a>(name: &'a str, found: &'a [FindResponse]) -> Result<Party<'a>, 
     let named: Vec<Seat<'a>> = seats(found).filter(|seat| is_called(seat.container, name)).collect();
     let running: Vec<Seat<'a>> = named.iter().copied().filter(|seat| seat.container.running).collect();
     if let (Some(seat), true) = (named.first(), running.is_empty()) {
-        let failure = Failure::new(FailureKind::FailedPrecondition, format!("container `{}` does not run", seat.container.name));
+        let failure = Failure::new(FailureKind::FailedPrecondition, format!("container `{}` is not running", seat.container.name));
         return Err(failure.hint(format!("`rconctl start {}` on {}", seat.container.name, found[seat.node].hostname)));
     }
     if !running.is_empty() {
@@ -83,7 +83,7 @@ pub fn party<'a>(name: &'a str, found: &'a [FindResponse]) -> Result<Party<'a>, 
         let seats = seats(found).filter(|seat| seat.node == node && seat.container.running).collect();
         return Ok(Party { name, is_node: true, seats });
     }
-    let failure = Failure::new(FailureKind::NotFound, format!("no node that answers has a container `{name}`, or is called so"));
+    let failure = Failure::new(FailureKind::NotFound, format!("`{name}` is neither a reachable node nor a container on one"));
     Err(failure.hint("containers of other nodes are found from a manager, or from a node on the same network; see `rconctl node ls`"))
 }
 
@@ -123,7 +123,7 @@ pub fn whole_network<'a>(name: &str, found: &'a [FindResponse]) -> Result<Vec<Pa
     }
     if chosen.len() < 2 {
         let failure = Failure::new(FailureKind::FailedPrecondition, format!("fewer than two containers are on a network `{name}`"));
-        return Err(failure.hint("name two containers or nodes, or start another container on the network"));
+        return Err(failure.hint("give two containers or nodes, or start another container on the network"));
     }
     let count = chosen.len();
     // Neighbours first: where not all pairs can be examined, each node is still in some.

@@ -239,7 +239,7 @@ impl DiagnosisParts {
     async fn differences(&self, network: NetworkId, encrypted: bool) -> Vec<String> {
         let steps = match self.net.differences().await {
             Ok(steps) => steps,
-            Err(error) => return vec![format!("unknown, as rcond {error}")],
+            Err(error) => return vec![format!("unknown: rcond {error}")],
         };
         let matters = |scope: Scope| match scope {
             Scope::Host => true,
@@ -297,7 +297,7 @@ impl DiagnosisParts {
             match self.net.look_up(subject.container, asked.other_name.clone()).await {
                 Ok(NameAnswer::Addresses(found)) => facts.resolved = found.into_iter().map(convert::ip_bytes).collect(),
                 Ok(NameAnswer::NoSuchName) => {}
-                Ok(NameAnswer::Failed(code)) => facts.resolve_error = format!("the name server answers with error {code}"),
+                Ok(NameAnswer::Failed(code)) => facts.resolve_error = format!("the DNS server answers with error {code}"),
                 Err(error) => facts.resolve_error = reason(&error),
             }
         }
@@ -384,7 +384,7 @@ impl Diagnosis for DiagnosisService {
         let (parts, asker) = self.admit(&request).await?;
         let asked = request.into_inner();
         let subject = parts.subject(asker, &asked.container_id, &asked.network_id)?;
-        let busy = |_| refused(FailureKind::ResourceExhausted, "too many doctors listen here already");
+        let busy = |_| refused(FailureKind::ResourceExhausted, "too many diagnoses are already running on this node");
         let ear = self.ears.clone().try_acquire_owned().map_err(busy)?;
         let socket = parts.socket(&subject, &asked.address, &asked.secret).await?;
         let (sender, heard) = mpsc::channel(PACKETS);
@@ -401,7 +401,10 @@ impl Diagnosis for DiagnosisService {
         let subject = parts.subject(asker, &asked.container_id, &asked.network_id)?;
         let to = ip(&asked.to).zip(u16::try_from(asked.port).ok()).filter(|(to, _)| is_neighbour(&subject.endpoint, *to));
         let Some(to) = to.map(SocketAddr::from).filter(|_| asked.sizes.len() <= PACKETS) else {
-            return Err(refused(FailureKind::InvalidArgument, "probes go to neighbours, and not many at a time"));
+            return Err(refused(
+                FailureKind::InvalidArgument,
+                "probes are limited in number, and go only to addresses on the same network",
+            ));
         };
         let socket = parts.socket(&subject, &asked.from, &asked.secret).await?;
         for size in asked.sizes.into_iter().filter(|size| *size <= LARGEST) {
@@ -415,7 +418,7 @@ impl Diagnosis for DiagnosisService {
     async fn reach(&self, request: Request<v1::ReachRequest>) -> Result<Response<v1::ReachResponse>, Status> {
         let (parts, asker) = self.admit(&request).await?;
         if asker != Asker::Administrator {
-            return Err(refused(FailureKind::PermissionDenied, "only managers may have this node's containers call somebody outside"));
+            return Err(refused(FailureKind::PermissionDenied, "only managers may have this node's containers probe external addresses"));
         }
         let asked = request.into_inner();
         let container = asked.container_id.parse::<ContainerId>().ok();
@@ -434,7 +437,7 @@ impl Diagnosis for DiagnosisService {
     async fn call_back(&self, request: Request<v1::CallBackRequest>) -> Result<Response<v1::ReachResponse>, Status> {
         let (parts, _) = self.admit(&request).await?;
         let Caller::Node(peer) = caller(&request)? else {
-            return Err(refused(FailureKind::InvalidArgument, "only a node can be called back"));
+            return Err(refused(FailureKind::InvalidArgument, "only a node can request a reverse connection test"));
         };
         let address = parts.control_address(peer.node_id).await;
         let address = address.ok_or_else(|| refused(FailureKind::NotFound, "this node does not know the caller's address"))?;

@@ -42,7 +42,7 @@ pub enum Lookup {
 #[must_use]
 pub fn judge_lookup(client: &str, service: &str, lookup: &Lookup) -> v1::ExaminedPair {
     let check = |what: &str, outcome: Outcome, detail: String| v1::Check { what: what.to_owned(), outcome: outcome.into(), detail };
-    let resolved = |address| check("name", Outcome::Ok, format!("`{service}` is {address}"));
+    let resolved = |address| check("name", Outcome::Ok, format!("`{service}` resolves to {address}"));
     let (code, checks) = match lookup {
         Lookup::Failed(why) => ("no-backend", vec![check("name", Outcome::Bad, why.clone())]),
         Lookup::Pinged(address, reply) if reply.error.is_empty() => {

@@ -69,7 +69,7 @@ async fn open<'a>(from: &'a End, to: &'a End) -> Result<Line<'a>, String> {
     let failed = |status| status_to_failure(status).to_string().replace('\n', ";");
     let mut heard = to.client.clone().hear(asked).await.map_err(failed)?.into_inner();
     let first = heard.message().await.map_err(failed)?.and_then(|first| first.heard);
-    let Some(heard::Heard::Port(port)) = first else { return Err("the other node does not listen".into()) };
+    let Some(heard::Heard::Port(port)) = first else { return Err("the other node is not listening".into()) };
     Ok(Line { from, to, secret, port, heard, whole: BTreeSet::new(), damaged: BTreeSet::new(), refused: String::new() })
 }
 

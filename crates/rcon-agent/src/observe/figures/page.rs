@@ -53,19 +53,29 @@ fn number(value: u64) -> f64 {
 pub fn text(host: &Host, traffic: &HostTraffic) -> String {
     let mut page = Page::default();
     let alone = |value: u64| [(String::new(), number(value))];
-    page.metric("gauge", "build_info", "The version of rcond.", [(labels(&[("version", env!("CARGO_PKG_VERSION"))]), 1.0)]);
-    page.metric("gauge", "revision", "Revision of the cluster's state that this node was told.", alone(host.revision));
-    page.metric("gauge", "applied_revision", "Revision that this node's kernel follows.", alone(host.applied));
-    page.metric("gauge", "containers", "Containers of this host.", alone(host.containers as u64));
-    page.metric("gauge", "containers_running", "Containers of this host that run.", alone(host.running as u64));
+    page.metric(
+        "gauge",
+        "build_info",
+        "Version of rcond, as a label; the value is always 1.",
+        [(labels(&[("version", env!("CARGO_PKG_VERSION"))]), 1.0)],
+    );
+    page.metric("gauge", "revision", "Latest revision of the cluster state that this node has received.", alone(host.revision));
+    page.metric(
+        "gauge",
+        "applied_revision",
+        "Latest revision of the cluster state that this node has applied to its kernel.",
+        alone(host.applied),
+    );
+    page.metric("gauge", "containers", "Containers on this host.", alone(host.containers as u64));
+    page.metric("gauge", "containers_running", "Running containers on this host.", alone(host.running as u64));
     networks(&mut page, traffic);
     peers(&mut page, traffic);
-    let help = "Packets for plain overlays that came from hosts that share none with this one.";
+    let help = "VXLAN packets dropped because their sender shares no unencrypted overlay network with this host.";
     page.metric("counter", "overlay_strangers_total", help, alone(traffic.strangers));
-    let help = "Packets of overlays that a container or a host sent in the name of another.";
+    let help = "Overlay packets dropped because of a spoofed source address.";
     page.metric("counter", "overlay_impostors_total", help, alone(traffic.impostors));
     let strays = traffic.tunnel_dropped.iter().map(|(reason, count)| (labels(&[("reason", reason)]), number(*count)));
-    let help = "Packets that the tunnel dropped and that belong to no other node: of strangers, not authentic, for nobody.";
+    let help = "Packets dropped by the tunnel that belong to no peer: unknown sender, failed authentication or no destination.";
     page.metric("counter", "tunnel_dropped_packets_total", help, strays);
     page.0
 }
@@ -74,8 +84,8 @@ fn networks(page: &mut Page, traffic: &HostTraffic) {
     type Part = fn(&NetworkTraffic) -> Option<&Counters>;
     type Count = fn(&Counters) -> u64;
     let parts: [(&str, &str, Part); 2] = [
-        ("network", "by this host's containers of a network", |network| network.traffic.as_ref()),
-        ("network_remote", "from and to other hosts on a network", |network| network.remote.as_ref()),
+        ("network", "by this host's containers on a network", |network| network.traffic.as_ref()),
+        ("network_remote", "between this host and other hosts on a network", |network| network.remote.as_ref()),
     ];
     let counts: [(&str, &str, Count); 5] = [
         ("receive_bytes", "Bytes received", |counters| counters.rx_bytes),
@@ -109,13 +119,13 @@ fn peers(page: &mut Page, traffic: &HostTraffic) {
     let dropped = traffic.peers.iter().flat_map(|peer| {
         peer.dropped.iter().map(|(reason, count)| (labels(&[("node", &peer.hostname), ("reason", reason)]), number(*count)))
     });
-    page.metric("counter", "peer_dropped_packets_total", "Packets of another node that the tunnel dropped.", dropped);
+    page.metric("counter", "peer_dropped_packets_total", "Packets from or to another node that the tunnel dropped.", dropped);
     let ages = sealed().filter_map(|peer| Some((named(&peer.hostname), number(peer.handshake_age_ms?) / 1e3)));
-    page.metric("gauge", "peer_handshake_age_seconds", "Time since the last handshake with another node.", ages);
+    page.metric("gauge", "peer_handshake_age_seconds", "Time since the last WireGuard handshake with another node.", ages);
     let trips = traffic.peers.iter().filter_map(|peer| Some((named(&peer.hostname), number(peer.rtt_us?) / 1e6)));
-    page.metric("gauge", "peer_round_trip_seconds", "Round trip time to another node.", trips);
+    page.metric("gauge", "peer_round_trip_seconds", "Round-trip time to another node.", trips);
     let narrow = traffic.peers.iter().filter_map(|peer| Some((named(&peer.hostname), f64::from(peer.path_mtu?))));
-    let help = "Largest packet of a container that gets to another node, where that is less than the MTU of their networks.";
+    let help = "Path MTU for container packets to another node, if it is below the MTU of the shared networks.";
     page.metric("gauge", "peer_path_mtu_bytes", help, narrow);
 }
 

@@ -53,7 +53,7 @@ pub async fn serve(listener: TcpListener, figures: Figures, health: Health) {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                warn!(%error, "could not accept a reader of metrics; trying again");
+                warn!(%error, "could not accept a metrics connection; retrying");
                 sleep(Duration::from_secs(1)).await;
                 continue;
             }
@@ -67,7 +67,7 @@ pub async fn serve(listener: TcpListener, figures: Figures, health: Health) {
             server.timer(TokioTimer::new()).header_read_timeout(QUESTION).half_close(true);
             let connection = server.serve_connection(TokioIo::new(stream), answered);
             if let Ok(Err(error)) = timeout(CONNECTION, connection).await {
-                debug!(%error, "a reader of metrics left");
+                debug!(%error, "a metrics client disconnected");
             }
         });
     }
@@ -81,7 +81,7 @@ async fn answer(figures: Figures, health: Health, request: Request<Incoming>) ->
         },
         (&(Method::GET | Method::HEAD), "/healthz" | "/livez") => told(&health.alive()),
         (&(Method::GET | Method::HEAD), "/readyz") => told(&health.ready()),
-        _ => (StatusCode::NOT_FOUND, FORMAT, "there are /metrics, /healthz and /readyz\n".to_owned()),
+        _ => (StatusCode::NOT_FOUND, FORMAT, "available paths: /metrics, /healthz and /readyz\n".to_owned()),
     };
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;

@@ -78,7 +78,7 @@ impl Containers {
     /// The container of a path, and the path as it is from its root.
     fn place(&self, place: Option<v1::FilePath>) -> Result<(ContainerId, String, bool), Failure> {
         let v1::FilePath { container, path, follow } =
-            place.ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "a path of a container is missing"))?;
+            place.ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "the container path is missing"))?;
         let id = self.engine.resolve(&container)?;
         Ok((id, if path.starts_with('/') { path } else { format!("/{path}") }, follow))
     }

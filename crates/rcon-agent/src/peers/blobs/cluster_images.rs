@@ -98,7 +98,7 @@ impl ClusterImages {
     /// The answer of a node; one that gave none is not asked again for a while.
     fn answered<T>(&self, member: &Member, result: Result<Response<T>, Failure>) -> Option<T> {
         let unanswered = |failure: Failure| {
-            debug!(node = %member.id, failure = failure.message, "a node was asked for an image in vain");
+            debug!(node = %member.id, failure = failure.message, "could not get an image from a node");
             lock(&self.silent).insert(member.id, Instant::now());
         };
         let answer = result.map(Response::into_inner).map_err(unanswered).ok()?;
@@ -118,11 +118,11 @@ impl ClusterImages {
     async fn get(&self, member: &Member, asked: v1::GetBlobRequest) -> Option<BlobStream> {
         match BlobsClient::new(self.peers.channel(member).ok()?).get(asked).await {
             Ok(pieces) => {
-                debug!(node = %member.id, "a blob comes from another node");
+                debug!(node = %member.id, "fetching a blob from another node");
                 Some(pieces.into_inner().map(|piece| piece.map(|piece| piece.data).map_err(std::io::Error::other)).boxed())
             }
             Err(status) => {
-                debug!(node = %member.id, %status, "a node does not give a blob");
+                debug!(node = %member.id, %status, "a node did not serve a blob");
                 None
             }
         }

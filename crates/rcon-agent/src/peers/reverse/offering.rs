@@ -71,7 +71,7 @@ async fn offer(view: &View, channel: Channel, capacity: &Arc<Semaphore>) -> Resu
     tokio::spawn(async move {
         let relay = async { pipe(connect_to_self(listen).await?, stream::iter([Ok(first)]).chain(incoming), outgoing).await };
         if let Err(error) = relay.await {
-            debug!(%error, "a reverse connection broke");
+            debug!(%error, "a reverse connection was lost");
         }
         drop(permit);
     });

@@ -49,7 +49,7 @@ impl Offers {
         self.0.arrived.notify_waiters();
         tokio::spawn(async move {
             if let Err(error) = pipe(far_end, incoming, outgoing).await {
-                debug!(%node, %error, "a reverse connection broke");
+                debug!(%node, %error, "a reverse connection was lost");
             }
             let mut idle = offers.idle();
             if idle.get(&node).and_then(Option::as_ref).is_some_and(|offer| Arc::ptr_eq(&offer.tag, &tag)) {

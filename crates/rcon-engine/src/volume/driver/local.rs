@@ -48,7 +48,7 @@ impl LocalMount {
     pub(crate) fn parse(options: &BTreeMap<String, String>) -> Result<Option<Self>, EngineError> {
         let invalid = |reason: String| EngineError::Invalid { what: "volume option", reason };
         if let Some(unknown) = options.keys().find(|key| !matches!(key.as_str(), "type" | "o" | "device")) {
-            return Err(invalid(format!("the driver `local` has type, o and device, not `{unknown}`")));
+            return Err(invalid(format!("the driver `local` has the options type, o and device, not `{unknown}`")));
         }
         if options.is_empty() {
             return Ok(None);
@@ -63,7 +63,7 @@ impl LocalMount {
             }
         }
         if parsed.flags.contains(MsFlags::MS_BIND) && !parsed.device.starts_with('/') {
-            return Err(invalid(format!("what is bound is an absolute path, not `{}`", parsed.device)));
+            return Err(invalid(format!("the device of a bind must be an absolute path, not `{}`", parsed.device)));
         }
         Ok(Some(parsed))
     }
@@ -74,7 +74,7 @@ impl LocalMount {
         let failed = |error: nix::Error| match error {
             nix::Error::ENODEV => EngineError::Invalid {
                 what: "volume option",
-                reason: format!("this host's kernel has no file system `{0}`; `modprobe {0}` loads it, where there is one", self.kind),
+                reason: format!("this host's kernel does not support the file system `{0}`; try `modprobe {0}`", self.kind),
             },
             error => EngineError::io(action, &self.device)(error.into()),
         };
@@ -100,7 +100,7 @@ impl LocalMount {
         }
         let given = self.data.iter().find_map(|option| option.strip_prefix("addr=").or_else(|| option.strip_prefix("ip=")));
         let by_device = self.device.trim_start_matches('/').split([':', '/']).next().filter(|host| !host.is_empty());
-        let unknown = |host: &str| EngineError::Invalid { what: "volume option", reason: format!("the server `{host}` is not known") };
+        let unknown = |host: &str| EngineError::Invalid { what: "volume option", reason: format!("could not resolve the server `{host}`") };
         let host = given.or(by_device).ok_or_else(|| unknown(&self.device))?;
         let address = host.parse().ok().or_else(|| resolve(host)).ok_or_else(|| unknown(host))?;
         let others = self.data.iter().filter(|option| !option.starts_with("addr=") && !option.starts_with("ip="));

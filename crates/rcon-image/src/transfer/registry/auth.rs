@@ -212,7 +212,7 @@ fn basic(Credentials { user, secret }: &Credentials) -> Result<HeaderValue, Regi
 
 fn secret_header(scheme: &str, secret: &str) -> Result<HeaderValue, RegistryError> {
     let mut header = HeaderValue::from_str(&format!("{scheme} {secret}"))
-        .map_err(|_| RegistryError::Denied("the token has characters that HTTP does not allow".to_owned()))?;
+        .map_err(|_| RegistryError::Denied("the token contains characters that HTTP does not allow".to_owned()))?;
     header.set_sensitive(true);
     Ok(header)
 }

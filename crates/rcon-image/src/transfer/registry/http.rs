@@ -90,7 +90,7 @@ impl Http {
         match Retry::of_status(response.status(), header(&response, RETRY_AFTER.as_str()), OffsetDateTime::now_utc()) {
             Retry::Never => Ok(response),
             Retry::After(wait) => {
-                let error = self.refusal(response).await.with_note(&format!("it asks to wait {} s", wait.as_secs()));
+                let error = self.refusal(response).await.with_note(&format!("it asks to retry after {} s", wait.as_secs()));
                 Err(Failed { error, retry: Retry::After(wait) })
             }
             retry => Err(Failed { error: self.refusal(response).await, retry }),
@@ -143,7 +143,7 @@ pub(super) fn body_stream(response: Response) -> BlobStream {
         match timeout(REGISTRY_SILENCE, response.chunk()).await {
             Ok(Ok(piece)) => Ok(piece.map(|piece| (piece, response))),
             Ok(Err(error)) => Err(io::Error::other(root_cause(&error))),
-            Err(_) => Err(io::Error::other(format!("nothing came for {} s", REGISTRY_SILENCE.as_secs()))),
+            Err(_) => Err(io::Error::other(format!("no data for {} s", REGISTRY_SILENCE.as_secs()))),
         }
     })
     .boxed()

@@ -44,7 +44,7 @@ impl Proxies {
         let parsed = if proxy.contains("://") { proxy.parse::<Url>() } else { format!("http://{proxy}").parse() };
         match parsed {
             Ok(proxy) if matches!(proxy.scheme(), "http" | "https") => Ok(Some(proxy)),
-            _ => Err(format!("{variable} of rcond is not like http://HOST:PORT or https://HOST:PORT")),
+            _ => Err(format!("{variable} in rcond's environment is not a URL such as http://HOST:PORT or https://HOST:PORT")),
         }
     }
 

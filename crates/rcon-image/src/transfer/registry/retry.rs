@@ -80,7 +80,7 @@ impl Retries {
         self.failed += 1;
         let in_time = |delay: &Duration| self.deadline.is_none_or(|deadline| Instant::now() + *delay < deadline);
         let Some(delay) = retry.delay(self.failed, self.attempts).filter(in_time) else { return Err(error) };
-        tracing::info!(%error, ?delay, "a request to a registry broke off or was refused, and will be repeated");
+        tracing::info!(%error, ?delay, "a registry request was interrupted or refused; retrying");
         sleep(delay).await;
         Ok(())
     }

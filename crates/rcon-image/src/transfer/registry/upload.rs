@@ -77,7 +77,7 @@ impl Registry {
     async fn start_upload(&self, scopes: &Scopes) -> Result<Url, RegistryError> {
         let response = self.client.send_ok(&Call::new(Method::POST, self.url("blobs/uploads/"), scopes).body(Bytes::new())).await?;
         let location = header(&response, LOCATION.as_str()).and_then(|location| response.url().join(location).ok());
-        location.ok_or_else(|| RegistryError::Other("it gave no location for an upload".to_owned()))
+        location.ok_or_else(|| RegistryError::Other("it returned no upload location".to_owned()))
     }
 
     async fn put(&self, url: Url, scopes: &Scopes, size: u64, data: BlobStream) -> Result<(), Failed> {

@@ -18,27 +18,31 @@ const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT IOT BUS FPE KILL USR1 SEGV USR
 
 pub(super) fn validate(container: &v1::CreateContainerRequest) -> Result<(), Failure> {
     let (signal, workdir) = (&container.stop_signal, &container.workdir);
-    check(signal.is_empty() || is_signal(signal), "--stop-signal", format!("there is no signal `{}`", signal.escape_debug()))?;
-    check(workdir.is_empty() || is_absolute(workdir), "--workdir", "it is an absolute path without `..`")?;
+    check(signal.is_empty() || is_signal(signal), "--stop-signal", format!("unknown signal `{}`", signal.escape_debug()))?;
+    check(workdir.is_empty() || is_absolute(workdir), "--workdir", "it must be an absolute path without `..`")?;
     let Some(security) = &container.security else { return Ok(()) };
     for (flag, names) in [("--cap-add", &security.cap_add), ("--cap-drop", &security.cap_drop)] {
         if let Some(name) = names.iter().find(|name| !is_capability(name)) {
-            let failure = refusal(flag, format!("there is no capability `{}`", name.escape_debug()));
+            let failure = refusal(flag, format!("unknown capability `{}`", name.escape_debug()));
             return Err(failure.hint("give ALL, or a name from capabilities(7) such as NET_ADMIN"));
         }
     }
     for limit in &security.ulimits {
         let name = limit.name.escape_debug();
-        check(is_in(ULIMITS, &limit.name), "--ulimit", format!("there is no limit `{name}`; there are {}", ULIMITS.replace(' ', ", ")))?;
+        check(is_in(ULIMITS, &limit.name), "--ulimit", format!("unknown ulimit `{name}`; valid ulimits: {}", ULIMITS.replace(' ', ", ")))?;
         // As unsigned numbers, -1 for "unlimited" is the largest.
         check(limit.soft as u64 <= limit.hard as u64, "--ulimit", format!("the soft limit of `{name}` is above the hard limit"))?;
     }
     for device in &security.devices {
         let has_paths = is_absolute(&device.host) && (device.inside.is_empty() || is_absolute(&device.inside));
-        check(has_paths, "--device", "its paths are absolute and without `..`")?;
-        check(device.access.chars().all(|letter| "rwm".contains(letter)), "--device", "its permissions are made of r, w and m")?;
+        check(has_paths, "--device", "its paths must be absolute and without `..`")?;
+        check(
+            device.access.chars().all(|letter| "rwm".contains(letter)),
+            "--device",
+            "its permissions must be a combination of r, w and m",
+        )?;
     }
-    check((-1000..=1000).contains(&security.oom_score_adj()), "--oom-score-adj", "it is from -1000 to 1000")
+    check((-1000..=1000).contains(&security.oom_score_adj()), "--oom-score-adj", "it must be from -1000 to 1000")
 }
 
 fn is_in(names: &str, name: &str) -> bool {

@@ -23,9 +23,9 @@ pub(super) fn normalise(state: &State, task: &mut v1::TaskSpec) -> Result<(), Fa
     for used in &mut task.secrets {
         let flag = format!("--{}", known_kind(used.kind)?.noun());
         pin(state, used).map_err(|failure| Failure { message: format!("{flag}: {}", failure.message), ..failure })?;
-        check(*used.mode.get_or_insert(DEFAULT_MODE) <= 0o777, &flag, "a mode is from 0 to 0777")?;
+        check(*used.mode.get_or_insert(DEFAULT_MODE) <= 0o777, &flag, "the mode must be from 0 to 0777")?;
         // The largest number means "unchanged" to chown(2).
-        check(used.uid.max(used.gid) < u32::MAX, &flag, format!("uid and gid are below {}", u32::MAX))?;
+        check(used.uid.max(used.gid) < u32::MAX, &flag, format!("uid and gid must be below {}", u32::MAX))?;
         let path = clean_target(&used.path()).map_err(|error| refusal(&flag, error))?;
         check(path.len() <= MAX_PATH.0 && path.split('/').all(|name| name.len() <= MAX_PATH.1), &flag, "the target is too long")?;
         let is_inside = |other: &String| Path::new(other).starts_with(&path);

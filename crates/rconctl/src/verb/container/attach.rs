@@ -32,8 +32,8 @@ async fn take_part(args: Args, agent: &Agent) -> Outcome {
     let container = answer(containers.inspect(v1::ContainerReference { container: args.container })).await?;
     if container.state != i32::from(v1::ContainerState::Running) {
         let (state, hint) = match container.state() {
-            v1::ContainerState::Paused => ("is paused", format!("let it go on with `rconctl unpause {}`", container.name)),
-            _ => ("does not run", format!("`rconctl start -a {}` starts it and attaches", container.name)),
+            v1::ContainerState::Paused => ("is paused", format!("resume it with `rconctl unpause {}`", container.name)),
+            _ => ("is not running", format!("`rconctl start -a {}` starts it and attaches", container.name)),
         };
         let failure = Failure::new(FailureKind::FailedPrecondition, format!("container `{}` {state}", container.name));
         return Err(failure.hint(hint).into());

@@ -20,13 +20,13 @@ pub struct Args {
     /// Dockerfile instruction to apply (repeatable)
     #[arg(short, long, value_name = "INSTRUCTION")]
     change: Vec<String>,
-    /// Who made it
+    /// Author of the image
     #[arg(short, long, default_value = "")]
     author: String,
-    /// Message kept in the image's history
+    /// Commit message, stored in the image's history
     #[arg(short, long, default_value = "")]
     message: String,
-    /// Freeze a running container meanwhile, so that its files fit together
+    /// Pause the container during the commit
     #[arg(short, long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     pause: bool,
 }

@@ -13,12 +13,12 @@ use crate::{
 /// When the image is pulled first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 enum Policy {
-    /// Each time.
+    /// Always pull the image
     Always,
-    /// When this host does not have it.
+    /// Pull the image if this host does not have it
     #[default]
     Missing,
-    /// Not at all.
+    /// Never pull the image
     Never,
 }
 
@@ -28,7 +28,7 @@ pub struct PullFlags {
     /// When to pull the image
     #[arg(long, value_enum, default_value_t)]
     pull: Policy,
-    /// Do not show how the pull goes
+    /// Suppress the pull output
     #[arg(short, long, alias = "quiet-pull")]
     quiet: bool,
 }

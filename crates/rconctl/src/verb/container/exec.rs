@@ -28,10 +28,10 @@ pub struct Args {
 /// The flags of `exec` and `service exec`.
 #[derive(Debug, ClapArgs)]
 pub struct ExecFlags {
-    /// Leave the command running and return at once
+    /// Run the command in the background
     #[arg(short, long)]
     detach: bool,
-    /// Forward standard input
+    /// Keep standard input open and attach it
     #[arg(short, long)]
     interactive: bool,
     /// Allocate a pseudo-terminal
@@ -40,7 +40,7 @@ pub struct ExecFlags {
     /// Set an environment variable: KEY=VALUE, or KEY for this shell's value (repeatable)
     #[arg(short, long)]
     env: Vec<String>,
-    /// File with a line for each variable, as for --env (repeatable)
+    /// Read environment variables from a file (repeatable)
     #[arg(long, value_name = "FILE")]
     env_file: Vec<std::path::PathBuf>,
     /// User[:group], by name or number

@@ -10,25 +10,25 @@ use crate::output::warnings;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Limits")]
 pub struct FixedLimitFlags {
-    /// How readily its memory is swapped out, 0 to 100; cgroup v1 only
+    /// Memory swappiness, 0 to 100; cgroup v1 only
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-1..=100))]
     memory_swappiness: Option<i32>,
     /// Has no effect: kernel memory counts towards --memory
     #[arg(long, hide = true, value_name = "SIZE")]
     kernel_memory: Option<ByteSize>,
-    /// Relative weight on one disk, e.g. /dev/sda:200 (repeatable)
+    /// Relative block I/O weight of a device, e.g. /dev/sda:200 (repeatable)
     #[arg(long, value_name = "DEVICE:WEIGHT", value_parser = device_number)]
     blkio_weight_device: Vec<(String, u64)>,
-    /// Bytes read from a disk a second, e.g. /dev/sda:10m (repeatable)
+    /// Limit the read rate from a device in bytes per second, e.g. /dev/sda:10m (repeatable)
     #[arg(long, value_name = "DEVICE:SIZE", value_parser = device_size)]
     device_read_bps: Vec<(String, u64)>,
-    /// Bytes written to a disk a second (repeatable)
+    /// Limit the write rate to a device in bytes per second (repeatable)
     #[arg(long, value_name = "DEVICE:SIZE", value_parser = device_size)]
     device_write_bps: Vec<(String, u64)>,
-    /// Reads from a disk a second, e.g. /dev/sda:1000 (repeatable)
+    /// Limit the read rate from a device in operations per second, e.g. /dev/sda:1000 (repeatable)
     #[arg(long, value_name = "DEVICE:NUMBER", value_parser = device_number)]
     device_read_iops: Vec<(String, u64)>,
-    /// Writes to a disk a second (repeatable)
+    /// Limit the write rate to a device in operations per second (repeatable)
     #[arg(long, value_name = "DEVICE:NUMBER", value_parser = device_number)]
     device_write_iops: Vec<(String, u64)>,
 }
@@ -54,11 +54,11 @@ impl FixedLimitFlags {
 }
 
 fn device_number(text: &str) -> Result<(String, u64), &'static str> {
-    device_value(text, |number| number.parse().ok()).ok_or("it is a device and a number, such as /dev/sda:200")
+    device_value(text, |number| number.parse().ok()).ok_or("expected a device and a number, such as /dev/sda:200")
 }
 
 fn device_size(text: &str) -> Result<(String, u64), &'static str> {
-    device_value(text, |size| size.parse::<ByteSize>().ok().map(|size| size.0)).ok_or("it is a device and a size, such as /dev/sda:10m")
+    device_value(text, |size| size.parse::<ByteSize>().ok().map(|size| size.0)).ok_or("expected a device and a size, such as /dev/sda:10m")
 }
 
 /// Splits at the last colon: names in `/dev/disk/by-path` have colons of their own.

@@ -9,7 +9,7 @@ use crate::report::{Report, invalid};
 /// How the container's health is probed. What is not given is the image's.
 #[derive(Debug, Clone, Args)]
 pub struct HealthFlags {
-    /// Health check, run by the container's shell; exit code 0 means healthy
+    /// Health check command, run by the container's shell; exit code 0 means healthy
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
     /// Time between health checks (default 30s)
@@ -18,10 +18,10 @@ pub struct HealthFlags {
     /// Timeout of a health check (default 30s)
     #[arg(long, value_name = "TIME")]
     health_timeout: Option<String>,
-    /// Failures in a row that make the container unhealthy (default 3)
+    /// Consecutive failures that make the container unhealthy (default 3)
     #[arg(long, value_name = "NUMBER")]
     health_retries: Option<u32>,
-    /// Time after the start in which failures do not count (default 0s)
+    /// Start period, in which failures do not count (default 0s)
     #[arg(long, value_name = "TIME")]
     health_start_period: Option<String>,
     /// Time between health checks in the start period (default 5s)
@@ -36,8 +36,9 @@ impl HealthFlags {
     /// The check that was asked for.
     pub fn check(self) -> Result<v1::HealthCheck, Report> {
         let time = |flag: &str, text: Option<String>| {
-            let parse =
-                |text: String| when::duration_ms(&text).ok_or_else(|| invalid(format!("{flag}: `{text}` is no time such as 30s or 1m30s")));
+            let parse = |text: String| {
+                when::duration_ms(&text).ok_or_else(|| invalid(format!("{flag}: `{text}` is not a duration such as 30s or 1m30s")))
+            };
             text.map(parse).transpose()
         };
         Ok(v1::HealthCheck {

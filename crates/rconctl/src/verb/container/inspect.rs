@@ -43,7 +43,7 @@ pub async fn any(args: Args, agent: &Agent) -> Outcome {
     inspect_each(&args.format, args.names, async |name| match args.r#type {
         Some(Kind::Container) => with_container(agent, &name, &container).await,
         None if agent.is_forwarded() => with_container(agent, &name, &container).await,
-        Some(_) if agent.is_forwarded() => Err(invalid("--node is for containers, not for another --type")),
+        Some(_) if agent.is_forwarded() => Err(invalid("--node applies only to containers, not to another --type")),
         Some(kind) => kind.object(name, agent).await,
         None => match Kind::any(name.clone(), agent).await {
             Ok(object) => with_size(args.size, object, agent).await,

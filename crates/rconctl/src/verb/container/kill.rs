@@ -16,7 +16,7 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     containers: Vec<String>,
-    /// Name (with or without SIG) or number
+    /// Signal to send: a name (with or without SIG) or a number
     #[arg(short, long, default_value = "KILL")]
     signal: String,
 }

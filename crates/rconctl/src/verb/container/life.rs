@@ -40,14 +40,14 @@ pub fn restart_policy(text: &str) -> Result<v1::RestartPolicy, Report> {
         "on-failure" => Kind::OnFailure,
         "always" => Kind::Always,
         "unless-stopped" => Kind::UnlessStopped,
-        _ => return Err(invalid(format!("--restart: `{text}` is none of no, on-failure[:TIMES], always and unless-stopped"))),
+        _ => return Err(invalid(format!("--restart: invalid policy `{text}`: expected no, on-failure[:TIMES], always or unless-stopped"))),
     };
     let most = match times {
         None => 0,
         Some(times) if kind == Kind::OnFailure => {
-            times.parse().map_err(|_| invalid(format!("--restart: `{times}` is not how many times to try")))?
+            times.parse().map_err(|_| invalid(format!("--restart: `{times}` is not a valid retry count")))?
         }
-        Some(_) => return Err(invalid(format!("--restart: only on-failure takes a number of times, not {name}"))),
+        Some(_) => return Err(invalid(format!("--restart: only on-failure takes a retry count, not {name}"))),
     };
     Ok(v1::RestartPolicy { kind: kind.into(), most })
 }

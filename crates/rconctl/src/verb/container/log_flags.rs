@@ -12,7 +12,7 @@ pub struct LogFlags {
     /// Log driver: json-file (or its alias local), journald or none
     #[arg(long, value_name = "DRIVER", default_value = "json-file")]
     pub log_driver: String,
-    /// max-size=10m, max-file=3, labels=KEY,…, env=KEY,…, tag={{.Name}}, mode=non-blocking, max-buffer-size=1m (repeatable)
+    /// Log driver option: max-size=10m, max-file=3, labels=KEY,…, env=KEY,…, tag={{.Name}}, mode=non-blocking, max-buffer-size=1m (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub log_opt: Vec<String>,
 }
@@ -31,7 +31,7 @@ impl LogFlags {
             let words = || value.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
             match key {
                 "max-size" | "max-file" if is_journal => {
-                    return Err(invalid(format!("--log-opt: {key}: how much the journal keeps is set in the host's journald.conf")));
+                    return Err(invalid(format!("--log-opt: {key}: the journal's retention is set in the host's journald.conf")));
                 }
                 "tag" => settings.tag = value.to_owned(),
                 // Old files are few and small.
@@ -51,14 +51,14 @@ impl LogFlags {
                 "env" => settings.env = words(),
                 _ => {
                     return Err(invalid(format!(
-                        "--log-opt: `{key}` is not known; there are max-size, max-file, labels, env, tag, mode and max-buffer-size"
+                        "--log-opt: `{key}` is unknown; valid values: max-size, max-file, labels, env, tag, mode and max-buffer-size"
                     )));
                 }
             }
         }
         match (waits, buffer) {
             (true, Some(_)) => return Err(invalid("--log-opt: max-buffer-size needs mode=non-blocking")),
-            (false, Some(0)) => return Err(invalid("--log-opt: max-buffer-size: a log that nobody waits for needs some room")),
+            (false, Some(0)) => return Err(invalid("--log-opt: max-buffer-size must be greater than 0")),
             (true, None) => {}
             (false, _) => settings.buffer_bytes = buffer.unwrap_or(BUFFER_BYTES),
         }

@@ -17,7 +17,7 @@ use crate::{
 pub struct Args {
     /// Name or id
     pub(super) container: String,
-    /// Keep printing new lines until the container stops
+    /// Follow the log until the container stops
     #[arg(short, long)]
     follow: bool,
     /// Number of lines to print from the end, or all
@@ -32,7 +32,7 @@ pub struct Args {
     /// Print lines before a time
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Print the labels and variables that --log-opt labels=… and env=… name
+    /// Print the labels and variables selected by --log-opt labels=… and env=…
     #[arg(long)]
     details: bool,
 }

@@ -62,13 +62,13 @@ pub enum Container {
     /// List containers
     #[command(aliases = ["ls", "list"])]
     Ps(OnNode<ps::Args>),
-    /// Attach to the standard streams of a running container
+    /// Attach to a container's standard input, output and error
     Attach(OnNode<attach::Args>),
     /// Run a command in a running container
     Exec(OnNode<exec::Args>),
     /// Print the logs of a container
     Logs(OnNode<logs::Args>),
-    /// Stop containers: their stop signal first, SIGKILL after the timeout
+    /// Stop containers: send the stop signal, then SIGKILL after the timeout
     Stop(OnNode<stop::Args>),
     /// Restart containers
     Restart(OnNode<restart::Args>),
@@ -102,7 +102,7 @@ pub enum Container {
     Cp(OnNode<cp::Args>),
     /// List the changed files of a container
     Diff(OnNode<diff::Args>),
-    /// Write a container's file system as a tar archive
+    /// Export a container's file system as a tar archive
     Export(OnNode<export::Args>),
     /// Wait for containers to stop and print their exit codes
     Wait(OnNode<wait::Args>),

@@ -9,19 +9,19 @@ use crate::report::{Report, local};
 /// Volumes, binds and memory.
 #[derive(Debug, Args)]
 pub struct MountFlags {
-    /// [VOLUME|/HOST/PATH:]/PATH[:ro,nocopy,…] (repeatable): a volume, or a host directory that is made if need be
+    /// Mount a volume, or a host directory that is created if missing: [VOLUME|/HOST/PATH:]/PATH[:ro,nocopy,…] (repeatable)
     #[arg(short, long, value_name = "SOURCE:PATH")]
     volume: Vec<String>,
-    /// Driver of volumes that -v names and that have to be made
+    /// Volume driver for volumes that -v creates
     #[arg(long, value_name = "DRIVER", default_value = "")]
     volume_driver: String,
-    /// type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…] (repeatable)
+    /// Attach a mount: type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…] (repeatable)
     #[arg(long, value_name = "FIELDS")]
     mount: Vec<String>,
-    /// /PATH[:size=64m,mode=1777,…] (repeatable): memory
+    /// Mount a tmpfs: /PATH[:size=64m,mode=1777,…] (repeatable)
     #[arg(long, value_name = "PATH")]
     tmpfs: Vec<String>,
-    /// CONTAINER[:ro] (repeatable): all that this container has mounted
+    /// Mount all volumes of another container: CONTAINER[:ro] (repeatable)
     #[arg(long, value_name = "CONTAINER")]
     pub volumes_from: Vec<String>,
 }
@@ -66,7 +66,7 @@ impl MountFlags {
 /// The agent has another working directory.
 fn absolute(mut mount: Mount) -> Result<Mount, Report> {
     if let MountSource::Bind(bind) = &mut mount.source {
-        let path = std::path::absolute(&bind.source).map_err(|error| local("could not find this directory", &error))?;
+        let path = std::path::absolute(&bind.source).map_err(|error| local("could not find the working directory", &error))?;
         bind.source = path.display().to_string();
     }
     Ok(mount)

@@ -8,19 +8,19 @@ use rcon_proto::{convert, v1};
 /// What a container finds beside what its networks say.
 #[derive(Debug, Args)]
 pub struct NameFlags {
-    /// Resolver instead of the host's (repeatable)
+    /// DNS server to use instead of the host's (repeatable)
     #[arg(long, value_name = "ADDRESS")]
     dns: Vec<IpAddr>,
-    /// Domain to complete names with, instead of the host's; `.` for none (repeatable)
+    /// DNS search domain to use instead of the host's; `.` for none (repeatable)
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of /etc/resolv.conf (repeatable)
+    /// DNS option for /etc/resolv.conf (repeatable)
     #[arg(long, alias = "dns-opt", value_name = "OPTION")]
     dns_option: Vec<String>,
-    /// Line of /etc/hosts: NAME:ADDRESS; the address `host-gateway` is the host's (repeatable)
+    /// Add an entry to /etc/hosts: NAME:ADDRESS; `host-gateway` stands for the host's address (repeatable)
     #[arg(long, value_name = "NAME:ADDRESS")]
     add_host: Vec<String>,
-    /// Find another container by one more name: CONTAINER[:ALIAS] (repeatable)
+    /// Add a link to another container: CONTAINER[:ALIAS] (repeatable)
     #[arg(long, value_name = "CONTAINER")]
     link: Vec<String>,
 }

@@ -32,7 +32,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let places = reached.get(&port).filter(|places| !places.is_empty());
     let places = places.ok_or_else(|| {
         Failure::new(FailureKind::NotFound, format!("no public port '{port}' published for {}", args.container))
-            .hint(format!("`rconctl port {}` shows those that are", args.container))
+            .hint(format!("`rconctl port {}` lists the published ports", args.container))
     })?;
     print(&places.iter().map(|place| format!("{place}\n")).collect::<String>())
 }

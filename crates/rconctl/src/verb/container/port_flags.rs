@@ -24,7 +24,7 @@ impl PortFlags {
     /// Adds what the flags say.
     pub fn apply(&self, request: &mut v1::CreateContainerRequest) -> Result<(), Report> {
         let refused = |flag: &str, text: &str, error: &PortError| {
-            Report::from(Failure::from_error(FailureKind::InvalidArgument, error).during(format!("{flag}: `{text}` makes no sense")))
+            Report::from(Failure::from_error(FailureKind::InvalidArgument, error).during(format!("{flag}: invalid value `{text}`")))
         };
         for text in &self.publish {
             let publications = Publication::from_flag(text).map_err(|error| refused("--publish", text, &error))?;

@@ -32,7 +32,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let filters = clock::with_absolute_times(&args.filter)?;
     // Before the question: a bad filter is not worth an answer.
     Filter::parse(&filters, clock::now_ms())?;
-    if !args.force && !confirm("This removes all containers that do not run.")? {
+    if !args.force && !confirm("This will remove all stopped containers.")? {
         return Ok(ExitCode::FAILURE);
     }
     let (reclaimed, code) = remove_ended(filters, agent).await?;

@@ -35,7 +35,7 @@ pub struct Args {
     /// Show the disk usage of each container
     #[arg(short, long)]
     size: bool,
-    /// The containers of all nodes (on a manager)
+    /// List the containers of all nodes (on a manager)
     #[arg(long)]
     cluster: bool,
     #[command(flatten)]

@@ -8,37 +8,37 @@ use rcon_types::ByteSize;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Limits")]
 pub struct ResourceFlags {
-    /// Processors, e.g. 1.5
+    /// Number of CPUs, e.g. 1.5
     #[arg(long, value_name = "NUMBER", value_parser = nano_cpus)]
     cpus: Option<u64>,
-    /// Relative weight, 2 to 262144; 1024 is normal
+    /// CPU shares (relative weight), 2 to 262144; the default is 1024
     #[arg(short = 'c', long, value_name = "WEIGHT")]
     cpu_shares: Option<u64>,
-    /// Microseconds of a period of CPU time
+    /// CPU CFS period in microseconds
     #[arg(long, value_name = "US")]
     cpu_period: Option<u64>,
-    /// Microseconds of CPU time in each period; -1: no limit
+    /// CPU CFS quota in microseconds per period; -1 for no limit
     #[arg(long, value_name = "US", allow_negative_numbers = true)]
     cpu_quota: Option<i64>,
-    /// Processors that it may run on, e.g. 0-2,7
+    /// CPUs on which the container may run, e.g. 0-2,7
     #[arg(long, value_name = "LIST")]
     cpuset_cpus: Option<String>,
-    /// Memory nodes that it may use, e.g. 0,1
+    /// NUMA memory nodes that the container may use, e.g. 0,1
     #[arg(long, value_name = "LIST")]
     cpuset_mems: Option<String>,
-    /// Memory, e.g. 512m; -1: no limit
+    /// Memory limit, e.g. 512m; -1 for no limit
     #[arg(short, long, value_name = "SIZE", value_parser = size_or_all, allow_negative_numbers = true)]
     memory: Option<i64>,
-    /// Memory and swap together; twice the memory if not given; -1: no limit of swap
+    /// Limit of memory plus swap; twice the memory limit by default; -1 for unlimited swap
     #[arg(long, value_name = "SIZE", value_parser = size_or_all, allow_negative_numbers = true)]
     memory_swap: Option<i64>,
-    /// Memory that is left to it when the host runs short
+    /// Memory soft limit
     #[arg(long, value_name = "SIZE")]
     memory_reservation: Option<ByteSize>,
-    /// Processes and threads; -1: no limit
+    /// Limit of processes and threads; -1 for no limit
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     pids_limit: Option<i64>,
-    /// Relative weight of block I/O, 10 to 1000
+    /// Relative block I/O weight, 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u32>,
     /// Not supported
@@ -74,10 +74,10 @@ pub fn nano_cpus(text: &str) -> Result<u64, String> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     if text.is_empty() || text == "." || !is_number(whole) || !is_number(fraction) {
-        return Err("it is a number such as 2 or 0.5".to_owned());
+        return Err("expected a number such as 2 or 0.5".to_owned());
     }
     if fraction.len() > 9 {
-        return Err("it has at most nine digits after the point".to_owned());
+        return Err("it may have at most nine decimal places".to_owned());
     }
     let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().map_err(|_| "it is too large".to_owned())? };
     let billionths: u64 = format!("{fraction:0<9}").parse().map_err(|_| "it is too large".to_owned())?;
@@ -86,7 +86,7 @@ pub fn nano_cpus(text: &str) -> Result<u64, String> {
 
 /// Accepts only 0, which asks for nothing.
 fn no_real_time(text: &str) -> Result<u64, &'static str> {
-    if text == "0" { Ok(0) } else { Err("budgets of real-time CPU time are not supported, and cgroup v2 has none; use --cpus") }
+    if text == "0" { Ok(0) } else { Err("real-time CPU limits are not supported, and cgroup v2 has none; use --cpus") }
 }
 
 /// A size, or -1 for no limit.

@@ -19,7 +19,7 @@ use crate::{
 /// Example: rconctl run -d --name web --network backend busybox httpd -f -h /www
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Print the id and leave the container running
+    /// Run the container in the background and print its id
     #[arg(short, long)]
     detach: bool,
     /// Attach only this stream: stdin, stdout or stderr (repeatable)

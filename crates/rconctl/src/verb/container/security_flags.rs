@@ -18,70 +18,70 @@ use crate::{
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Rights")]
 pub struct SecurityFlags {
-    /// Everything that the daemon itself may do
+    /// Give the container all capabilities and devices, and turn off seccomp and AppArmor
     #[arg(long)]
     privileged: bool,
-    /// Add a capability, or ALL (repeatable)
+    /// Add a Linux capability, or ALL (repeatable)
     #[arg(long, value_name = "CAP")]
     cap_add: Vec<String>,
-    /// Take a capability away, or ALL (repeatable)
+    /// Drop a Linux capability, or ALL (repeatable)
     #[arg(long, value_name = "CAP")]
     cap_drop: Vec<String>,
-    /// no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE, systempaths=unconfined (repeatable)
+    /// Security option: no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE, systempaths=unconfined (repeatable)
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
-    /// The root file system cannot be written
+    /// Mount the root file system read-only
     #[arg(long)]
     read_only: bool,
-    /// Further group, by name or number (repeatable)
+    /// Add a supplementary group, by name or number (repeatable)
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Processes it sees: host, or container:NAME
+    /// PID namespace: host, or container:NAME
     #[arg(long, value_name = "MODE", default_value = "")]
     pid: String,
-    /// Shared memory it sees: none, private, shareable, host, or container:NAME
+    /// IPC namespace: none, private, shareable, host, or container:NAME
     #[arg(long, value_name = "MODE", default_value = "")]
     ipc: String,
-    /// Host name it has: host, for the host's
+    /// UTS namespace: host
     #[arg(long, value_name = "MODE", default_value = "")]
     uts: String,
-    /// Users it has: host, for the host's, where the daemon gives containers others
+    /// User namespace: host turns off the daemon's userns-remap for this container
     #[arg(long, value_name = "MODE", default_value = "")]
     userns: String,
-    /// Cgroups it sees: host or private; private by default with cgroup v2
+    /// Cgroup namespace: host or private; private by default with cgroup v2
     #[arg(long, value_name = "MODE", default_value = "")]
     cgroupns: String,
-    /// The cgroup above the container's
+    /// Parent cgroup of the container
     #[arg(long, value_name = "PATH", default_value = "")]
     cgroup_parent: String,
-    /// Who is killed first when memory runs out: -1000 (never) to 1000
+    /// OOM score adjustment: -1000 (never killed) to 1000
     #[arg(long, value_name = "SCORE", allow_negative_numbers = true)]
     oom_score_adj: Option<i32>,
-    /// Let processes wait for memory instead of killing one
+    /// Disable the OOM killer for the container
     #[arg(long)]
     oom_kill_disable: bool,
-    /// Limit of its processes, e.g. nofile=1024:4096 (repeatable)
+    /// Ulimit, e.g. nofile=1024:4096 (repeatable)
     #[arg(long, value_name = "NAME=SOFT[:HARD]")]
     ulimit: Vec<String>,
     /// Size of /dev/shm
     #[arg(long, value_name = "SIZE")]
     shm_size: Option<ByteSize>,
-    /// Kernel parameter of its namespaces, e.g. net.core.somaxconn=1024 (repeatable)
+    /// Namespaced kernel parameter, e.g. net.core.somaxconn=1024 (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     sysctl: Vec<String>,
-    /// Device of the host, e.g. /dev/fuse or /dev/sda:/dev/xvda:r (repeatable)
+    /// Add a host device, e.g. /dev/fuse or /dev/sda:/dev/xvda:r (repeatable)
     #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
     device: Vec<String>,
-    /// Docker's flag, which would otherwise be taken for a misspelt --cpus
+    /// Not supported
     #[arg(long, hide = true)]
     gpus: Option<String>,
-    /// Devices that it may use besides, e.g. 'c 189:* rmw' (repeatable)
+    /// Add a rule to the device cgroup's allow list, e.g. 'c 189:* rmw' (repeatable)
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
     /// Annotation for the OCI runtime (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     annotation: Vec<String>,
-    /// OCI runtime: the daemon's own, for which `runc` also stands
+    /// OCI runtime; only the daemon's is available, and `runc` is an alias for it
     #[arg(long, value_name = "NAME", default_value = "")]
     runtime: String,
     /// Not supported
@@ -93,8 +93,9 @@ impl SecurityFlags {
     /// Adds what these flags ask for to a request.
     pub fn apply(self, request: &mut v1::CreateContainerRequest) -> Result<(), Report> {
         if self.gpus.is_some() {
-            let failure = Failure::new(FailureKind::InvalidArgument, "--gpus is not supported: drivers are not brought into containers");
-            return Err(failure.hint("--device gives a container a device of the host, such as /dev/dri/renderD128").into());
+            let failure =
+                Failure::new(FailureKind::InvalidArgument, "--gpus is not supported: rcon does not mount GPU drivers into containers");
+            return Err(failure.hint("--device adds a host device to a container, such as /dev/dri/renderD128").into());
         }
         if self.use_api_socket {
             let failure =
@@ -151,7 +152,7 @@ pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), 
         ("label", _) => return Err(invalid(format!("--security-opt: `{option}`: SELinux labels are not supported"))),
         _ => {
             let known = "no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE and systempaths=unconfined";
-            return Err(invalid(format!("--security-opt: `{option}` is not known; there are {known}")));
+            return Err(invalid(format!("--security-opt: `{option}` is unknown; valid values: {known}")));
         }
     }
     Ok(())
@@ -186,7 +187,7 @@ pub fn device(text: &str) -> Result<v1::DeviceMapping, Report> {
         [host, access] if is_access(access) => (host, "", access),
         [host, inside] => (host, inside, ""),
         [host, inside, access] => (host, inside, access),
-        _ => return Err(invalid(format!("--device: `{text}` is not HOST[:INSIDE][:rwm]"))),
+        _ => return Err(invalid(format!("--device: `{text}` is not HOST[:CONTAINER][:rwm]"))),
     };
     if !host.starts_with('/') {
         return Err(invalid(format!("--device: `{text}` does not begin with the path of a device")));

@@ -25,75 +25,75 @@ const DEFAULT_NETWORK: &str = "bridge";
 /// What a new container is to be.
 #[derive(Debug, Args)]
 pub struct ContainerFlags {
-    /// Keep standard input open, and pass it on
+    /// Keep standard input open and attach it
     #[arg(short, long)]
     interactive: bool,
-    /// Give the container a terminal
+    /// Allocate a pseudo-terminal
     #[arg(short, long)]
     tty: bool,
-    /// Name; two random words if none is given
+    /// Name of the container; generated if none is given
     #[arg(long, default_value = "")]
     name: String,
     /// Network to join (repeatable): a name or id, NAME:alias=A,ip=ADDRESS,mac=ADDRESS, none, host, or container:NAME; `bridge` if none is given
     #[arg(long, alias = "net", value_name = "NETWORK")]
     network: Vec<String>,
-    /// One more name on every network (repeatable)
+    /// Network alias on every network (repeatable)
     #[arg(long, alias = "net-alias")]
     network_alias: Vec<String>,
-    /// IPv4 address on the one network
+    /// IPv4 address; needs a single network
     #[arg(long)]
     ip: Option<std::net::Ipv4Addr>,
-    /// IPv6 address on the one network
+    /// IPv6 address; needs a single network
     #[arg(long)]
     ip6: Option<std::net::Ipv6Addr>,
-    /// MAC address on the one network
+    /// MAC address; needs a single network
     #[arg(long)]
     mac_address: Option<MacAddr>,
-    /// Further address from 169.254.0.0/16 or fe80::/10, on the first network (repeatable)
+    /// Link-local address from 169.254.0.0/16 or fe80::/10, on the first network (repeatable)
     #[arg(long, value_name = "ADDRESS")]
     link_local_ip: Vec<std::net::IpAddr>,
     #[command(flatten)]
     names: NameFlags,
-    /// KEY=VALUE, or KEY to pass this shell's value on (repeatable)
+    /// Set an environment variable: KEY=VALUE, or KEY for this shell's value (repeatable)
     #[arg(short, long)]
     env: Vec<String>,
-    /// File with a line for each variable, as for --env (repeatable)
+    /// Read environment variables from a file (repeatable)
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
-    /// Remove the container when it has ended
+    /// Remove the container when it exits
     #[arg(long)]
     rm: bool,
-    /// Host name inside; the short id if none is given
+    /// Hostname of the container; the short id if none is given
     #[arg(short = 'h', long, default_value = "")]
     hostname: String,
-    /// NIS domain name inside
+    /// NIS domain name of the container
     #[arg(long, value_name = "NAME", default_value = "")]
     domainname: String,
     /// User[:group], by name or number
     #[arg(short, long, default_value = "")]
     user: String,
-    /// Working directory inside
+    /// Working directory in the container
     #[arg(short, long, default_value = "")]
     workdir: String,
-    /// Replaces the image's entrypoint
+    /// Override the image's entrypoint
     #[arg(long)]
     entrypoint: Option<String>,
-    /// KEY=VALUE (repeatable)
+    /// Set a label: KEY=VALUE (repeatable)
     #[arg(short, long)]
     label: Vec<String>,
-    /// File with a label on each line (repeatable)
+    /// Read labels from a file, one per line (repeatable)
     #[arg(long, value_name = "FILE")]
     label_file: Vec<PathBuf>,
-    /// Signal that asks the container to stop
+    /// Signal that stops the container
     #[arg(long, default_value = "")]
     stop_signal: String,
-    /// Seconds between that signal and SIGKILL, or -1 for no SIGKILL
+    /// Seconds between the stop signal and SIGKILL, or -1 for no SIGKILL
     #[arg(long, allow_negative_numbers = true)]
     stop_timeout: Option<i32>,
-    /// Machine that the image must be for, e.g. linux/arm64
+    /// Platform of the image, e.g. linux/arm64
     #[arg(long, default_value = "")]
     platform: String,
-    /// size=SIZE: the most that its own files may take; with the storage driver btrfs, together with its image's
+    /// Storage driver option size=SIZE: limit the writable layer; with btrfs the limit includes the image
     #[arg(long, value_name = "KEY=VALUE")]
     storage_opt: Vec<String>,
     #[command(flatten)]
@@ -200,7 +200,7 @@ fn storage_size(options: &[String]) -> Result<Option<u64>, Report> {
                 let parsed: ByteSize = text.parse().map_err(|error| invalid(format!("--storage-opt: size: `{text}`: {error}")))?;
                 size = Some(parsed.0);
             }
-            _ => return Err(invalid(format!("--storage-opt: `{option}` is not known; there is size=SIZE"))),
+            _ => return Err(invalid(format!("--storage-opt: unknown option `{option}`; the only option is size=SIZE"))),
         }
     }
     Ok(size)
@@ -228,7 +228,7 @@ pub fn pairs_in(files: &[PathBuf]) -> Result<Vec<String>, Report> {
             let key = line.split('=').next().unwrap_or_default();
             if key.is_empty() || key.contains(char::is_whitespace) {
                 // The value may be a password.
-                let reason = "a name has no spaces, and `export` is not understood";
+                let reason = "a name cannot contain spaces, and `export` is not supported";
                 return Err(invalid(format!("`{}`, line {number}: `{key}` is not KEY=VALUE: {reason}", file.display())));
             }
             pairs.push(line.to_owned());
@@ -267,7 +267,7 @@ pub fn attachment(text: &str) -> Result<v1::NetworkAttachment, Report> {
             }
             _ => {
                 let known = "name, alias, ip, ip6, mac-address, link-local-ip, driver-opt and gw-priority";
-                return Err(invalid(format!("--network: `{key}` is not known; there are {known}")));
+                return Err(invalid(format!("--network: `{key}` is unknown; valid values: {known}")));
             }
         }
     }

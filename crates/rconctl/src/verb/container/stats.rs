@@ -34,10 +34,10 @@ pub struct Args {
     /// Print one sample and exit
     #[arg(long)]
     no_stream: bool,
-    /// `json`, `table`, or a Go template such as '{{.Name}}'
+    /// Output format: `table`, `json`, or a Go template such as '{{.Name}}'
     #[arg(long)]
     format: Option<String>,
-    /// Do not shorten ids
+    /// Do not truncate output
     #[arg(long)]
     no_trunc: bool,
     /// Names or ids; all running containers if none are given

@@ -55,8 +55,8 @@ impl Part {
     /// The part that the flags ask for; refused where a terminal is to be typed into and nobody can type.
     pub fn new(flags: &TerminalFlags, stdin: bool, tty: bool) -> Result<Self, Report> {
         if stdin && tty && !terminal::is_typed_into() {
-            let failure = Failure::new(FailureKind::InvalidArgument, "standard input is no terminal, and cannot be that of the container");
-            return Err(failure.hint("leave --tty (-t) out to pass a file or a pipe on").into());
+            let failure = Failure::new(FailureKind::InvalidArgument, "the input device is not a TTY");
+            return Err(failure.hint("omit --tty (-t) to pass a file or a pipe as standard input").into());
         }
         Ok(Self { stdin, tty, detach_keys: flags.detach_keys.parse()?, sig_proxy: flags.sig_proxy, hidden: Vec::new() })
     }
@@ -106,9 +106,9 @@ pub async fn open_on(containers: &mut ContainersClient<Channel>, node: Option<No
     let mut down = if is_exec { containers.exec(streams).await } else { containers.attach(streams).await }?.into_inner();
     let ready = tokio::time::timeout(READY, down.message())
         .await
-        .map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the agent did not attach to the container in time"))??;
+        .map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the daemon did not attach to the container in time"))??;
     if !matches!(ready, Some(v1::StreamDown { down: Some(Down::Ready(_)) })) {
-        return Err(Failure::new(FailureKind::Internal, "the agent's stream did not begin as it must").into());
+        return Err(Failure::new(FailureKind::Internal, "the daemon's stream began with an unexpected message").into());
     }
     Ok(Attached { down, up })
 }
@@ -136,7 +136,11 @@ impl Attached {
     /// Copies in both directions until the process ends, or the detach keys are pressed.
     pub async fn take_part(mut self, part: &Part) -> Result<Ending, Report> {
         let mut signals = Signals::watch().map_err(|e| local("could not watch for signals", &e))?;
-        let raw = if part.tty && part.stdin { RawMode::begin().map_err(|e| local("could not take the terminal", &e))? } else { None };
+        let raw = if part.tty && part.stdin {
+            RawMode::begin().map_err(|e| local("could not put the terminal into raw mode", &e))?
+        } else {
+            None
+        };
         if part.stdin {
             tokio::spawn(feed(self.up.clone(), raw.is_some().then(|| part.detach_keys.clone())));
         }
@@ -197,8 +201,8 @@ fn put(place: Option<Place<'_>>, target: Target, data: Bytes) {
 }
 
 fn broken_off() -> Report {
-    Failure::new(FailureKind::Unavailable, "the agent ended the stream before the process ended")
-        .hint("the container may still run: `rconctl ps` shows it, `rconctl attach` takes part again")
+    Failure::new(FailureKind::Unavailable, "the daemon closed the stream before the process exited")
+        .hint("the container may still be running: check with `rconctl ps`, and reattach with `rconctl attach`")
         .into()
 }
 

@@ -10,7 +10,7 @@ use crate::{connect::Agent, listing, output, report::Outcome};
 pub struct Args {
     /// Name or id
     pub(super) container: String,
-    /// Options of ps; -ef if none are given
+    /// Options for ps; -ef if none are given
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "PS OPTIONS")]
     options: Vec<String>,
 }

@@ -14,7 +14,7 @@ use crate::{
 /// Example: rconctl update --memory 1g --cpus 2 web
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// When to start it again from now on: no, on-failure[:TIMES], always, or unless-stopped
+    /// Restart policy: no, on-failure[:TIMES], always, or unless-stopped
     #[arg(long, value_name = "POLICY")]
     restart: Option<String>,
     /// Names or ids

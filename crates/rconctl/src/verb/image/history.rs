@@ -26,7 +26,7 @@ pub struct Args {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
     #[arg(action = clap::ArgAction::Set, hide_possible_values = true)]
     human: bool,
-    /// Fail unless the image is for this machine, e.g. linux/arm64
+    /// Fail unless the image is for this platform, e.g. linux/arm64
     #[arg(long, default_value = "")]
     platform: String,
     #[command(flatten)]

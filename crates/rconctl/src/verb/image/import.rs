@@ -22,10 +22,10 @@ pub struct Args {
     /// Dockerfile instruction to apply (repeatable)
     #[arg(short, long, value_name = "INSTRUCTION")]
     change: Vec<String>,
-    /// Message kept in the image's history
+    /// Commit message, stored in the image's history
     #[arg(short, long, default_value = "")]
     message: String,
-    /// Machine that the image is for, e.g. linux/arm64; this one if none is given
+    /// Platform of the image, e.g. linux/arm64; the host's if none is given
     #[arg(long, default_value = "")]
     platform: String,
 }

@@ -16,7 +16,7 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     images: Vec<String>,
-    /// Fail unless the image is for this machine, e.g. linux/arm64
+    /// Fail unless the image is for this platform, e.g. linux/arm64
     #[arg(long)]
     platform: Option<String>,
     #[command(flatten)]

@@ -17,10 +17,10 @@ pub struct Args {
     /// Read from this file instead of standard input
     #[arg(short, long, default_value = "-")]
     input: String,
-    /// Take this machine's image of those for several, e.g. linux/arm64
+    /// Platform to load from a multi-platform image, e.g. linux/arm64
     #[arg(long, default_value = "")]
     platform: String,
-    /// Print nothing but what was loaded, which is all there is
+    /// Accepted for compatibility: only the loaded images are printed anyway
     #[arg(short, long)]
     quiet: bool,
 }

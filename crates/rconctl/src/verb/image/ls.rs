@@ -17,13 +17,13 @@ use crate::{
 pub struct Args {
     /// Only images of this REPOSITORY[:TAG]
     name: Option<String>,
-    /// Show all images; they are shown anyway, as rcon keeps no intermediate ones
+    /// Accepted for compatibility: rcon keeps no intermediate images, so all are shown anyway
     #[arg(short, long)]
     all: bool,
     /// Show digests
     #[arg(long)]
     digests: bool,
-    /// dangling=true|false, reference=PATTERN, label=KEY[=VALUE], before=IMAGE, since=IMAGE or until=AGE (repeatable)
+    /// Filter: dangling=true|false, reference=PATTERN, label=KEY[=VALUE], before=IMAGE, since=IMAGE or until=AGE (repeatable)
     #[arg(short, long)]
     filter: Vec<String>,
     /// Not supported: a host stores one platform of an image

@@ -26,18 +26,18 @@ use crate::{connect::Agent, report::Outcome};
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Image {
-    /// Show how an image was made
+    /// Show the history of an image
     History(history::Args),
-    /// Make an image from a root file system in a tar archive
+    /// Create an image from a root file system in a tar archive
     Import(import::Args),
-    /// Show all that is known of images
+    /// Show details of images
     Inspect(inspect::Args),
     /// Load images from an archive
     Load(load::Args),
     /// List images
     #[command(alias = "list")]
     Ls(ls::Args),
-    /// Remove images that nothing needs
+    /// Remove unused images
     Prune(prune::Args),
     /// Download an image from a registry
     Pull(pull::Args),
@@ -48,7 +48,7 @@ pub enum Image {
     Rm(rm::Args),
     /// Save images to an archive
     Save(save::Args),
-    /// Give an image one more name
+    /// Create a tag that refers to an image
     Tag(tag::Args),
 }
 
@@ -56,11 +56,11 @@ pub enum Image {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Short {
-    /// Show how an image was made
+    /// Show the history of an image
     History(history::Args),
     /// List images
     Images(ls::Args),
-    /// Import a root file system as an image
+    /// Create an image from a root file system in a tar archive
     Import(import::Args),
     /// Load images from an archive
     Load(load::Args),
@@ -72,7 +72,7 @@ pub enum Short {
     Rmi(rm::Args),
     /// Save images to an archive
     Save(save::Args),
-    /// Give an image one more name
+    /// Create a tag that refers to an image
     Tag(tag::Args),
 }
 

@@ -35,7 +35,7 @@ pub async fn follow(mut updates: Streaming<v1::TransferUpdate>, to: To) -> Resul
             None => {}
         }
     }
-    Err(Failure::new(FailureKind::Unavailable, "the transfer ended without an outcome").hint("try again: it goes on where it ended").into())
+    Err(Failure::new(FailureKind::Unavailable, "the transfer ended without a result").hint("try again: it resumes where it stopped").into())
 }
 
 struct Screen {

@@ -9,13 +9,13 @@ use crate::{clock, confirm::confirm, connect::Agent, listing, output::line, repo
 /// Example: rconctl image prune --all --filter until=24h
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Also images with names, where no container is made of them
+    /// Remove all unused images, not only dangling ones
     #[arg(short, long)]
     all: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
-    /// until=AGE, label=KEY[=VALUE] or label!=KEY[=VALUE] (repeatable)
+    /// Filter: until=AGE, label=KEY[=VALUE] or label!=KEY[=VALUE] (repeatable)
     #[arg(long)]
     filter: Vec<String>,
 }
@@ -23,7 +23,7 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let asked = prune::images(args.all, &clock::with_absolute_times(&args.filter)?, clock::now_ms())?;
-    let which = if args.all { "without at least one container" } else { "without a name" };
+    let which = if args.all { "without at least one container" } else { "without a tag" };
     if !args.force && !confirm(&format!("This will remove all images {which}."))? {
         return Ok(std::process::ExitCode::SUCCESS);
     }

@@ -19,7 +19,7 @@ pub struct Args {
     /// Pull all tags of the repository
     #[arg(short, long)]
     all_tags: bool,
-    /// Machine that the image is for, e.g. linux/arm64; this one's if none is given
+    /// Platform of the image, e.g. linux/arm64; the host's if none is given
     #[arg(long, default_value = "")]
     platform: String,
     /// Print only the image's name
@@ -40,7 +40,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 /// `NAME:TAG` for each tag that the registry has.
 async fn all_tags(agent: &Agent, repository: &str) -> Result<Vec<String>, Report> {
     if repository.rsplit('/').next().is_some_and(|name| name.contains([':', '@'])) {
-        return Err(invalid("with --all-tags the name has no tag or digest"));
+        return Err(invalid("with --all-tags the name must have no tag or digest"));
     }
     let credentials = credentials::find(credentials::host_of(repository)).await?;
     let listed = answer(agent.images().list_tags(v1::ListTagsRequest { repository: repository.to_owned(), credentials })).await?;

@@ -14,12 +14,12 @@ use crate::{
 /// Example: rconctl push registry.example.org/team/web:1.2
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// NAME[:TAG]; its host is where it goes
+    /// NAME[:TAG], which includes the registry's host
     image: String,
-    /// Push all tags of the name
+    /// Push all tags of the repository
     #[arg(short, long)]
     all_tags: bool,
-    /// Fail unless the image is for this machine, e.g. linux/arm64
+    /// Fail unless the image is for this platform, e.g. linux/arm64
     #[arg(long)]
     platform: Option<String>,
     /// Print only the image's name
@@ -52,7 +52,7 @@ pub(super) async fn tags(agent: &Agent, name: &str) -> Result<Vec<String>, Repor
     let all = images.into_iter().flat_map(|image| image.references);
     let names: Vec<_> = all.filter(|reference| reference.rsplit_once(':').is_some_and(|(repository, _)| repository == name)).collect();
     if names.is_empty() {
-        return Err(invalid(format!("no image of this host is called `{name}`; with --all-tags the name has no tag")));
+        return Err(invalid(format!("this host has no image `{name}`; with --all-tags the name must have no tag")));
     }
     Ok(names)
 }

@@ -15,13 +15,13 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     images: Vec<String>,
-    /// Remove an image also when a stopped container uses it; one that is not there is no failure
+    /// Remove an image even if a stopped container uses it, and ignore one that does not exist
     #[arg(short, long)]
     force: bool,
-    /// Keep untagged parents; accepted for Docker's scripts, as images have no parents here
+    /// Accepted for compatibility: images have no parents in rcon
     #[arg(long)]
     no_prune: bool,
-    /// Fail unless each image is for one of these machines, e.g. linux/arm64 (repeatable)
+    /// Fail unless each image is for one of these platforms, e.g. linux/arm64 (repeatable)
     #[arg(long, value_delimiter = ',')]
     platform: Vec<String>,
 }

@@ -23,7 +23,7 @@ pub struct Args {
     /// Write to this file instead of standard output
     #[arg(short, long)]
     output: Option<PathBuf>,
-    /// Fail unless each image is for one of these machines, e.g. linux/arm64 (repeatable)
+    /// Fail unless each image is for one of these platforms, e.g. linux/arm64 (repeatable)
     #[arg(long, value_delimiter = ',')]
     platform: Vec<String>,
 }
@@ -31,7 +31,7 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.output.is_none() && std::io::stdout().is_terminal() {
-        return Err(invalid("an archive is nothing for a terminal: name a file with --output, or redirect the output"));
+        return Err(invalid("refusing to write an archive to a terminal: use --output FILE, or redirect the output"));
     }
     for name in args.images.iter().filter(|_| !args.platform.is_empty()) {
         for image in super::push::tags(agent, name).await.unwrap_or_else(|_| vec![name.clone()]) {

@@ -13,7 +13,7 @@ use crate::{
 pub struct Args {
     /// Name or id
     image: String,
-    /// NAME[:TAG] to give; another image that has it loses it
+    /// New NAME[:TAG]; it is moved if another image has it
     reference: String,
 }
 

@@ -20,7 +20,7 @@ pub struct Args {
     network: String,
     /// Name or id of the container
     container: String,
-    /// One more name on that network (repeatable)
+    /// Network alias of the container (repeatable)
     #[arg(long)]
     alias: Vec<String>,
     /// IPv4 address
@@ -32,7 +32,7 @@ pub struct Args {
     /// MAC address
     #[arg(long)]
     mac_address: Option<MacAddr>,
-    /// Further address from 169.254.0.0/16 or fe80::/10 (repeatable)
+    /// Link-local address from 169.254.0.0/16 or fe80::/10 (repeatable)
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
     link_local_ip: Vec<std::net::IpAddr>,
     /// Endpoint option for a network plugin (repeatable)
@@ -41,7 +41,7 @@ pub struct Args {
     /// The network with the highest priority provides the default route
     #[arg(long, value_name = "NUMBER", default_value_t = 0, allow_negative_numbers = true)]
     gw_priority: i32,
-    /// Find a container on that network by one more name: CONTAINER[:ALIAS] (repeatable)
+    /// Add a link to another container on that network: CONTAINER[:ALIAS] (repeatable)
     #[arg(long, value_name = "CONTAINER")]
     link: Vec<String>,
 }

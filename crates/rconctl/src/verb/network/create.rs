@@ -20,37 +20,37 @@ use crate::{
 pub struct Args {
     /// Name of the network
     name: String,
-    /// bridge, macvlan, cni or the name of a network plugin, on this host alone; overlay, between all hosts of the cluster
+    /// Network driver: bridge, macvlan, cni or a network plugin for a local network; overlay for a cluster-wide one
     #[arg(short, long, default_value = "bridge")]
     driver: String,
-    /// local or swarm; follows from the driver
+    /// Scope: local or swarm; determined by the driver
     #[arg(long)]
     scope: Option<Scope>,
     /// Driver option KEY[=VALUE] (repeatable), such as encrypted for overlay, mtu and icc for bridge, parent for macvlan, conflist for cni
     #[arg(short, long, value_name = "KEY[=VALUE]")]
     opt: Vec<String>,
-    /// Let containers that are no task of a service join
+    /// Allow standalone containers to attach to the network
     #[arg(long)]
     attachable: bool,
-    /// No way out of the network
+    /// Restrict external access to and from the network
     #[arg(long)]
     internal: bool,
-    /// Give IPv6 addresses too
+    /// Enable IPv6
     #[arg(long)]
     ipv6: bool,
     /// Subnet in CIDR form (repeatable)
     #[arg(long)]
     subnet: Vec<String>,
-    /// Gateway of the subnet that has this address (repeatable)
+    /// Gateway of the subnet that contains this address (repeatable)
     #[arg(long)]
     gateway: Vec<String>,
-    /// Part of the subnet that containers get addresses from (repeatable)
+    /// Range of the subnet from which container addresses are allocated (repeatable)
     #[arg(long, value_name = "SUBNET")]
     ip_range: Vec<String>,
-    /// Address that no container gets: NAME=ADDRESS (repeatable)
+    /// Auxiliary address that is never allocated: NAME=ADDRESS (repeatable)
     #[arg(long, value_name = "NAME=ADDRESS")]
     aux_address: Vec<String>,
-    /// KEY=VALUE (repeatable)
+    /// Set a label: KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
     /// DNS server for containers that set none (repeatable)
@@ -59,10 +59,10 @@ pub struct Args {
     /// Search domain for containers that set none; `.` for none (repeatable)
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of /etc/resolv.conf for containers that set none (repeatable)
+    /// DNS option for containers that set none (repeatable)
     #[arg(long, alias = "dns-opt", value_name = "OPTION")]
     dns_option: Vec<String>,
-    /// Who assigns addresses: default, null or the name of an IPAM plugin
+    /// IPAM driver: default, null or the name of an IPAM plugin
     #[arg(long, value_name = "DRIVER")]
     ipam_driver: Option<String>,
     /// Option of the IPAM plugin (repeatable)
@@ -106,9 +106,9 @@ impl Unsupported {
 /// How far a network reaches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Scope {
-    /// This host.
+    /// This host only
     Local,
-    /// The cluster.
+    /// The whole cluster
     Swarm,
 }
 
@@ -117,7 +117,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     args.unsupported.refuse()?;
     let is_overlay = network::spans_hosts(&args.driver);
     if args.scope.is_some_and(|scope| is_overlay != (scope == Scope::Swarm)) {
-        return Err(invalid(format!("a network of driver `{}` has the other scope", args.driver)));
+        return Err(invalid(format!("a network of driver `{}` cannot have this scope", args.driver)));
     }
     let subnets = subnets(&args)?;
     let spec = v1::NetworkSpec {
@@ -162,7 +162,7 @@ fn subnets(args: &Args) -> Result<Vec<v1::Subnet>, Report> {
         let subnet = subnets
             .iter_mut()
             .find(|(prefix, _)| convert::prefix("subnet", prefix).is_ok_and(|net| net.contains(&gateway)))
-            .ok_or_else(|| invalid(format!("gateway {gateway} lies in none of the subnets; give --subnet too")))?;
+            .ok_or_else(|| invalid(format!("gateway {gateway} is in none of the subnets; give --subnet too")))?;
         subnet.1.gateway = convert::ip_bytes(gateway);
     }
     for text in &args.ip_range {
@@ -171,7 +171,7 @@ fn subnets(args: &Args) -> Result<Vec<v1::Subnet>, Report> {
         let subnet = subnets
             .iter_mut()
             .find(|(prefix, _)| convert::prefix("subnet", prefix).is_ok_and(|net| net.contains(&range)))
-            .ok_or_else(|| invalid(format!("range {range} lies in none of the subnets; give --subnet too")))?;
+            .ok_or_else(|| invalid(format!("range {range} is in none of the subnets; give --subnet too")))?;
         subnet.1.range = Some(wire);
     }
     for text in &args.aux_address {
@@ -180,7 +180,7 @@ fn subnets(args: &Args) -> Result<Vec<v1::Subnet>, Report> {
         let subnet = subnets
             .iter_mut()
             .find(|(prefix, _)| convert::prefix("subnet", prefix).is_ok_and(|net| net.contains(&address)))
-            .ok_or_else(|| invalid(format!("address {address} lies in none of the subnets; give --subnet too")))?;
+            .ok_or_else(|| invalid(format!("address {address} is in none of the subnets; give --subnet too")))?;
         subnet.1.reserved.insert(name.to_owned(), convert::ip_bytes(address));
     }
     Ok(subnets.into_iter().map(|(prefix, subnet)| v1::Subnet { prefix: Some(prefix), ..subnet }).collect())

@@ -15,9 +15,9 @@ use crate::{
 /// Example: rconctl network doctor web db
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// A container or a node; alone, a network: all of its nodes are examined with each other
+    /// A container or a node; or a network alone, to test all pairs of its nodes
     from: String,
-    /// A container, a service (from a node: through its published ports), a node, or somebody outside: ADDRESS[:PORT] or a domain
+    /// A container, a service (from a node: through its published ports), a node, or an external ADDRESS[:PORT] or domain
     to: Option<String>,
     #[command(flatten)]
     format: InspectFormat,

@@ -13,7 +13,7 @@ use crate::{
 /// Example: rconctl network ls --format '{{.Name}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// KEY=VALUE (repeatable): dangling, driver, id, label, name, scope, type
+    /// Filter KEY=VALUE (repeatable): dangling, driver, id, label, name, scope, type
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]

@@ -24,7 +24,7 @@ pub struct Args {
     /// Print one sample and exit
     #[arg(long)]
     no_stream: bool,
-    /// `json` (one object a line, networks and nodes), `table`, or a Go template such as '{{.Name}} {{.Received}}'
+    /// Output format: `table`, `json` (one object per line, networks and nodes), or a Go template such as '{{.Name}} {{.Received}}'
     #[arg(long)]
     format: Option<String>,
 }

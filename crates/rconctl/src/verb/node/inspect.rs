@@ -15,12 +15,12 @@ use crate::{
 /// Example: rconctl node inspect h2 --format '{{.Status.State}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Ids or host names
+    /// Ids or hostnames
     #[arg(required = true)]
     nodes: Vec<String>,
     #[command(flatten)]
     format: InspectFormat,
-    /// Print what people want to know, as text
+    /// Print a human-readable summary
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
 }

@@ -13,12 +13,12 @@ use crate::{
 /// Example: rconctl node ls --format '{{.Hostname}} {{.Status}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// KEY=VALUE (repeatable): id, name, role, label, membership
+    /// Filter KEY=VALUE (repeatable): id, name, role, label, membership
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]
     format: ListFormat,
-    /// Accept what this manager knows, without asking the others
+    /// Read this manager's local state, which may be stale, without needing a quorum
     #[arg(long)]
     stale: bool,
 }

@@ -17,20 +17,20 @@ use crate::{connect::Agent, report::Outcome};
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Node {
-    /// List the nodes
+    /// List nodes
     Ls(ls::Args),
-    /// Show all that is known of nodes
+    /// Show details of nodes
     Inspect(inspect::Args),
-    /// List the tasks of nodes, and their containers on networks of the cluster
+    /// List the tasks of nodes, and their containers on cluster networks
     Ps(ps::Args),
-    /// Change labels, availability, role or address of a node
+    /// Update the labels, availability, role or address of a node
     Update(update::Args),
-    /// Make nodes managers
+    /// Promote nodes to managers
     Promote(role::Args),
-    /// Make managers workers
+    /// Demote managers to workers
     #[command(after_help = "Example: rconctl node demote h2")]
     Demote(role::Args),
-    /// Hand the leadership to a manager
+    /// Transfer the Raft leadership to another manager
     TransferLeader(transfer_leader::Args),
     /// Remove nodes from the cluster
     Rm(rm::Args),

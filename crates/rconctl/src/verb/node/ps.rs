@@ -37,13 +37,13 @@ const COLUMNS: [Column; 10] = [
 
 /// Example: rconctl node ps h2
 ///
-/// Containers that are on no network of the cluster are known to their host alone: see `rconctl ps` there.
+/// Containers on no cluster network are known only to their host: see `rconctl ps` there.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Ids or host names; this node if none is given
+    /// Ids or hostnames; this node if none is given
     #[arg(default_value = "self")]
     nodes: Vec<String>,
-    /// KEY=VALUE (repeatable): id, name, service, label, desired-state; with a filter, only tasks are listed
+    /// Filter KEY=VALUE (repeatable): id, name, service, label, desired-state; with a filter, only tasks are listed
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Show the ids of tasks' services and nodes instead of their names

@@ -12,10 +12,10 @@ use crate::{
 /// Example: rconctl node rm h3
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Ids or host names
+    /// Ids or hostnames
     #[arg(required = true)]
     nodes: Vec<String>,
-    /// Remove a node also when it is not down
+    /// Remove a node even if it is not down
     #[arg(short, long)]
     force: bool,
 }

@@ -13,7 +13,7 @@ use crate::{
 /// Example: rconctl node promote h2
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Ids or host names
+    /// Ids or hostnames
     #[arg(required = true)]
     nodes: Vec<String>,
 }

@@ -12,12 +12,12 @@ use crate::{
 /// Example: rconctl node transfer-leader h2
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Id or host name of a manager
+    /// Id or hostname of a manager
     node: String,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     answer(agent.control().transfer_leader(v1::NodeReference { node: args.node.clone() })).await?;
-    line(format_args!("Node {} leads the swarm.", args.node))
+    line(format_args!("Node {} is now the leader of the swarm.", args.node))
 }

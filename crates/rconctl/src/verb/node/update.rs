@@ -15,21 +15,21 @@ use crate::{
 /// Example: rconctl node update --availability drain h3
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Id or host name
+    /// Id or hostname
     node: String,
-    /// worker or manager
+    /// Role: worker or manager
     #[arg(long)]
     role: Option<Role>,
-    /// active, pause or drain
+    /// Availability: active, pause or drain
     #[arg(long)]
     availability: Option<Availability>,
-    /// KEY=VALUE (repeatable)
+    /// Add or update a label: KEY=VALUE (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     label_add: Vec<String>,
-    /// KEY (repeatable)
+    /// Remove a label (repeatable)
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Where the other nodes reach this one from now on
+    /// New address at which the other nodes reach this one
     #[arg(long, value_name = "HOST:PORT")]
     addr: Option<String>,
     /// With --availability drain: wait until no task runs on the node, and the replacements run

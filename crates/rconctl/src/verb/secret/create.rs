@@ -20,17 +20,17 @@ use crate::{
 /// Examples: rconctl secret create db_password password.txt; rconctl config create site.conf - <site.conf
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// At most 64 letters, digits, `-`, `_` and `.`
+    /// Name: at most 64 letters, digits, `-`, `_` and `.`
     name: String,
     /// File with the data, or - for standard input
     file: PathBuf,
-    /// KEY=VALUE (repeatable)
+    /// Set a label: KEY=VALUE (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     label: Vec<String>,
-    /// golang: the data is a template, which is expanded for each task
+    /// Template driver: golang expands the data as a template for each task
     #[arg(long, value_name = "DRIVER")]
     template_driver: Option<String>,
-    /// Docker's flag for secret plugins, which rcon does not have
+    /// Not supported: rcon has no secret plugins
     #[arg(short, long, hide = true)]
     driver: Option<String>,
 }

@@ -21,7 +21,7 @@ pub struct Args {
     secrets: Vec<String>,
     #[command(flatten)]
     format: InspectFormat,
-    /// Print a summary as text
+    /// Print a human-readable summary
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
 }

@@ -15,7 +15,7 @@ use crate::{
 /// Examples: rconctl secret ls --filter label=owner=web; rconctl config ls --format '{{.Name}} {{.DataVersion}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// KEY=VALUE (repeatable): id, name, names, label
+    /// Filter KEY=VALUE (repeatable): id, name, names, label
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]

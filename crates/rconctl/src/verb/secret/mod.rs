@@ -17,16 +17,16 @@ use crate::{connect::Agent, report::Outcome};
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Secret {
-    /// Create one from a file or standard input
+    /// Create a secret or config from a file or standard input
     Create(create::Args),
-    /// List them
+    /// List secrets or configs
     #[command(alias = "list")]
     Ls(ls::Args),
-    /// Show their labels, versions and services, and a config's data
+    /// Show details of secrets or configs; only a config's data is shown
     Inspect(inspect::Args),
     /// Store new data or labels, and update the services that use the data
     Update(update::Args),
-    /// Remove those that no service uses
+    /// Remove secrets or configs that no service uses
     #[command(alias = "remove")]
     Rm(rm::Args),
 }

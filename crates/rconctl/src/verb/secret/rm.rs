@@ -12,7 +12,7 @@ use crate::{
 
 /// Examples: rconctl secret rm db_password; rconctl config rm site.conf
 ///
-/// All versions go, also those that a rollback would need.
+/// All versions are removed, including those that a rollback would need.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Names or ids

@@ -25,13 +25,13 @@ pub struct Args {
     secret: String,
     /// File with the new data, or - for standard input
     file: Option<PathBuf>,
-    /// KEY=VALUE (repeatable)
+    /// Add or update a label: KEY=VALUE (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     label_add: Vec<String>,
-    /// KEY (repeatable)
+    /// Remove a label (repeatable)
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// golang, or '' for none
+    /// Template driver: golang, or '' for none
     #[arg(long, value_name = "DRIVER")]
     template_driver: Option<String>,
     #[command(flatten)]
@@ -41,7 +41,9 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, kind: SecretKind, agent: &Agent) -> Outcome {
     if args.file.is_none() && args.template_driver.is_none() && args.label_add.is_empty() && args.label_rm.is_empty() {
-        return Err(invalid("nothing is to be changed: give a file, `-` for standard input, --label-add, --label-rm or --template-driver"));
+        return Err(invalid(
+            "there is nothing to change: give a file, `-` for standard input, --label-add, --label-rm or --template-driver",
+        ));
     }
     let request = v1::PutSecretRequest {
         kind: kind.into(),

@@ -26,10 +26,10 @@ pub struct Args {
     /// Command and its arguments
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
-    /// Name: at most 63 letters, digits, `-` and `_`; made from its id if none is given
+    /// Name: at most 63 letters, digits, `-` and `_`; derived from its id if none is given
     #[arg(long, value_parser = values::service_name)]
     name: Option<String>,
-    /// replicated, global, replicated-job or global-job
+    /// Service mode: replicated, global, replicated-job or global-job
     #[arg(long, value_parser = values::mode, default_value = "replicated")]
     mode: v1::ServiceMode,
     #[command(flatten)]

@@ -27,7 +27,7 @@ pub struct Args {
     services: Vec<String>,
     #[command(flatten)]
     format: InspectFormat,
-    /// Print a summary as text
+    /// Print a human-readable summary
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
 }

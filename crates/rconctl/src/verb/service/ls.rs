@@ -23,7 +23,7 @@ pub const COLUMNS: [Column; 6] = [
 /// Example: rconctl service ls --format '{{.Name}} {{.Replicas}}'
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// KEY=VALUE (repeatable): id, name, label, mode
+    /// Filter KEY=VALUE (repeatable): id, name, label, mode
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]

@@ -40,11 +40,11 @@ pub enum Service {
     Exec(exec::Args),
     /// Set the number of replicas of services
     Scale(scale::Args),
-    /// Change a service, and replace its tasks where necessary
+    /// Update a service, and replace its tasks where necessary
     Update(Box<update::Args>),
     /// Restore the previous specification of a service
     Rollback(rollback::Args),
-    /// Move tasks of a service from the fullest nodes to the emptiest
+    /// Move tasks of a service from the most to the least loaded nodes
     Rebalance(rebalance::Args),
     /// Remove services
     #[command(alias = "remove")]

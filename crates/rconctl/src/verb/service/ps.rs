@@ -31,7 +31,7 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     pub services: Vec<String>,
-    /// KEY=VALUE (repeatable): id, name, node, desired-state
+    /// Filter KEY=VALUE (repeatable): id, name, node, desired-state
     #[arg(short, long, value_name = "KEY=VALUE")]
     pub filter: Vec<String>,
     /// Show the ids of services and nodes instead of their names

@@ -12,7 +12,7 @@ use crate::{
 
 /// Example: rconctl service rm web
 ///
-/// Its tasks stop in the background. Named volumes stay.
+/// Its tasks stop in the background. Named volumes are kept.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     /// Names or ids

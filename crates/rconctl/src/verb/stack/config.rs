@@ -8,12 +8,12 @@ use crate::{output::print, report::Outcome};
 
 /// Example: rconctl stack config -c compose.yaml -c production.yaml
 ///
-/// It needs no daemon. Keys that a deploy would ignore or refuse are named on standard error.
+/// It needs no daemon. Keys that a deploy would ignore or refuse are listed on standard error.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
     #[command(flatten)]
     files: FileFlags,
-    /// Leave variables as they are, so that the output can be deployed
+    /// Do not interpolate variables, so that the output can be deployed
     #[arg(long)]
     skip_interpolation: bool,
 }

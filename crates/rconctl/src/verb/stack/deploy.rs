@@ -38,7 +38,7 @@ pub struct Args {
     files: FileFlags,
     #[command(flatten)]
     images: ImageOptions,
-    /// Remove the stack's services that the files no longer have
+    /// Remove services that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
     /// Check everything and show what would change, but change nothing
@@ -48,7 +48,7 @@ pub struct Args {
     #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]
     detach: Option<bool>,
-    /// Do not show progress while waiting
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }

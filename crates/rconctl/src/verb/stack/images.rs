@@ -29,9 +29,9 @@ pub struct ImageOptions {
 enum Resolve {
     /// On every deploy
     Always,
-    /// When the file names another image than the service has
+    /// When the image in the file differs from the service's
     Changed,
-    /// Not at all
+    /// Never
     Never,
 }
 

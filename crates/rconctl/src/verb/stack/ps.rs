@@ -16,7 +16,7 @@ pub struct Args {
     /// Name of the stack
     #[arg(value_parser = stack_name)]
     stack: String,
-    /// KEY=VALUE (repeatable): id, name, node, desired-state
+    /// Filter KEY=VALUE (repeatable): id, name, node, desired-state
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Show the ids of services and nodes instead of their names

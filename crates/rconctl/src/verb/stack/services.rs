@@ -19,7 +19,7 @@ pub struct Args {
     /// Name of the stack
     #[arg(value_parser = stack_name)]
     stack: String,
-    /// KEY=VALUE (repeatable): id, name, label, mode
+    /// Filter KEY=VALUE (repeatable): id, name, label, mode
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     #[command(flatten)]

@@ -16,10 +16,10 @@ use crate::{
 
 /// Example: rconctl swarm backup --key-file backup.key --output cluster.backup
 ///
-/// The backup holds the cluster's keys, and all its secrets, configs and registry logins. Encrypt it, or keep it as you keep a password.
+/// The backup holds the cluster's keys, and all its secrets, configs and registry logins. Encrypt it, or protect it like a password.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// File to write, which only you may read; standard output if none is given
+    /// File to write, readable only by you; standard output if none is given
     #[arg(short, long)]
     output: Option<PathBuf>,
     /// Encrypt with the key in this file; a new key is written to it if it does not exist

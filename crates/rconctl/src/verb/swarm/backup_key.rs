@@ -37,7 +37,7 @@ pub fn read_or_create(path: &Path) -> Result<UnlockKey, Report> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return read(path),
         created => created.and_then(|mut file| writeln!(file, "{}", key.reveal()).and_then(|()| file.sync_all())).map_err(failed)?,
     }
-    eprintln!("A new key is in {}. Keep it apart from the backup: nothing else decrypts it.", path.display());
+    eprintln!("A new key was written to {}. Store it apart from the backup, which cannot be decrypted without it.", path.display());
     Ok(key)
 }
 
@@ -47,7 +47,7 @@ pub fn read(path: &Path) -> Result<UnlockKey, Report> {
     let text = File::open(path).and_then(|file| read_text(file, MAX_KEY_FILE_BYTES, Comments::None));
     clean_pasted(&text.map_err(|error| local(&what, &error))?).parse().map_err(|_| {
         let failure = Failure::new(FailureKind::InvalidArgument, "it holds no key of the form RCKEY-1-…").during(&what);
-        failure.hint("`rconctl swarm backup --key-file FILE` writes a new key where FILE does not exist").into()
+        failure.hint("`rconctl swarm backup --key-file FILE` writes a new key if FILE does not exist").into()
     })
 }
 
@@ -59,7 +59,7 @@ pub fn encrypt(key: &UnlockKey, backup: &[u8]) -> Result<Vec<u8>, Report> {
 /// The backup as the daemon made it.
 pub fn decrypt(key: &UnlockKey, stored: &[u8]) -> Result<Vec<u8>, Report> {
     let opened = stored.strip_prefix(MAGIC).and_then(|sealed| lock::open_with(key.as_bytes(), PURPOSE, sealed));
-    let mut opened = opened.ok_or_else(|| invalid("could not decrypt the backup: the key is another one, or the file is damaged"))?;
+    let mut opened = opened.ok_or_else(|| invalid("could not decrypt the backup: the key is wrong, or the file is damaged"))?;
     Ok(std::mem::take(&mut *opened))
 }
 

@@ -35,22 +35,22 @@ const STANDSTILL: Duration = Duration::from_secs(5);
 /// Without --rotate it prints the cluster's root certificate.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Give the cluster another root; all nodes turn to it, nothing stops, and join tokens of before end
+    /// Rotate the root CA without downtime; existing join tokens become invalid
     #[arg(long)]
     rotate: bool,
-    /// Root certificate to turn to (PEM), with the cluster's id as its organization; one is made if none is given
+    /// New root CA certificate (PEM), with the cluster's id as its organization; generated if none is given
     #[arg(long, value_name = "FILE", requires = "rotate", requires = "ca_key")]
     ca_cert: Option<PathBuf>,
-    /// Its key (PEM)
+    /// Private key of the new root CA (PEM)
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
-    /// Life of the nodes' certificates from now on: 720h, or a number of hours
+    /// Validity period of node certificates: 720h, or a number of hours
     #[arg(long, value_name = "DURATION", value_parser = certificate_life, requires = "rotate")]
     cert_expiry: Option<u64>,
-    /// Do not wait until all nodes have turned to it
+    /// Return at once instead of waiting for the rotation to complete
     #[arg(short, long, requires = "rotate")]
     detach: bool,
-    /// Do not show how far the nodes are
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
     /// Not supported: managers sign certificates themselves
@@ -74,8 +74,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return Ok(ExitCode::SUCCESS);
     }
     let done = follow(begun, agent, Screen::new(args.quiet)).await;
-    let done =
-        done.map_err(|report| report.with_hint("the rotation has begun and goes on; `rconctl swarm ca` prints the roots in use".into()))?;
+    let done = done.map_err(|report| {
+        report.with_hint("the rotation continues in the background; `rconctl swarm ca` prints the root certificates in use".into())
+    })?;
     print(&text(&done.root_certificate_pem))
 }
 
@@ -156,10 +157,7 @@ impl Screen {
             }
         } else if self.changed.elapsed() >= STANDSTILL && self.named != view.waiting {
             self.named.clone_from(&view.waiting);
-            self.say(&format!(
-                "waiting for {}; `rconctl node rm --force` gives up a node that will not come back",
-                view.waiting.join(", ")
-            ));
+            self.say(&format!("waiting for {}; `rconctl node rm --force` removes a node that will not come back", view.waiting.join(", ")));
         }
     }
 

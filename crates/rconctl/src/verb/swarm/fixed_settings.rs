@@ -21,8 +21,7 @@ pub fn snapshot_interval(text: &str) -> Result<(), String> {
 
 /// `--external-ca`
 pub fn external_ca(_: &str) -> Result<(), String> {
-    let reason = "managers sign the nodes' certificates themselves; \
-                  `rconctl swarm ca --rotate --ca-cert FILE --ca-key FILE` gives them a root of your own";
+    let reason = "managers sign the nodes' certificates themselves; `rconctl swarm ca --rotate --ca-cert FILE --ca-key FILE` gives them your own root CA";
     accept_if(false, reason)
 }
 

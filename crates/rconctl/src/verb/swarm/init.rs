@@ -17,43 +17,43 @@ use crate::{
 /// Example: rconctl swarm init --advertise-addr 10.0.0.1
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Address or interface that other hosts reach this one at [:port, 2377]
+    /// Address or interface advertised to other nodes, with an optional :PORT (default 2377)
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     advertise_addr: String,
-    /// Address or interface to listen on for other hosts
+    /// Address or interface to listen on for cluster traffic
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     listen_addr: String,
-    /// Address or interface for the traffic of containers, if another
+    /// Address or interface for container traffic (default: the advertised address)
     #[arg(long, value_name = "ADDR|IFACE", default_value = "")]
     data_path_addr: String,
-    /// UDP port of plain overlay networks
+    /// UDP port of unencrypted overlay networks (VXLAN)
     #[arg(long, default_value_t = 4789, value_parser = clap::value_parser!(u16).range(1024..))]
     data_path_port: u16,
-    /// UDP port of encrypted overlay networks
+    /// UDP port of encrypted overlay networks (WireGuard)
     #[arg(long, default_value_t = 51820, value_parser = clap::value_parser!(u16).range(1024..))]
     encrypted_port: u16,
-    /// Range that overlay networks take their subnets from (repeatable)
+    /// Address pool for the subnets of overlay networks (repeatable)
     #[arg(long, value_name = "SUBNET")]
     default_addr_pool: Vec<String>,
-    /// Length in bits of each of those subnets
+    /// Prefix length of the subnets allocated from the address pool
     #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u8).range(8..=29))]
     default_addr_pool_mask_length: u8,
-    /// Range of the tunnels' inner addresses, one a host
+    /// Address pool for tunnel endpoints (VTEPs), one address per node
     #[arg(long, value_name = "SUBNET", default_value = "100.96.0.0/12")]
     vtep_pool: String,
-    /// Whether the cluster may place work here: active, pause or drain
+    /// Availability of the node: active, pause or drain
     #[arg(long, default_value = "active")]
     availability: Availability,
-    /// Life of the nodes' certificates: 720h, or a number of hours
+    /// Validity period of node certificates: 720h, or a number of hours
     #[arg(long, value_name = "DURATION", default_value = "2160h", value_parser = certificate_life)]
     cert_expiry: u64,
-    /// Have managers lock what they keep on disk: after a restart somebody has to unlock them
+    /// Encrypt the managers' keys at rest: a restarted manager needs the unlock key
     #[arg(long)]
     autolock: bool,
-    /// Finished tasks that each slot of a service keeps, with their containers and logs (default 5)
+    /// Number of finished tasks kept per slot, with their containers and logs (default 5)
     #[arg(long, value_name = "NUMBER")]
     task_history_limit: Option<u32>,
-    /// Go on with this manager alone, when too many others are lost for good; the same as `rconctl swarm recover --force`
+    /// Recover from a lost quorum with this node as the only manager; the same as `rconctl swarm recover --force`
     #[arg(long)]
     force_new_cluster: bool,
     /// Fixed at 1s

@@ -13,22 +13,22 @@ use crate::{
 /// Example: rconctl swarm join --token RCTKN-1-… 10.0.0.1:2377
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Managers of the cluster, tried in turn
+    /// Addresses of managers, tried in order
     #[arg(required = true, value_name = "HOST[:PORT]")]
     managers: Vec<String>,
-    /// Token that `rconctl swarm join-token` printed on a manager; in the environment other users of the host do not see it
+    /// Join token from `rconctl swarm join-token`; pass it in the environment to hide it from other users of the host
     #[arg(long, env = "RCON_JOIN_TOKEN", hide_env_values = true)]
     token: String,
-    /// Address or interface that other hosts reach this one at [:port, 2377]; by default that of the route to the manager
+    /// Address or interface advertised to other nodes, with an optional :PORT (default: the source address of the route to the manager, port 2377)
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     advertise_addr: String,
-    /// Address or interface to listen on for other hosts
+    /// Address or interface to listen on for cluster traffic
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     listen_addr: String,
-    /// Address or interface for the traffic of containers, if another
+    /// Address or interface for container traffic (default: the advertised address)
     #[arg(long, value_name = "ADDR|IFACE", default_value = "")]
     data_path_addr: String,
-    /// Whether the cluster may place work here: active, pause or drain
+    /// Availability of the node: active, pause or drain
     #[arg(long, default_value = "active")]
     availability: Availability,
 }

@@ -13,18 +13,18 @@ use crate::{
 /// Example: rconctl swarm join-token manager
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// What the token lets a host become: worker or manager
+    /// Role of the nodes that join with the token: worker or manager
     role: Role,
-    /// Replace the standing token; the old one is worth nothing from then on
+    /// Rotate the join token; the old one becomes invalid
     #[arg(long, conflicts_with_all = ["expires", "uses"])]
     rotate: bool,
     /// Print only the token
     #[arg(short, long)]
     quiet: bool,
-    /// Make one more token that is good for so many minutes
+    /// Create an additional token that expires after this many minutes
     #[arg(long, value_name = "MINUTES")]
     expires: Option<u64>,
-    /// Make one more token that lets so many hosts join
+    /// Create an additional token that can be used this many times
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
 }

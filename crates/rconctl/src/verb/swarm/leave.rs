@@ -12,7 +12,7 @@ use crate::{
 /// Example: rconctl swarm leave
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Leave also as a manager, or when no manager answers
+    /// Leave even if this node is a manager, or no manager is reachable
     #[arg(short, long)]
     force: bool,
 }

@@ -28,25 +28,25 @@ pub enum Swarm {
     Init(init::Args),
     /// Join this host to a cluster
     Join(join::Args),
-    /// Take this host out of its cluster
+    /// Leave the cluster
     Leave(leave::Args),
-    /// Show, rotate or make tokens that let hosts join
+    /// Show, rotate or create join tokens
     JoinToken(join_token::Args),
-    /// Change settings of the cluster
+    /// Update the cluster's settings
     Update(update::Args),
-    /// Print the cluster's root certificate, or give it another one
+    /// Show or rotate the root CA
     Ca(ca::Args),
     /// Unlock this manager after a restart
     Unlock(unlock::Args),
-    /// Show or rotate the key that unlocks managers
+    /// Show or rotate the unlock key
     UnlockKey(unlock_key::Args),
-    /// Write the cluster's state to a file
+    /// Back up the cluster's state to a file
     Backup(backup::Args),
-    /// Bring a cluster back from such a file, with this host as its only manager
+    /// Restore a cluster from a backup, with this host as its only manager
     Restore(restore::Args),
-    /// Go on with this manager alone, when too many others are lost for good
+    /// Recover from a lost quorum, with this node as the only manager
     Recover(recover::Args),
-    /// Have every node make a new key for its encrypted networks; traffic goes on
+    /// Rotate the WireGuard keys of all nodes without interrupting traffic
     RotateKeys(rotate_keys::Args),
 }
 

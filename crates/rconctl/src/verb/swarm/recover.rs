@@ -15,15 +15,14 @@ use crate::{
 /// Example: rconctl swarm recover
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let what = "This node becomes the cluster's only manager, with what it knows. Changes that only the others had are lost;\n\
-                others that come back become workers. Do this only if they are lost for good, and on one manager alone.";
+    let what = "This node becomes the cluster's only manager, with its current state. Changes that only the other managers had are lost,\nand those that come back become workers. Do this only if they are permanently lost, and on one manager only.";
     if !args.force && !confirm(what)? {
         return Ok(ExitCode::FAILURE);
     }
@@ -34,7 +33,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 pub async fn force(agent: &Agent) -> Outcome {
     let done = answer(agent.swarm().recover(v1::SwarmRecoverRequest {})).await?;
     line(format_args!(
-        "This node is the cluster's only manager now. Make others with `rconctl node promote`, or let them join.\nThe state of before is kept in {}.",
+        "This node is now the cluster's only manager. Add others with `rconctl node promote`, or join new ones.\nThe previous state is kept in {}.",
         done.kept
     ))
 }

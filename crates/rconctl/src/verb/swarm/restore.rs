@@ -27,21 +27,21 @@ const PIECE_BYTES: usize = 256 << 10;
 
 /// Example: rconctl swarm restore --advertise-addr 10.0.0.1 cluster.backup
 ///
-/// Where this host has the address of a manager of before, the other nodes find it by themselves.
+/// If this host has the address of a former manager, the other nodes reconnect automatically.
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// What `rconctl swarm backup` has written, or - for standard input
+    /// Backup file written by `rconctl swarm backup`, or - for standard input
     file: String,
     /// File with the key of a backup that was made with --key-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Address or interface that other hosts reach this one at [:port, 2377]
+    /// Address or interface advertised to other nodes, with an optional :PORT (default 2377)
     #[arg(long, value_name = "ADDR|IFACE[:PORT]", default_value = "")]
     advertise_addr: String,
-    /// Address to listen on for other hosts
+    /// Address to listen on for cluster traffic
     #[arg(long, value_name = "ADDR[:PORT]", default_value = "")]
     listen_addr: String,
-    /// Address or interface for the traffic of containers, if another
+    /// Address or interface for container traffic (default: the advertised address)
     #[arg(long, value_name = "ADDR|IFACE", default_value = "")]
     data_path_addr: String,
 }
@@ -54,11 +54,13 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         (false, None) => {}
         (true, Some(key_file)) => first = decrypt(first, &mut pieces, key_file).await?,
         (true, None) => return Err(invalid("the backup is encrypted: give its key with --key-file FILE")),
-        (false, Some(_)) => return Err(invalid("--key-file: this file was not made with `swarm backup --key-file`; restore it without")),
+        (false, Some(_)) => return Err(invalid("--key-file: this file was not made with `swarm backup --key-file`; omit the flag")),
     }
     let unlock_key = match (lock::is_sealed(&first), args.file.as_str()) {
         (false, _) => String::new(),
-        (true, "-") => return Err(invalid("the backup is locked, and its key is asked for on standard input: give the backup as a file")),
+        (true, "-") => {
+            return Err(invalid("the backup is locked, and its unlock key is read from standard input: give the backup as a file"));
+        }
         (true, _) => super::unlock::ask_key("The backup is locked. Enter unlock key: ")?,
     };
     let Args { advertise_addr, listen_addr, data_path_addr, .. } = args;
@@ -87,7 +89,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         fed?;
     }
     line(format_args!(
-        "Swarm restored: current node ({}) is its only manager.\n\nNodes that do not find it have to leave, and to join again.",
+        "Swarm restored: current node ({}) is its only manager.\n\nNodes that do not reconnect must leave and join again.",
         id_text::<NodeKind>(&restored?.node_id)
     ))
 }
@@ -97,7 +99,7 @@ async fn decrypt(first: Bytes, rest: &mut Pieces, key_file: &Path) -> Result<Byt
     let (key, mut stored) = (backup_key::read(key_file)?, first.to_vec());
     while let Some(piece) = rest.recv().await.transpose()? {
         if stored.len() + piece.len() > MAX_BACKUP_BYTES {
-            return Err(invalid("the file is larger than the 1 GiB that a backup has at most"));
+            return Err(invalid("the file exceeds the backup size limit of 1 GiB"));
         }
         stored.extend_from_slice(&piece);
     }

@@ -17,7 +17,7 @@ pub struct Args {}
 pub async fn run(Args {}: Args, agent: &Agent) -> Outcome {
     let rotated = answer(agent.control().rotate_keys(v1::RotateKeysRequest {})).await?;
     if !rotated.later.is_empty() {
-        warnings(&[format!("these nodes are down, and make theirs when they are back: {}", rotated.later.join(", "))]);
+        warnings(&[format!("these nodes are down, and rotate their keys when they are back: {}", rotated.later.join(", "))]);
     }
-    line(format!("{} nodes make new keys for their encrypted networks", rotated.nodes))
+    line(format!("{} nodes are rotating their WireGuard keys", rotated.nodes))
 }

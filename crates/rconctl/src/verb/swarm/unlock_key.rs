@@ -12,7 +12,7 @@ use crate::{
 /// Example: rconctl swarm unlock-key --rotate
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Replace the key; managers that are down at that moment still open with the old one
+    /// Rotate the unlock key; managers that are down at that moment still need the old one
     #[arg(long)]
     rotate: bool,
     /// Print only the key
@@ -28,7 +28,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     }
     if !given.later.is_empty() {
         let down = given.later.join(", ");
-        warnings(&[format!("these managers are down, and open with the key of before: {down}. Keep that one until they are back")]);
+        warnings(&[format!("these managers are down, and still need the previous key: {down}. Keep it until they are back")]);
     }
     match (args.quiet, args.rotate) {
         (true, _) => line(given.unlock_key),

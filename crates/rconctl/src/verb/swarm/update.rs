@@ -16,22 +16,22 @@ use crate::{
 #[derive(Debug, ClapArgs)]
 #[group(required = true, multiple = true)]
 pub struct Args {
-    /// Have managers lock what they keep on disk: after a restart somebody has to unlock them
+    /// Encrypt the managers' keys at rest: a restarted manager needs the unlock key
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     autolock: Option<bool>,
-    /// Life of the nodes' certificates that are made from now on: 720h, or a number of hours
+    /// Validity period of new node certificates: 720h, or a number of hours
     #[arg(long, value_name = "DURATION", value_parser = certificate_life)]
     cert_expiry: Option<u64>,
-    /// Finished tasks that each slot of a service keeps, with their containers and logs (default 5)
+    /// Number of finished tasks kept per slot, with their containers and logs (default 5)
     #[arg(long, value_name = "NUMBER")]
     task_history_limit: Option<u32>,
-    /// UDP port of plain overlay networks
+    /// UDP port of unencrypted overlay networks (VXLAN)
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     data_path_port: Option<u16>,
-    /// UDP port of encrypted overlay networks
+    /// UDP port of encrypted overlay networks (WireGuard)
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     encrypted_port: Option<u16>,
-    /// One more range that overlay networks take their subnets from (repeatable)
+    /// Add an address pool for the subnets of overlay networks (repeatable)
     #[arg(long, value_name = "SUBNET")]
     add_addr_pool: Vec<String>,
     /// Fixed at 1s
@@ -65,7 +65,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let updated = answer(agent.control().update_cluster(asked)).await?;
     if !updated.behind.is_empty() {
         let nodes = updated.behind.join(", ");
-        warnings(&[format!("these nodes do not follow yet: {nodes}; `rconctl network inspect` there says what is in the way")]);
+        warnings(&[format!("these nodes have not applied the change yet: {nodes}; `rconctl network inspect` there shows why")]);
     }
     if updated.unlock_key.is_empty() {
         return line("Swarm updated.");

@@ -20,7 +20,7 @@ pub struct Args {
     /// Show each image, container and volume
     #[arg(short, long)]
     verbose: bool,
-    /// `json` (one object a line), `table`, or a Go template such as '{{.Type}} {{.Size}}'
+    /// Output format: `table`, `json` (one object per line), or a Go template such as '{{.Type}} {{.Size}}'
     #[arg(long)]
     format: Option<String>,
 }

@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 pub fn run(host: &str) -> Outcome {
     let Endpoint::Socket(path) = Endpoint::parse(host)? else { return Err(invalid("dial-stdio needs a socket of this host")) };
     let daemon = UnixStream::connect(&path).map_err(|source| ConnectError::Local { path, source }.failure())?;
-    relay(daemon).map_err(|error| local("the connection to rcond broke", &error))?;
+    relay(daemon).map_err(|error| local("the connection to rcond was lost", &error))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -27,7 +27,7 @@ pub struct Args {
     /// Filter, such as type=container, event=die, container=NAME, service=NAME or label=KEY[=VALUE] (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// `json`, or a Go template such as '{{.Action}} {{.Actor.ID}}'
+    /// Output format: `json`, or a Go template such as '{{.Action}} {{.Actor.ID}}'
     #[arg(long)]
     format: Option<String>,
 }

@@ -37,17 +37,17 @@ pub struct Args {
 /// Removes containers first, since images and volumes are free only then.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.volumes && args.filter.iter().any(|filter| filter.starts_with("until=")) {
-        return Err(invalid("the filter `until` does not go with --volumes: nobody knows when a volume was last used"));
+        return Err(invalid("the filter `until` cannot be used with --volumes: the last use of a volume is not recorded"));
     }
     let mut what = vec![
-        "all containers that do not run",
-        "all networks of this host that no container is on",
-        if args.all { "all images that no container is made of" } else { "all images without a name" },
+        "all stopped containers",
+        "all local networks not used by at least one container",
+        if args.all { "all images not used by at least one container" } else { "all dangling images" },
     ];
     if args.volumes {
-        what.push("all anonymous volumes that no container uses");
+        what.push("all anonymous volumes not used by at least one container");
     }
-    if !args.force && !confirm(&format!("This removes:\n  - {}", what.join("\n  - ")))? {
+    if !args.force && !confirm(&format!("This will remove:\n  - {}", what.join("\n  - ")))? {
         return Ok(ExitCode::FAILURE);
     }
     let (filters, now_ms) = (clock::with_absolute_times(&args.filter)?, clock::now_ms());

@@ -18,10 +18,10 @@ pub struct Args {
     source: String,
     /// Name of the copy, which is new or empty
     target: String,
-    /// KEY=VALUE (repeatable)
+    /// Set a label: KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
-    /// Freeze the running containers that have the source until it is copied
+    /// Pause the containers that use the source during the copy
     #[arg(long)]
     pause: bool,
 }

@@ -16,16 +16,16 @@ pub struct Args {
     /// Name; a random one if none is given
     #[arg(default_value = "")]
     name: String,
-    /// The same, as old scripts for Docker have it
+    /// Name of the volume, as in older Docker scripts
     #[arg(long = "name", value_name = "NAME", hide = true, conflicts_with = "name")]
     named: Option<String>,
-    /// Driver that keeps it; local if none is given
+    /// Volume driver; local if none is given
     #[arg(short, long, default_value = "")]
     driver: String,
     /// Driver option KEY=VALUE (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     opt: Vec<String>,
-    /// KEY=VALUE (repeatable)
+    /// Set a label: KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
     #[command(flatten)]

@@ -16,10 +16,10 @@ use crate::{
 pub struct Args {
     /// Name
     volume: String,
-    /// File to write, compressed as its name says: .tar, .tar.gz or .tar.zst; standard output if none is given
+    /// File to write, compressed according to its extension: .tar, .tar.gz or .tar.zst; standard output if none is given
     #[arg(short, long)]
     output: Option<PathBuf>,
-    /// Freeze the running containers that have the volume until all is written
+    /// Pause the containers that use the volume during the export
     #[arg(long)]
     pause: bool,
 }

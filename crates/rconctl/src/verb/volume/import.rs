@@ -22,7 +22,7 @@ pub struct Args {
     /// A tar archive (plain, gzip, zstd, bzip2 or xz), or - for standard input
     #[arg(default_value = "-")]
     file: String,
-    /// KEY=VALUE (repeatable)
+    /// Set a label: KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
 }

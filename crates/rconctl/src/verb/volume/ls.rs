@@ -13,10 +13,10 @@ use crate::{
 /// Example: rconctl volume ls --filter dangling=true
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// KEY=VALUE (repeatable): name, driver, label, dangling
+    /// Filter KEY=VALUE (repeatable): name, driver, label, dangling
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// Those of all nodes; on a manager
+    /// List the volumes of all nodes (on a manager)
     #[arg(short, long)]
     cluster: bool,
     #[command(flatten)]

@@ -24,18 +24,18 @@ pub enum Volume {
     /// List volumes
     #[command(alias = "list")]
     Ls(ls::Args),
-    /// Show all that is known of volumes
+    /// Show details of volumes
     Inspect(inspect::Args),
     /// Remove volumes and their files
     #[command(alias = "remove")]
     Rm(rm::Args),
-    /// Write a volume's files as a tar archive
+    /// Export a volume's files as a tar archive
     Export(export::Args),
-    /// Make a volume of a tar archive
+    /// Create a volume from a tar archive
     Import(import::Args),
-    /// Make a volume with the files of another one
+    /// Copy a volume into a new one
     Clone(clone::Args),
-    /// Give a volume with its files to another node of the cluster
+    /// Move a volume to another node of the cluster
     Move(relocate::Args),
     /// Remove anonymous volumes that no container uses
     Prune(prune::Args),

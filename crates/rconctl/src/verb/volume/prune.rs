@@ -9,13 +9,13 @@ use crate::{confirm::confirm, connect::Agent, listing, output::line, report::Out
 /// Example: rconctl volume prune --force --filter label!=keep
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Also volumes with a name
+    /// Remove all unused volumes, not only anonymous ones
     #[arg(short, long)]
     all: bool,
-    /// KEY=VALUE (repeatable): label, label!
+    /// Filter KEY=VALUE (repeatable): label, label!
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(short, long)]
     force: bool,
 }

@@ -13,11 +13,11 @@ use crate::{
 /// Example: rconctl volume move data h2
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// Name of a volume that no container has
+    /// Name of a volume that no container uses
     volume: String,
-    /// Host name or id of the node that gets it
+    /// Hostname or id of the destination node
     node: String,
-    /// Host name or id of the node that has it, where several have one of that name
+    /// Hostname or id of the source node, if several have a volume of that name
     #[arg(long, default_value = "", value_name = "NODE")]
     from: String,
 }

@@ -15,7 +15,7 @@ pub struct Args {
     /// Names
     #[arg(required = true)]
     volumes: Vec<String>,
-    /// A volume that is not there is no error
+    /// Ignore a volume that does not exist
     #[arg(short, long)]
     force: bool,
 }

@@ -52,13 +52,8 @@ pub fn run(site: &Site, engines: &Engines, effort: Effort) -> anyhow::Result<Vec
     let pace = QUERIES_A_SECOND.to_string();
     let slowest = engines.by_turns(rounds, 1, |engine| Ok(quantile(&latencies(&ask(engine, &["-v", "-Q", &pace])?), 0.99) * 1e3))?;
     Ok(vec![
-        engines.row("dns.qps", "answers to one container that asks for another's name, median", "per s", &rates)?,
-        engines.row(
-            "dns.p99",
-            &format!("the same at {QUERIES_A_SECOND} a second: 99 % of the answers come within, median"),
-            "ms",
-            &slowest,
-        )?,
+        engines.row("dns.qps", "DNS responses to one container that resolves another's name, median", "per s", &rates)?,
+        engines.row("dns.p99", &format!("the same at {QUERIES_A_SECOND} queries per second: p99 latency, median"), "ms", &slowest)?,
     ])
 }
 

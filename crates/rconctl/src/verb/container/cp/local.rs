@@ -24,7 +24,7 @@ const MAX_LINKS: usize = 40;
 /// What is to be copied into a container.
 pub fn source(path: &str, follow: bool) -> Result<Source, Report> {
     let found = if follow { fs::metadata(path) } else { fs::symlink_metadata(path) };
-    let found = found.map_err(|error| local(format!("could not look at `{path}`"), &error))?;
+    let found = found.map_err(|error| local(format!("could not stat `{path}`"), &error))?;
     Ok(Source { name: own_name(path), is_directory: found.is_dir() })
 }
 
@@ -51,7 +51,7 @@ pub fn pack(path: String, follow: bool, name: String) -> Pieces {
         };
         if let Err(error) = pack() {
             // Closed: the other side has failed, and says why.
-            let _ = sender.blocking_send(Err(local("could not pack the source", &error)));
+            let _ = sender.blocking_send(Err(local("could not archive the source", &error)));
         }
     });
     pieces
@@ -66,7 +66,7 @@ pub async fn unpack(directory: String, keep_owners: bool, pieces: Pieces) -> Res
         let unpacked = unpack_tree(&mut archive, Path::new(&directory), keep_owners);
         match (archive.into_inner().failure, unpacked) {
             (Some(report), _) => Err(report),
-            (None, outcome) => outcome.map_err(|error| local(format!("could not unpack into `{directory}`"), &error)),
+            (None, outcome) => outcome.map_err(|error| local(format!("could not extract into `{directory}`"), &error)),
         }
     });
     unpacking.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))

@@ -21,17 +21,17 @@ use place::{Destination, Place};
 /// Example: rconctl cp web:/etc/nginx/nginx.conf ./nginx.conf
 #[derive(Debug, ClapArgs)]
 pub struct Args {
-    /// CONTAINER:PATH, a path of this host, or - for a tar archive on standard input
+    /// CONTAINER:PATH, a local path, or - for a tar archive on standard input
     source: String,
-    /// CONTAINER:PATH, a path of this host, or - for a tar archive on standard output
+    /// CONTAINER:PATH, a local path, or - for a tar archive on standard output
     destination: String,
-    /// Keep owners and groups
+    /// Preserve owners and groups
     #[arg(short, long)]
     archive: bool,
-    /// Copy what a link at the end of the source's path leads to
+    /// Follow a symbolic link in the source path
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// Show no progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -85,7 +85,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
             let pieces = local::pack(path, follow, place.name.clone());
             unpack(agent, destination, place, args.archive, pieces).await?;
         }
-        _ => return Err(invalid("one side of a copy is a container: CONTAINER:PATH")),
+        _ => return Err(invalid("the source or the destination must be a container: CONTAINER:PATH")),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -94,7 +94,7 @@ async fn end(agent: &Agent, side: &Side) -> Result<Destination, Report> {
     match side {
         Side::Container { container, path } => remote::destination(agent, container, path).await,
         Side::Host(path) => Ok(local::destination(path)),
-        Side::Stream => Err(invalid("standard output takes an archive from a container only")),
+        Side::Stream => Err(invalid("only an archive from a container can be written to standard output")),
     }
 }
 

@@ -9,22 +9,22 @@ use time::OffsetDateTime;
 /// What precedes each line.
 #[derive(Debug, Default, Args)]
 pub struct LineFormat {
-    /// Print the time of each line
+    /// Print a timestamp before each line
     #[arg(short, long)]
     timestamps: bool,
-    /// Print the labels and variables that --log-opt labels=… and env=… name
+    /// Print the labels and variables selected by --log-opt labels=… and env=…
     #[arg(long)]
     pub details: bool,
-    /// Do not say which task wrote a line
+    /// Do not prefix lines with their task
     #[arg(long)]
     raw: bool,
-    /// Leave out the ids of tasks
+    /// Do not print task ids
     #[arg(long)]
     no_task_ids: bool,
     /// Show the ids of services and nodes instead of their names
     #[arg(long)]
     no_resolve: bool,
-    /// Do not shorten the ids of tasks
+    /// Do not truncate task ids
     #[arg(long)]
     no_trunc: bool,
 }

@@ -44,13 +44,13 @@ pub struct Args {
 /// Which lines are printed, and how.
 #[derive(Debug, ClapArgs)]
 pub struct LogFlags {
-    /// Keep printing new lines, also those of new tasks
+    /// Follow the logs, including those of new tasks
     #[arg(short, long)]
     follow: bool,
-    /// Only so many of the last lines of each task, or all
+    /// Number of lines to print from the end of each task's log, or all
     #[arg(short = 'n', long, default_value = "all", allow_hyphen_values = true, value_parser = tail)]
     tail: Tail,
-    /// Only what was written since a time such as 10m (ago) or 2026-01-31T15:04:05Z
+    /// Print lines since a time such as 10m (ago) or 2026-01-31T15:04:05Z
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
     #[command(flatten)]

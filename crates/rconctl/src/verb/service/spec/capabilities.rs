@@ -8,10 +8,10 @@ use super::values;
 /// Changes to the capabilities of a service's containers.
 #[derive(Debug, Clone, Args)]
 pub struct CapabilityFlags {
-    /// Add a capability, or ALL; RESET forgets those added so far
+    /// Add a Linux capability, or ALL; RESET clears those added so far
     #[arg(long, value_name = "CAP", value_parser = values::capability)]
     cap_add: Vec<String>,
-    /// Drop a capability, or ALL; RESET forgets those dropped so far
+    /// Drop a Linux capability, or ALL; RESET clears those dropped so far
     #[arg(long, value_name = "CAP", value_parser = values::capability)]
     cap_drop: Vec<String>,
 }

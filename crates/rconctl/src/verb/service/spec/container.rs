@@ -14,22 +14,22 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Containers")]
 pub struct ContainerSettings {
-    /// Replaces the image's entrypoint; words are quoted as in a shell
+    /// Override the image's entrypoint; words are quoted as in a shell
     #[arg(long, value_name = "WORDS", value_parser = values::words, allow_hyphen_values = true)]
     entrypoint: Option<values::Words>,
-    /// Host name inside; may hold placeholders such as {{.Task.Slot}}
+    /// Hostname of the containers; may contain placeholders such as {{.Task.Slot}}
     #[arg(long)]
     hostname: Option<String>,
     /// User[:group], by name or number
     #[arg(short, long)]
     user: Option<String>,
-    /// Working directory inside
+    /// Working directory in the containers
     #[arg(short, long)]
     workdir: Option<String>,
-    /// Give each container a terminal
+    /// Allocate a pseudo-terminal
     #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     tty: Option<bool>,
-    /// Run an init process that reaps orphans and forwards signals
+    /// Run an init process as PID 1, which reaps zombies and forwards signals
     #[arg(long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     init: Option<bool>,
     /// Mount the root file system read-only
@@ -41,28 +41,28 @@ pub struct ContainerSettings {
     /// Size of /dev/shm
     #[arg(long, value_name = "SIZE")]
     shm_size: Option<ByteSize>,
-    /// Who is killed first when memory runs out: -1000 (never) to 1000
+    /// OOM score adjustment: -1000 (never killed) to 1000
     #[arg(long, value_name = "SCORE", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-1000..=1000))]
     oom_score_adj: Option<i32>,
-    /// Processors that a task may use, e.g. 1.5; 0: no limit
+    /// CPU limit of a task, e.g. 1.5; 0 for no limit
     #[arg(long, value_name = "NUMBER", value_parser = nano_cpus)]
     limit_cpu: Option<u64>,
-    /// Memory that a task may use, e.g. 512m; 0: no limit
+    /// Memory limit of a task, e.g. 512m; 0 for no limit
     #[arg(long, value_name = "SIZE")]
     limit_memory: Option<ByteSize>,
-    /// Processes and threads that a task may have; 0: no limit
+    /// Limit of a task's processes and threads; 0 for no limit
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     limit_pids: Option<i64>,
     /// Longest wait for open connections to close before the stop signal (default 0s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     stop_drain: Option<u64>,
-    /// Signal that asks a container to stop
+    /// Signal that stops a container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Time between that signal and SIGKILL, rounded up to seconds (default 10s)
+    /// Time between the stop signal and SIGKILL, rounded up to seconds (default 10s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     stop_grace_period: Option<u64>,
-    /// Where the output is kept: json-file (default), journald or none
+    /// Log driver: json-file (default), journald or none
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Option of the log driver, as for `run` (repeatable); these replace all earlier options
@@ -70,10 +70,10 @@ pub struct ContainerSettings {
     log_opt: Vec<String>,
     #[command(flatten)]
     health: HealthFlags,
-    /// Docker's flag for Windows containers
+    /// Not supported: it is for Windows containers
     #[arg(long, hide = true)]
     isolation: Option<String>,
-    /// Docker's flag for Windows containers
+    /// Not supported: it is for Windows containers
     #[arg(long, hide = true)]
     credential_spec: Option<String>,
 }

@@ -17,121 +17,121 @@ use crate::report::{Report, invalid};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Lists (repeatable)")]
 pub struct ListEdits {
-    /// Label of the service
+    /// Add or update a service label
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     label_add: Vec<String>,
-    /// Remove a label of the service
+    /// Remove a service label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Label of each container
+    /// Add or update a container label
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     container_label_add: Vec<String>,
-    /// Remove a label of the containers
+    /// Remove a container label
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
-    /// Environment variable; KEY alone takes this shell's value
+    /// Add or update an environment variable; KEY alone takes this shell's value
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     env_add: Vec<String>,
     /// Remove an environment variable
     #[arg(long, value_name = "KEY")]
     env_rm: Vec<String>,
-    /// Overlay network to join: NAME or name=NAME,alias=ALIAS; or host
+    /// Add an overlay network: NAME or name=NAME,alias=ALIAS; or host
     #[arg(long, value_name = "NETWORK")]
     network_add: Vec<String>,
-    /// Leave a network
+    /// Remove a network
     #[arg(long, value_name = "NETWORK")]
     network_rm: Vec<String>,
-    /// [[ADDRESS:]PUBLISHED:]TARGET[/udp], or published=…,target=…,protocol=…,mode=ingress|host
+    /// Add a published port: [[ADDRESS:]PUBLISHED:]TARGET[/udp], or published=…,target=…,protocol=…,mode=ingress|host
     #[arg(long, value_name = "PORTS", value_parser = values::publish)]
     publish_add: Vec<values::Ports>,
     /// Stop publishing a target port: 80, 53/udp
     #[arg(long, value_name = "TARGET", value_parser = values::publish)]
     publish_rm: Vec<values::Ports>,
-    /// type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
+    /// Add a mount: type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
     #[arg(long, value_name = "FIELDS", value_parser = values::mount)]
     mount_add: Vec<v1::Mount>,
     /// Remove the mount at a path
     #[arg(long, value_name = "TARGET")]
     mount_rm: Vec<PathBuf>,
-    /// Secret as a file in /run/secrets: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
+    /// Add a secret as a file in /run/secrets: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
     #[arg(long, value_name = "SECRET", value_parser = values::secret)]
     secret_add: Vec<v1::SecretReference>,
     /// Remove all files of a secret
     #[arg(long, value_name = "NAME")]
     secret_rm: Vec<String>,
-    /// Config as a file in /: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
+    /// Add a config as a file in /: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
     #[arg(long, value_name = "CONFIG", value_parser = values::config)]
     config_add: Vec<v1::SecretReference>,
     /// Remove all files of a config
     #[arg(long, value_name = "NAME")]
     config_rm: Vec<String>,
-    /// Condition for nodes, e.g. node.labels.zone==east
+    /// Add a placement constraint, e.g. node.labels.zone==east
     #[arg(long, value_name = "EXPRESSION", value_parser = values::constraint)]
     constraint_add: Vec<String>,
-    /// Remove a condition for nodes
+    /// Remove a placement constraint
     #[arg(long, value_name = "EXPRESSION")]
     constraint_rm: Vec<String>,
-    /// Spread tasks over the values of a label, e.g. spread=node.labels.zone
+    /// Add a placement preference, e.g. spread=node.labels.zone
     #[arg(long, value_name = "spread=LABEL", value_parser = values::placement_preference)]
     placement_pref_add: Vec<String>,
-    /// Stop spreading over a label
+    /// Remove a placement preference
     #[arg(long, value_name = "spread=LABEL", value_parser = values::placement_preference)]
     placement_pref_rm: Vec<String>,
-    /// Countable resource that each task reserves, e.g. gpu=1
+    /// Add a generic resource that each task reserves, e.g. gpu=1
     #[arg(long, value_name = "KIND=COUNT", value_parser = values::generic_resource)]
     generic_resource_add: Vec<(String, u64)>,
-    /// Stop reserving a resource
+    /// Remove a generic resource
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
-    /// Line of /etc/hosts
+    /// Add an entry to /etc/hosts
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = values::host)]
     host_add: Vec<String>,
-    /// Remove lines of /etc/hosts
+    /// Remove entries from /etc/hosts
     #[arg(long, value_name = "NAME[:ADDRESS]")]
     host_rm: Vec<String>,
-    /// DNS server instead of the node's
+    /// Add a DNS server, used instead of the node's
     #[arg(long, value_name = "ADDRESS")]
     dns_add: Vec<IpAddr>,
     /// Remove a DNS server
     #[arg(long, value_name = "ADDRESS")]
     dns_rm: Vec<IpAddr>,
-    /// DNS search domain
+    /// Add a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_add: Vec<String>,
     /// Remove a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_rm: Vec<String>,
-    /// Option of /etc/resolv.conf
+    /// Add a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_add: Vec<String>,
-    /// Remove an option of /etc/resolv.conf
+    /// Remove a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_rm: Vec<String>,
-    /// Supplementary group, by name or number
+    /// Add a supplementary group, by name or number
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
     /// Remove a supplementary group
     #[arg(long, value_name = "GROUP")]
     group_rm: Vec<String>,
-    /// Kernel parameter, e.g. net.core.somaxconn=1024
+    /// Add a kernel parameter, e.g. net.core.somaxconn=1024
     #[arg(long, value_name = "NAME=VALUE", value_parser = values::pair)]
     sysctl_add: Vec<String>,
     /// Remove a kernel parameter
     #[arg(long, value_name = "NAME")]
     sysctl_rm: Vec<String>,
-    /// Limit of processes, e.g. nofile=1024:4096
+    /// Add a ulimit, e.g. nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]")]
     ulimit_add: Vec<String>,
-    /// Remove a limit of processes
+    /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
-    /// Device of the node, e.g. /dev/fuse
+    /// Add a device of the node, e.g. /dev/fuse
     #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
     device_add: Vec<String>,
-    /// Remove a device, by its path on the node or inside
+    /// Remove a device, by its path on the node or in the container
     #[arg(long, value_name = "PATH")]
     device_rm: Vec<String>,
-    /// no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
+    /// Add a security option: no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     security_opt_add: Vec<String>,
     /// Reset no-new-privileges, seccomp, apparmor or systempaths
@@ -221,7 +221,7 @@ impl ListEdits {
                 "systempaths" => security.system_paths_unconfined = false,
                 _ => {
                     let known = "no-new-privileges, seccomp, apparmor and systempaths";
-                    return Err(invalid(format!("--security-opt-rm: `{option}` is not known; there are {known}")));
+                    return Err(invalid(format!("--security-opt-rm: `{option}` is unknown; valid values: {known}")));
                 }
             }
         }

@@ -23,25 +23,25 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Lists (repeatable)")]
 pub struct Lists {
-    /// Label of the service
+    /// Service label
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = values::pair)]
     pub(super) label: Vec<String>,
-    /// Label of each container
+    /// Container label
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     pub(super) container_label: Vec<String>,
     /// Environment variable; KEY alone takes this shell's value
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = values::pair)]
     pub(super) env: Vec<String>,
-    /// File with a line for each variable, as for --env
+    /// Read environment variables from a file
     #[arg(long, value_name = "FILE")]
     pub(super) env_file: Vec<PathBuf>,
     /// Overlay network to join: NAME or name=NAME,alias=ALIAS; or host
     #[arg(long, value_name = "NETWORK")]
     pub(super) network: Vec<String>,
-    /// [[ADDRESS:]PUBLISHED:]TARGET[/udp], or published=…,target=…,protocol=…,mode=ingress|host
+    /// Publish a port: [[ADDRESS:]PUBLISHED:]TARGET[/udp], or published=…,target=…,protocol=…,mode=ingress|host
     #[arg(short, long, value_name = "PORTS", value_parser = values::publish)]
     pub(super) publish: Vec<values::Ports>,
-    /// type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
+    /// Attach a mount: type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
     #[arg(long, value_name = "FIELDS", value_parser = values::mount)]
     pub(super) mount: Vec<v1::Mount>,
     /// Secret as a file in /run/secrets: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
@@ -50,25 +50,25 @@ pub struct Lists {
     /// Config as a file in /: NAME, or source=NAME,target=PATH,uid=N,gid=N,mode=0440
     #[arg(long, value_name = "CONFIG", value_parser = values::config)]
     pub(super) config: Vec<v1::SecretReference>,
-    /// Condition for nodes, e.g. node.labels.zone==east
+    /// Placement constraint, e.g. node.labels.zone==east
     #[arg(long, value_name = "EXPRESSION", value_parser = values::constraint)]
     pub(super) constraint: Vec<String>,
-    /// Spread tasks over the values of a label, e.g. spread=node.labels.zone
+    /// Placement preference: spread tasks over the values of a label, e.g. spread=node.labels.zone
     #[arg(long, value_name = "spread=LABEL", value_parser = values::placement_preference)]
     pub(super) placement_pref: Vec<String>,
-    /// Countable resource that each task reserves, e.g. gpu=1
+    /// Generic resource that each task reserves, e.g. gpu=1
     #[arg(long, value_name = "KIND=COUNT", value_parser = values::generic_resource)]
     pub(super) generic_resource: Vec<(String, u64)>,
-    /// Line of /etc/hosts
+    /// Entry for /etc/hosts
     #[arg(long = "host", value_name = "NAME:ADDRESS", value_parser = values::host)]
     pub(super) extra_host: Vec<String>,
-    /// DNS server instead of the node's
+    /// DNS server to use instead of the node's
     #[arg(long, value_name = "ADDRESS")]
     pub(super) dns: Vec<IpAddr>,
     /// DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     pub(super) dns_search: Vec<String>,
-    /// Option of /etc/resolv.conf
+    /// DNS option for /etc/resolv.conf
     #[arg(long, value_name = "OPTION")]
     pub(super) dns_option: Vec<String>,
     /// Supplementary group, by name or number
@@ -77,13 +77,13 @@ pub struct Lists {
     /// Kernel parameter, e.g. net.core.somaxconn=1024
     #[arg(long, value_name = "NAME=VALUE", value_parser = values::pair)]
     pub(super) sysctl: Vec<String>,
-    /// Limit of processes, e.g. nofile=1024:4096
+    /// Ulimit, e.g. nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]")]
     pub(super) ulimit: Vec<String>,
     /// Device of the node, e.g. /dev/fuse
     #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
     pub(super) device: Vec<String>,
-    /// no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
+    /// Security option: no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     pub(super) security_opt: Vec<String>,
     #[command(flatten)]

@@ -10,25 +10,25 @@ use crate::report::{Report, invalid};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Updates")]
 pub struct UpdateFlags {
-    /// Tasks replaced at once; 0: all (default 1)
+    /// Number of tasks updated at once; 0 for all (default 1)
     #[arg(long, value_name = "NUMBER")]
     update_parallelism: Option<u64>,
-    /// Time between one task and the next
+    /// Delay between task updates
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_delay: Option<u64>,
-    /// stop-first (default) or start-first
+    /// Update order: stop-first (default) or start-first
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
     update_order: Option<v1::UpdateOrder>,
-    /// A new task that ends within this time has failed (default 5s)
+    /// Time to monitor each new task for failure (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_monitor: Option<u64>,
-    /// A new task that is not running after this time has failed; 0: no deadline (default 10m)
+    /// Time within which a new task must be running; 0 for no deadline (default 10m)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_deadline: Option<u64>,
-    /// Share of failed tasks that is tolerated, 0 to 1
+    /// Ratio of failed tasks to tolerate during an update, 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = values::ratio)]
     update_max_failure_ratio: Option<u32>,
-    /// What follows more failures: pause (default), continue or rollback
+    /// Action on update failure: pause (default), continue or rollback
     #[arg(long, value_name = "ACTION", value_parser = values::update_failure_action)]
     update_failure_action: Option<v1::FailureAction>,
 }
@@ -53,25 +53,25 @@ impl UpdateFlags {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Rollbacks")]
 pub struct RollbackFlags {
-    /// Tasks replaced at once; 0: all (default 1)
+    /// Number of tasks rolled back at once; 0 for all (default 1)
     #[arg(long, value_name = "NUMBER")]
     rollback_parallelism: Option<u64>,
-    /// Time between one task and the next
+    /// Delay between task rollbacks
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_delay: Option<u64>,
-    /// stop-first (default) or start-first
+    /// Rollback order: stop-first (default) or start-first
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
     rollback_order: Option<v1::UpdateOrder>,
-    /// A new task that ends within this time has failed (default 5s)
+    /// Time to monitor each new task for failure (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_monitor: Option<u64>,
-    /// A new task that is not running after this time has failed; 0: no deadline (default 10m)
+    /// Time within which a new task must be running; 0 for no deadline (default 10m)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_deadline: Option<u64>,
-    /// Share of failed tasks that is tolerated, 0 to 1
+    /// Ratio of failed tasks to tolerate during a rollback, 0 to 1
     #[arg(long, value_name = "RATIO", value_parser = values::ratio)]
     rollback_max_failure_ratio: Option<u32>,
-    /// What follows more failures: pause (default) or continue
+    /// Action on rollback failure: pause (default) or continue
     #[arg(long, value_name = "ACTION", value_parser = values::rollback_failure_action)]
     rollback_failure_action: Option<v1::FailureAction>,
 }

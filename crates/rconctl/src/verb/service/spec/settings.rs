@@ -47,28 +47,28 @@ impl Settings {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Scheduling")]
 struct SchedulingFlags {
-    /// Tasks to keep running; for a replicated job, completions to reach (default 1)
+    /// Number of tasks; for a replicated job, number of completions (default 1)
     #[arg(long, value_name = "NUMBER")]
     replicas: Option<u64>,
-    /// Most tasks on one node; 0: no limit
+    /// Maximum number of tasks per node; 0 for no limit
     #[arg(long, value_name = "NUMBER")]
     replicas_max_per_node: Option<u64>,
-    /// Tasks of a replicated job that run at once (default: all)
+    /// Number of tasks of a replicated job that run at once (default: all)
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     max_concurrent: Option<u64>,
     /// When a job runs: a cron expression in UTC, such as '30 2 * * *'
     #[arg(long, value_name = "CRON")]
     schedule: Option<String>,
-    /// Processors that a node must have unreserved for a task, e.g. 0.5
+    /// CPUs to reserve for each task, e.g. 0.5
     #[arg(long, value_name = "NUMBER", value_parser = nano_cpus)]
     reserve_cpu: Option<u64>,
-    /// Memory that a node must have unreserved for a task, e.g. 512m
+    /// Memory to reserve for each task, e.g. 512m
     #[arg(long, value_name = "SIZE")]
     reserve_memory: Option<ByteSize>,
-    /// How long a node may be silent before its tasks are replaced (default 15s)
+    /// Time without a heartbeat from a node before its tasks are rescheduled (default 15s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     reschedule_after: Option<u64>,
-    /// What the service's name resolves to: vip, a virtual IP (default), or dnsrr, its tasks
+    /// Endpoint mode: vip, a virtual IP (default), or dnsrr, DNS round robin
     #[arg(long, value_name = "MODE", value_parser = values::endpoint_mode)]
     endpoint_mode: Option<v1::EndpointMode>,
 }
@@ -105,16 +105,16 @@ impl SchedulingFlags {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Restarts")]
 struct RestartFlags {
-    /// When a task that has ended is replaced: any (default), on-failure or none
+    /// Restart condition: any (default), on-failure or none
     #[arg(long, value_name = "CONDITION", value_parser = values::restart_condition)]
     restart_condition: Option<v1::RestartCondition>,
-    /// Time before a replacement starts (default 5s, doubling up to 1m while a slot keeps crashing)
+    /// Delay between restarts (default 5s, doubling up to 1m while a slot keeps crashing)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     restart_delay: Option<u64>,
-    /// Restarts of a slot before it stays empty; 0: no limit
+    /// Maximum number of restarts of a slot; 0 for no limit
     #[arg(long, value_name = "NUMBER")]
     restart_max_attempts: Option<u64>,
-    /// Time in which those restarts count; 0: no limit
+    /// Window in which restart attempts are counted; 0 for no limit
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     restart_window: Option<u64>,
 }

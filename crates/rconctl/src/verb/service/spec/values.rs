@@ -125,7 +125,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
         if bind.source.starts_with('.') {
             bind.source = std::path::absolute(&bind.source).map_err(|error| error.to_string())?.display().to_string();
         } else if !bind.source.starts_with(['/', '{']) {
-            return Err("the source of a bind is an absolute path on the task's node".to_owned());
+            return Err("the source of a bind mount must be an absolute path on the task's node".to_owned());
         }
     }
     Ok(mount)

@@ -37,7 +37,7 @@ pub struct WaitFlags {
     /// Return at once instead of waiting for the service to converge
     #[arg(short, long)]
     detach: bool,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
