@@ -1,4 +1,4 @@
-//! Frames as values: parsing, segmenting, merging, checksums, VXLAN, and the tunnel's control protocol.
+//! Frames as values: parsing, segmenting, merging, checksums, VXLAN, flow queueing, and the tunnel's control protocol.
 //!
 //! Bytes come in, bytes and decisions go out. Nothing here reads a clock, a file, a socket or the environment, nothing is
 //! `unsafe`, and no input makes it panic: what cannot be understood is refused with a reason, or passed on untouched.
@@ -7,6 +7,7 @@ pub mod announce;
 pub mod checksum;
 pub mod control;
 pub mod echo;
+pub mod ecn;
 pub mod flow;
 pub mod fragment;
 pub mod frame;
@@ -14,6 +15,7 @@ pub mod icmp;
 pub mod lookup;
 pub mod merge;
 pub mod probe;
+pub mod queue;
 pub mod segment;
 pub mod virtio;
 pub mod vxlan;

@@ -1,99 +1,136 @@
-//! Back-pressure for one [lane](crate::lane) at a time. Pure: what a sending thread knows of the room in each socket, and which queues wait for it.
+//! Bounds the bytes in flight in each [lane](crate::lane)'s socket, so that frames wait in a [backlog](crate::backlog) and not before a slow link. Pure.
 //!
-//! A thread never sends until a socket blocks, as all other lanes would wait with it. Every so often it looks whether half of the socket's buffer
-//! is still free; where not, queues with frames for that lane are left unread until it is, which holds their senders up.
+//! A thread never sends until a socket blocks, as all other lanes would wait with it. Every so often it asks how much of what it sent has not left
+//! the host. Above a limit the lane is full, and the thread asks again each millisecond. As with the kernel's byte queue limits, the limit grows
+//! when the socket runs dry in that time and shrinks otherwise, so it follows the rate of the link.
 
-use rcon_types::Vni;
+use std::time::Duration;
 
 use crate::{
     lane::{LANES, Lane},
-    limits::{DATAGRAM_OVERHEAD, SENT_BETWEEN_LOOKS},
+    limits::{DATAGRAM_OVERHEAD, FULL_LANE_POLL, IN_FLIGHT_BYTES, MULTICAST_BURST_BYTES, SENT_BETWEEN_LOOKS, UNRESOLVED_PEER_BYTES},
 };
-
-/// A queue of a network's TAP.
-pub(crate) type Queue = (Vni, usize);
 
 /// Of all lanes.
 #[derive(Debug, Default)]
 pub(crate) struct Congestion([Load; LANES]);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Load {
     /// Bytes of the socket's buffer that were taken since the last look.
     sent: usize,
+    limit: usize,
+    /// Bytes that do not count, since the kernel may hold them for peers that are down.
+    reserve: usize,
     is_full: bool,
-    held: Vec<Queue>,
+    /// When a full lane was last looked at.
+    polled: Option<Duration>,
+}
+
+impl Default for Load {
+    fn default() -> Self {
+        Self { sent: 0, limit: *IN_FLIGHT_BYTES.start(), reserve: 0, is_full: false, polled: None }
+    }
 }
 
 impl Congestion {
-    /// Notes that datagrams with so many bytes in all are on their way, and asks `has_room` when it is time.
-    pub(crate) fn note_sent(&mut self, lane: Lane, datagrams: usize, bytes: usize, has_room: impl FnOnce() -> bool) {
-        let load = &mut self.0[lane.number()];
-        load.sent += bytes + datagrams * DATAGRAM_OVERHEAD;
-        if !load.is_full && load.sent >= SENT_BETWEEN_LOOKS {
-            (load.sent, load.is_full) = (0, !has_room());
+    /// Takes the lane of each peer. Peers that share a lane must not be held up by those of them that are down.
+    pub(crate) fn set_peers(&mut self, lanes: impl Iterator<Item = Lane>) {
+        let mut peers = [0_usize; LANES];
+        lanes.for_each(|lane| peers[lane.number()] += 1);
+        for (load, peers) in self.0.iter_mut().zip(peers) {
+            load.reserve = (peers.saturating_sub(1) * UNRESOLVED_PEER_BYTES).min(*IN_FLIGHT_BYTES.end());
         }
     }
 
-    /// Whether frames for this lane should stay in their queues.
+    /// Notes that datagrams with so many bytes in all are on their way, and asks for the bytes in flight when it is time.
+    pub(crate) fn note_sent(&mut self, lane: Lane, datagrams: usize, bytes: usize, in_flight: impl FnOnce() -> usize) {
+        let load = &mut self.0[lane.number()];
+        load.sent += bytes + datagrams * DATAGRAM_OVERHEAD;
+        if !load.is_full && load.sent >= SENT_BETWEEN_LOOKS {
+            (load.sent, load.is_full) = (0, in_flight() >= load.reserve + load.limit);
+        }
+    }
+
+    /// Looks at the full lanes whose time has come.
+    pub(crate) fn poll(&mut self, now: Duration, in_flight: impl Fn(Lane) -> usize) {
+        for (lane, load) in Lane::all().zip(&mut self.0).filter(|(_, load)| load.is_full) {
+            let waited = now.saturating_sub(*load.polled.get_or_insert(now));
+            if waited < FULL_LANE_POLL {
+                continue;
+            }
+            let bytes = in_flight(lane).saturating_sub(load.reserve);
+            // A late look says nothing about the link.
+            if waited < 3 * FULL_LANE_POLL {
+                let limit = if bytes < load.limit / 4 { 2 * load.limit } else { load.limit - load.limit / 16 };
+                load.limit = limit.clamp(*IN_FLIGHT_BYTES.start(), *IN_FLIGHT_BYTES.end());
+            }
+            if bytes < load.limit {
+                (load.sent, load.is_full, load.polled) = (0, false, None);
+            } else {
+                load.polled = Some(now);
+            }
+        }
+    }
+
+    /// Whether frames for this lane should wait.
     pub(crate) fn is_full(&self, lane: Lane) -> bool {
         self.0[lane.number()].is_full
     }
 
     /// Whether it takes not even a copy of a frame for all peers, which cannot wait for the slowest of them.
     pub(crate) fn overflows(&self, lane: Lane) -> bool {
-        self.is_full(lane) && self.0[lane.number()].sent >= SENT_BETWEEN_LOOKS
-    }
-
-    /// The queue waits for a lane that is full.
-    pub(crate) fn hold(&mut self, lane: Lane, queue: Queue) {
-        self.0[lane.number()].held.push(queue);
-    }
-
-    /// Whether it waits for any.
-    pub(crate) fn holds(&self, queue: Queue) -> bool {
-        self.0.iter().any(|load| load.held.contains(&queue))
-    }
-
-    /// The lane has room again. Gives the queues that waited; the one that filled it comes last, or it would take all room every time.
-    pub(crate) fn relieve(&mut self, lane: Lane) -> impl Iterator<Item = Queue> {
-        let load = &mut self.0[lane.number()];
-        (load.sent, load.is_full) = (0, false);
-        if !load.held.is_empty() {
-            load.held.rotate_left(1);
-        }
-        load.held.drain(..)
+        self.is_full(lane) && self.0[lane.number()].sent >= MULTICAST_BURST_BYTES
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
     const SLOW: Lane = Lane::of_index(0);
+    const FRAME: usize = 64 << 10;
 
     #[test]
     fn a_lane_is_full_by_itself_and_takes_a_little_multicast_all_the_same() {
         let mut congestion = Congestion::default();
         congestion.note_sent(SLOW, 1, 100, || unreachable!("too early for a look"));
-        congestion.note_sent(SLOW, 1, SENT_BETWEEN_LOOKS, || false);
+        congestion.note_sent(SLOW, 1, SENT_BETWEEN_LOOKS, || usize::MAX);
         assert!(congestion.is_full(SLOW) && !congestion.overflows(SLOW) && !congestion.is_full(Lane::of_index(1)));
-        congestion.note_sent(SLOW, 1, SENT_BETWEEN_LOOKS, || unreachable!("the socket says when it has room"));
+        congestion.note_sent(SLOW, 1, MULTICAST_BURST_BYTES, || unreachable!("a full lane is polled by the clock"));
         assert!(congestion.overflows(SLOW));
-        assert_eq!(congestion.relieve(SLOW).count(), 0);
+        congestion.poll(Duration::ZERO, |_| unreachable!("too early for a look"));
+        congestion.poll(FULL_LANE_POLL, |_| 0);
         assert!(!congestion.is_full(SLOW) && !congestion.overflows(SLOW));
     }
 
     #[test]
-    fn queues_that_wait_for_a_lane_are_first_by_turns() {
+    fn peers_that_are_down_do_not_fill_a_lane_that_they_share() {
         let mut congestion = Congestion::default();
-        let mut queues: Vec<Queue> = (0..3).map(|queue| (Vni::FIRST, queue)).collect();
-        for first in [1, 2, 0] {
-            queues.iter().for_each(|queue| congestion.hold(SLOW, *queue));
-            assert!(congestion.holds(queues[0]));
-            queues = congestion.relieve(SLOW).collect();
-            assert_eq!(queues[0].1, first);
-            assert!(!congestion.holds(queues[0]));
+        congestion.set_peers([SLOW; 3].into_iter());
+        congestion.note_sent(SLOW, 1, FRAME, || 2 * UNRESOLVED_PEER_BYTES + FRAME);
+        assert!(!congestion.is_full(SLOW));
+    }
+
+    #[test]
+    fn a_link_of_any_rate_is_kept_busy_with_a_few_milliseconds_in_flight() {
+        let (mut congestion, queued, mut now) = (Congestion::default(), Cell::new(0), Duration::ZERO);
+        for mbit in [10_000, 100, 1000, 20_000, 10] {
+            let bytes_per_poll = mbit * 125;
+            for step in 0..4000 {
+                congestion.poll(now, |_| queued.get());
+                while !congestion.is_full(SLOW) {
+                    queued.set(queued.get() + FRAME);
+                    congestion.note_sent(SLOW, 45, FRAME, || queued.get());
+                }
+                congestion.poll(now, |_| queued.get());
+                let most = (3 * bytes_per_poll).max(*IN_FLIGHT_BYTES.start()) + FRAME;
+                assert!(step < 3500 || (bytes_per_poll..=most).contains(&queued.get()), "{} bytes at {mbit} Mbit/s", queued.get());
+                queued.set(queued.get().saturating_sub(bytes_per_poll));
+                now += FULL_LANE_POLL;
+            }
         }
     }
 }

@@ -5,12 +5,13 @@
 //! sends an inner frame that is not sealed: without a session a frame is queued for the handshake or dropped and counted.
 //!
 //! ```text
-//! TAP --transmit--> cut, VXLAN (outgoing), seal (sealed) --port--> the other nodes
-//! TAP <--writev---- merge, check, open (receive) <---------port---
+//! TAP --transmit--> queue by flow (backlog), cut, VXLAN (outgoing), seal (sealed) --port--> the other nodes
+//! TAP <--writev---- merge, check, open (receive) <----------------------------------port---
 //! ```
 //!
 //! Both ways, each peer's packets wait in a `lane` of their own.
 
+mod backlog;
 mod congestion;
 mod control_server;
 mod counters;
@@ -39,6 +40,7 @@ mod tap;
 mod threads;
 mod timers;
 mod transmit;
+mod trial;
 mod tunnel;
 mod udp;
 mod wg_socket;
@@ -50,6 +52,7 @@ pub use tunnel::Tunnel;
 use std::time::Duration;
 
 use nix::sys::{
+    prctl,
     resource::{Resource, getrlimit, setrlimit},
     signal::{SigSet, SigmaskHow, Signal, pthread_sigmask},
     signalfd::{SfdFlags, SignalFd},
@@ -72,6 +75,10 @@ pub fn run(options: Options) -> Result<(), TunnelError> {
     // Each queue of each TAP is an open file.
     if let Err(error) = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most)) {
         tracing::warn!(%error, "could not raise the open file limit");
+    }
+    // Buffers are large and mostly untouched; with transparent huge pages each would be resident from its first frame on.
+    if let Err(error) = prctl::set_thp_disable(true) {
+        tracing::debug!(%error, "transparent huge pages stay on");
     }
     let tunnel = Tunnel::start(options)?;
     while threads::wait_readable([&signal, tunnel.over()], Duration::from_secs(3600)) == [false, false] {}

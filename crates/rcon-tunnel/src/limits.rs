@@ -1,6 +1,6 @@
 //! Every constant that bounds or paces the datapath.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// How often the timers of all peers are looked at. WireGuard's own are whole seconds.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -40,8 +40,18 @@ pub(crate) const STEERED_STATIONS: u32 = 1 << 16;
 /// Bytes of a lane's send and receive buffer; the kernel doubles it (socket(7)).
 pub(crate) const SOCKET_BUFFER: libc::c_int = 8 << 20;
 
-/// Bytes of a send buffer that a thread takes before it looks whether half of it is free; all threads together stay well within that half.
-pub(crate) const SENT_BETWEEN_LOOKS: usize = 384 << 10;
+/// The range of the limit on a lane's bytes in flight: from two large frames to 1.5 ms at 20 Gbit/s. With the reserve for peers that are down, which
+/// has the same maximum, and the multicast of all threads, it stays below the send buffer, so that no send blocks.
+pub(crate) const IN_FLIGHT_BYTES: RangeInclusive<usize> = 128 << 10..=4 << 20;
+/// Bytes that the kernel holds for a neighbour that does not answer: a little more than the default of `unres_qlen_bytes` (arp(7)).
+pub(crate) const UNRESOLVED_PEER_BYTES: usize = 256 << 10;
+/// Bytes of broadcast and multicast that a thread still sends to a lane that is full.
+pub(crate) const MULTICAST_BURST_BYTES: usize = 640 << 10;
+/// How often a thread looks whether a full lane has room again.
+pub(crate) const FULL_LANE_POLL: Duration = Duration::from_millis(1);
+
+/// Bytes of a send buffer that a thread takes before it asks how many are in flight.
+pub(crate) const SENT_BETWEEN_LOOKS: usize = 64 << 10;
 /// What a datagram takes of it beyond its bytes, at about the most.
 pub(crate) const DATAGRAM_OVERHEAD: usize = 1 << 10;
 
@@ -72,8 +82,17 @@ pub(crate) const MERGED_RECEIVE: usize = 16 << 10;
 
 /// Frames taken from one queue of a TAP before the next one has its turn.
 pub(crate) const FRAMES_PER_TURN: usize = 64;
-/// Bytes taken from one queue, likewise: sealing so many takes about a fifth of a millisecond.
+/// Bytes taken from one queue, likewise.
 pub(crate) const BYTES_PER_TURN: usize = 512 << 10;
+/// Bytes from which a frame counts as bulk data: more than one packet at the usual MTU.
+pub(crate) const LARGE_FRAME: usize = 2 << 10;
+
+/// Bytes of a thread's backlog for one lane: the most that a TCP sender has in flight by default (`tcp_wmem`). Only what is used becomes resident.
+pub(crate) const BACKLOG_BYTES: usize = 4 << 20;
+/// Frames of a backlog.
+pub(crate) const BACKLOG_FRAMES: usize = 4096;
+/// Most time that counts for frames in a backlog between two readings of the clock.
+pub(crate) const LONGEST_CLOCK_STEP: Duration = Duration::from_millis(10);
 
 /// Most threads that send.
 pub(crate) const MAX_SENDERS: usize = 8;

@@ -42,6 +42,11 @@ impl Outgoing {
         }
     }
 
+    /// Counts a frame that was dropped before it had a peer.
+    pub(crate) fn count_drop(&self, reason: DropReason) {
+        self.shared.drops.count(reason);
+    }
+
     /// Sends one frame of a TAP, still with its virtio header. Gives its lane, where it was for a single peer.
     pub(crate) fn frame(&mut self, forwarding: &Forwarding, network: &Network, bytes: &[u8]) -> Result<Option<Lane>, DropReason> {
         let (vnet, frame) = VnetHeader::parse(bytes).map_err(|_| DropReason::MalformedFrame)?;
@@ -101,8 +106,8 @@ impl Outgoing {
                 let target = Target { peer: number, lane: peer.lane(), to, session };
                 let sent = self.push(outbound.forwarding, &inner, &target, first);
                 peer.note_sent(sent, count);
-                let has_room = || self.shared.port.load().as_ref().is_none_or(|port| port.socket(target.lane).has_room());
-                self.congestion.note_sent(target.lane, segments.count(), sent as usize, has_room);
+                let in_flight = || self.shared.port.load().as_ref().map_or(0, |port| port.socket(target.lane).bytes_in_flight());
+                self.congestion.note_sent(target.lane, segments.count(), sent as usize, in_flight);
             }
             None => self.queue(&inner, peer, to),
         }

@@ -8,9 +8,12 @@ use boringtun::noise::{
     handshake::parse_handshake_anon,
     session::{GROUP, Session},
 };
-use nix::sys::{
-    epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags},
-    eventfd::EventFd,
+use nix::{
+    poll::PollTimeout,
+    sys::{
+        epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags},
+        eventfd::EventFd,
+    },
 };
 use rcon_packet::{
     control::{DropReason, PublicKey},
@@ -107,7 +110,7 @@ impl Receiver {
         epoll.add(wake, EpollEvent::new(EpollFlags::EPOLLIN, LANES as u64))?;
         let (mut events, mut is_woken) = ([EpollEvent::empty(); LANES + 1], false);
         while !is_woken {
-            for event in ready(&epoll, &mut events)? {
+            for event in ready(&epoll, &mut events, PollTimeout::NONE)? {
                 match lanes.get_mut(event.data() as usize) {
                     Some((socket, slots)) => *slots = self.turn(socket, *slots, buffer)?,
                     None => is_woken = wake.read().is_ok(),
@@ -118,7 +121,7 @@ impl Receiver {
     }
 
     /// Takes up to `slots` receives; gives how many to take the next time.
-    fn turn(&mut self, socket: &UdpSocket, slots: usize, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
+    pub(crate) fn turn(&mut self, socket: &UdpSocket, slots: usize, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
         let (arena, received) = match buffer.receive(socket, slots) {
             Err(error) if is_passing(&error) => return Ok(slots),
             batch => batch?,
@@ -127,7 +130,7 @@ impl Receiver {
             self.batch(&forwarding, arena, received);
         }
         let bytes: usize = received.iter().map(|r| r.len).sum();
-        Ok(if bytes >= MERGED_RECEIVE * received.len() { RECEIVE_SLOTS_MERGED } else { RECEIVE_SLOTS })
+        Ok(if bytes >= MERGED_RECEIVE * received.len() { crate::trial::trial().slots } else { RECEIVE_SLOTS })
     }
 
     pub(crate) fn batch(&mut self, forwarding: &Forwarding, arena: &mut [u8], received: &[Received]) {

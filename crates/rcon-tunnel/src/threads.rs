@@ -109,11 +109,29 @@ impl Share {
     pub(crate) const fn has(self, number: usize) -> bool {
         number % self.threads == self.thread
     }
+
+    /// The position of that one among those of its thread. For a queue of a TAP that is the number of its lane.
+    pub(crate) const fn position(self, number: usize) -> usize {
+        number / self.threads
+    }
 }
 
-/// Waits until something that is watched is ready, and gives what. An epoll names all that stays ready by turns (epoll_wait(2)).
-pub(crate) fn ready<'a>(epoll: &Epoll, events: &'a mut [EpollEvent]) -> nix::Result<&'a [EpollEvent]> {
-    match epoll.wait(events, PollTimeout::NONE) {
+/// Waits until something that is watched is ready, or for `timeout`, and gives what. An epoll names all that stays ready by turns (epoll_wait(2)).
+pub(crate) fn ready<'a>(epoll: &Epoll, events: &'a mut [EpollEvent], timeout: PollTimeout) -> nix::Result<&'a [EpollEvent]> {
+    let trial = crate::trial::trial();
+    if timeout == PollTimeout::ZERO && trial.yields == 1 {
+        thread::yield_now();
+    }
+    if timeout == PollTimeout::NONE && !trial.spin.is_zero() {
+        let begin = std::time::Instant::now();
+        while begin.elapsed() < trial.spin {
+            if let Ok(count @ 1..) = epoll.wait(events, PollTimeout::ZERO) {
+                return Ok(&events[..count]);
+            }
+            thread::yield_now();
+        }
+    }
+    match epoll.wait(events, timeout) {
         Err(nix::Error::EINTR) => Ok(&[]),
         count => Ok(&events[..count?]),
     }

@@ -1,21 +1,32 @@
-//! From the TAPs to the other nodes: a thread that gives each queue with frames a turn, but for those whose lane has no room.
+//! From the TAPs to the other nodes: a thread that reads each queue into its lane's [backlog](crate::backlog), and sends from the backlogs by turns.
 
-use std::{io, os::fd::BorrowedFd, sync::Arc};
-
-use nix::sys::{
-    epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags},
-    eventfd::EventFd,
+use std::{
+    io,
+    os::fd::BorrowedFd,
+    sync::Arc,
+    time::{Duration, Instant},
 };
+
+use nix::{
+    poll::PollTimeout,
+    sys::{
+        epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags},
+        eventfd::EventFd,
+    },
+};
+use rcon_packet::control::DropReason;
 
 use crate::{
     TunnelError,
+    backlog::{Backlog, Frame},
     forwarding::{Forwarding, Network},
     lane::{LANES, Lane},
-    limits::{BYTES_PER_TURN, FRAME_BUFFER, FRAMES_PER_TURN},
+    limits::{BYTES_PER_TURN, FRAMES_PER_TURN, FULL_LANE_POLL, LARGE_FRAME, LONGEST_CLOCK_STEP},
     outgoing::Outgoing,
     port::Port,
     shared::Shared,
     threads::{Share, ready},
+    trial::trial,
 };
 
 /// One sending thread: it owns a queue of each lane of every TAP.
@@ -23,8 +34,17 @@ pub(crate) struct Transmitter {
     shared: Arc<Shared>,
     wake: Arc<EventFd>,
     share: Share,
-    frame: Vec<u8>,
+    /// By the numbers of the lanes; each is made for its first frame.
+    backlogs: [Option<Backlog>; LANES],
+    clock: Clock,
     outgoing: Outgoing,
+    inbound: Option<(crate::receive::Receiver, crate::udp::ReceiveBuffer, [usize; LANES])>,
+}
+
+/// The time of the backlogs. It stands almost still while the thread gets no processor, since that is no congestion.
+struct Clock {
+    now: Duration,
+    read_at: Instant,
 }
 
 /// What a thread waits for while some tables are in force.
@@ -32,8 +52,6 @@ struct Watch<'a> {
     forwarding: &'a Forwarding,
     port: &'a Port,
     epoll: Epoll,
-    /// The sockets that are waited for, by the numbers of their lanes.
-    sockets: [bool; LANES],
 }
 
 /// What an event of the epoll means.
@@ -41,7 +59,7 @@ struct Watch<'a> {
 enum Ready {
     /// Frames wait; the network is an index into the tables.
     Queue { network: usize, queue: usize },
-    /// A socket has room again.
+    /// Datagrams wait.
     Socket(Lane),
     /// There are other tables, or this is the end.
     Wake,
@@ -50,7 +68,10 @@ enum Ready {
 impl Transmitter {
     /// `wake` is written to whenever the tables change, and at the end.
     pub(crate) fn new(shared: Arc<Shared>, wake: Arc<EventFd>, share: Share) -> Self {
-        Self { outgoing: Outgoing::new(Arc::clone(&shared)), shared, wake, share, frame: vec![0; FRAME_BUFFER] }
+        let clock = Clock { now: Duration::ZERO, read_at: Instant::now() };
+        let inbound =
+            trial().single.then(|| (crate::receive::Receiver::new(Arc::clone(&shared)), crate::udp::ReceiveBuffer::new(), [4; LANES]));
+        Self { outgoing: Outgoing::new(Arc::clone(&shared)), shared, wake, share, backlogs: Default::default(), clock, inbound }
     }
 
     /// Sends until the tunnel stops.
@@ -58,54 +79,78 @@ impl Transmitter {
     /// # Errors
     /// When the kernel gives no epoll.
     pub(crate) fn run(mut self) -> Result<(), TunnelError> {
-        while !self.shared.is_stopping() {
+        loop {
             let (forwarding, port) = self.shared.forwarding.load_full().zip(self.shared.port.load_full()).ok_or(TunnelError::Ending)?;
-            let served = self.watch(&forwarding, &port).and_then(|watch| self.serve(watch));
+            if self.shared.is_stopping() {
+                self.finish(&forwarding, &port);
+                return Ok(());
+            }
+            self.outgoing.congestion.set_peers(forwarding.peers.iter().map(|peer| peer.lane()));
+            let served = self.watch(&forwarding, &port).and_then(|watch| self.serve(&watch));
             served.map_err(|errno| TunnelError::Thread { operation: "wait for frames", source: errno.into() })?;
         }
-        Ok(())
     }
 
     fn watch<'a>(&self, forwarding: &'a Forwarding, port: &'a Port) -> nix::Result<Watch<'a>> {
-        let watch = Watch { forwarding, port, epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?, sockets: [false; LANES] };
+        let watch = Watch { forwarding, port, epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)? };
         watch.epoll.add(&self.wake, Ready::Wake.event())?;
         for (number, network) in forwarding.networks.iter().enumerate() {
-            let own = (0..network.tap.queues()).filter(|queue| self.share.has(*queue));
-            own.filter(|queue| !self.outgoing.congestion.holds((network.vni, *queue))).try_for_each(|queue| watch.read(number, queue))?;
+            let is_held = |queue| self.backlogs.iter().flatten().any(|backlog| backlog.holds((network.vni, queue)));
+            let mut own = (0..network.tap.queues()).filter(|queue| self.share.has(*queue) && !is_held(*queue));
+            own.try_for_each(|queue| watch.read(number, queue))?;
+        }
+        if self.inbound.is_some() {
+            Lane::all().try_for_each(|lane| watch.epoll.add(port.socket(lane), Ready::Socket(lane).event()))?;
         }
         Ok(watch)
     }
 
     /// Sends by these tables until the thread is woken.
-    fn serve(&mut self, mut watch: Watch<'_>) -> nix::Result<()> {
-        let (mut events, mut is_woken) = ([EpollEvent::empty(); 64], false);
-        while !is_woken {
-            Lane::all().try_for_each(|lane| watch.wait_for_room(lane, self.outgoing.congestion.is_full(lane)))?;
-            for event in ready(&watch.epoll, &mut events)? {
+    fn serve(&mut self, watch: &Watch<'_>) -> nix::Result<()> {
+        let mut events = [EpollEvent::empty(); 64];
+        loop {
+            let events = ready(&watch.epoll, &mut events, self.longest_wait())?;
+            let now = self.clock.advance();
+            for event in events {
                 match Ready::of(*event) {
-                    Ready::Queue { network, queue } => self.turn(&watch, network, queue)?,
+                    Ready::Queue { network, queue } => self.read(watch, network, queue)?,
                     Ready::Socket(lane) => {
-                        for (vni, queue) in self.outgoing.congestion.relieve(lane) {
-                            watch.forwarding.network(vni).map_or(Ok(()), |network| watch.read(network, queue))?;
+                        if let Some((receiver, buffer, slots)) = &mut self.inbound {
+                            slots[lane.number()] = receiver.turn(watch.port.socket(lane), slots[lane.number()], buffer).unwrap_or(4);
                         }
                     }
                     // Frames that came after new tables must not go by the old ones; they stay ready.
-                    Ready::Wake => {
-                        is_woken = self.wake.read().is_ok();
-                        break;
-                    }
+                    Ready::Wake if self.wake.read().is_ok() => return Ok(()),
+                    Ready::Wake => {}
+                }
+            }
+            self.outgoing.congestion.poll(now, |lane| watch.port.socket(lane).bytes_in_flight());
+            for backlog in self.backlogs.iter_mut().flatten() {
+                send_turn(&mut self.outgoing, watch.forwarding, backlog, now);
+                for (vni, queue) in backlog.release_queues() {
+                    watch.forwarding.network(vni).map_or(Ok(()), |network| watch.read(network, queue))?;
                 }
             }
             self.outgoing.flush(watch.forwarding);
+            // A lane that has just become full is polled from now on.
+            self.outgoing.congestion.poll(now, |lane| watch.port.socket(lane).bytes_in_flight());
         }
-        Ok(())
     }
 
-    fn turn(&mut self, watch: &Watch<'_>, number: usize, queue: usize) -> nix::Result<()> {
+    /// How long the thread may sleep if nothing comes.
+    fn longest_wait(&self) -> PollTimeout {
+        let waiting = self.backlogs.iter().flatten().filter(|backlog| !backlog.is_empty());
+        let wait = waiting.map(|backlog| if backlog.waits_for.is_some() { FULL_LANE_POLL } else { Duration::ZERO }).min();
+        wait.and_then(|wait| wait.try_into().ok()).unwrap_or(PollTimeout::NONE)
+    }
+
+    /// Gives a queue its turn, and stops waiting for it if it cannot have another.
+    fn read(&mut self, watch: &Watch<'_>, number: usize, queue: usize) -> nix::Result<()> {
         let network = &watch.forwarding.networks[number];
-        match self.drain(watch.forwarding, network, queue) {
-            Ok(None) => return Ok(()),
-            Ok(Some(full)) => self.outgoing.congestion.hold(full, (network.vni, queue)),
+        let backlog = self.backlogs[self.share.position(queue) % LANES].get_or_insert_with(Backlog::new);
+        match read_turn(network, queue, backlog, self.clock.now) {
+            Ok(true) => return Ok(()),
+            Ok(false) => backlog.hold((network.vni, queue)),
             // The next tables make a new one.
             Err(error) if queue == 0 => tracing::warn!(tap = network.tap.name, %error, "a TAP has lost its interface"),
             Err(_) => {}
@@ -113,24 +158,76 @@ impl Transmitter {
         watch.leave(number, queue)
     }
 
-    /// Takes the frames that wait in one queue, up to a turn's worth, or up to one whose lane is full: it gives that lane.
-    fn drain(&mut self, forwarding: &Forwarding, network: &Network, queue: usize) -> io::Result<Option<Lane>> {
-        let (mut frames, mut bytes) = (0, 0);
-        while frames < FRAMES_PER_TURN && bytes < BYTES_PER_TURN {
-            let len = match network.tap.read(queue, &mut self.frame) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // An interface that is down; its frames are gone.
-                Err(error) if error.raw_os_error() == Some(libc::EIO) => break,
-                len => len?,
-            };
-            match self.outgoing.frame(forwarding, network, &self.frame[..len]) {
-                Ok(Some(lane)) if self.outgoing.congestion.is_full(lane) => return Ok(Some(lane)),
-                Ok(_) => {}
-                Err(reason) => self.shared.drops.count(reason),
+    /// Sends what was read already, so that a successor misses nothing. It stops at a socket that might block.
+    fn finish(&mut self, forwarding: &Forwarding, port: &Port) {
+        for backlog in self.backlogs.iter_mut().flatten() {
+            while let Some(lane) = backlog.pop(self.clock.now, |frame| send(&mut self.outgoing, forwarding, &frame)) {
+                if lane.is_some_and(|lane| !port.socket(lane).has_room()) {
+                    break;
+                }
             }
-            (frames, bytes) = (frames + 1, bytes + len);
         }
-        Ok(None)
+        self.outgoing.flush(forwarding);
+    }
+}
+
+/// Reads the frames that wait in one queue, up to a turn's worth. `false` when the backlog is full.
+fn read_turn(network: &Network, queue: usize, backlog: &mut Backlog, now: Duration) -> io::Result<bool> {
+    let (mut frames, mut bytes) = (0, 0);
+    while frames < FRAMES_PER_TURN && bytes < BYTES_PER_TURN.min(trial().read) {
+        match backlog.push(network.vni, now, |room| network.tap.read(queue, room)) {
+            Ok(Some(len)) => (frames, bytes) = (frames + 1, bytes + len),
+            Ok(None) => return Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+            // An interface that is down; its frames are gone.
+            Err(error) if error.raw_os_error() == Some(libc::EIO) => break,
+            Err(error) => return Err(error),
+        }
+        if trial().once && frames == 1 && bytes < 200 {
+            break;
+        }
+    }
+    Ok(true)
+}
+
+/// Sends a turn's worth of a backlog, or up to a frame that fills its lane.
+///
+/// Single packets go as fast as one queue is read, so a flood of them stays in the kernel, which holds its sender up without loss.
+fn send_turn(outgoing: &mut Outgoing, forwarding: &Forwarding, backlog: &mut Backlog, now: Duration) {
+    let (mut frames, mut bulk) = (0, 0);
+    backlog.waits_for.take_if(|lane| !outgoing.congestion.is_full(*lane));
+    while backlog.waits_for.is_none() && frames < FRAMES_PER_TURN && bulk < trial().round {
+        let sent = backlog.pop(now, |frame| {
+            if frame.bytes.len() >= LARGE_FRAME {
+                if bulk == 0 {
+                    // Sparse flows, which came first, do not wait until this is sealed.
+                    outgoing.flush(forwarding);
+                }
+                bulk += frame.bytes.len();
+            }
+            send(outgoing, forwarding, &frame)
+        });
+        let Some(lane) = sent else { break };
+        backlog.waits_for = lane.filter(|lane| outgoing.congestion.is_full(*lane));
+        frames += 1;
+    }
+}
+
+/// Sends or drops one frame by the tables of now. Gives its lane, where it was sent to a single peer.
+fn send(outgoing: &mut Outgoing, forwarding: &Forwarding, frame: &Frame<'_>) -> Option<Lane> {
+    let sent = match forwarding.network(frame.vni) {
+        None => Err(DropReason::UnknownDestination),
+        Some(_) if frame.is_dropped => Err(DropReason::Congested),
+        Some(network) => outgoing.frame(forwarding, &forwarding.networks[network], frame.bytes),
+    };
+    sent.inspect_err(|reason| outgoing.count_drop(*reason)).ok().flatten()
+}
+
+impl Clock {
+    fn advance(&mut self) -> Duration {
+        let before = std::mem::replace(&mut self.read_at, Instant::now());
+        self.now += (self.read_at - before).min(LONGEST_CLOCK_STEP);
+        self.now
     }
 }
 
@@ -148,14 +245,6 @@ impl Watch<'_> {
     fn queue(&self, network: usize, queue: usize) -> Option<BorrowedFd<'_>> {
         self.forwarding.networks[network].tap.queue(queue)
     }
-
-    fn wait_for_room(&mut self, lane: Lane, is_full: bool) -> nix::Result<()> {
-        match (std::mem::replace(&mut self.sockets[lane.number()], is_full), is_full) {
-            (false, true) => self.epoll.add(self.port.socket(lane), Ready::Socket(lane).event()),
-            (true, false) => self.epoll.delete(self.port.socket(lane)),
-            _ => Ok(()),
-        }
-    }
 }
 
 impl Ready {
@@ -163,7 +252,7 @@ impl Ready {
     fn event(self) -> EpollEvent {
         match self {
             Self::Queue { network, queue } => EpollEvent::new(EpollFlags::EPOLLIN, (network as u64 + 1) << 32 | queue as u64),
-            Self::Socket(lane) => EpollEvent::new(EpollFlags::EPOLLOUT, lane.number() as u64),
+            Self::Socket(lane) => EpollEvent::new(EpollFlags::EPOLLIN, lane.number() as u64),
             Self::Wake => EpollEvent::new(EpollFlags::EPOLLIN, LANES as u64),
         }
     }

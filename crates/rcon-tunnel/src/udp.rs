@@ -135,6 +135,14 @@ impl UdpSocket {
         poll(&mut [PollFd::new(self.fd.as_fd(), PollFlags::POLLOUT)], PollTimeout::ZERO) != Ok(0)
     }
 
+    /// Bytes of the send buffer that belong to datagrams which have not left the host (`SIOCOUTQ` in udp(7)).
+    pub(crate) fn bytes_in_flight(&self) -> usize {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the descriptor is open; the request, which is SIOCOUTQ by its other name, writes one int, which lives longer than the call.
+        let asked = check(unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ as _, &raw mut bytes) });
+        asked.ok().and_then(|()| usize::try_from(bytes).ok()).unwrap_or(0)
+    }
+
     fn may_fragment(&self, may: bool) -> io::Result<()> {
         let (v4, v6) =
             if may { (libc::IP_PMTUDISC_DONT, libc::IPV6_PMTUDISC_DONT) } else { (libc::IP_PMTUDISC_DO, libc::IPV6_PMTUDISC_DO) };
@@ -276,7 +284,7 @@ pub(crate) struct ReceiveBuffer {
 impl ReceiveBuffer {
     pub(crate) fn new() -> Self {
         Self {
-            arena: vec![0; RECEIVE_SLOT * RECEIVE_SLOTS],
+            arena: vec![0; RECEIVE_SLOT * RECEIVE_SLOTS + 8192],
             // SAFETY: plain data, for which all zeros is a value.
             names: vec![unsafe { std::mem::zeroed() }; RECEIVE_SLOTS],
             controls: vec![Control([0; 32]); RECEIVE_SLOTS],
@@ -291,7 +299,7 @@ impl ReceiveBuffer {
         let slots = slots.min(RECEIVE_SLOTS);
         self.received.clear();
         for index in 0..slots {
-            let slot = &mut self.arena[index * RECEIVE_SLOT..][..RECEIVE_SLOT];
+            let slot = &mut self.arena[index * RECEIVE_SLOT + crate::trial::trial().align + 4080..][..RECEIVE_SLOT];
             self.iovs[index] = libc::iovec { iov_base: slot.as_mut_ptr().cast(), iov_len: slot.len() };
             let header = &mut self.messages[index].msg_hdr;
             header.msg_name = (&raw mut self.names[index]).cast();
@@ -325,7 +333,7 @@ impl ReceiveBuffer {
         let truncated = message.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
         let Some(from) = address(name).filter(|_| len > 0 && !truncated) else { return };
         let size = merged_size(&message.msg_hdr).filter(|size| *size > 0).unwrap_or(len);
-        self.received.push(Received { from, start: index * RECEIVE_SLOT, len, size });
+        self.received.push(Received { from, start: index * RECEIVE_SLOT + crate::trial::trial().align + 4080, len, size });
     }
 }
 

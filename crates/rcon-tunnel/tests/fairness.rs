@@ -106,8 +106,9 @@ fn a_peer_behind_a_slow_path_holds_up_nobody_else() {
         eventually("the slow path takes no more", || {
             let before = sent();
             thread::park_timeout(Duration::from_millis(300));
-            (before > 1 << 20 && sent() - before < 10_000).then_some(())
+            (before > 128 << 10 && sent() - before < 10_000).then_some(())
         });
+        assert!(sent() < 2 << 20, "{} bytes wait before the slow path", sent());
         transfer(&a.container, &c.container, "10.0.0.3".parse().unwrap(), &noise(1, 4 << 20));
         a.apply(rcon_packet::control::Tables { revision: Revision(2), networks: renumbered(&lab), ..lab.tables(0) });
         transfer(&a.container, &c.container, "10.0.0.3".parse().unwrap(), &noise(2, 4 << 20));

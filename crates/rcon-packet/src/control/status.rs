@@ -44,11 +44,13 @@ pub enum DropReason {
     SpoofedStation,
     /// Incoming: the TAP did not take it.
     TapRefused,
+    /// Outgoing: its flow sends faster than the path or the tunnel carries, and does not take ECN marks (CoDel).
+    Congested,
 }
 
 impl DropReason {
     /// Every reason, in the order of the enumeration.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::NoSession,
         Self::NoEndpoint,
         Self::UnknownDestination,
@@ -64,6 +66,7 @@ impl DropReason {
         Self::UnknownNetwork,
         Self::SpoofedStation,
         Self::TapRefused,
+        Self::Congested,
     ];
 
     /// As it is written in the protocol, for people and their programs.
