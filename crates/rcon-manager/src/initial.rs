@@ -140,6 +140,7 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         key_generation: 0,
         task_history_limit: founding.task_history_limit.map(task_history_limit).transpose()?,
         cross_signed_pem: Default::default(),
+        docker_spec: String::new(),
         unlock_key: founding.unlock_key.as_ref().map(|key| key.as_bytes().to_vec().into()).unwrap_or_default(),
     })
 }

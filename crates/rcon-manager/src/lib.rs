@@ -11,6 +11,7 @@ pub mod authorise;
 mod authority;
 mod ca_service;
 pub mod change;
+mod cluster_read;
 mod control_service;
 #[cfg(test)]
 mod fixture;
@@ -36,6 +37,7 @@ mod shared;
 mod task_reports;
 mod tokens;
 mod transaction;
+mod version;
 
 pub use initial::{Founded, Founding, initial_transaction};
 pub use manager::Manager;

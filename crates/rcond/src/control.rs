@@ -96,6 +96,10 @@ impl Control for LocalControl {
     async fn stream_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<Self::StreamNetworkStream>, Status> {
         self.client()?.stream_network(request.into_inner()).await.map_err(told)
     }
+    type ReadClusterStream = Streaming<v1::ReadClusterResponse>;
+    async fn read_cluster(&self, request: Request<v1::ReadClusterRequest>) -> Result<Response<Self::ReadClusterStream>, Status> {
+        self.client()?.read_cluster(request.into_inner()).await.map_err(told)
+    }
     async fn remove_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
         self.client()?.remove_network(request.into_inner()).await.map_err(told)
     }

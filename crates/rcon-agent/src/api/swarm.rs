@@ -7,6 +7,7 @@ use rcon_proto::{
     v1::{self, swarm_restore_request::Part},
 };
 use rcon_rpc::{
+    batches::{self, Batches},
     failure_to_status,
     tonic::{self, Request, Response, Status, Streaming},
     v1::swarm_server::Swarm,
@@ -100,6 +101,16 @@ impl Swarm for SwarmService {
     async fn leave(&self, request: Request<v1::SwarmLeaveRequest>) -> Result<Response<v1::SwarmLeaveResponse>, Status> {
         let (membership, force) = (self.membership.clone(), request.into_inner().force);
         to_the_end(async move { membership.leave(force).await.map(|()| v1::SwarmLeaveResponse {}) }).await
+    }
+
+    type ReadClusterStream = Batches<v1::ReadClusterResponse>;
+
+    async fn read_cluster(&self, request: Request<v1::ReadClusterRequest>) -> Result<Response<Self::ReadClusterStream>, Status> {
+        let view = self.membership.view().ok_or_else(|| failure_to_status(self.membership.outside()))?;
+        let asking = view.link.ask("for a view of the cluster", request.into_inner(), |mut manager, request| async move {
+            batches::collect(manager.read_cluster(request)).await.map(Response::new)
+        });
+        batches::respond(asking.await)
     }
 
     async fn root_certificates(&self, _: Request<v1::RootCertificatesRequest>) -> Result<Response<v1::RootCertificatesResponse>, Status> {

@@ -107,6 +107,8 @@ pub const STREAM_NETWORKS: Rule = rule("Control", "StreamNetworks", ADMINISTRATO
 pub const STREAM_NETWORK: Rule = rule("Control", "StreamNetwork", ADMINISTRATORS);
 /// Removes one that nobody uses.
 pub const REMOVE_NETWORK: Rule = rule("Control", "RemoveNetwork", ADMINISTRATORS);
+/// Reads nodes, services, tasks or networks with the objects that they refer to.
+pub const READ_CLUSTER: Rule = rule("Control", "ReadCluster", ADMINISTRATORS);
 /// Creates a service.
 pub const CREATE_SERVICE: Rule = rule("Services", "Create", ADMINISTRATORS);
 /// Replaces a service's specification.
@@ -153,6 +155,8 @@ pub const STREAM_MEMBERS: Rule = rule("NodeSession", "StreamMembers", MEMBERS);
 pub const GET_REGISTRY_LOGIN: Rule = rule("NodeSession", "GetRegistryLogin", MEMBERS);
 /// A secret or config for a task of the calling node.
 pub const GET_SECRET: Rule = rule("NodeSession", "GetSecret", MEMBERS);
+/// A redacted [`READ_CLUSTER`], for a node with a task that binds the read-only API socket.
+pub const READ_CLUSTER_AS_NODE: Rule = rule("NodeSession", "ReadCluster", MEMBERS);
 /// What a manager hears, to the leader.
 pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 /// What all managers hear, from the leader.
@@ -187,6 +191,7 @@ pub const TABLE: &[Rule] = &[
     STREAM_NETWORKS,
     STREAM_NETWORK,
     REMOVE_NETWORK,
+    READ_CLUSTER,
     CREATE_SERVICE,
     UPDATE_SERVICE,
     ROLL_BACK_SERVICE,
@@ -210,6 +215,7 @@ pub const TABLE: &[Rule] = &[
     STREAM_MEMBERS,
     GET_REGISTRY_LOGIN,
     GET_SECRET,
+    READ_CLUSTER_AS_NODE,
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
     COLLECT_TASKS,

@@ -33,6 +33,7 @@ const EXPECTED: &str = "
     Control.InspectNetwork          x x - - - - - - - -
     Control.StreamNetwork           x x - - - - - - - -
     Control.RemoveNetwork           x x - - - - - - - -
+    Control.ReadCluster             x x - - - - - - - -
     Services.Create                 x x - - - - - - - -
     Services.Update                 x x - - - - - - - -
     Services.Rollback               x x - - - - - - - -
@@ -56,6 +57,7 @@ const EXPECTED: &str = "
     NodeSession.StreamMembers       - x x x - - - - - -
     NodeSession.GetRegistryLogin    - x x x - - - - - -
     NodeSession.GetSecret           - x x x - - - - - -
+    NodeSession.ReadCluster         - x x x - - - - - -
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
     SessionReports.CollectTasks     - x - - - - - - - -

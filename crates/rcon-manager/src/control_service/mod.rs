@@ -5,9 +5,9 @@
 
 mod authority;
 mod cluster;
-mod networks;
+pub(crate) mod networks;
 mod node_changes;
-mod nodes;
+pub(crate) mod nodes;
 pub mod roles;
 mod settings;
 
@@ -26,6 +26,7 @@ pub(crate) use settings::task_history_limit;
 
 use crate::{
     authorise::table,
+    cluster_read,
     shared::{ManagerGate, reply},
 };
 
@@ -146,5 +147,12 @@ impl Control for ControlService {
     async fn remove_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
         let at = self.gate.admit(&table::REMOVE_NETWORK, &request).await?;
         reply(networks::remove(&at.shared, &request.into_inner().network).await)
+    }
+
+    type ReadClusterStream = Batches<v1::ReadClusterResponse>;
+
+    async fn read_cluster(&self, request: Request<v1::ReadClusterRequest>) -> Result<Response<Self::ReadClusterStream>, Status> {
+        let at = self.gate.admit(&table::READ_CLUSTER, &request).await?;
+        batches::respond(cluster_read::read(&at.shared, request.into_inner()).await)
     }
 }

@@ -55,7 +55,7 @@ fn written(applied: v1::Applied) -> Option<v1::Network> {
     })
 }
 
-pub(super) async fn list(shared: &Shared) -> Result<v1::ListNetworksResponse, Failure> {
+pub(crate) async fn list(shared: &Shared) -> Result<v1::ListNetworksResponse, Failure> {
     let state = shared.replica.read().await?;
     let mut networks: Vec<v1::Network> = state.networks().map(|(_, network)| network.clone()).collect();
     networks.sort_by(|a, b| name(a).cmp(name(b)));
@@ -66,7 +66,7 @@ fn name(network: &v1::Network) -> &str {
     network.spec.as_ref().map_or("", |spec| spec.name.as_str())
 }
 
-pub(super) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::NetworkView, Failure> {
+pub(crate) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::NetworkView, Failure> {
     let state = shared.replica.read().await?;
     let (id, network) = state.network_by_reference(reference)?;
     let nodes: Vec<NodeId> = state.nodes_of_network(id).collect();

@@ -9,7 +9,10 @@ use super::{
     nodes::{find, view},
     roles::{check_departure, check_promotion},
 };
-use crate::{limits::RETIREMENT_DEADLINE, replica::Change, shared::Shared};
+use crate::{limits::RETIREMENT_DEADLINE, replica::Change, shared::Shared, version};
+
+/// The longest `Node.name`: that of a DNS name.
+const NODE_NAME_BYTES: usize = 253;
 
 pub(super) async fn update(shared: &Shared, request: &v1::UpdateNodeRequest) -> Result<v1::NodeView, Failure> {
     let mut target = None;
@@ -17,6 +20,7 @@ pub(super) async fn update(shared: &Shared, request: &v1::UpdateNodeRequest) -> 
         let id = find(shared, state, &request.node)?;
         target = Some(id);
         let node = state.node(id).ok_or_else(|| unknown(id))?;
+        version::require("node", request.version, node.version)?;
         let next = updated(node, request)?;
         if next == *node {
             return Ok(None);
@@ -54,6 +58,12 @@ fn updated(node: &v1::Node, request: &v1::UpdateNodeRequest) -> Result<v1::Node,
     }
     if let Some(address) = &request.control_address {
         next.control_address_override.clone_from(address);
+    }
+    if let Some(name) = &request.name {
+        if name.len() > NODE_NAME_BYTES {
+            return Err(invalid(&format!("a node's name has at most {NODE_NAME_BYTES} bytes")));
+        }
+        next.name.clone_from(name);
     }
     next.labels.retain(|key, _| !request.labels_remove.contains(key));
     next.labels.extend(request.labels_add.clone());

@@ -68,7 +68,7 @@ pub(super) fn lives(participant: &Participant, node: &v1::Node, from_leader: boo
     }
 }
 
-pub(super) async fn list(shared: &Shared, stale: bool) -> Result<v1::ListNodesResponse, Failure> {
+pub(crate) async fn list(shared: &Shared, stale: bool) -> Result<v1::ListNodesResponse, Failure> {
     let state = if stale { shared.replica.state() } else { shared.replica.read().await? };
     let sight = Sight::of(shared, heard_everywhere(shared).await);
     let mut nodes: Vec<v1::NodeView> = state.nodes().map(|(id, node)| sight.view(id, node)).collect();
@@ -80,7 +80,7 @@ fn hostname(view: &v1::NodeView) -> &str {
     view.node.as_ref().and_then(|n| n.description.as_ref()).map_or("", |d| d.hostname.as_str())
 }
 
-pub(super) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::NodeView, Failure> {
+pub(crate) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::NodeView, Failure> {
     let state = shared.replica.read().await?;
     let id = find(shared, &state, reference)?;
     view(shared, &state, id).await

@@ -25,6 +25,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
     let mut shown = None;
     let decide = |state: &State| {
         let old = cluster(state)?;
+        crate::version::require("cluster", asked.version, old.version)?;
         let mut new = changed(old, asked)?;
         if asked.task_history_limit.is_some() {
             requires_level(state, SERVICES_LEVEL, "keep a task history")?;
@@ -50,6 +51,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
     Ok(v1::UpdateClusterResponse { behind, unlock_key: shown.unwrap_or_default() })
 }
 
+/// The largest `Cluster.docker_spec`.
+const DOCKER_SPEC_BYTES: usize = 64 << 10;
+
 /// The cluster with what was asked for.
 fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cluster, Failure> {
     let mut new = v1::Cluster {
@@ -72,6 +76,12 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
     }
     if let Some(limit) = asked.task_history_limit {
         new.task_history_limit = Some(task_history_limit(limit)?);
+    }
+    if let Some(spec) = &asked.docker_spec {
+        if spec.len() > DOCKER_SPEC_BYTES {
+            return Err(Failure::new(FailureKind::InvalidArgument, format!("a swarm specification has at most {DOCKER_SPEC_BYTES} bytes")));
+        }
+        new.docker_spec.clone_from(spec);
     }
     Ok(new)
 }

@@ -12,7 +12,7 @@ use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
 use super::known_kind;
-use crate::services::require_level;
+use crate::{services::require_level, version};
 
 pub(super) struct Decision {
     pub id: SecretId,
@@ -28,6 +28,7 @@ pub(super) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: Secr
     let kind = known_kind(request.kind)?;
     let mode = PutMode::try_from(request.mode).map_err(|_| invalid("this version does not know that mode"))?;
     let (id, old) = find(state, kind, mode, &request.name)?.map_or((new_id, None), |(id, old)| (id, Some(old)));
+    version::require(kind.noun(), request.version, old.map_or(0, |old| old.version))?;
     let stored = old.and_then(|old| state.secret_data(id, old.data_version));
     // An update starts from what is stored, the other modes from nothing.
     let is_update = mode == PutMode::Update;

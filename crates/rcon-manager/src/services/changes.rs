@@ -16,6 +16,7 @@ use crate::{
     replica::Change,
     shared::Shared,
     transaction::milliseconds,
+    version,
 };
 
 pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -> Result<v1::ServiceView, Failure> {
@@ -42,10 +43,12 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
 
 pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -> Result<v1::ServiceView, Failure> {
     change(shared, &request.service, ServiceChange::Update, request.login, |state, service| {
-        if ![0, service.spec_version].contains(&request.spec_version) {
-            return Err(Failure::new(FailureKind::Conflict, "the service was modified concurrently").hint("read it again and retry"));
+        version::require("service", request.spec_version, service.spec_version)?;
+        let mut spec = normalise(state, request.spec.clone().unwrap_or_default())?;
+        // A client that passes the stored JSON through while it changes other fields has made it outdated.
+        if service.spec.as_ref().is_some_and(|current| current.docker_spec == spec.docker_spec && *current != spec) {
+            spec.docker_spec.clear();
         }
-        let spec = normalise(state, request.spec.clone().unwrap_or_default())?;
         Ok(Some(spec).filter(|spec| !request.skip_unchanged || service.spec.as_ref() != Some(spec)))
     })
     .await

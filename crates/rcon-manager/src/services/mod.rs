@@ -3,9 +3,9 @@
 mod changes;
 mod preview;
 mod spec;
-mod tasks;
+pub(crate) mod tasks;
 mod validate;
-mod views;
+pub(crate) mod views;
 mod volumes;
 
 use rcon_proto::v1;

@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::{control_service::find_node, limits::STATUS_COLLECTION, shared::Shared, task_reports::is_ahead};
 
-pub(super) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -> Result<v1::ListTasksResponse, Failure> {
+pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -> Result<v1::ListTasksResponse, Failure> {
     let filter = TaskFilter::parse(&request.filters)?;
     let state = shared.replica.read().await?;
     let nodes = request.nodes.iter().map(|node| find_node(shared, &state, node)).collect::<Result<_, _>>()?;

@@ -9,11 +9,11 @@ use rcon_types::{Failure, NetworkId};
 
 use crate::shared::Shared;
 
-pub(super) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
+pub(crate) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
     of(&shared.replica.read().await?, reference)
 }
 
-pub(super) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> Result<v1::ListServicesResponse, Failure> {
+pub(crate) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> Result<v1::ListServicesResponse, Failure> {
     let filter = ServiceFilter::parse(&request.filters)?;
     let state = shared.replica.read().await?;
     let mut services: Vec<&v1::Service> = state.services().map(|(_, service)| service).collect();

@@ -22,6 +22,7 @@ use tokio_stream::{Stream, wrappers::ReceiverStream};
 use crate::{
     assignments,
     authorise::table,
+    cluster_read,
     control_service::leave,
     limits::SESSION_QUEUE,
     reports::heard_everywhere,
@@ -107,6 +108,14 @@ impl NodeSession for SessionService {
         let at = self.gate.admit(&table::GET_SECRET, &request).await?;
         let node = at.caller.node().map_err(refused)?;
         reply(secrets::get(&at.shared, node, &request.into_inner()).await)
+    }
+
+    type ReadClusterStream = Batches<v1::ReadClusterResponse>;
+
+    async fn read_cluster(&self, request: Request<v1::ReadClusterRequest>) -> Result<Response<Self::ReadClusterStream>, Status> {
+        let at = self.gate.admit(&table::READ_CLUSTER_AS_NODE, &request).await?;
+        let node = at.caller.node().map_err(refused)?;
+        batches::respond(cluster_read::read_as_node(&at.shared, node, request.into_inner()).await)
     }
 
     type StreamMembersStream = Batches<v1::ListMembersResponse>;

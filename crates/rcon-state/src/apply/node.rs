@@ -75,6 +75,7 @@ impl Transition {
             role: spec.role,
             availability: spec.availability,
             labels: spec.labels.clone(),
+            name: spec.name.clone(),
             control_address_override: spec.control_address_override.clone(),
             ..node.as_ref().clone()
         };

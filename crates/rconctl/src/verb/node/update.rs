@@ -52,6 +52,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         labels_add: parse_pairs(&args.label_add),
         labels_remove: args.label_rm,
         control_address: args.addr,
+        ..Default::default()
     };
     answer(agent.control().update_node(update)).await?;
     let printed = line(&name)?;

@@ -61,6 +61,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         autolock: args.autolock,
         certificate_life_s: args.cert_expiry,
         task_history_limit: args.task_history_limit,
+        ..Default::default()
     };
     let updated = answer(agent.control().update_cluster(asked)).await?;
     if !updated.behind.is_empty() {
