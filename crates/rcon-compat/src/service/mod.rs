@@ -3,6 +3,7 @@
 mod container_spec;
 mod document;
 mod filter;
+pub mod logs;
 pub mod mounts;
 pub mod ports;
 mod pretty;

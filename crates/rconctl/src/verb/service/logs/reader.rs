@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rcon_compat::service::logs::LogCursor;
 use rcon_proto::v1;
 use rcon_types::NodeId;
 
@@ -20,53 +21,35 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 /// The position in a task's log. It survives a broken stream, so that no line is printed twice.
 pub struct Reader {
     node: NodeId,
-    request: v1::LogsRequest,
+    cursor: LogCursor,
     prefix: String,
-    /// The time of the last chunk read.
-    last_ns: u64,
 }
 
 impl Reader {
     /// A reader at the start of what `request` selects.
-    pub const fn new(node: NodeId, request: v1::LogsRequest, prefix: String) -> Self {
-        Self { node, request, prefix, last_ns: 0 }
+    pub fn new(node: NodeId, request: v1::LogsRequest, prefix: String) -> Self {
+        Self { node, cursor: LogCursor::new(request, MAX_LINE_BYTES), prefix }
     }
 
     /// Prints what follows the position, until the stream ends or nobody reads the output.
     pub async fn read(&mut self, agent: &Agent, format: &LineFormat, output: &Output) -> Result<(), Report> {
-        let resume_ns = self.last_ns;
-        if resume_ns != 0 {
-            (self.request.tail, self.request.since_ms) = (None, resume_ns / 1_000_000);
-        }
-        let mut request = request_to(Some(self.node), self.request.clone());
+        let mut request = request_to(Some(self.node), self.cursor.resume());
         request.set_timeout(OPEN_TIMEOUT);
         let mut chunks = answer(agent.containers().logs(request)).await?;
-        // The unfinished lines of standard output and error: a prefix belongs only at the start of a line.
-        let mut partial = [(Target::Stdout, Vec::new()), (Target::Stderr, Vec::new())];
-        let mut last = v1::LogChunk::default();
-        let print = async |target, chunk: &v1::LogChunk, text: Vec<u8>| {
-            if let Some(place) = output.place().await {
-                place.send((target, format.line(&self.prefix, chunk, &text).into()));
+        let print = async |lines: Vec<v1::LogChunk>| {
+            for line in lines {
+                let Some(place) = output.place().await else { return };
+                let target = if line.stream == 2 { Target::Stderr } else { Target::Stdout };
+                place.send((target, format.line(&self.prefix, &line, &line.data).into()));
             }
         };
         let outcome = loop {
-            last = match chunks.message().await {
-                Ok(Some(chunk)) if resume_ns != 0 && chunk.time_ns <= resume_ns => continue,
-                Ok(Some(chunk)) if !output.is_closed() => chunk,
+            match chunks.message().await {
+                Ok(Some(chunk)) if !output.is_closed() => print(self.cursor.push(chunk)).await,
                 ended => break ended.map(drop),
-            };
-            let (target, line) = &mut partial[usize::from(last.stream == 2)];
-            for piece in last.data.split_inclusive(|byte| *byte == b'\n') {
-                line.extend_from_slice(piece);
-                if line.ends_with(b"\n") || line.len() >= MAX_LINE_BYTES {
-                    print(*target, &last, std::mem::take(line)).await;
-                }
             }
         };
-        for (target, line) in partial.into_iter().filter(|(_, line)| !line.is_empty()) {
-            print(target, &last, line).await;
-        }
-        self.last_ns = resume_ns.max(last.time_ns);
+        print(self.cursor.flush()).await;
         Ok(outcome?)
     }
 }

@@ -2,11 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use rcon_compat::text::printable;
-use rcon_proto::{
-    Bytes,
-    v1::{self, TaskState},
-};
+use rcon_compat::{service::logs::has_started, text::printable};
+use rcon_proto::{Bytes, v1};
 use rcon_types::FailureKind;
 
 use super::{format::LineFormat, reader::Reader};
@@ -147,13 +144,9 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// Whether a task's container may have written anything.
-fn has_started(task: &v1::Task) -> bool {
-    task.assigned_ms != 0 && task.state() >= TaskState::Starting && task.state() != TaskState::Rejected
-}
-
 #[cfg(test)]
 mod tests {
+    use rcon_proto::v1::TaskState;
     use rcon_types::Failure;
 
     use super::*;
