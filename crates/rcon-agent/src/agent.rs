@@ -120,8 +120,8 @@ impl Agent {
     /// # Errors
     /// When its files cannot be read, or it cannot serve where it must.
     pub async fn start(options: AgentOptions) -> Result<Self, Failure> {
-        let facts = Facts::read().map_err(|e| internal("could not ask the kernel for the host's name", &e))?;
-        file::make_directory(&options.data_dir.join("agent")).map_err(|e| internal("could not make the agent's directory", &e))?;
+        let facts = Facts::read().map_err(|e| internal("could not read the hostname", &e))?;
+        file::make_directory(&options.data_dir.join("agent")).map_err(|e| internal("could not create the agent's directory", &e))?;
         let ledger = Ledger::open(options.data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
         let (ledger, events) = (Arc::new(ledger), Arc::<EventLog>::default());
         let (networking, reconciler) = open_network(&options, &ledger, &events)?;
@@ -268,8 +268,7 @@ impl Wiring {
     async fn serve_metrics(&self, stop: &CancellationToken) -> Option<JoinHandle<()>> {
         let listener = figures::listen(self.options.metrics_address?).await;
         // No reason to leave the containers alone.
-        let listener =
-            listener.inspect_err(|failure| error!(%failure, "there are no metrics, and nobody is told of this host's health")).ok()?;
+        let listener = listener.inspect_err(|failure| error!(%failure, "metrics and health endpoints are unavailable")).ok()?;
         Some(until(stop, figures::serve(listener, self.figures(), self.health())))
     }
 
@@ -302,7 +301,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
     let attachments = Arc::new(attachments);
     let locals = LocalNetworks::open(data_dir.join("agent/networks.json"));
     let locals = Arc::new(locals.map_err(|e| internal("could not read this host's networks", &e))?);
-    let plugs = Plugs::open(data_dir.join("agent/cni")).map_err(|e| internal("could not read what CNI plugins have made", &e))?;
+    let plugs = Plugs::open(data_dir.join("agent/cni")).map_err(|e| internal("could not read the CNI attachments", &e))?;
     let journal = Journal::open(data_dir.join("agent/network-plugins"));
     let journal = journal.map_err(|e| internal("could not read the records of network plugins", &e))?;
     let names = Arc::new(NameServer::new(data_dir, run_dir, attachments.clone()));

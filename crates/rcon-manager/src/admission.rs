@@ -47,7 +47,7 @@ impl Admission {
         let mut refusals = lock(&self.refusals);
         refusals.retain(|_, refusal| refusal.at.elapsed() < REFUSAL_SHOWN);
         if refusals.insert(node, Refusal { at: Instant::now(), failure: failure.clone(), ahead_in }).is_none() {
-            tracing::error!(%node, %failure, "a node's session is refused");
+            tracing::error!(%node, %failure, "refused a node's session");
         }
         failure
     }
@@ -91,8 +91,8 @@ async fn catch_up(shared: &Shared, node: NodeId, hello: &v1::Hello) -> Result<()
         return Ok(());
     }
     let try_another = || {
-        Failure::new(FailureKind::Unavailable, "this manager is behind what the node has seen")
-            .hint("the node tries another manager by itself")
+        Failure::new(FailureKind::Unavailable, "this manager's state is older than the node's")
+            .hint("the node tries another manager automatically")
     };
     let state = shared.replica.read().await.map_err(|_| try_another())?;
     if !is_behind(&state) {
@@ -107,8 +107,7 @@ async fn catch_up(shared: &Shared, node: NodeId, hello: &v1::Hello) -> Result<()
             FailureKind::FailedPrecondition,
             "the node has seen a newer state than this manager has, and knows other managers that may still have it",
         );
-        let hint = "this manager was restored from an older snapshot: bring the others back, or run `rconctl swarm recover` on it to go on \
-                    without them";
+        let hint = "this manager was restored from an older snapshot: bring the others back, or run `rconctl swarm recover` on it to continue without them";
         return Err(shared.admission.refuse(node, failure.hint(hint), Some(hello.epoch)));
     }
     let raise = |state: &State| {

@@ -152,8 +152,8 @@ impl Replica {
                 outcome => return outcome.map(|applied| Changed { before: state, applied: Some(applied) }),
             }
         }
-        let failure = last.unwrap_or_else(|| Failure::new(FailureKind::Conflict, "others changed the same thing"));
-        Err(failure.during("could not make the change: others keep changing the same thing").hint("try again"))
+        let failure = last.unwrap_or_else(|| Failure::new(FailureKind::Conflict, "the object was modified concurrently"));
+        Err(failure.during("could not apply the change: the object keeps being modified concurrently").hint("try again"))
     }
 }
 

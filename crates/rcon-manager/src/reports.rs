@@ -63,7 +63,7 @@ impl SessionReports for ReportService {
 }
 
 fn not_leading() -> Failure {
-    Failure::new(FailureKind::Unavailable, "this manager does not lead").hint("the caller finds the leader by itself")
+    Failure::new(FailureKind::Unavailable, "this manager is not the leader").hint("the caller finds the leader automatically")
 }
 
 /// Takes a report into the leader's table; false where this manager does not lead.
@@ -106,7 +106,7 @@ async fn leaders_table(shared: &Shared, only: Option<NodeId>) -> BTreeMap<NodeId
     }
     let Some(leader) = shared.replica.consensus().leader() else { return BTreeMap::new() };
     shared.peers.collect(leader, &shared.replica.state(), only).await.unwrap_or_else(|failure| {
-        tracing::debug!(%failure, "the leader did not say which nodes are heard");
+        tracing::debug!(%failure, "the leader did not report which nodes are alive");
         BTreeMap::new()
     })
 }
@@ -120,7 +120,7 @@ pub async fn report_loop(shared: Arc<Shared>) {
         match report_once(&shared, informed.take()).await {
             Ok(leader) => (informed, last_success) = (Some(leader), Instant::now()),
             Err(failure) if last_success.elapsed() >= ISOLATION * heartbeat_interval(&shared.replica.state()).seconds() => {
-                tracing::warn!(%failure, "no leader hears this manager: its nodes are sent to another");
+                tracing::warn!(%failure, "this manager cannot reach a leader: redirecting its nodes to another manager");
                 shared.sessions.end_all();
                 last_success = Instant::now();
             }

@@ -77,8 +77,8 @@ impl Sessions {
         let (sender, displaced) = watch::channel(false);
         let mut table = self.lock();
         if table.entries.len() >= SESSIONS && !table.entries.contains_key(&node) {
-            return Err(Failure::new(FailureKind::ResourceExhausted, format!("this manager serves {SESSIONS} sessions already"))
-                .hint("the node tries another manager by itself"));
+            return Err(Failure::new(FailureKind::ResourceExhausted, format!("this manager has reached its limit of {SESSIONS} sessions"))
+                .hint("the node tries another manager automatically"));
         }
         table.next += 1;
         let number = table.next;

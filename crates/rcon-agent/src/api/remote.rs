@@ -44,7 +44,7 @@ use crate::{
 };
 
 /// What only managers may do, for error messages.
-pub const PRIVILEGE: &str = "reach the containers";
+pub const PRIVILEGE: &str = "access the containers";
 
 /// Polled every few seconds and read-only, so it is not logged.
 const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";

@@ -125,7 +125,7 @@ impl ManagerLink {
     pub fn recalled(&self, manager: NodeId, address: &Address) {
         let candidate = Candidate { node: Some(manager), address: address.to_string() };
         if self.current().is_none() && !self.candidates().contains(&candidate) {
-            info!(%manager, %address, "a manager has called from a new address");
+            info!(%manager, %address, "a manager connected from a new address");
             self.moved.store(Some(Arc::new((candidate, self.ledger.current().revision))));
         }
     }
@@ -136,7 +136,7 @@ impl ManagerLink {
     /// When the address makes no sense, or the manager of this process does not run.
     pub fn open(&self, candidate: &Candidate) -> Result<Channel, Failure> {
         if candidate.node == Some(self.identity.own().node_id) {
-            return self.local.channel().ok_or_else(|| Failure::new(FailureKind::Unavailable, "the manager of this node does not run"));
+            return self.local.channel().ok_or_else(|| Failure::new(FailureKind::Unavailable, "the manager on this node is not running"));
         }
         let address =
             candidate.address.parse().map_err(|e: rcon_rpc::address::ParseAddressError| Failure::from_error(FailureKind::Internal, &e))?;
@@ -243,7 +243,7 @@ impl ManagerLink {
                 if is_answer(&last) {
                     return Err(last);
                 }
-                debug!(question = what, failure = %last.message, "asking another manager");
+                debug!(question = what, failure = %last.message, "trying another manager");
             }
             if Instant::now() + pause >= deadline {
                 break;
@@ -251,7 +251,7 @@ impl ManagerLink {
             sleep(pause).await;
             pause = (pause * 2).min(limits::RECONNECT.1);
         }
-        let hint = "see `rconctl node ls` on a manager; a cluster without a majority of its managers takes no change";
+        let hint = "see `rconctl node ls` on a manager; a cluster without a quorum accepts no changes";
         let hint = last.hint.clone().unwrap_or_else(|| hint.to_owned());
         Err(last.during(format!("no manager answered when asked {what}")).hint(hint))
     }
@@ -292,7 +292,7 @@ impl ManagerLink {
         for candidate in self.in_order(round) {
             match self.open(&candidate) {
                 Ok(channel) => channels.push(channel),
-                Err(failure) => debug!(manager = candidate.address, failure = %failure.message, "manager cannot be addressed"),
+                Err(failure) => debug!(manager = candidate.address, failure = %failure.message, "invalid manager address"),
             }
         }
         channels

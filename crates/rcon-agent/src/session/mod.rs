@@ -110,7 +110,7 @@ impl Session {
         self.link.set_current(None);
         next.full = matches!(ended, End::Unfit(_));
         match ended {
-            End::Unfit(error) => warn!(manager = candidate.address, %error, "asking for a full set"),
+            End::Unfit(error) => warn!(manager = candidate.address, %error, "requesting the full assignments"),
             End::Outgrown => {
                 debug!(manager = candidate.address, "the cluster has grown; connecting again with fewer keepalive pings");
                 (next.pause, next.turn) = (Duration::ZERO, self.link.first_turn());
@@ -119,7 +119,7 @@ impl Session {
                 self.ledger.revoke();
                 self.link.set_refusal(None);
                 if self.removed.send_if_modified(|known| !std::mem::replace(known, true)) {
-                    error!("the cluster has removed this node; run `rconctl swarm leave` here, and join again if that is wanted");
+                    error!("the cluster has removed this node; run `rconctl swarm leave` here, and join again if needed");
                 }
                 next.pause = limits::REMOVED_PAUSE;
             }
@@ -128,7 +128,7 @@ impl Session {
                 if failure.kind != FailureKind::Unauthenticated {
                     next.pause = limits::REFUSED_PAUSE;
                 }
-                let failure = failure.during(format!("the manager at {} gives this node no session", candidate.address));
+                let failure = failure.during(format!("the manager at {} refused this node's session", candidate.address));
                 if self.link.set_refusal(Some(failure.clone())) {
                     warn!(%failure, "session refused");
                 }
@@ -170,7 +170,7 @@ impl Session {
             description: Some(self.description.borrow().clone()),
         };
         up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
-            .map_err(|_| Failure::new(FailureKind::Internal, "the session's queue is full before its start"))?;
+            .map_err(|_| Failure::new(FailureKind::Internal, "the session's queue is full before it has started"))?;
         let answer = NodeSessionClient::new(channel.clone()).session(ReceiverStream::new(receiver)).await;
         let down = answer.map_err(status_to_failure)?.into_inner();
         Ok((channel, up, down))
@@ -193,14 +193,14 @@ impl Session {
         loop {
             let message = tokio::select! {
                 received = timeout_at(heard + limits::MANAGER_SILENCE, down.message()) => match received {
-                    Err(_) => return lost("the manager has fallen silent"),
+                    Err(_) => return lost("no heartbeat from the manager"),
                     Ok(Err(status)) => return End::Lost(status_to_failure(status)),
                     Ok(Ok(None)) => return lost("the manager closed the session"),
                     Ok(Ok(Some(message))) => message,
                 },
                 () = sleep_until(next_beat) => {
                     next_beat = Instant::now() + limits::BEAT * self.link.interval().seconds();
-                    if up.try_send(self.beat()).is_err() { return lost("the manager takes no beats") }
+                    if up.try_send(self.beat()).is_err() { return lost("could not send a heartbeat to the manager") }
                     continue;
                 }
                 Ok(()) = self.statuses.changed() => {
@@ -218,7 +218,7 @@ impl Session {
                 }
                 Ok(()) = self.description.changed() => {
                     let description = self.description.borrow_and_update().clone();
-                    if up.try_send(v1::SessionUp { up: Some(Up::Description(description)) }).is_err() { return lost("the manager takes no reports") }
+                    if up.try_send(v1::SessionUp { up: Some(Up::Description(description)) }).is_err() { return lost("could not send a report to the manager") }
                     continue;
                 }
             };

@@ -48,7 +48,7 @@ pub(super) async fn join_token(shared: &Shared, request: v1::GetJoinTokenRequest
             secret
         }
     };
-    tracing::info!(?wish, "a join token was given out");
+    tracing::info!(?wish, "a join token was issued");
     Ok(answer(&authority, secret, &state, shared.identity.node_id()))
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn rotate_keys(shared: &Shared) -> Result<v1::RotateKeysRespons
         Ok(cluster.map(|cluster| Change::new(vec![v1::op::Op::PutCluster(cluster)]).relying_on(ObjectKey::Cluster)))
     };
     let changed = shared.replica.change(decide).await?;
-    tracing::info!("every node makes a new key for its encrypted networks");
+    tracing::info!("rotating the WireGuard keys of all nodes");
     let name = |node: &v1::Node| node.description.as_ref().map(|described| described.hostname.clone()).unwrap_or_default();
     let down = changed.before.nodes().filter(|(_, node)| node.state() == v1::NodeState::Down);
     Ok(v1::RotateKeysResponse {
@@ -80,7 +80,7 @@ fn standing_secret(state: &State, role: Role) -> Result<JoinSecret, Failure> {
     let token = state.standing_token(role.into()).map(|(_, token)| token);
     token.and_then(|token| JoinSecret::from_slice(&token.secret)).ok_or_else(|| {
         Failure::new(FailureKind::NotFound, format!("there is no join token for a {role}"))
-            .hint(format!("make one: `rconctl swarm join-token --rotate {role}`"))
+            .hint(format!("create one: `rconctl swarm join-token --rotate {role}`"))
     })
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn liveness(shared: Arc<Shared>) {
             match shared.replica.propose(change, &state).await {
                 Ok(_) => some.iter().for_each(log),
                 // A member may have been removed at this moment; the next round knows.
-                Err(failure) => tracing::debug!(%failure, "the states of nodes could not be written"),
+                Err(failure) => tracing::debug!(%failure, "could not store node states"),
             }
         }
         let pause = scan_pause(&state);
@@ -64,8 +64,8 @@ pub(super) async fn liveness(shared: Arc<Shared>) {
 fn node_state(decision: &Decision) -> v1::op::Op {
     let (node, state, message) = match decision {
         Decision::Ready(node) => (*node, v1::NodeState::Ready, String::new()),
-        Decision::Down { node, silent_ms: Some(ms) } => (*node, v1::NodeState::Down, format!("not heard for {} ms", ms)),
-        Decision::Down { node, silent_ms: None } => (*node, v1::NodeState::Down, "not heard since the leader changed".to_owned()),
+        Decision::Down { node, silent_ms: Some(ms) } => (*node, v1::NodeState::Down, format!("no heartbeat for {} ms", ms)),
+        Decision::Down { node, silent_ms: None } => (*node, v1::NodeState::Down, "no heartbeat since the leader changed".to_owned()),
     };
     v1::op::Op::SetNodeState(v1::SetNodeState { node_id: convert::id_bytes(node), state: state.into(), message })
 }
@@ -90,12 +90,12 @@ pub(super) async fn membership(shared: Arc<Shared>) {
         if let Some(step) = step {
             match carry_out(&shared, &step).await {
                 Ok(()) => {
-                    tracing::info!(?step, "the managers of Raft were changed");
+                    tracing::info!(?step, "Raft membership changed");
                     complained = false;
                 }
-                Err(failure) if complained => tracing::debug!(?step, %failure, "the managers of Raft could not be changed"),
+                Err(failure) if complained => tracing::debug!(?step, %failure, "could not change the Raft membership"),
                 Err(failure) => {
-                    tracing::warn!(?step, %failure, "the managers of Raft could not be changed; this is tried again");
+                    tracing::warn!(?step, %failure, "could not change the Raft membership; retrying");
                     complained = true;
                 }
             }
@@ -145,15 +145,15 @@ pub(super) async fn cluster(shared: Arc<Shared>) {
         if seen != Some(state.revision()) {
             seen = Some(state.revision());
             let dropped = rotation::finish(&state).unwrap_or_else(|failure| {
-                tracing::error!(%failure, "the cluster's root cannot be read");
+                tracing::error!(%failure, "could not read the cluster's root CA");
                 None
             });
-            for (what, change) in [("has another feature level", level::next(&state)), ("knows its new root alone", dropped)] {
+            for (what, change) in [("has raised its feature level", level::next(&state)), ("has completed its root CA rotation", dropped)] {
                 let Some(change) = change else { continue };
                 match shared.replica.propose(change, &state).await {
                     Ok(_) => tracing::info!("the cluster {what}"),
                     Err(failure) => {
-                        tracing::debug!(%failure, "the cluster could not be changed; this is tried again");
+                        tracing::debug!(%failure, "could not update the cluster; retrying");
                         seen = None;
                     }
                 }

@@ -35,7 +35,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         match shared.replica.propose_in_batches(ops, &state).await {
             Ok(_) => sleep(FLUSH_INTERVAL.max(scan_pause(&state))).await,
             Err(failure) => {
-                tracing::debug!(%failure, "withdrawn tasks could not be released; this is tried again");
+                tracing::debug!(%failure, "withdrawn tasks could not be released; retrying");
                 sleep(PLANNER_RETRY).await;
             }
         }

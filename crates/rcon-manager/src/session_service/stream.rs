@@ -103,8 +103,8 @@ async fn hello(up: &mut Streaming<v1::SessionUp>) -> Result<v1::Hello, Failure> 
     let first = timeout(HELLO_DEADLINE, up.message()).await;
     match first {
         Ok(Ok(Some(v1::SessionUp { up: Some(Up::Hello(hello)) }))) => Ok(hello),
-        Ok(Ok(_)) => Err(Failure::new(FailureKind::InvalidArgument, "a session begins with a hello")),
-        Ok(Err(_)) | Err(_) => Err(Failure::new(FailureKind::DeadlineExceeded, "the session's hello did not come")),
+        Ok(Ok(_)) => Err(Failure::new(FailureKind::InvalidArgument, "a session must begin with a hello")),
+        Ok(Err(_)) | Err(_) => Err(Failure::new(FailureKind::DeadlineExceeded, "the session's hello timed out")),
     }
 }
 
@@ -146,7 +146,7 @@ impl Session<'_> {
                 message = up.message() => match message {
                     Ok(Some(message)) => self.take(message)?,
                     Ok(None) => return Ok(()),
-                    Err(status) => return Err(Failure::new(FailureKind::Unavailable, format!("the stream broke: {}", status.message()))),
+                    Err(status) => return Err(Failure::new(FailureKind::Unavailable, format!("the stream failed: {}", status.message()))),
                 },
                 () = self.mailbox.changed(), if !self.dirty => self.dirty = true,
                 permit = room(down, flush_at), if self.dirty || !self.pieces.is_empty() => match permit {
@@ -156,11 +156,11 @@ impl Session<'_> {
                 () = sleep_until(self.next_tick) => self.tick(down),
                 Some(outcome) = self.describing.join_next() => self.described(outcome.unwrap_or_else(|_| Err(interrupted()))),
                 () = sleep_until(self.last_beat + silence) => {
-                    return Err(Failure::new(FailureKind::DeadlineExceeded, format!("the node was silent for {} s", silence.as_secs())));
+                    return Err(Failure::new(FailureKind::DeadlineExceeded, format!("no heartbeat from the node for {} s", silence.as_secs())));
                 }
                 () = self.registration.displaced() => {
-                    let failure = Failure::new(FailureKind::Unavailable, "the session was given up: there is a newer one, or this manager has no leader");
-                    return Err(failure.hint("the node opens another by itself"));
+                    let failure = Failure::new(FailureKind::Unavailable, "the session was closed: there is a newer one, or this manager has no leader");
+                    return Err(failure.hint("the node reconnects automatically"));
                 }
             }
         }
@@ -182,7 +182,7 @@ impl Session<'_> {
                 self.describe();
             }
             Some(Up::Tasks(tasks)) => self.shared.task_reports.take(&self.shared.replica.state(), self.node, tasks.reports),
-            Some(Up::Hello(_)) => return Err(Failure::new(FailureKind::InvalidArgument, "a session has one hello")),
+            Some(Up::Hello(_)) => return Err(Failure::new(FailureKind::InvalidArgument, "duplicate hello in a session")),
             None => {}
         }
         Ok(())
@@ -265,11 +265,11 @@ impl Session<'_> {
         match outcome {
             Ok(_) => self.describe(),
             Err(failure) if failure.kind == FailureKind::InvalidArgument => {
-                tracing::warn!(node = %self.node, %failure, "what the node says of itself is refused");
+                tracing::warn!(node = %self.node, %failure, "the node's description was rejected");
                 self.wanted = None;
             }
             // The next tick tries again.
-            Err(failure) => tracing::debug!(node = %self.node, %failure, "the node's description could not be written"),
+            Err(failure) => tracing::debug!(node = %self.node, %failure, "could not store the node's description"),
         }
     }
 }

@@ -16,7 +16,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// Exchanges a second, one at a time, for so many seconds.
 pub fn measure(site: &Site, path: &Path, seconds: usize) -> anyhow::Result<Figures> {
-    let address: IpAddr = path.to.address.parse().with_context(|| format!("`{}` is no address", path.to.address))?;
+    let address: IpAddr = path.to.address.parse().with_context(|| format!("`{}` is not a valid address", path.to.address))?;
     let listener = inside(site, &path.to, || TcpListener::bind((address, 0)))?;
     let mut client = inside(site, &path.from, || TcpStream::connect_timeout(&listener.local_addr()?, DEADLINE))?;
     client.set_nodelay(true)?;

@@ -60,9 +60,9 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     rows.extend(bench.datagrams());
     rows.extend(bench.latency());
     for host in HOSTS.into_iter().chain(BATCH_HOSTS.into_iter().filter(|_| has_batch)) {
-        site.lab.run(host, &LIKE_A_NIC)?.success().context("could not make the hosts' interfaces like a network card")?;
+        site.lab.run(host, &LIKE_A_NIC)?.success().context("could not configure the hosts' interfaces like a NIC")?;
     }
-    rows.extend(bench.streams("overlay.enc.nic", "underlay like a network card"));
+    rows.extend(bench.streams("overlay.enc.nic", "NIC-like underlay"));
     if selection.has_any_row(&["tunnel.rss100"]) {
         rows.extend(crowded(&site, &paths[0], effort).inspect_err(|error| eprintln!("tunnel.rss100: no number: {error:#}")));
     }
@@ -97,8 +97,8 @@ impl Encrypted<'_> {
                 if path.name == floor::NAME { floor::of_plain(&figures) } else { Ok(figures) }
             });
             rows.extend(lanes.row(Figure::GbitPerSecond, &id, "Gbit/s", &format!("encrypted, TCP streams: {count}, {underlay}")));
-            rows.extend(lanes.row(Figure::Cost, &cpu, "CPU s/Gbit", "the same, CPU of all parties on both hosts"));
-            rows.extend(lanes.row(Figure::TunnelCost, &tunnel, "CPU s/Gbit", "the same, of who encrypts alone"));
+            rows.extend(lanes.row(Figure::Cost, &cpu, "CPU s/Gbit", "the same, CPU of all processes on both hosts"));
+            rows.extend(lanes.row(Figure::TunnelCost, &tunnel, "CPU s/Gbit", "the same, CPU of the encrypting process only"));
         }
         rows
     }
@@ -112,18 +112,16 @@ impl Encrypted<'_> {
                 continue;
             }
             let lanes = Lanes::run(self.site, &self.paths, self.effort, |site, path| path.udp(site, self.effort.of(SECONDS, 1), bytes));
-            let what = format!("encrypted, datagrams of {bytes} bytes that arrive of all that can be sent");
+            let what = format!("encrypted, UDP datagrams of {bytes} bytes received at the maximum send rate");
             rows.extend(lanes.row(Figure::PacketsPerSecond, &id, "packets/s", &what));
-            rows.extend(lanes.row(Figure::Lost, &lost, "%", "the same, what is lost"));
+            rows.extend(lanes.row(Figure::Lost, &lost, "%", "the same, packet loss"));
         }
         rows
     }
 
     fn latency(&self) -> Vec<Row> {
         let (mut rows, seconds) = (Vec::new(), self.effort.of(SECONDS, 1));
-        for (id, is_loaded, when) in
-            [("overlay.enc.rtt", false, "nothing else to do"), ("overlay.enc.rtt.load", true, "one TCP stream beside")]
-        {
+        for (id, is_loaded, when) in [("overlay.enc.rtt", false, "no load"), ("overlay.enc.rtt.load", true, "one parallel TCP stream")] {
             let (p50, p99) = (format!("{id}.p50"), format!("{id}.p99"));
             if !self.selection.has_any_row(&[&p50, &p99]) {
                 continue;
@@ -189,7 +187,7 @@ fn encrypted(site: &Site, name: &'static str, engines: &[Engine; 2]) -> anyhow::
 
 fn with_batch_cipher(site: &Site) -> anyhow::Result<Path> {
     if !std::fs::read_to_string("/proc/cpuinfo")?.contains("avx512ifma") {
-        eprintln!("peer batch: this processor has no AVX-512 IFMA, so ours is the same: what differs is this machine's noise");
+        eprintln!("peer batch: this CPU has no AVX-512 IFMA, so both runs use the same code and differ only by noise");
     }
     encrypted(site, "batch", &[Engine::ours(site, BATCH_HOSTS[0])?, Engine::ours(site, BATCH_HOSTS[1])?])
 }
