@@ -49,6 +49,7 @@ mod shared_memory;
 mod shim;
 mod signal;
 mod snapshots;
+mod socket_mount;
 mod store;
 mod stream;
 mod summary;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_types::{
     Mount, MountError, MountSource, VolumeName,
+    api_socket::ApiSocket,
     mount::{BindMount, TmpfsMount, VolumeMount, clean_target},
 };
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ pub struct MountPoint {
     pub read_only: bool,
     /// What is mounted there.
     pub source: MountPointSource,
+    /// The daemon's socket that is mounted in place of the source of this bind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub api_socket: Option<ApiSocket>,
 }
 
 /// What a container has mounted somewhere.
@@ -88,13 +92,13 @@ impl MountWishes<'_> {
                 MountSource::Bind(bind) => MountPointSource::Bind(bind),
                 MountSource::Tmpfs(tmpfs) => MountPointSource::Tmpfs(tmpfs),
             };
-            points.insert(target.clone(), MountPoint { target, read_only, source });
+            points.insert(target.clone(), MountPoint { target, read_only, source, api_socket: None });
         }
         for declared in self.image_volumes {
             let target = clean_target(declared).map_err(|error: MountError| invalid(format!("the image's volume: {error}")))?;
             if !points.contains_key(&target) {
                 let source = plan.volume(&target, VolumeMount::default(), &mut fresh_name)?;
-                points.insert(target.clone(), MountPoint { target, read_only: false, source });
+                points.insert(target.clone(), MountPoint { target, read_only: false, source, api_socket: None });
             }
         }
         plan.points = points.into_values().collect();
@@ -154,7 +158,7 @@ mod tests {
 
     fn point(target: &str, volume: &str) -> MountPoint {
         let source = MountPointSource::Volume { name: volume.parse().unwrap(), subpath: String::new() };
-        MountPoint { target: target.into(), read_only: false, source }
+        MountPoint { target: target.into(), read_only: false, source, api_socket: None }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Everything here is a plain value. Nothing here reads a clock, a file, the environment or the network; whoever needs
 //! randomness for an id hands the bytes in. Text is parsed at the edge (`FromStr`) and trusted afterwards.
 
+pub mod api_socket;
 pub mod cluster;
 pub mod duration;
 pub mod failure;

@@ -34,7 +34,6 @@ fn each_further_flag_of_docker_works_or_is_refused_by_name() {
     host.check_refused(&[
         ("run --runtime kata busybox true", "`kata` is not available"),
         ("run --cpu-rt-runtime 950000 busybox true", "real-time"),
-        ("run --use-api-socket busybox true", "--use-api-socket is not supported"),
         ("run --device-read-bps /dev/null:1m busybox true", "is not a block device"),
         ("rconctl start --checkpoint one flagged", "--checkpoint"),
         ("rconctl rm --link flagged", "--link is not supported"),

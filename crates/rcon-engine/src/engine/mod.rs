@@ -19,6 +19,7 @@ mod pause;
 mod probe;
 mod rename;
 mod set_aside;
+mod sockets;
 mod start;
 mod stats;
 mod stop;
@@ -31,7 +32,7 @@ mod volumes;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -115,6 +116,7 @@ struct Inner {
     store: tokio::sync::RwLock<Option<Store>>,
     table: Mutex<Table>,
     unrecorded: Unrecorded,
+    offers_api_sockets: AtomicBool,
     events: broadcast::Sender<Event>,
     volume_events: broadcast::Sender<VolumeEvent>,
     stopping: CancellationToken,

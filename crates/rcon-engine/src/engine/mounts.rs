@@ -75,9 +75,14 @@ impl Inner {
         if asked.len() + inherited.len() + image_volumes.len() > MOUNTS {
             return Err(EngineError::Invalid { what: "mounts", reason: format!("a container has at most {MOUNTS}") });
         }
-        let binds: Vec<String> = asked.iter().filter_map(needed_source).collect();
+        let binds: Vec<String> = asked.iter().filter_map(needed_source).filter(|source| self.api_socket(source).is_none()).collect();
         blocking(move || binds.into_iter().try_for_each(check_source)).await?;
-        let plan = MountWishes { asked, inherited, image_volumes }.plan(random_name)?;
+        let mut plan = MountWishes { asked, inherited, image_volumes }.plan(random_name)?;
+        for point in &mut plan.points {
+            if let MountPointSource::Bind(bind) = &point.source {
+                point.api_socket = self.api_socket(&bind.source);
+            }
+        }
         let mut claimed = Claimed::default();
         match self.hold_volumes(id, plan, &mut claimed).await {
             Ok(()) => Ok(claimed),

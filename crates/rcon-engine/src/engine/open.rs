@@ -104,6 +104,7 @@ impl Inner {
             store: tokio::sync::RwLock::new(Some(store)),
             table: Mutex::new(Table::default()),
             unrecorded,
+            offers_api_sockets: false.into(),
             events: broadcast::channel(EVENTS).0,
             volume_events: broadcast::channel(EVENTS).0,
             stopping: CancellationToken::new(),

@@ -35,7 +35,7 @@ use crate::{
     layout,
     limits::ACCOUNT_FILE_BYTES,
     log::{LogDriver, journal_fields},
-    mounts::MountPointSource,
+    mounts::{MountPoint, MountPointSource},
     paths::ContainerPaths,
     plan,
     private_mounts::with_private_mounts,
@@ -50,6 +50,7 @@ use crate::{
 /// Everything that preparing a start needs, to be done where one may block.
 struct Preparation {
     record: Arc<ContainerRecord>,
+    mounts: Vec<MountPoint>,
     own: ContainerRoot,
     run: RunDirectory,
     namespace: PathBuf,
@@ -107,6 +108,7 @@ impl Inner {
         let record = container.change(|record| record.starting(by_policy))?;
         let in_hosts_network = networked.files.of_host;
         let preparation = Preparation {
+            mounts: self.resolved_mounts(&record),
             own: ContainerRoot { fleeting: record.auto_remove, ..self.root(&record) },
             run: self.run_directory(record.id),
             namespace: networked.namespace.path,
@@ -221,7 +223,7 @@ fn failure_of(error: &EngineError) -> StartFailure {
 impl Preparation {
     /// Mounts the root file system and writes what the runtime reads. Syncs nothing: after a power-off nothing runs.
     fn prepare(self) -> Result<(), EngineError> {
-        let Self { record, own, run, namespace, files, volumes, cgroup_parent, init, joined, host, remap } = self;
+        let Self { record, mounts, own, run, namespace, files, volumes, cgroup_parent, init, joined, host, remap } = self;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(run.path()).map_err(EngineError::io("make", run.path()))?;
         let (paths, merged) = (&own.paths, own.paths.merged());
         let mount_root = || own.mount().and_then(|()| layout::prepare_root(&merged, &record));
@@ -250,7 +252,7 @@ impl Preparation {
         let told: Vec<String> = files.env.iter().filter(|text| !own_keys.contains(plan::env_key(text))).cloned().collect();
         specification.env.splice(0..0, told);
         specification.init = init;
-        specification.mounts = runtime_mounts(&record.mounts, paths, &volumes, remap.as_ref())?;
+        specification.mounts = runtime_mounts(&mounts, paths, &volumes, remap.as_ref())?;
         layout::fit_etc_files(&mut specification);
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });
         confine(&mut specification, &record, &joined, &root)?;

@@ -87,7 +87,7 @@ impl Inner {
         Ok(Preparation {
             own: self.root(&record),
             sight,
-            points: if sight == Sight::Whole { record.mounts.clone() } else { Vec::new() },
+            points: if sight == Sight::Whole { self.resolved_mounts(&record) } else { Vec::new() },
             volumes: self.volumes.clone(),
             is_running: record.state == ContainerState::Running,
             remap: record.pid.and_then(Remap::of_process),

@@ -24,6 +24,9 @@ pub struct MountFlags {
     /// Mount all volumes of another container: CONTAINER[:ro] (repeatable)
     #[arg(long, value_name = "CONTAINER")]
     pub volumes_from: Vec<String>,
+    /// Mount the Docker Engine API socket at /var/run/docker.sock
+    #[arg(long)]
+    use_api_socket: bool,
 }
 
 type Parse = fn(&str) -> Result<Mount, MountError>;
@@ -37,7 +40,10 @@ impl MountFlags {
     }
 
     /// The mounts that these flags ask for; paths of the host become absolute.
-    pub fn into_mounts(self) -> Result<Vec<v1::Mount>, Report> {
+    pub fn into_mounts(mut self) -> Result<Vec<v1::Mount>, Report> {
+        if self.use_api_socket {
+            self.mount.push("type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock".to_owned());
+        }
         let kinds: [(&str, Vec<String>, Parse); 3] = [
             ("--volume", self.volume, Mount::from_volume_flag),
             ("--mount", self.mount, Mount::from_mount_flag),

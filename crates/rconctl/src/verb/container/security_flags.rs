@@ -84,9 +84,6 @@ pub struct SecurityFlags {
     /// OCI runtime; only the daemon's is available, and `runc` is an alias for it
     #[arg(long, value_name = "NAME", default_value = "")]
     runtime: String,
-    /// Not supported
-    #[arg(long, hide = true)]
-    use_api_socket: bool,
 }
 
 impl SecurityFlags {
@@ -96,13 +93,6 @@ impl SecurityFlags {
             let failure =
                 Failure::new(FailureKind::InvalidArgument, "--gpus is not supported: rcon does not mount GPU drivers into containers");
             return Err(failure.hint("--device adds a host device to a container, such as /dev/dri/renderD128").into());
-        }
-        if self.use_api_socket {
-            let failure =
-                Failure::new(FailureKind::InvalidArgument, "--use-api-socket is not supported: rcond does not serve Docker's API");
-            return Err(failure
-                .hint("`-v /run/rcond/rcond.sock:/run/rcond/rcond.sock` lets rconctl in a container control this host")
-                .into());
         }
         let mut security = v1::Security {
             cgroupns: self.cgroupns,
