@@ -25,6 +25,7 @@ done
 put 644 "$here/systemd/rcond.service" usr/lib/systemd/system/rcond.service
 put 644 "$here/systemd/rcon-beside-docker.service" usr/lib/systemd/system/rcon-beside-docker.service
 put 755 "$here/beside-docker.sh" usr/libexec/rcon/beside-docker
+put 755 "$here/docker-socket.sh" usr/libexec/rcon/docker-socket
 put 644 "$here/systemd/sysctl.conf" usr/lib/sysctl.d/60-rcon.conf
 put 644 "$here/systemd/modules.conf" usr/lib/modules-load.d/rcon.conf
 put 644 "$here/rcond.toml" usr/share/doc/rcon/rcond.toml

@@ -45,6 +45,7 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
     assert!(needed.contains("libc6 (>= 2.34)") || run(". /etc/os-release && echo $VERSION_ID") != "12", "{needed}");
     assert_eq!(run("systemctl show --property=ActiveState,SubState,Type,UnitFileState --value rcond"), "notify\nactive\nrunning\nenabled");
     run("rconctl doctor --format json");
+    assert_eq!(run("stat -L -c %F /var/run/docker.sock"), "socket");
     run(
         "test -s /usr/share/man/man1/rconctl-run.1.gz && test -s /usr/share/man/man8/rcond.8.gz && bash -n /usr/share/bash-completion/completions/rconctl",
     );

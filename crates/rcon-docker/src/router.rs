@@ -2,8 +2,9 @@
 
 use axum::{
     Router,
+    body::to_bytes,
     extract::Request,
-    http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header::SERVER},
+    http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header::{CONTENT_TYPE, SERVER}},
     response::{IntoResponse, Response},
 };
 use tower::ServiceExt;
@@ -12,7 +13,7 @@ use tracing::{debug, error};
 use crate::{
     Access, Api, containers,
     http::{ApiError, ApiResult, ApiVersion},
-    images, networks, read_only, swarm, system, unsupported, volumes,
+    images, limits, networks, read_only, swarm, system, unsupported, volumes,
 };
 
 /// All routes of one socket.
@@ -41,7 +42,7 @@ impl Routes {
     /// Answers one request.
     pub async fn respond(self, request: Request) -> Response {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-        let mut response = self.dispatch(request).await.into_response();
+        let mut response = with_json_error(self.dispatch(request).await.into_response()).await;
         debug!(%method, path, status = response.status().as_u16(), "Docker API request");
         let headers = response.headers_mut();
         headers.insert(HeaderName::from_static("api-version"), version_header());
@@ -76,6 +77,17 @@ fn normalise(uri: &Uri) -> ApiResult<(ApiVersion, Uri)> {
     let (version, path) = ApiVersion::split(if path.is_empty() { "/" } else { &path })?;
     let target = uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
     Ok((version, target.parse().map_err(|error| ApiError::bad_request(format!("invalid request path: {error}")))?))
+}
+
+/// axum's own refusals, such as that of a path which is not UTF-8, are plain text.
+async fn with_json_error(response: Response) -> Response {
+    let is_text = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+    if response.status().as_u16() < 400 || !is_text {
+        return response;
+    }
+    let status = response.status();
+    let text = to_bytes(response.into_body(), limits::MAX_HEAD_BYTES).await.unwrap_or_default();
+    ApiError::new(status, String::from_utf8_lossy(&text)).into_response()
 }
 
 fn version_header() -> HeaderValue {

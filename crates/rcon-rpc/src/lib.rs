@@ -33,7 +33,7 @@ pub use caller::{Caller, caller, remote_address, renewing_caller};
 pub use channel::{Channel, Keepalive, connect, connect_joining, connect_unix, connect_with};
 pub use dial::{ConnectError, first_to_answer};
 pub use in_process::in_process;
-pub use local_server::{LocalSocket, serve_unix};
+pub use local_server::{LocalSocket, serve_listener, serve_unix};
 pub use server::{ServeError, serve};
 pub use status::{failure_to_status, status_to_failure};
 pub use tonic::{self, service::Routes};

@@ -34,16 +34,38 @@ pub struct LocalSocket {
     pub group: Option<u32>,
 }
 
+impl LocalSocket {
+    /// Opens the socket, in place of whatever is at its path.
+    ///
+    /// # Errors
+    /// When it cannot be created.
+    pub fn listen(&self) -> Result<UnixListener, ServeError> {
+        listen(self).map_err(|source| ServeError::Listen { path: self.path.clone(), source })
+    }
+}
+
 /// Serves `routes` on a unix socket until `shutdown` completes, then gives open requests [`limits::SHUTDOWN_GRACE`]. A socket
 /// that another process left at the path is replaced in one step; whether that process lives is the data directory's lock's to say.
 ///
 /// # Errors
 /// When the socket cannot be made, or the HTTP/2 server ends by itself.
 pub async fn serve_unix(socket: LocalSocket, routes: Routes, shutdown: impl Future<Output = ()> + Send) -> Result<(), ServeError> {
-    let listener = listen(&socket).map_err(|source| ServeError::Listen { path: socket.path.clone(), source })?;
+    serve_listener(socket.listen()?, socket.group, routes, shutdown).await
+}
+
+/// [`serve_unix`] on a socket that [`LocalSocket::listen`] has opened for `group`.
+///
+/// # Errors
+/// When the HTTP/2 server ends by itself.
+pub async fn serve_listener(
+    listener: UnixListener,
+    group: Option<u32>,
+    routes: Routes,
+    shutdown: impl Future<Output = ()> + Send,
+) -> Result<(), ServeError> {
     let (service, accepted) = Service::new(Clients::OnThisHost, routes);
     let ending = service.ending();
-    service.run(accept(listener, socket.group, accepted, ending), shutdown).await
+    service.run(accept(listener, group, accepted, ending), shutdown).await
 }
 
 /// The socket gets its mode and group under a name of its own, so that nobody can connect before it has them.

@@ -35,6 +35,12 @@ pub struct Flags {
     /// Unix group that may use the local socket besides root
     #[arg(long)]
     socket_group: Option<String>,
+    /// Serve the Docker Engine API on docker.sock in the run directory; on by default
+    #[arg(long, value_name = "BOOL")]
+    docker_api: Option<bool>,
+    /// Serve a read-only Docker Engine API to this unix group, on docker-ro.sock in the run directory
+    #[arg(long, value_name = "GROUP")]
+    docker_read_only_group: Option<String>,
     /// Parent cgroup of all containers
     #[arg(long)]
     cgroup_parent: Option<PathBuf>,
@@ -103,6 +109,8 @@ struct File {
     data_dir: Option<PathBuf>,
     run_dir: Option<PathBuf>,
     socket_group: Option<String>,
+    docker_api: Option<bool>,
+    docker_read_only_group: Option<String>,
     cgroup_parent: Option<PathBuf>,
     #[serde(default, deserialize_with = "unless_empty")]
     runtime: Option<PathBuf>,
@@ -144,6 +152,10 @@ pub struct Config {
     pub run_dir: PathBuf,
     /// Who may use the local socket besides root.
     pub socket_group: Option<String>,
+    /// Whether the Docker Engine API is served.
+    pub docker_api: bool,
+    /// Who may use the host's read-only socket of that API; without a group there is none.
+    pub docker_read_only_group: Option<String>,
     /// Parent of the containers' control groups, from the root of each hierarchy.
     pub cgroup_parent: PathBuf,
     /// Another OCI runtime than the built-in one.
@@ -189,6 +201,8 @@ impl Config {
             data_dir: path(&flags.data_dir, file.data_dir, "/var/lib/rcond"),
             run_dir: path(&flags.run_dir, file.run_dir, "/run/rcond"),
             socket_group: flags.socket_group.clone().or(file.socket_group).filter(|group| !group.is_empty()),
+            docker_api: flags.docker_api.or(file.docker_api).unwrap_or(true),
+            docker_read_only_group: flags.docker_read_only_group.clone().or(file.docker_read_only_group).filter(|group| !group.is_empty()),
             cgroup_parent: path(&flags.cgroup_parent, file.cgroup_parent, "/rcon"),
             runtime: flags.runtime.clone().or(file.runtime),
             userns_remap: flags.userns_remap.clone().or(file.userns_remap).filter(|user| !user.is_empty()),

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 use crate::{
     config::{Config, StorageSetting},
     control::LocalControl,
+    docker_sockets::DockerSockets,
     host_details,
     local_services::{LocalSecrets, LocalServices},
     node::{ForMembers, Node},
@@ -48,6 +49,9 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     }
     // As failures, which say how to mend it.
     let engine = Engine::open(engine_options(&config)?).await.map_err(|error| error.failure())?;
+    let group = config.socket_group.as_deref().map(|name| group_id(name, "socket_group")).transpose()?;
+    // Before the agent starts containers, which may mount them.
+    let docker_sockets = open_docker_sockets(&config, group, &engine)?;
     let store = Arc::new(IdentityStore::open(&config.data_dir).map_err(Failure::from)?);
     let capabilities = tokio::task::spawn_blocking(rcon_net::probe).await?;
     for missing in &capabilities.missing {
@@ -100,9 +104,12 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let services = LocalServices { node: node.clone(), refusal: agent.no_manager_here().into() };
     let routes = agent.routes().add_service(ControlServer::new(control)).add_service(LocalSecrets(services.clone())).add_service(services);
     let stop = CancellationToken::new();
-    let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group: config.socket_group.as_deref().map(group_id).transpose()? };
+    let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group };
+    let listener = socket.listen()?;
     let attended = tokio::spawn(supervisor::attend(socket.path.clone()));
-    let local = tokio::spawn(rcon_rpc::serve_unix(socket, routes, stop.clone().cancelled_owned()));
+    let local = tokio::spawn(rcon_rpc::serve_listener(listener, group, routes, stop.clone().cancelled_owned()));
+    let docker = docker_sockets.serve(&agent.operations(), &socket.path, &stop);
+    engine.refresh_socket_mounts().await;
     info!(version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "rcond is up");
     let ending = shutdown::requested().await?;
     if ending == Ending::Daemon {
@@ -111,7 +118,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     attended.abort();
     supervisor::stopping();
     stop.cancel();
-    agent.shut_down().await;
+    tokio::join!(agent.shut_down(), docker.join_all());
     if ending == Ending::Host {
         shutdown::stop_containers(&engine).await;
     }
@@ -119,10 +126,19 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     local.await?.context("the local socket failed")
 }
 
-fn group_id(name: &str) -> anyhow::Result<u32> {
+fn open_docker_sockets(config: &Config, group: Option<u32>, engine: &Engine) -> anyhow::Result<DockerSockets> {
+    if !config.docker_api {
+        return DockerSockets::closed(&config.run_dir);
+    }
+    engine.offer_api_sockets();
+    let read_only_group = config.docker_read_only_group.as_deref().map(|name| group_id(name, "docker_read_only_group")).transpose()?;
+    DockerSockets::open(&config.run_dir, group, read_only_group)
+}
+
+fn group_id(name: &str, setting: &str) -> anyhow::Result<u32> {
     match nix::unistd::Group::from_name(name)? {
         Some(group) => Ok(group.gid.as_raw()),
-        None => bail!("there is no group `{name}` on this host (socket_group)"),
+        None => bail!("there is no group `{name}` on this host ({setting})"),
     }
 }
 

@@ -13,6 +13,7 @@ mod attributes;
 mod config;
 mod control;
 mod daemon;
+mod docker_sockets;
 mod doctor;
 mod host_details;
 mod local_services;
