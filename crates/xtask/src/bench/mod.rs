@@ -3,6 +3,7 @@
 //! A bench is a name and a function that gives rows; the ids of rows stay the same from run to run. What could not be measured
 //! is said and has no row; where a peer's run failed there is no number of it, and no ratio.
 
+mod api;
 mod attach;
 mod contest;
 mod crowd;
@@ -93,6 +94,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "services.scheduling", run: services::scheduling },
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
+    Bench { name: "api", run: api::run },
 ];
 
 impl Bench {
