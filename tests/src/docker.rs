@@ -1,6 +1,9 @@
 //! Docker's clients on a lab host, pointed at rcon's socket or at a real Engine.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context, ensure};
 use rcon_lab::{Binaries, DockerEngine, Finished, Lab};
@@ -8,6 +11,9 @@ use serde_json::Value;
 
 /// rcon's Docker socket on a lab host.
 pub const DOCKER_SOCKET: &str = "/run/rcond/docker.sock";
+
+/// How long a script may run: a little less than a whole test.
+const SCRIPT_DEADLINE: Duration = Duration::from_secs(280);
 
 /// A program that tests of the Docker API use. `./dev test` installs them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +47,7 @@ impl Client {
             Self::Prometheus => "prometheus/usr/bin/prometheus",
         };
         let program = Binaries::find().ok()?.directory().parent()?.join(place);
+        let program = if self == Self::Prometheus && !program.is_file() { "/usr/bin/prometheus".into() } else { program };
         if !program.is_file() {
             eprintln!("SKIPPED: `{}` is not installed; `./dev test` does that", program.display());
             return None;
@@ -109,7 +116,7 @@ impl<'a> Docker<'a> {
         if let Some(directory) = self.cli.as_deref().and_then(Path::parent) {
             setup += &format!("PATH={}:$PATH\n", directory.display());
         }
-        Ok(self.lab.run(self.host, &["bash", "-c", &(setup + script)])?)
+        Ok(self.lab.run_within(self.host, &["bash", "-c", &(setup + script)], SCRIPT_DEADLINE)?)
     }
 
     /// Runs a shell script that must succeed, and returns its output.
