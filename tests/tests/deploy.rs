@@ -36,7 +36,8 @@ fn the_tools_that_deploy_is_for_understand_it() {
     let directory = tempfile::tempdir().unwrap();
     // Without what is only there once the package is installed.
     let unit = fs::read_to_string(file("deploy/systemd/rcond.service")).unwrap();
-    let unit = unit.replace("/usr/bin/rcond", "/bin/true").replace("/usr/libexec/rcon/docker-socket", "/bin/true").replace("Documentation=", "#");
+    let unit =
+        unit.replace("/usr/bin/rcond", "/bin/true").replace("/usr/libexec/rcon/docker-socket", "/bin/true").replace("Documentation=", "#");
     fs::write(directory.path().join("rcond.service"), unit).unwrap();
     check(Command::new("systemd-analyze").arg("verify").arg(directory.path().join("rcond.service")));
 

@@ -4,7 +4,10 @@ use axum::{
     Router,
     body::to_bytes,
     extract::Request,
-    http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header::{CONTENT_TYPE, SERVER}},
+    http::{
+        HeaderName, HeaderValue, Method, StatusCode, Uri,
+        header::{CONTENT_TYPE, SERVER},
+    },
     response::{IntoResponse, Response},
 };
 use tower::ServiceExt;

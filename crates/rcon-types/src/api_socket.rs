@@ -20,7 +20,10 @@ impl ApiSocket {
     pub fn of_source(source: &str) -> Option<Self> {
         let is_in = |directory: &str, name: &str| Path::new(source) == Path::new(directory).join(name);
         let is_named = |name: &str| ["/var/run", "/run", "/var/run/rcond", "/run/rcond"].iter().any(|directory| is_in(directory, name));
-        [("docker.sock", Self::Full), ("docker-ro.sock", Self::ReadOnly)].into_iter().find(|(name, _)| is_named(name)).map(|(_, socket)| socket)
+        [("docker.sock", Self::Full), ("docker-ro.sock", Self::ReadOnly)]
+            .into_iter()
+            .find(|(name, _)| is_named(name))
+            .map(|(_, socket)| socket)
     }
 
     /// The file that containers get. That of the read-only socket is open to all users, in a directory that only root can enter.

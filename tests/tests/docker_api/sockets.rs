@@ -52,7 +52,8 @@ fn the_socket_has_the_owner_and_mode_of_the_control_socket_and_can_be_switched_o
         return;
     }
     let cluster = Cluster::hosts_with(vec![host_with(&[]), host_with(&["--socket-group", "daemon"]), host_with(&["--docker-api=false"])]);
-    let sockets = |host: &str| Docker::rcon(&cluster.lab, host).sh("cd /run/rcond && stat -c '%n %U:%G %a' rcond.sock docker*.sock || true");
+    let sockets =
+        |host: &str| Docker::rcon(&cluster.lab, host).sh("cd /run/rcond && stat -c '%n %U:%G %a' rcond.sock docker*.sock || true");
     assert_eq!(sockets("h1").unwrap(), "rcond.sock root:root 600\ndocker.sock root:root 600");
     assert_eq!(sockets("h2").unwrap(), "rcond.sock root:daemon 660\ndocker.sock root:daemon 660");
     assert_eq!(sockets("h3").unwrap(), "rcond.sock root:root 600");
@@ -185,7 +186,8 @@ fn bad_slow_and_vanished_clients_get_an_error_and_leave_nothing_behind() {
     assert_eq!(docker.get("/containers/json?all=1").unwrap(), json!([]));
 
     // Clients that stall in the head, in the body, and in a stream that has nothing to send.
-    let connections = || -> usize { docker.sh(&format!("ss -xH src '{}*' | wc -l", DOCKER_SOCKET.trim_end_matches("sock"))).unwrap().parse().unwrap() };
+    let connections =
+        || -> usize { docker.sh(&format!("ss -xH src '{}*' | wc -l", DOCKER_SOCKET.trim_end_matches("sock"))).unwrap().parse().unwrap() };
     let stalls = [b"GET /inf".to_vec(), post(create, valid.len() + 1, &valid), b"GET /events HTTP/1.1\r\nHost: x\r\n\r\n".to_vec()];
     let stall = |request: &Vec<u8>| {
         let mut stream = connect(&docker);

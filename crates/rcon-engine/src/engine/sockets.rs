@@ -1,9 +1,6 @@
 //! Bind mounts of the daemon's own sockets: which file a container gets, and keeping it connected when the daemon restarts.
 
-use std::{
-    path::Path,
-    sync::atomic::Ordering,
-};
+use std::{path::Path, sync::atomic::Ordering};
 
 use rcon_types::{api_socket::ApiSocket, mount::BindMount};
 

@@ -27,7 +27,8 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
         None => eprintln!("peer docker: not installed"),
     }
     let directory = site.lab.directory();
-    let bench = Clients { site: &site, sides, prefix: format!("PATH={}:$PATH DOCKER_CONFIG={}/client", tools.display(), directory.display()) };
+    let bench =
+        Clients { site: &site, sides, prefix: format!("PATH={}:$PATH DOCKER_CONFIG={}/client", tools.display(), directory.display()) };
     rootfs::make(&site.rootfs(), "")?;
     bench.on_each(&format!("tar -C {} -c . | docker import - {IMAGE}", site.rootfs().display()))?;
     for version in bench.on_each("docker version -f 'CLI {{.Client.Version}}, server {{.Server.Version}}'; docker-compose version")? {
