@@ -1,6 +1,6 @@
 //! The Internet checksum (RFC 1071).
 //!
-//! The sum does not depend on the byte order it is taken in, so words are added as they lie in memory, 32 bits at a time into
+//! The sum does not depend on the byte order it is taken in, so words are added as they lie in memory, into
 //! 64-bit lanes that a compiler can turn into vectors, and folded once at the end.
 
 /// A sum that is not folded yet. Every part but the last must have an even length.
@@ -8,40 +8,43 @@
 pub struct Sum(u64);
 
 /// Bytes that one round of the inner loop adds.
-const BLOCK: usize = 32;
+const BLOCK: usize = 64;
 
 impl Sum {
     /// The sum of these bytes.
     #[must_use]
+    #[inline]
     pub fn of(bytes: &[u8]) -> Self {
         Self(0).and(bytes)
     }
 
     /// This sum and that of these bytes, which start at an even offset.
     #[must_use]
+    #[inline]
     pub fn and(self, bytes: &[u8]) -> Self {
-        let mut lanes = [0_u64; BLOCK / 4];
         let (blocks, rest) = bytes.as_chunks::<BLOCK>();
-        for block in blocks {
-            for (lane, word) in lanes.iter_mut().zip(block.as_chunks::<4>().0) {
-                *lane += u64::from(u32::from_ne_bytes(*word));
-            }
-        }
         let (words, tail) = rest.as_chunks::<4>();
-        for (lane, word) in lanes.iter_mut().zip(words) {
-            *lane += u64::from(u32::from_ne_bytes(*word));
-        }
-        let mut last = [0; 4];
-        last[..tail.len()].copy_from_slice(tail);
-        let sum = lanes.iter().fold(u64::from(u32::from_ne_bytes(last)), |sum, lane| sum + lane);
-        // Folded to 33 bits, so that no number of parts overflows.
-        Self((self.0 & 0xffff_ffff) + (self.0 >> 32) + (sum & 0xffff_ffff) + (sum >> 32))
+        let last = match *tail {
+            [a] => [a, 0, 0, 0],
+            [a, b] => [a, b, 0, 0],
+            [a, b, c] => [a, b, c, 0],
+            _ => [0; 4],
+        };
+        let sum = words.iter().chain([&last]).fold(0, |sum: u64, word| sum.wrapping_add(u32::from_ne_bytes(*word).into()));
+        self.plus(if blocks.is_empty() { sum } else { sum + sum_of_blocks(blocks) })
     }
 
     /// This sum and a 16-bit number.
     #[must_use]
+    #[inline]
     pub fn add_number(self, number: u16) -> Self {
-        self.and(&number.to_be_bytes())
+        self.plus(number.to_be().into())
+    }
+
+    /// Folded to 34 bits, so that no number of parts overflows.
+    #[inline]
+    const fn plus(self, sum: u64) -> Self {
+        Self((self.0 & 0xffff_ffff) + (self.0 >> 32) + (sum & 0xffff_ffff) + (sum >> 32))
     }
 
     /// The sum in 16 bits as it lies in a packet, not complemented: what a pseudo-header leaves in the field for an offload.
@@ -70,6 +73,19 @@ impl Sum {
     pub const fn is_valid(self) -> bool {
         matches!(self.folded(), [0xff, 0xff])
     }
+}
+
+/// The sum of all 32-bit words. A lane adds 64 bits at a time and may wrap; the sum of the upper halves tells what that of the lower ones is.
+fn sum_of_blocks(blocks: &[[u8; BLOCK]]) -> u64 {
+    let (mut whole, mut upper) = ([0_u64; BLOCK / 8], [0_u64; BLOCK / 8]);
+    for block in blocks {
+        for ((whole, upper), word) in whole.iter_mut().zip(&mut upper).zip(block.as_chunks::<8>().0) {
+            let word = u64::from_ne_bytes(*word);
+            (*whole, *upper) = (whole.wrapping_add(word), upper.wrapping_add(word >> 32));
+        }
+    }
+    let [whole, upper] = [whole, upper].map(|lanes| lanes.into_iter().fold(0, u64::wrapping_add));
+    whole.wrapping_sub(upper << 32) + upper
 }
 
 /// The checksum for TCP and UDP, where zero is written as all ones (RFC 768; for TCP the two mean the same).
