@@ -66,6 +66,11 @@ impl AppliedStore {
         };
     }
 
+    /// The containers that have given themselves a MAC address.
+    pub(crate) fn with_own_macs(&self) -> impl Iterator<Item = ContainerId> {
+        self.own.iter().filter(|(_, own)| !own.macs.is_empty()).map(|(container, _)| *container)
+    }
+
     /// Makes the host's permanent neighbours follow the MAC addresses that containers have given themselves.
     pub(crate) fn follow_macs(&self, wanted: &mut Wanted) {
         for (container, own) in self.own.iter().filter(|(_, own)| !own.macs.is_empty()) {

@@ -74,8 +74,9 @@ impl HostNet {
     ///
     /// # Errors
     /// When the kernel cannot even be observed, or the thread is gone.
-    pub async fn apply(&self, desired: HostNetwork) -> Result<Report, NetError> {
-        self.ask(|reply| worker::Command::Apply { desired: Box::new(desired), reply }).await
+    pub async fn apply(&self, desired: impl Into<Arc<HostNetwork>>) -> Result<Report, NetError> {
+        let desired = desired.into();
+        self.ask(|reply| worker::Command::Apply { desired, reply }).await
     }
 
     /// Compares everything with the kernel and mends it, whatever was believed before.

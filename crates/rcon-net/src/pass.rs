@@ -1,36 +1,41 @@
 //! One pass: what is wanted, against what is there or believed to be there, carried out.
 
+mod observation;
+mod planning;
+mod problems;
+
 use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     io,
     net::IpAddr,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use ipnet::IpNet;
 use rcon_netplan::{
-    Action, Announcement, EncryptedBackend, HostFacts, HostNetwork, KernelState, LocalEndpoint, Namespace, Scope, Step, Wanted,
-    announcements,
+    Action, Announcement, Changes, EncryptedBackend, HostNetwork, LocalEndpoint, Namespace, Scope, Step, Wanted, announcements,
     constants::MAX_ANNOUNCEMENTS,
     guard,
-    kernel::{Link, LinkKind, NamespaceState, Route},
-    plan,
+    kernel::{Link, LinkKind},
 };
 use rcon_packet::control::Tables;
-use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId, Revision};
+use rcon_types::{ContainerId, Failure, FailureKind, Revision};
 
+use self::{
+    planning::{Belief, Plan},
+    problems::{add_failures, add_gaps, incomplete, incomplete_endpoints},
+};
 use crate::{
     NetError, Options, Problem, Report, WireguardPeer, announce,
     applied::AppliedStore,
     execute::{Hands, Outcome},
-    firewall,
     foreign::ForeignFirewall,
     handle::Handle,
     host_net::overlay_namespace,
     message, namespace,
     news::{Names, News},
-    observe::{self, Seen},
+    observe,
     reading::{self, RawKind},
     tunnel_tables, wireguard,
 };
@@ -54,16 +59,9 @@ pub(crate) struct Network {
     /// What the kernel looks like if nobody else touched it; `None` after a failure.
     belief: Option<Belief>,
     passes: u64,
+    full_passes: u64,
     /// Counts the namespaces of all overlays that were opened: whoever listens to the last one must listen anew.
     pub(crate) overlays_opened: u64,
-}
-
-#[derive(Debug)]
-struct Belief {
-    facts: HostFacts,
-    state: KernelState,
-    /// Something was heard of in the host's namespace, or in that of the overlays.
-    is_doubtful: bool,
 }
 
 /// What a pass looks at before it decides.
@@ -77,9 +75,6 @@ pub(crate) enum Look {
     /// Everything.
     Everything,
 }
-
-/// The namespaces that containers' ports are in.
-const HUBS: [Namespace; 2] = [Namespace::Host, Namespace::Overlay];
 
 impl Network {
     /// Of the calling thread's namespace.
@@ -96,12 +91,13 @@ impl Network {
             ended: HashSet::new(),
             belief: None,
             passes: 0,
+            full_passes: 0,
             overlays_opened: 0,
         })
     }
 
     /// Makes the kernel what `desired` says. After a step that failed, everything is looked at.
-    pub(crate) fn pass(&mut self, desired: &HostNetwork, look: Look) -> Result<Report, NetError> {
+    pub(crate) fn pass(&mut self, desired: &Arc<HostNetwork>, look: Look) -> Result<Report, NetError> {
         match look {
             Look::Unknown => {}
             Look::Heard => self.belief.iter_mut().for_each(|belief| belief.is_doubtful = true),
@@ -121,7 +117,7 @@ impl Network {
     /// The bridges of others that our rules know, where they must know all of them.
     pub(crate) fn switches(&self) -> Option<BTreeSet<String>> {
         let belief = self.belief.as_ref()?;
-        let host = belief.state.namespaces.get(&Namespace::Host)?;
+        let host = belief.wanted.state.namespaces.get(&Namespace::Host)?;
         host.tables.values().any(|table| table.sets.contains_key(guard::SWITCHING)).then(|| belief.facts.forwarding.bridges.clone())
     }
 
@@ -130,8 +126,7 @@ impl Network {
         if news.is_empty() {
             return false;
         }
-        let belief = self.belief.as_ref().filter(|belief| !belief.is_doubtful);
-        let believed = belief.and_then(|belief| belief.state.namespaces.get(&namespace));
+        let believed = self.trusted().and_then(|belief| belief.wanted.state.namespaces.get(&namespace));
         !believed.is_some_and(|believed| news.bear_out(believed, names)) || (news.firewall && !self.has_own_rules(namespace))
     }
 
@@ -143,20 +138,12 @@ impl Network {
     }
 
     /// What would have to be done now, and is not: everything is looked at, nothing changed.
-    pub(crate) fn differences(&mut self, desired: &HostNetwork) -> Result<Vec<Step>, NetError> {
+    pub(crate) fn differences(&mut self, desired: &Arc<HostNetwork>) -> Result<Vec<Step>, NetError> {
         self.open_overlay()?;
-        let desired = self.open_containers(desired, &mut Vec::new());
-        let belief = self.belief.take();
-        let compared = (|| {
-            let mut facts = observe::facts(&mut self.hands.host)?;
-            facts.tracking.vxlan = self.foreign.tracks_vxlan();
-            let mut wanted = Wanted::of(&desired, &facts);
-            let observed = self.observe(&wanted)?;
-            self.applied.follow_macs(&mut wanted);
-            Ok(plan(&wanted, &observed))
-        })();
-        self.belief = belief;
-        compared
+        let desired = self.open_containers(desired, None, &mut Vec::new());
+        let mut facts = observe::facts(&mut self.hands.host)?;
+        facts.tracking.vxlan = self.foreign.tracks_vxlan();
+        Ok(self.plan_all(&desired, &facts, None)?.steps)
     }
 
     /// The container's namespace is about to go, or, where other containers have it too, to be theirs alone.
@@ -180,7 +167,7 @@ impl Network {
             let handle = Handle::open(&path).map_err(io::Error::other)?;
             self.hands.containers.insert(container, handle);
         }
-        let believed = self.belief.as_ref().and_then(|belief| belief.state.namespaces.get(&Namespace::Container(container)));
+        let believed = self.belief.as_ref().and_then(|belief| belief.wanted.state.namespaces.get(&Namespace::Container(container)));
         let on_bridges = |link: &&Link| matches!(link.kind, LinkKind::Veth { peer_namespace: Namespace::Host, .. });
         let addresses = believed.into_iter().flat_map(|state| state.links.values().filter(on_bridges)).flat_map(|link| &link.addresses);
         self.left.extend(addresses.map(IpNet::addr));
@@ -200,13 +187,13 @@ impl Network {
         self.hands.redirected.remove(&container);
         self.hands.balancers.remove(&Namespace::Container(container));
         if let Some(belief) = &mut self.belief {
-            belief.state.namespaces.remove(&Namespace::Container(container));
+            belief.wanted.state.namespaces.remove(&Namespace::Container(container));
         }
     }
 
     /// Removes everything of ours.
     pub(crate) fn destroy(&mut self) -> Result<(), NetError> {
-        let report = self.pass(&HostNetwork::default(), Look::Everything)?;
+        let report = self.pass(&Arc::default(), Look::Everything)?;
         self.hands.overlay = None;
         self.hands.containers.clear();
         self.belief = None;
@@ -218,39 +205,31 @@ impl Network {
     }
 
     /// One attempt, and whether it trusted a belief.
-    fn attempt(&mut self, desired: &HostNetwork) -> Result<(Report, bool), NetError> {
+    fn attempt(&mut self, desired: &Arc<HostNetwork>) -> Result<(Report, bool), NetError> {
         let mut problems = Vec::new();
         self.open_overlay()?;
-        let desired = self.open_containers(desired, &mut problems);
-        let known = self.belief.as_ref().filter(|belief| !belief.is_doubtful).map(|belief| belief.facts.clone());
+        let changes = self.trusted().map(|belief| Changes::between(&belief.desired, desired));
+        let desired = self.open_containers(desired, changes.as_ref(), &mut problems);
+        let known = self.trusted().map(|belief| belief.facts.clone());
         let trusting = known.is_some();
         let mut facts = match known {
             Some(facts) => facts,
             None => observe::facts(&mut self.hands.host)?,
         };
         if !trusting {
+            self.full_passes += 1;
             self.foreign.read(&mut self.hands.host);
         }
         self.foreign.assess(&mut self.hands.host, &desired);
         facts.tracking.vxlan = self.foreign.tracks_vxlan();
-        let mut wanted = Wanted::of(&desired, &facts);
-        let observed = self.observe(&wanted)?;
-        self.applied.follow_macs(&mut wanted);
-        let steps = plan(&wanted, &observed);
-        self.applied.before(&steps);
-        let mut outcome = self.hands.execute(&steps, &wanted, &overlay_namespace(&self.directory));
-        self.applied.after(&steps, &wanted, &observed, &outcome.failed.iter().map(|(scope, _)| *scope).collect());
-        self.forget_left(&steps);
-        if let Err(error) = self.push_peers(&desired, trusting) {
-            outcome.failed.push((Scope::Encrypted, error));
-        }
+        let plan = match (self.belief.take(), changes) {
+            (Some(belief), Some(changes)) => self.plan_changes(&desired, &facts, belief, changes)?,
+            (belief, _) => self.plan_all(&desired, &facts, belief)?,
+        };
+        let outcome = self.execute(&plan, &desired, trusting);
         let applied = outcome.failed.is_empty();
-        self.announce(&steps, &wanted, &outcome, desired.node.backend);
-        if steps.iter().any(|step| step.action == Action::CreateNamespace) {
-            self.overlays_opened += 1;
-        }
-        let encrypted = wanted.encrypted;
-        self.belief = believable(&outcome, wanted.state).map(|state| Belief { facts, state, is_doubtful: false });
+        let encrypted = plan.wanted.encrypted.clone();
+        self.belief = plan.into_belief(&outcome, facts, Arc::clone(&desired));
         let steps = outcome.done;
         let incomplete = incomplete(&outcome, &desired, &encrypted);
         let endpoints = incomplete_endpoints(&outcome, &desired);
@@ -263,7 +242,25 @@ impl Network {
             self.foreign.assess(&mut self.hands.host, &desired);
         }
         problems.extend(self.foreign.problems(&desired));
-        Ok((Report { pass: self.passes, steps, mended: 0, applied, incomplete, endpoints, listens, problems }, trusting))
+        let (pass, full_passes) = (self.passes, self.full_passes);
+        Ok((Report { pass, full_passes, steps, mended: 0, applied, incomplete, endpoints, listens, problems }, trusting))
+    }
+
+    /// Carries out the steps, and what follows from them.
+    fn execute(&mut self, plan: &Plan, desired: &HostNetwork, trusting: bool) -> Outcome {
+        let Plan { wanted, observed, steps, .. } = plan;
+        self.applied.before(steps);
+        let mut outcome = self.hands.execute(steps, wanted, &overlay_namespace(&self.directory));
+        self.applied.after(steps, wanted, observed, &outcome.failed.iter().map(|(scope, _)| *scope).collect());
+        self.forget_left(steps);
+        if let Err(error) = self.push_peers(desired, trusting) {
+            outcome.failed.push((Scope::Encrypted, error));
+        }
+        self.announce(steps, wanted, &outcome, desired.node.backend);
+        if steps.iter().any(|step| step.action == Action::CreateNamespace) {
+            self.overlays_opened += 1;
+        }
+        outcome
     }
 
     /// Whoever has the address of a container that has ended inherits none of its connections, also where that is a matter of one pass.
@@ -317,7 +314,7 @@ impl Network {
     /// Tells the kernel's WireGuard its peers, where it is the backend: when they changed, or when nothing is trusted.
     fn push_peers(&mut self, desired: &HostNetwork, trusting: bool) -> Result<(), NetError> {
         let kernel = desired.node.backend == EncryptedBackend::Kernel;
-        let tables = tunnel_tables(desired, Revision(0), &self.options.private_key_file).filter(|_| kernel);
+        let tables = kernel.then(|| tunnel_tables(desired, Revision(0), &self.options.private_key_file)).flatten();
         if trusting && self.peers == tables {
             return Ok(());
         }
@@ -355,12 +352,13 @@ impl Network {
 
     /// Whether a container lives on after it left its last network: its interfaces must be taken away before it is let go of.
     fn has_remains(&self, container: ContainerId) -> bool {
-        let believed = self.belief.as_ref().and_then(|belief| belief.state.namespaces.get(&Namespace::Container(container)));
+        let believed = self.belief.as_ref().and_then(|belief| belief.wanted.state.namespaces.get(&Namespace::Container(container)));
         believed.is_some_and(|state| !state.links.is_empty()) && namespace::exists(&self.directory.join(container.to_string()))
     }
 
-    /// Opens the namespaces of containers; those that are not there are a problem of their networks, and left out.
-    fn open_containers<'a>(&mut self, desired: &'a HostNetwork, problems: &mut Vec<Problem>) -> Cow<'a, HostNetwork> {
+    /// Opens the namespaces of containers; those that are not there are a problem of their networks, and left out. With `changes`,
+    /// the other containers' namespaces are assumed to be the ones that are open.
+    fn open_containers(&mut self, desired: &Arc<HostNetwork>, changes: Option<&Changes>, problems: &mut Vec<Problem>) -> Arc<HostNetwork> {
         let wanted = desired.containers();
         let stale = self.hands.containers.keys().filter(|id| !wanted.contains(id) && !self.has_remains(**id));
         let stale: Vec<ContainerId> = stale.copied().collect();
@@ -368,6 +366,9 @@ impl Network {
         self.ended.retain(|id| wanted.contains(id));
         let mut missing: HashMap<ContainerId, Failure> = HashMap::new();
         for id in wanted {
+            if changes.is_some_and(|changes| !changes.containers.contains(&id)) && self.hands.containers.contains_key(&id) {
+                continue;
+            }
             let path = self.directory.join(id.to_string());
             if self.hands.containers.get(&id).is_some_and(|handle| handle.is(&path)) {
                 continue;
@@ -386,7 +387,7 @@ impl Network {
             }
         }
         if missing.is_empty() {
-            return Cow::Borrowed(desired);
+            return Arc::clone(desired);
         }
         let told = |endpoint: &LocalEndpoint| self.ended.contains(&endpoint.container);
         let lost = desired
@@ -397,210 +398,10 @@ impl Network {
             network: Some(network),
             failure: failure.clone().during(format!("could not connect container {}", id.short())),
         }));
-        Cow::Owned(desired.clone().only_containers(|id| !missing.contains_key(&id)))
+        Arc::new(HostNetwork::clone(desired).only_containers(|id| !missing.contains_key(&id)))
     }
-
-    /// What is there: looked at, or believed where that is allowed and known.
-    fn observe(&mut self, wanted: &Wanted) -> Result<KernelState, NetError> {
-        let mut seen: BTreeMap<Namespace, Seen> = BTreeMap::new();
-        let (mut believed, before) = match self.belief.take() {
-            Some(Belief { state, is_doubtful: true, .. }) => self.look_at_hubs(state, &mut seen)?,
-            Some(Belief { state, .. }) => (state, KernelState::default()),
-            None => Default::default(),
-        };
-        believed.namespaces.retain(|namespace, state| !moves_default_route(*namespace, state, wanted));
-        let ids: Vec<ContainerId> = self.hands.containers.keys().copied().collect();
-        let mut unknown: HashSet<Namespace> = seen.keys().copied().collect();
-        if believed.namespaces.is_empty() {
-            unknown.extend(HUBS);
-        }
-        unknown.extend(ids.into_iter().map(Namespace::Container).filter(|id| !believed.namespaces.contains_key(id)));
-        if unknown.is_empty() {
-            return Ok(believed);
-        }
-        let unseen: Vec<Namespace> = unknown.iter().copied().filter(|namespace| !seen.contains_key(namespace)).collect();
-        for namespace in unseen {
-            if let Some(handle) = self.hands.handle(namespace) {
-                seen.insert(namespace, observe::look(handle, namespace)?);
-            }
-        }
-        // The other end of each pair is in one of these. A new container has none, and its start does not wait for all ports of the host.
-        if seen.values().any(Seen::has_pairs) {
-            for namespace in HUBS {
-                if let (false, Some(handle)) = (seen.contains_key(&namespace), self.hands.handle(namespace)) {
-                    seen.insert(namespace, observe::look(handle, namespace)?);
-                }
-            }
-        }
-        self.hands.renamed.retain(|(namespace, _), _| !seen.contains_key(namespace));
-        self.hands.renamed.extend(observe::undo_renames(&mut seen, &self.applied));
-        let handles = self.handles();
-        let mut looked = observe::state(&seen, wanted, &handles, &before)?;
-        looked.namespaces.retain(|namespace, _| unknown.contains(namespace));
-        for (namespace, state) in &mut looked.namespaces {
-            self.observe_rules(*namespace, state, wanted)?;
-            if let Namespace::Container(container) = namespace {
-                self.applied.mask(*container, state);
-            }
-        }
-        believed.namespaces.extend(looked.namespaces);
-        Ok(believed)
-    }
-
-    /// Looks at the namespaces that containers' ports are in. Returns what is still believed of the containers, and what was believed of these.
-    fn look_at_hubs(
-        &mut self,
-        mut believed: KernelState,
-        seen: &mut BTreeMap<Namespace, Seen>,
-    ) -> Result<(KernelState, KernelState), NetError> {
-        let mut before = KernelState::default();
-        for namespace in HUBS {
-            before.namespaces.extend(believed.namespaces.remove_entry(&namespace));
-            if let Some(handle) = self.hands.handle(namespace) {
-                seen.insert(namespace, observe::look(handle, namespace)?);
-            }
-        }
-        let ports: HashMap<Namespace, HashSet<&str>> = seen.iter().map(|(namespace, seen)| (*namespace, seen.ports())).collect();
-        // What rests on an interface of the host went with that one, and came back as another.
-        let is_tied = |link: &Link| match &link.kind {
-            LinkKind::Veth { peer_namespace, peer } => ports.get(peer_namespace).is_some_and(|ports| ports.contains(peer.as_str())),
-            LinkKind::Macvlan { .. } => false,
-            _ => true,
-        };
-        believed.namespaces.retain(|_, state| state.links.values().all(is_tied));
-        Ok((believed, before))
-    }
-
-    fn handles(&self) -> HashMap<Namespace, &Handle> {
-        let containers = self.hands.containers.iter().map(|(id, handle)| (Namespace::Container(*id), handle));
-        let overlay = self.hands.overlay.iter().map(|handle| (Namespace::Overlay, handle));
-        containers.chain(overlay).chain([(Namespace::Host, &self.hands.host)]).collect()
-    }
-
-    fn observe_rules(&mut self, namespace: Namespace, state: &mut NamespaceState, wanted: &Wanted) -> Result<(), NetError> {
-        let none = NamespaceState::default();
-        let target = wanted.state.namespaces.get(&namespace).unwrap_or(&none);
-        let hands = &mut self.hands;
-        if namespace != Namespace::Host {
-            state.balancer = hands.observe_balancer(namespace).map_err(|source| NetError::Observe { what: "the load balancer", source })?;
-        }
-        match namespace {
-            Namespace::Host => state.tables = hands.firewall.observe(namespace, &mut hands.host, target)?,
-            Namespace::Overlay => {
-                if let Some(handle) = &mut hands.overlay {
-                    state.tables = hands.firewall.observe(namespace, handle, target)?;
-                }
-            }
-            Namespace::Container(id) => {
-                let now = hands.containers.get_mut(&id).and_then(|handle| firewall::generation(&mut handle.netfilter).ok());
-                state.redirects_dns = now.is_some() && hands.redirected.get(&id).copied() == now;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Whether a container's default route is about to be replaced. It is observed first, as it may have its own by now, into a VPN for example.
-fn moves_default_route(namespace: Namespace, believed: &NamespaceState, wanted: &Wanted) -> bool {
-    let is_default = |route: &Route| route.destination.prefix_len() == 0;
-    let target = wanted.state.namespaces.get(&namespace).filter(|_| matches!(namespace, Namespace::Container(_)));
-    target.is_some_and(|target| believed.routes.iter().any(is_default) && target.routes.difference(&believed.routes).any(is_default))
 }
 
 fn no_namespace() -> Failure {
     Failure::new(FailureKind::FailedPrecondition, "the container has no network namespace")
-}
-
-/// The networks that a failure concerns.
-fn incomplete(outcome: &Outcome, desired: &HostNetwork, encrypted: &BTreeSet<NetworkId>) -> BTreeSet<NetworkId> {
-    let mut found = BTreeSet::new();
-    for (scope, _) in &outcome.failed {
-        match scope {
-            Scope::Host => return desired.ids().collect(),
-            Scope::Encrypted => found.extend(encrypted),
-            Scope::Network(id) => drop(found.insert(*id)),
-            Scope::Endpoint(..) | Scope::Container(_) => {}
-        }
-    }
-    found
-}
-
-/// The endpoints that a failure of their containers concerns.
-fn incomplete_endpoints(outcome: &Outcome, desired: &HostNetwork) -> BTreeSet<EndpointId> {
-    let fails = |network, container| {
-        outcome.failed.iter().any(|(scope, _)| [Scope::Endpoint(network, container), Scope::Container(container)].contains(scope))
-    };
-    desired.endpoints().filter(|(network, _, endpoint)| fails(*network, endpoint.container)).map(|(_, id, _)| id).collect()
-}
-
-/// What may be taken for true after the steps were carried out. Where only something of containers themselves failed, that is looked at again.
-fn believable(outcome: &Outcome, mut state: KernelState) -> Option<KernelState> {
-    for (scope, _) in &outcome.failed {
-        let Scope::Container(id) = scope else { return None };
-        state.namespaces.remove(&Namespace::Container(*id));
-    }
-    Some(state)
-}
-
-fn add_failures(outcome: Outcome, desired: &HostNetwork, encrypted: &BTreeSet<NetworkId>, problems: &mut Vec<Problem>) {
-    for (scope, error) in outcome.failed {
-        let failure = error.failure();
-        let of_container = |id: ContainerId| failure.clone().during(format!("could not connect container {}", id.short()));
-        match scope {
-            Scope::Host => problems.push(Problem { network: None, failure }),
-            Scope::Network(id) => problems.push(Problem { network: Some(id), failure }),
-            Scope::Endpoint(network, id) => problems.push(Problem { network: Some(network), failure: of_container(id) }),
-            Scope::Container(id) => {
-                let networks: BTreeSet<NetworkId> =
-                    desired.endpoints().filter(|(_, _, endpoint)| endpoint.container == id).map(|(network, _, _)| network).collect();
-                problems.extend(networks.into_iter().map(|network| Problem { network: Some(network), failure: of_container(id) }));
-            }
-            Scope::Encrypted if encrypted.is_empty() => problems.push(Problem { network: None, failure }),
-            Scope::Encrypted => problems.extend(encrypted.iter().map(|id| Problem { network: Some(*id), failure: failure.clone() })),
-        }
-    }
-}
-
-/// What is wanted and cannot be, because an address is not known.
-fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
-    let unreachable = tunnel_tables::unreachable(desired);
-    for (id, network) in &desired.networks {
-        let mut add = |message: String| {
-            problems.push(Problem { network: Some(*id), failure: Failure::new(FailureKind::FailedPrecondition, message) });
-        };
-        let nowhere = if network.encrypted { desired.node.vtep.is_none() } else { desired.node.data_address.is_none() };
-        if nowhere && !network.remote.is_empty() {
-            add("this node has no address for the network yet: other hosts are unreachable".into());
-        }
-        for node in network.remote_nodes() {
-            let host = desired.hosts.get(&node);
-            let known = host.is_some_and(|host| if network.encrypted { host.vtep.is_some() } else { host.data_address.is_some() });
-            if !known {
-                let name = host.map_or_else(|| node.short(), |host| host.name.clone());
-                add(format!("no address of node {name} is known yet: its containers are unreachable"));
-            }
-            let own = desired.node.data_address;
-            let theirs = host.and_then(|host| host.data_address);
-            if let (false, Some(own), Some(theirs)) = (network.encrypted, own, theirs)
-                && own.is_ipv4() != theirs.is_ipv4()
-            {
-                add(format!(
-                    "the node at {theirs} and this one at {own} use different address families: an unencrypted overlay cannot connect them"
-                ));
-            }
-        }
-        if network.encrypted {
-            let hosts =
-                network.remote_nodes().into_iter().filter(|node| unreachable.contains(node)).filter_map(|node| desired.hosts.get(&node));
-            // Of one without an address was told above.
-            for host in hosts.filter(|host| host.vtep.is_some()) {
-                let why = if host.wireguard_public_key.is_some() {
-                    "node {} has the same key as another node"
-                } else {
-                    "no key of node {} is known yet"
-                };
-                add(format!("{}: its containers are unreachable", why.replace("{}", &host.name)));
-            }
-        }
-    }
 }

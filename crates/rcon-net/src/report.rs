@@ -18,6 +18,8 @@ pub struct Problem {
 pub struct Report {
     /// Counts the passes since the start; grows with each.
     pub pass: u64,
+    /// Counts the passes that read the host's and the overlays' interfaces from the kernel. No other pass repairs an interface.
+    pub full_passes: u64,
     /// Steps carried out; 0: the kernel was as wanted.
     pub steps: usize,
     /// Counts the steps that nobody asked for, since somebody else had changed something; grows with each.

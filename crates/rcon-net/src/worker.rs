@@ -46,7 +46,7 @@ pub(crate) type Answer<T> = oneshot::Sender<Result<T, NetError>>;
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Make this true, and keep it so.
-    Apply { desired: Box<HostNetwork>, reply: Answer<Report> },
+    Apply { desired: Arc<HostNetwork>, reply: Answer<Report> },
     /// Compare and mend everything.
     Resync { reply: Answer<Report> },
     /// Compare everything, and mend it soon after.
@@ -119,7 +119,7 @@ pub(crate) fn start(directory: &Path, options: Options) -> Result<Client, NetErr
 /// The thread's side.
 struct Worker {
     network: Network,
-    desired: Option<HostNetwork>,
+    desired: Option<Arc<HostNetwork>>,
     commands: mpsc::Receiver<Command>,
     wake: Arc<EventFd>,
     reports: watch::Sender<Report>,
@@ -204,11 +204,11 @@ impl Worker {
     fn obey(&mut self, command: Command) {
         match command {
             Command::Apply { mut desired, reply } => {
-                if let Some(previous) = &self.desired {
-                    desired.keep_backend_positions(previous);
+                if let Some(previous) = self.desired.as_ref().filter(|_| !desired.vips.is_empty()) {
+                    Arc::make_mut(&mut desired).keep_backend_positions(previous);
                 }
                 let result = self.pass(&desired, Look::Unknown, Cause::Asked);
-                self.desired = Some(*desired);
+                self.desired = Some(desired);
                 let _ = reply.send(result);
             }
             Command::Resync { reply } => {
@@ -223,7 +223,7 @@ impl Worker {
                 let _ = reply.send(found);
             }
             Command::Desired { reply } => {
-                let _ = reply.send(Ok(self.desired.clone().unwrap_or_default()));
+                let _ = reply.send(Ok(self.desired.as_deref().cloned().unwrap_or_default()));
             }
             Command::OwnSettings { container, reply } => {
                 let _ = reply.send(Ok(self.network.applied.changes(container)));
@@ -257,7 +257,7 @@ impl Worker {
         }
     }
 
-    fn pass(&mut self, desired: &HostNetwork, look: Look, cause: Cause) -> Result<Report, NetError> {
+    fn pass(&mut self, desired: &Arc<HostNetwork>, look: Look, cause: Cause) -> Result<Report, NetError> {
         if look == Look::Unknown {
             // What was heard so far is compared with what there was so far.
             self.listen(self.patience.min(BROKEN_DELAY));

@@ -38,7 +38,7 @@ pub fn announcements(steps: &[Step], wanted: &Wanted) -> Vec<Announcement> {
     if known.is_empty() {
         return Vec::new();
     }
-    let ports = older_ports(steps, wanted);
+    let ports = older_ports(steps, wanted, &known.iter().map(|(bridge, ..)| *bridge).collect());
     let frames = known.into_iter().flat_map(|(bridge, address, mac)| {
         let network = network_of(wanted, bridge);
         let listeners = ports.get(bridge).into_iter().flatten().filter(move |(_, listener)| *listener != mac);
@@ -77,8 +77,8 @@ fn network_of(wanted: &Wanted, bridge: &str) -> Option<NetworkId> {
     }
 }
 
-/// The ports of containers that were there before, each with the address that lives behind it, by bridge.
-fn older_ports<'a>(steps: &'a [Step], wanted: &'a Wanted) -> BTreeMap<&'a str, Vec<(&'a str, MacAddr)>> {
+/// The ports of containers that were there before on `bridges`, each with the address that lives behind it, by bridge.
+fn older_ports<'a>(steps: &'a [Step], wanted: &'a Wanted, bridges: &BTreeSet<&str>) -> BTreeMap<&'a str, Vec<(&'a str, MacAddr)>> {
     let made: BTreeSet<&str> = inside(steps)
         .filter_map(|action| match action {
             Action::CreateLink { name, .. } => Some(name.as_str()),
@@ -88,7 +88,9 @@ fn older_ports<'a>(steps: &'a [Step], wanted: &'a Wanted) -> BTreeMap<&'a str, V
     let mut ports: BTreeMap<&str, Vec<(&str, MacAddr)>> = BTreeMap::new();
     let links = wanted.state.namespaces.get(&Namespace::Overlay).into_iter().flat_map(|overlay| &overlay.links);
     for (name, link) in links.filter(|(name, _)| !made.contains(name.as_str())) {
-        if let (LinkKind::Veth { peer_namespace: Namespace::Container(_), .. }, Some(port)) = (&link.kind, &link.port) {
+        if let (LinkKind::Veth { peer_namespace: Namespace::Container(_), .. }, Some(port)) = (&link.kind, &link.port)
+            && bridges.contains(port.bridge.as_str())
+        {
             ports.entry(&port.bridge).or_default().extend(port.stations.iter().map(|mac| (name.as_str(), *mac)));
         }
     }

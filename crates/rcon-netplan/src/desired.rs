@@ -254,6 +254,14 @@ impl HostNetwork {
 }
 
 impl OverlayNetwork {
+    /// Whether both differ in nothing but their endpoints.
+    #[must_use]
+    pub fn has_settings_of(&self, other: &Self) -> bool {
+        let Self { name, vni, encrypted, internal, mtu, subnets, local: _, remote: _ } = self;
+        (name, vni, encrypted, internal) == (&other.name, &other.vni, &other.encrypted, &other.internal)
+            && (mtu, subnets) == (&other.mtu, &other.subnets)
+    }
+
     /// The other nodes that have an endpoint here.
     #[must_use]
     pub fn remote_nodes(&self) -> BTreeSet<NodeId> {

@@ -6,12 +6,14 @@
 //!
 //! The way through: [`HostNetwork`] → [`Wanted`] (the same in the kernel's words) → [`plan`](plan::plan) against the observed [`KernelState`] →
 //! steps, removals first. The same pass mends a host after a crash, after damage by hand, and after a change of the cluster.
+//! While the kernel is known to be as it was left, [`Changes`] limits that work to the networks and containers that differ.
 
 pub mod announce;
 pub mod applied;
 pub mod balancer;
 pub mod bridge;
 pub mod bridge_rules;
+pub mod changes;
 pub mod connection_limit;
 pub mod constants;
 pub mod desired;
@@ -37,6 +39,7 @@ pub mod wanted;
 pub use announce::{Announcement, announcements};
 pub use balancer::{Backend, Balancer, Frontend, Pools};
 pub use bridge::{BridgeNetwork, BridgeSubnet, Inbound};
+pub use changes::Changes;
 pub use constants::{DNS_ADDRESS, DNS_PORT, GATEWAY_MAC};
 pub use desired::{EncryptedBackend, HostNetwork, LocalEndpoint, NodeSettings, OverlayNetwork, OverlaySubnet, RemoteEndpoint, RemoteHost};
 pub use forwarding::{Forwarding, Forwards};

@@ -3,6 +3,7 @@
 mod bridges;
 mod macvlans;
 mod services;
+mod update;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,6 +13,7 @@ use std::{
 use ipnet::IpNet;
 use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId};
 
+use self::update::Selection;
 use crate::{
     constants::{GATEWAY_MAC, INNER_VXLAN_PORT, REPLICATION_MAC},
     desired::{EncryptedBackend, HostNetwork, LocalEndpoint, OverlayNetwork},
@@ -83,31 +85,40 @@ impl Wanted {
     #[must_use]
     pub fn of(desired: &HostNetwork, facts: &HostFacts) -> Self {
         let mut wanted = Self::default();
-        wanted.state.namespace_mut(Namespace::Host);
-        for (id, bridge) in &desired.bridges {
-            wanted.add_bridge(*id, bridge, desired, facts);
-        }
-        for (id, macvlan) in &desired.macvlans {
-            wanted.add_macvlan(*id, macvlan);
-        }
-        let plugged = desired.plugged.values().flat_map(BTreeMap::values);
-        wanted.plugged = plugged.map(|endpoint| (Namespace::Container(endpoint.container), endpoint.interface.clone())).collect();
-        for container in &desired.askers {
-            wanted.state.namespace_mut(Namespace::Container(*container)).redirects_dns = true;
-        }
-        let link = if desired.networks.is_empty() && !wireguard_needed(desired) { None } else { wanted.add_overlays(desired, facts) };
-        wanted.add_host_rules(desired, link, facts);
-        wanted.add_published(desired, facts);
+        wanted.add(desired, facts, Selection::All);
         wanted
     }
 
+    /// Adds the selected interfaces to those that are there, and all that belongs to the whole host.
+    fn add(&mut self, desired: &HostNetwork, facts: &HostFacts, selection: Selection<'_>) {
+        self.state.namespace_mut(Namespace::Host);
+        for (id, bridge) in &desired.bridges {
+            self.add_bridge(*id, bridge, desired, selection);
+            if bridge.has_egress() {
+                self.add_forwarding(bridge.has_ipv6(), facts);
+            }
+        }
+        for (id, macvlan) in &desired.macvlans {
+            self.add_macvlan(*id, macvlan, selection);
+        }
+        let plugged = desired.plugged.values().flat_map(BTreeMap::values);
+        self.plugged = plugged.map(|endpoint| (Namespace::Container(endpoint.container), endpoint.interface.clone())).collect();
+        for container in desired.askers.iter().filter(|container| selection.has_container(**container)) {
+            self.state.namespace_mut(Namespace::Container(*container)).redirects_dns = true;
+        }
+        let has_overlays = !desired.networks.is_empty() || wireguard_needed(desired);
+        let link = if has_overlays { self.add_overlays(desired, facts, selection) } else { None };
+        self.add_host_rules(desired, link, facts);
+        self.add_published(desired, facts);
+    }
+
     /// Everything inside the overlays' namespace, and the way out of it where there is one.
-    fn add_overlays(&mut self, desired: &HostNetwork, facts: &HostFacts) -> Option<LinkAddresses> {
+    fn add_overlays(&mut self, desired: &HostNetwork, facts: &HostFacts, selection: Selection<'_>) -> Option<LinkAddresses> {
         let overlay = self.state.namespace_mut(Namespace::Overlay);
         overlay.sysctls = OVERLAY_SYSCTLS.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         self.encrypted = desired.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| *id).collect();
         for (id, network) in &desired.networks {
-            self.add_network(*id, network, desired);
+            self.add_network(*id, network, desired, selection);
         }
         if let Some(mesh) = &desired.mesh {
             self.add_mesh_interface(mesh);
@@ -134,7 +145,7 @@ impl Wanted {
         for (name, members) in members {
             overlay.tables.entry(name).or_default().members = members;
         }
-        self.add_vips(desired);
+        self.add_vips(desired, selection);
         if let Some(mesh) = &desired.mesh {
             self.add_mesh_elements(mesh, desired, facts);
         }
@@ -151,12 +162,14 @@ impl Wanted {
         self.state.namespace_mut(namespace).links.insert(name.to_owned(), link);
     }
 
-    fn add_network(&mut self, id: NetworkId, network: &OverlayNetwork, desired: &HostNetwork) {
-        self.own(Namespace::Overlay, &names::bridge(network.vni), id, bridge(network, desired));
-        if let Some((name, link)) = tunnel_port(network, desired) {
-            self.own(Namespace::Overlay, &name, id, link);
+    fn add_network(&mut self, id: NetworkId, network: &OverlayNetwork, desired: &HostNetwork, selection: Selection<'_>) {
+        if selection.has_network(id) {
+            self.own(Namespace::Overlay, &names::bridge(network.vni), id, bridge(network, desired));
+            if let Some((name, link)) = tunnel_port(network, desired) {
+                self.own(Namespace::Overlay, &name, id, link);
+            }
         }
-        for (endpoint_id, endpoint) in &network.local {
+        for (endpoint_id, endpoint) in network.local.iter().filter(|(_, endpoint)| selection.has_container(endpoint.container)) {
             self.add_endpoint(id, network, *endpoint_id, endpoint);
         }
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use rcon_types::{EndpointId, NetworkId};
 
-use super::{HostFacts, Wanted, default_route};
+use super::{Selection, Wanted, default_route};
 use crate::{
     bridge::BridgeNetwork,
     constants::GATEWAY_MAC,
@@ -18,16 +18,15 @@ use crate::{
 };
 
 impl Wanted {
-    pub(super) fn add_bridge(&mut self, id: NetworkId, network: &BridgeNetwork, desired: &HostNetwork, facts: &HostFacts) {
-        let mut link = bridge(network);
-        // So that the loopback's own addresses may speak to published ports.
-        let opened = u8::from(!desired.ports.is_empty()).to_string();
-        link.sysctls.insert(format!("net/ipv4/conf/{}/route_localnet", network.device), opened);
-        self.own(Namespace::Host, &network.device, id, link);
-        if network.has_egress() {
-            self.add_forwarding(network.has_ipv6(), facts);
+    pub(super) fn add_bridge(&mut self, id: NetworkId, network: &BridgeNetwork, desired: &HostNetwork, selection: Selection<'_>) {
+        if selection.has_network(id) {
+            let mut link = bridge(network);
+            // So that the loopback's own addresses may speak to published ports.
+            let opened = u8::from(!desired.ports.is_empty()).to_string();
+            link.sysctls.insert(format!("net/ipv4/conf/{}/route_localnet", network.device), opened);
+            self.own(Namespace::Host, &network.device, id, link);
         }
-        for (endpoint_id, endpoint) in &network.local {
+        for (endpoint_id, endpoint) in network.local.iter().filter(|(_, endpoint)| selection.has_container(endpoint.container)) {
             self.add_to_bridge((id, network), *endpoint_id, endpoint, desired);
         }
     }

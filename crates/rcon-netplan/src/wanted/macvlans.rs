@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use rcon_types::NetworkId;
 
-use super::{Wanted, default_route};
+use super::{Selection, Wanted, default_route};
 use crate::{
     desired::LocalEndpoint,
     kernel::{Link, LinkKind, Namespace},
@@ -13,11 +13,11 @@ use crate::{
 };
 
 impl Wanted {
-    pub(super) fn add_macvlan(&mut self, id: NetworkId, network: &MacvlanNetwork) {
-        if let Some(vlan) = network.vlan() {
+    pub(super) fn add_macvlan(&mut self, id: NetworkId, network: &MacvlanNetwork, selection: Selection<'_>) {
+        if let Some(vlan) = network.vlan().filter(|_| selection.has_network(id)) {
             self.own(Namespace::Host, &network.parent, id, vlan);
         }
-        for endpoint in network.local.values() {
+        for endpoint in network.local.values().filter(|endpoint| selection.has_container(endpoint.container)) {
             self.add_to_wire(id, network, endpoint);
         }
     }

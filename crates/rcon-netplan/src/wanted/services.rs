@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use ipnet::IpNet;
 
-use super::{HostFacts, Wanted, default_route};
+use super::{HostFacts, Selection, Wanted, default_route};
 use crate::{
     balancer::Balancer,
     desired::HostNetwork,
@@ -17,10 +17,10 @@ use crate::{
 
 impl Wanted {
     /// Gives each container the VIPs of its networks. No container may use a VIP as its source address.
-    pub(super) fn add_vips(&mut self, desired: &HostNetwork) {
+    pub(super) fn add_vips(&mut self, desired: &HostNetwork, selection: Selection<'_>) {
         for (id, pools) in desired.vips.iter().filter(|(_, pools)| !pools.is_empty()) {
             let Some(network) = desired.networks.get(id) else { continue };
-            for endpoint in network.local.values() {
+            for endpoint in network.local.values().filter(|endpoint| selection.has_container(endpoint.container)) {
                 self.state.namespace_mut(Namespace::Container(endpoint.container)).balancer.add_vips(pools);
             }
             let table = self.state.namespace_mut(Namespace::Overlay).tables.entry(BRIDGE).or_default();
