@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use rcon_netplan::dns::{DnsReply, DnsRequest};
+use rcon_netplan::dns::{DnsReply, DnsRequest, DnsUpdate};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::UnixStream,
@@ -16,7 +16,18 @@ use crate::{DnsError, limits};
 /// # Errors
 /// When it does not answer in time, or could not read the snapshot.
 pub async fn reload(socket: &Path) -> Result<DnsReply, DnsError> {
-    let reply = ask(socket, DnsRequest::Reload).await?;
+    accepted(ask(socket, DnsRequest::Reload, None).await?)
+}
+
+/// Sends a change to the server at `socket`. What it says is true for the queries from then on.
+///
+/// # Errors
+/// When it does not answer in time, or serves another revision than the update's base.
+pub async fn update(socket: &Path, update: &DnsUpdate) -> Result<DnsReply, DnsError> {
+    accepted(ask(socket, DnsRequest::Update, Some(update)).await?)
+}
+
+fn accepted(reply: DnsReply) -> Result<DnsReply, DnsError> {
     match reply.error {
         Some(why) => Err(DnsError::Refused { serving: reply.revision, why }),
         None => Ok(reply),
@@ -28,15 +39,19 @@ pub async fn reload(socket: &Path) -> Result<DnsReply, DnsError> {
 /// # Errors
 /// When it does not answer in time.
 pub async fn status(socket: &Path) -> Result<DnsReply, DnsError> {
-    ask(socket, DnsRequest::Status).await
+    ask(socket, DnsRequest::Status, None).await
 }
 
-async fn ask(socket: &Path, request: DnsRequest) -> Result<DnsReply, DnsError> {
+async fn ask(socket: &Path, request: DnsRequest, update: Option<&DnsUpdate>) -> Result<DnsReply, DnsError> {
     let failed = |source| DnsError::Ask { path: socket.to_owned(), source };
     let asking = async {
         let mut stream = BufReader::new(UnixStream::connect(socket).await?);
         let mut line = serde_json::to_vec(&request)?;
         line.push(b'\n');
+        if let Some(update) = update {
+            serde_json::to_writer(&mut line, update)?;
+            line.push(b'\n');
+        }
         stream.write_all(&line).await?;
         let mut reply = Vec::new();
         (&mut stream).take(limits::MAX_CONTROL_REPLY).read_until(b'\n', &mut reply).await?;

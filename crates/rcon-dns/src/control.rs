@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use rcon_helper::handover;
-use rcon_netplan::dns::{DnsReply, DnsRequest};
+use rcon_netplan::dns::{DnsReply, DnsRequest, DnsUpdate};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{UnixListener, UnixStream},
@@ -18,6 +18,8 @@ use crate::{handover::Handed, limits};
 pub(crate) enum Command {
     /// Read the snapshot again.
     Reload(oneshot::Sender<DnsReply>),
+    /// Apply a change to the snapshot.
+    Update(DnsUpdate, oneshot::Sender<DnsReply>),
     /// Say what is served.
     Status(oneshot::Sender<DnsReply>),
     /// Copy all descriptors.
@@ -66,6 +68,12 @@ async fn converse(stream: UnixStream, commands: &mpsc::Sender<Command>) -> io::R
         }
         let reply = match serde_json::from_slice(&line)? {
             DnsRequest::Reload => ask(commands, Command::Reload).await?,
+            DnsRequest::Update => {
+                line.clear();
+                (&mut stream).take(limits::MAX_SNAPSHOT).read_until(b'\n', &mut line).await?;
+                let update = serde_json::from_slice(&line)?;
+                ask(commands, |reply| Command::Update(update, reply)).await?
+            }
             DnsRequest::Status => ask(commands, Command::Status).await?,
             DnsRequest::HandOver => return hand_over(stream.into_inner(), commands).await,
         };

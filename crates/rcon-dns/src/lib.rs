@@ -24,6 +24,6 @@ mod tcp;
 mod udp;
 pub mod zone;
 
-pub use client::{reload, status};
+pub use client::{reload, status, update};
 pub use error::DnsError;
 pub use server::{Options, run};

@@ -34,7 +34,7 @@ pub const UDP_MOST: usize = 4096;
 pub const EDNS_PAYLOAD: u16 = 1232;
 /// The largest query that is looked at, in bytes: a name of 255 bytes and an OPT record leave room in it.
 pub const MAX_QUERY: usize = 4096;
-/// The largest snapshot that is read, in bytes.
+/// The largest snapshot or update that is read, in bytes.
 pub const MAX_SNAPSHOT: u64 = 256 * 1024 * 1024;
 /// How often everything is looked at again without being told to: failed namespaces, vanished ones, a missed reload.
 pub const RESYNC: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! The process: it keeps the containers that are served as the snapshot says, and nothing else.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::Future,
     io,
     path::{Path, PathBuf},
@@ -9,7 +9,7 @@ use std::{
 };
 
 use rcon_helper::{Starting, control as socket, handover::TakingOver};
-use rcon_netplan::dns::{DnsReply, DnsSnapshot};
+use rcon_netplan::dns::{DnsReply, DnsSnapshot, DnsUpdate};
 use rcon_types::ContainerId;
 use tokio::{
     sync::mpsc,
@@ -58,7 +58,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
         predecessor.confirm().map_err(|source| DnsError::TakeOver { path: options.socket.clone(), source })?;
     }
     drop(lock);
-    tracing::info!(revision = server.revision, containers = server.served.len(), "the DNS server is up");
+    tracing::info!(revision = server.snapshot.revision, containers = server.served.len(), "the DNS server is up");
 
     let mut resync = interval(limits::RESYNC);
     resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -71,6 +71,9 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
                 Some(Command::Reload(reply)) => {
                     // An asker that is gone needs no reply.
                     let _ = reply.send(server.reload().await);
+                }
+                Some(Command::Update(update, reply)) => {
+                    let _ = reply.send(server.update(update).await);
                 }
                 Some(Command::Status(reply)) => {
                     let _ = reply.send(server.reply(None));
@@ -92,8 +95,9 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
 struct Server {
     path: PathBuf,
     stamp: Option<Stamp>,
-    snapshot: Arc<DnsSnapshot>,
-    revision: u64,
+    snapshot: DnsSnapshot,
+    /// The snapshot's networks, compiled.
+    zones: BTreeMap<String, Arc<Zone>>,
     served: BTreeMap<ContainerId, Container>,
     failed: BTreeMap<ContainerId, String>,
     everyones: Arc<Everyones>,
@@ -104,8 +108,8 @@ impl Server {
         Self {
             path,
             stamp: None,
-            snapshot: Arc::default(),
-            revision: 0,
+            snapshot: DnsSnapshot::default(),
+            zones: BTreeMap::new(),
             served: BTreeMap::new(),
             failed: BTreeMap::new(),
             everyones: Arc::new(Everyones::new(opener)),
@@ -117,7 +121,8 @@ impl Server {
         let path = self.path.clone();
         let failed = |error| DnsError::Snapshot { path: self.path.clone(), source: io::Error::other(error) };
         let (snapshot, stamp) = tokio::task::spawn_blocking(move || snapshot::load(&path)).await.map_err(failed)??;
-        self.snapshot = Arc::new(snapshot);
+        self.zones = snapshot.networks.iter().map(|(key, network)| (key.clone(), Arc::new(Zone::new(network)))).collect();
+        self.snapshot = snapshot;
         self.stamp = stamp;
         self.apply(taken).await;
         Ok(())
@@ -141,27 +146,55 @@ impl Server {
         }
     }
 
-    /// Makes what is served what the snapshot says. A container whose namespace is gone, or another, is let go, and with the
-    /// sockets the namespace itself.
-    async fn apply(&mut self, mut taken: Taken) {
-        let snapshot = Arc::clone(&self.snapshot);
-        self.served.retain(|id, _| snapshot.containers.contains_key(id));
-        let zones: BTreeMap<String, Arc<Zone>> =
-            snapshot.networks.iter().map(|(key, network)| (key.clone(), Arc::new(Zone::new(network)))).collect();
-        let known: BTreeMap<ContainerId, NamespaceId> = self
-            .served
-            .iter()
-            .map(|(id, container)| (*id, container.namespace))
-            .chain(taken.iter().map(|(id, (namespace, _))| (*id, *namespace)))
-            .collect();
-        let looked = {
-            let snapshot = Arc::clone(&snapshot);
-            tokio::task::spawn_blocking(move || look(&snapshot, &known)).await.unwrap_or_default()
-        };
-        self.failed.clear();
-        for (id, found) in looked {
-            let Some(wanted) = snapshot.containers.get(&id) else { continue };
-            let view = View::new(&snapshot, wanted, &zones);
+    /// Compiles the networks that an update names, and looks at the namespaces of its containers. The others keep theirs.
+    async fn update(&mut self, update: DnsUpdate) -> DnsReply {
+        if update.base_revision != self.snapshot.revision {
+            return self.reply(Some(format!("the update is for revision {}", update.base_revision)));
+        }
+        for (key, network) in &update.networks {
+            match network {
+                Some(network) => self.zones.insert(key.clone(), Arc::new(Zone::new(network))),
+                None => self.zones.remove(key),
+            };
+        }
+        let networks: BTreeSet<String> = update.networks.keys().cloned().collect();
+        let containers = update.containers.keys().chain(self.failed.keys()).copied().collect();
+        self.snapshot.apply(update);
+        for (id, wanted) in &self.snapshot.containers {
+            if wanted.networks.iter().any(|key| networks.contains(key))
+                && let Some(container) = self.served.get(id)
+            {
+                container.show(View::new(&self.snapshot, wanted, &self.zones));
+            }
+        }
+        self.serve(containers, Taken::new()).await;
+        self.reply(None)
+    }
+
+    /// Makes what is served what the snapshot says.
+    async fn apply(&mut self, taken: Taken) {
+        let all = self.snapshot.containers.keys().chain(self.served.keys()).chain(self.failed.keys()).copied().collect();
+        self.serve(all, taken).await;
+    }
+
+    /// The same for some containers. One whose namespace is gone, or another, is let go, and with the sockets the namespace itself.
+    async fn serve(&mut self, containers: BTreeSet<ContainerId>, mut taken: Taken) {
+        let mut targets = Vec::new();
+        for id in containers {
+            self.failed.remove(&id);
+            let Some(wanted) = self.snapshot.containers.get(&id) else {
+                self.served.remove(&id);
+                continue;
+            };
+            let known = taken.get(&id).map(|(namespace, _)| *namespace).or_else(|| Some(self.served.get(&id)?.namespace));
+            targets.push(Target { id, path: wanted.namespace.clone(), known });
+        }
+        if targets.is_empty() {
+            return;
+        }
+        for (Target { id, path, .. }, found) in tokio::task::spawn_blocking(move || look(targets)).await.unwrap_or_default() {
+            let Some(wanted) = self.snapshot.containers.get(&id) else { continue };
+            let view = View::new(&self.snapshot, wanted, &self.zones);
             let sockets = match found {
                 Ok(Found::Same) => match (self.served.get(&id), taken.remove(&id)) {
                     (Some(container), _) => {
@@ -177,10 +210,9 @@ impl Server {
             self.served.remove(&id);
             match sockets.and_then(|sockets| Container::start(id, sockets, view, &self.everyones)) {
                 Ok(container) => drop(self.served.insert(id, container)),
-                Err(error) => self.fail(id, &wanted.namespace, &error),
+                Err(error) => self.fail(id, &path, &error),
             }
         }
-        self.revision = snapshot.revision;
     }
 
     fn fail(&mut self, id: ContainerId, namespace: &Path, error: &io::Error) {
@@ -190,7 +222,7 @@ impl Server {
     }
 
     fn reply(&self, error: Option<String>) -> DnsReply {
-        DnsReply { revision: self.revision, containers: self.served.len(), failed: self.failed.clone(), error }
+        DnsReply { revision: self.snapshot.revision, containers: self.served.len(), failed: self.failed.clone(), error }
     }
 
     fn copy(&self) -> io::Result<Vec<Handed>> {
@@ -216,21 +248,26 @@ enum Found {
     New(NamespaceId, Sockets),
 }
 
-/// Looks at every container's namespace, and listens in those that are new. Blocks.
-fn look(snapshot: &DnsSnapshot, known: &BTreeMap<ContainerId, NamespaceId>) -> Vec<(ContainerId, io::Result<Found>)> {
-    snapshot
-        .containers
-        .iter()
-        .map(|(id, container)| {
-            let found = namespace::identify(&container.namespace).and_then(|namespace| {
-                if known.get(id) == Some(&namespace) {
-                    return Ok(Found::Same);
-                }
-                namespace::listen(&container.namespace).map(|(namespace, sockets)| Found::New(namespace, sockets))
-            });
-            (*id, found)
-        })
-        .collect()
+/// A container whose namespace is looked at.
+struct Target {
+    id: ContainerId,
+    path: PathBuf,
+    /// The namespace that its sockets are in, if it has any.
+    known: Option<NamespaceId>,
+}
+
+/// Looks at the namespaces of containers, and listens in those that are new. Blocks.
+fn look(targets: Vec<Target>) -> Vec<(Target, io::Result<Found>)> {
+    let find = |target: Target| {
+        let found = namespace::identify(&target.path).and_then(|namespace| {
+            if target.known == Some(namespace) {
+                return Ok(Found::Same);
+            }
+            namespace::listen(&target.path).map(|(namespace, sockets)| Found::New(namespace, sockets))
+        });
+        (target, found)
+    };
+    targets.into_iter().map(find).collect()
 }
 
 async fn take_over(socket: &Path) -> Result<(Option<TakingOver>, Taken), DnsError> {

@@ -10,7 +10,7 @@ use std::{
 
 use common::{Manner, Namespace, PATIENCE, Place, Upstream, ask_udp, container, container_id, namespaces_work, network, query, soon, wait};
 use hickory_proto::{op::ResponseCode, rr::RecordType};
-use rcon_netplan::{DNS_ADDRESS, DNS_PORT};
+use rcon_netplan::{DNS_ADDRESS, DNS_PORT, dns::DnsUpdate};
 
 const WEB: [u8; 4] = [10, 0, 0, 2];
 const DB: [u8; 4] = [10, 0, 1, 3];
@@ -34,6 +34,34 @@ async fn a_container_finds_the_names_of_its_own_networks_by_udp_and_by_tcp() {
     assert_eq!(a.ask("db.", RecordType::A).metadata.response_code, ResponseCode::NXDomain, "it is not on that network");
     let no_data = a.ask("web.", RecordType::AAAA);
     assert_eq!((no_data.metadata.response_code, no_data.answers.len()), (ResponseCode::NoError, 0));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_changes_only_what_it_names_and_needs_the_revision_that_is_served() {
+    if !namespaces_work() {
+        return;
+    }
+    let (a, b, c) = (Namespace::new(), Namespace::new(), Namespace::new());
+    let place = Place::new(two_networks(), vec![(1, container(&a.path(), &["front"], &[])), (2, container(&b.path(), &["back"], &[]))]);
+    let (server, socket) = (place.start().await, place.options().socket);
+    let (key, front) = network("front", &[("api", WEB)]);
+    let update = DnsUpdate {
+        base_revision: place.snapshot.revision,
+        networks: [(key, Some(front))].into(),
+        containers: [(container_id(3), Some(container(&c.path(), &["front", "back"], &[])))].into(),
+    };
+    let reply = rcon_dns::update(&socket, &update).await.unwrap();
+    assert_eq!((reply.revision, reply.containers), (update.base_revision + 1, 3));
+    assert_eq!([a.resolve("api."), c.resolve("api.")], [[Ipv4Addr::from(WEB)]; 2]);
+    assert_eq!([b.resolve("db."), c.resolve("db.")], [[Ipv4Addr::from(DB)]; 2]);
+    assert_eq!(a.ask("web.", RecordType::A).metadata.response_code, ResponseCode::NXDomain);
+
+    let removal = DnsUpdate { networks: [].into(), containers: [(container_id(3), None)].into(), ..update };
+    assert!(rcon_dns::update(&socket, &removal).await.is_err());
+    assert_eq!(rcon_dns::status(&socket).await.unwrap().containers, 3);
+    let removal = DnsUpdate { base_revision: reply.revision, ..removal };
+    assert_eq!(rcon_dns::update(&socket, &removal).await.unwrap().containers, 2);
     server.stop().await;
 }
 

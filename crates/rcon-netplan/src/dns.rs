@@ -3,6 +3,8 @@
 //!
 //! The snapshot is a JSON file that is replaced as a whole. `rcond dns` reads it when it starts and when it is told to, so it
 //! answers on while `rcond` is away. The words are JSON, one a line: a [`DnsRequest`], then a [`DnsReply`].
+//!
+//! A running server is sent only what has changed, as a [`DnsUpdate`]. The file then lags, and is rewritten before a server is started.
 
 use std::{
     collections::BTreeMap,
@@ -69,6 +71,18 @@ pub struct DnsContainer {
     pub upstreams: Option<Vec<SocketAddr>>,
 }
 
+/// What changes from one snapshot to the next.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DnsUpdate {
+    /// The revision that it applies to. The result has the next one.
+    pub base_revision: u64,
+    /// Networks that are new or different; `None` removes one.
+    pub networks: BTreeMap<String, Option<DnsNetwork>>,
+    /// Containers that are new or different, or may have a new namespace; `None` removes one.
+    pub containers: BTreeMap<ContainerId, Option<DnsContainer>>,
+}
+
 /// What `rcond dns` is asked over its socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -79,6 +93,8 @@ pub enum DnsRequest {
     Status,
     /// Give the sockets to a successor, which is the one who asks. Answered with descriptors, not with a [`DnsReply`].
     HandOver,
+    /// Apply the [`DnsUpdate`] on the next line; the reply comes when it is served.
+    Update,
 }
 
 /// What it answers.
@@ -94,7 +110,32 @@ pub struct DnsReply {
     pub error: Option<String>,
 }
 
+impl DnsUpdate {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.networks.is_empty() && self.containers.is_empty()
+    }
+}
+
 impl DnsSnapshot {
+    /// Applies an update. The caller has checked its base revision.
+    pub fn apply(&mut self, update: DnsUpdate) {
+        self.revision = update.base_revision.wrapping_add(1);
+        for (key, network) in update.networks {
+            match network {
+                Some(network) => self.networks.insert(key, network),
+                None => self.networks.remove(&key),
+            };
+        }
+        for (id, container) in update.containers {
+            match container {
+                Some(container) => self.containers.insert(id, container),
+                None => self.containers.remove(&id),
+            };
+        }
+    }
+
     /// The resolvers that a container's unknown names go to, at most [`MAX_UPSTREAMS`].
     #[must_use]
     pub fn upstreams_of<'a>(&'a self, container: &'a DnsContainer) -> &'a [SocketAddr] {

@@ -231,6 +231,16 @@ impl ContainerNetworks {
 /// All containers' networks.
 pub type Table = BTreeMap<ContainerId, ContainerNetworks>;
 
+/// Makes the entries of `containers` in `copy` those of `table`.
+pub fn copy_entries(copy: &mut Table, table: &Table, containers: &BTreeSet<ContainerId>) {
+    for container in containers {
+        match table.get(container) {
+            Some(networks) => copy.insert(*container, networks.clone()),
+            None => copy.remove(container),
+        };
+    }
+}
+
 /// The table, in memory and in its directory.
 pub struct Attachments {
     directory: PathBuf,

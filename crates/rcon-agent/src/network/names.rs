@@ -1,134 +1,40 @@
 //! What the containers' name server answers: a snapshot of the names on each container's networks, written for `rcond dns`.
 //!
-//! The snapshot is a pure function of the assignments, of the host's own networks, of what the containers hold and of the host's resolvers. It is written and
-//! announced only when it changed, and the pass that asked waits until the new names are served.
+//! The snapshot is a pure function of the assignments, of the host's own networks, of what the containers hold and of the host's resolvers.
+//! [`update`] computes only what has changed, and [`NameServer`] sends that.
+
+mod server;
+mod update;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
     net::{IpAddr, SocketAddr},
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
+    path::PathBuf,
 };
 
-use rcon_net::HostNet;
 use rcon_netplan::DNS_ADDRESS;
-use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsReply, DnsRequest, DnsSnapshot, SNAPSHOT_FILE, SOCKET_FILE};
+use rcon_netplan::dns::{DnsContainer, DnsHost, DnsNetwork, DnsSnapshot};
 use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
-use rcon_types::{ContainerId, Failure, FailureKind, NetworkId};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    sync::Mutex,
-    time::timeout,
-};
-use tracing::debug;
+use rcon_types::{ContainerId, NetworkId};
+pub use server::NameServer;
 
-use crate::{
-    file::{self, Durability},
-    network::{
-        attachments::{Attached, Attachments, ContainerNetworks, Table},
-        helpers::Helper,
-        inherited_dns::inherited_dns,
-        local::{BRIDGE, Driver, LocalTable},
-        name_settings::{DNS, Link, Resolvers},
-        service_names::ServiceNames,
-        shared_names::{add_down_hosts, link_aliases},
-        view::Holder,
-    },
+use crate::network::{
+    attachments::{Attached, ContainerNetworks, Table},
+    inherited_dns::inherited_dns,
+    local::{BRIDGE, Driver, LocalTable},
+    name_settings::{DNS, Link, Resolvers},
+    service_names::ServiceNames,
+    shared_names::{add_down_hosts, link_aliases},
+    view::Holder,
 };
 
-/// How long the name server may take to serve a new snapshot.
-const RELOAD: Duration = Duration::from_secs(5);
-/// The longest answer it may give.
-const REPLY_BYTES: u64 = 1024 * 1024;
-
-/// The containers' name server.
-pub struct NameServer {
-    helper: Arc<Helper>,
-    attachments: Arc<Attachments>,
-    snapshot: PathBuf,
-    served: Mutex<Option<DnsSnapshot>>,
-}
-
-impl NameServer {
-    /// The name server of a host; started when a container first needs it.
-    #[must_use]
-    pub fn new(data_dir: &Path, run_dir: &Path, attachments: Arc<Attachments>) -> Self {
-        let (snapshot, socket) = (data_dir.join(SNAPSHOT_FILE), run_dir.join(SOCKET_FILE));
-        let arguments = vec!["--snapshot".to_owned(), snapshot.display().to_string(), "--socket".to_owned(), socket.display().to_string()];
-        Self { helper: Arc::new(Helper::new("dns", arguments, socket, run_dir)), attachments, snapshot, served: Mutex::new(None) }
-    }
-
-    /// Waits until the server ends though it should run.
-    pub async fn ended(&self) {
-        if self.served.lock().await.as_ref().is_none_or(|served| served.containers.is_empty()) {
-            return std::future::pending().await;
-        }
-        self.helper.ended().await;
-    }
-
-    /// Makes the server answer what the assignments and the containers say. Quick where nothing changed.
-    ///
-    /// # Errors
-    /// When the snapshot cannot be written, or the server does not take it.
-    pub async fn publish(&self, set: &v1::Assignments, table: &Table, locals: &LocalTable, net: &HostNet) -> Result<(), Failure> {
-        let mut served = self.served.lock().await;
-        // A slow pass must not bring back a name that was withdrawn since it read the table.
-        let remaining: Option<Table> = self.attachments.read(|now| {
-            let remains = |id: &ContainerId| now.contains_key(id);
-            (!table.keys().all(remains)).then(|| table.iter().filter(|(id, _)| remains(id)).map(|(id, held)| (*id, held.clone())).collect())
-        });
-        let mut snapshot =
-            snapshot(set, remaining.as_ref().unwrap_or(table), locals, &Resolvers::of_host(), |id| net.container_namespace(id));
-        snapshot.revision = match served.as_ref() {
-            Some(known) => known.revision,
-            None => {
-                fs::read(&self.snapshot).ok().and_then(|bytes| serde_json::from_slice::<DnsSnapshot>(&bytes).ok()).map_or(0, |s| s.revision)
-            }
-        };
-        if snapshot.containers.is_empty() && served.as_ref().is_none_or(|known| known.containers.is_empty()) {
-            *served = Some(snapshot);
-            return Ok(());
-        }
-        // A server that was killed is started again; it reads the snapshot itself.
-        let alive = self.helper.answers().await;
-        if alive && served.as_ref() == Some(&snapshot) {
-            return Ok(());
-        }
-        snapshot.revision += 1;
-        let bytes = serde_json::to_vec(&snapshot).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
-        file::replace(&self.snapshot, &bytes, Durability::Cached)
-            .map_err(|e| Failure::new(FailureKind::Internal, e.to_string()).during("could not write the DNS records of containers"))?;
-        let stream = self.helper.connect().await?;
-        let reply = timeout(RELOAD, reload(stream)).await;
-        let reply =
-            reply.map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the DNS server did not load the new records in time"))??;
-        if let Some(error) = reply.error {
-            return Err(Failure::new(FailureKind::Internal, error).during("the DNS server could not load the new records"));
-        }
-        debug!(revision = reply.revision, containers = reply.containers, "DNS records loaded");
-        *served = Some(snapshot);
-        // A container that has ended since the table was read has no namespace to be served in.
-        match reply.failed.into_iter().find(|(container, _)| net.container_namespace(*container).exists()) {
-            Some((container, why)) => {
-                Err(Failure::new(FailureKind::Internal, why).during(format!("DNS is not served to container {}", container.short())))
-            }
-            None => Ok(()),
-        }
-    }
-}
-
-async fn reload(stream: UnixStream) -> Result<DnsReply, Failure> {
-    let broken = |e: std::io::Error| Failure::new(FailureKind::Unavailable, e.to_string()).during("could not talk to the DNS server");
-    let mut stream = BufReader::new(stream);
-    let mut request = serde_json::to_vec(&DnsRequest::Reload).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
-    request.push(b'\n');
-    stream.write_all(&request).await.map_err(broken)?;
-    let mut line = String::new();
-    tokio::io::AsyncReadExt::take(&mut stream, REPLY_BYTES).read_line(&mut line).await.map_err(broken)?;
-    serde_json::from_str(&line).map_err(|e| Failure::from_error(FailureKind::Internal, &e).during("the DNS server's response is malformed"))
+/// What a snapshot is computed from.
+#[derive(Clone, Copy)]
+struct Sources<'a> {
+    set: &'a v1::Assignments,
+    table: &'a Table,
+    locals: &'a LocalTable,
+    resolvers: &'a Resolvers,
 }
 
 /// Who may ask for which names; without a revision.
@@ -139,16 +45,28 @@ pub(crate) fn snapshot(
     resolvers: &Resolvers,
     namespace: impl Fn(ContainerId) -> PathBuf,
 ) -> DnsSnapshot {
+    partial_snapshot(Sources { set, table, locals, resolvers }, |_| true, namespace)
+}
+
+/// The snapshot of the containers that `select` accepts, with their networks.
+fn partial_snapshot(
+    sources: Sources<'_>,
+    select: impl Fn(&ContainerId) -> bool,
+    namespace: impl Fn(ContainerId) -> PathBuf,
+) -> DnsSnapshot {
+    let Sources { set, table, locals, resolvers } = sources;
+    let askers: Vec<_> = table.iter().filter(|(container, held)| held.asks && select(container)).collect();
+    let needed: BTreeSet<NetworkId> = askers.iter().flat_map(|(_, held)| &held.attached).map(|attached| attached.network_id).collect();
     let mut snapshot = DnsSnapshot { upstreams: resolvers.servers.clone(), ..DnsSnapshot::default() };
     let (mut internal, mut ipv6_overlays) = (BTreeSet::new(), BTreeSet::new());
     // The cluster hears of the end of this host's containers later, and not at all while no manager answers.
-    let held: BTreeSet<_> =
-        table.values().flat_map(|held| &held.attached).map(|attached| convert::id_bytes(attached.endpoint_id)).collect();
+    let held = table.values().flat_map(|held| &held.attached).filter(|attached| needed.contains(&attached.network_id));
+    let held: BTreeSet<_> = held.map(|attached| convert::id_bytes(attached.endpoint_id)).collect();
     let lives = |endpoint: &&v1::Endpoint| set.node.as_ref().is_none_or(|own| own.id != endpoint.node_id) || held.contains(&endpoint.id);
     let services = ServiceNames::new(set, &held);
     for assignment in &set.networks {
         let Some(network) = &assignment.network else { continue };
-        let Ok(id) = NetworkId::from_slice(&network.id) else { continue };
+        let Some(id) = NetworkId::from_slice(&network.id).ok().filter(|id| needed.contains(id)) else { continue };
         let spec = network.spec.clone().unwrap_or_default();
         if spec.internal {
             internal.insert(id);
@@ -168,7 +86,7 @@ pub(crate) fn snapshot(
         snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
     }
     // Containers do not find each other on the default network.
-    for network in locals.values().filter(|network| !network.is_default()) {
+    for network in locals.values().filter(|network| needed.contains(&network.id) && !network.is_default()) {
         if network.internal {
             internal.insert(network.id);
         }
@@ -177,7 +95,7 @@ pub(crate) fn snapshot(
             .flat_map(|(container, held)| held.attached.iter().filter_map(|attached| local_host(*container, held, attached, network.id)));
         snapshot.networks.insert(network.id.to_string(), DnsNetwork { name: network.name.to_string(), hosts: hosts.collect() });
     }
-    for (container, held) in table.iter().filter(|(_, held)| held.asks) {
+    for (container, held) in askers {
         let on = held.attached.iter().map(|attached| attached.network_id.to_string());
         let mut networks: Vec<String> = on.filter(|id| snapshot.networks.contains_key(id)).collect();
         if networks.is_empty() && !held.attached.iter().any(|attached| attached.lease.is_some()) {
@@ -200,8 +118,6 @@ pub(crate) fn snapshot(
         let (upstreams, inside) = upstreams(own, &external, &ipv6_overlays, locals, resolvers);
         snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, inside, upstreams });
     }
-    let used: BTreeSet<String> = snapshot.containers.values().flat_map(|container| container.networks.iter().cloned()).collect();
-    snapshot.networks.retain(|id, _| used.contains(id));
     snapshot
 }
 
@@ -298,7 +214,7 @@ mod tests {
         v1::Assignments { networks: vec![network(1, "backend"), network(2, "other")], ..Default::default() }
     }
 
-    fn attached(network: u8, lease: Option<&str>) -> Attached {
+    pub(super) fn attached(network: u8, lease: Option<&str>) -> Attached {
         let lease = lease.map(|address| Lease {
             addresses: vec![address.parse().unwrap()],
             mac: "02:42:ac:11:00:02".parse().unwrap(),
@@ -314,7 +230,7 @@ mod tests {
         }
     }
 
-    fn on(name: &str, attached: Attached) -> ContainerNetworks {
+    pub(super) fn on(name: &str, attached: Attached) -> ContainerNetworks {
         ContainerNetworks {
             name: name.parse().unwrap(),
             attached: vec![attached],
@@ -330,11 +246,11 @@ mod tests {
     }
 
     /// With a resolver, and domains.
-    fn host_file() -> Resolvers {
+    pub(super) fn host_file() -> Resolvers {
         Resolvers::parse("nameserver 192.0.2.1\nsearch lan\n", |_| None)
     }
 
-    fn local(id: u8, name: &str) -> LocalTable {
+    pub(super) fn local(id: u8, name: &str) -> LocalTable {
         let id = NetworkId::from_bytes([id; 16]);
         let network = LocalNetwork {
             id,

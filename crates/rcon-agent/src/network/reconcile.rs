@@ -236,7 +236,7 @@ impl Reconciler {
     }
 
     /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
-    async fn pass(&mut self, set: &Assignments, table: &Table, locals: &LocalTable) -> (bool, Option<Duration>) {
+    async fn pass(&mut self, set: &Arc<Assignments>, table: &Table, locals: &Arc<LocalTable>) -> (bool, Option<Duration>) {
         let mut desired = desired(set, table, locals, self.capabilities.backend);
         // Reserved first: a port that a process of the host has must not be redirected.
         let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests).await;
