@@ -3,6 +3,8 @@
 //! It wakes when the ledger, the host's own networks or a container's change, when somebody asks, and now and then by itself. What does not work is
 //! in the [`Pass`] it publishes; it is tried again with a growing pause.
 
+mod tunnel;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -13,8 +15,8 @@ use std::{
     time::Duration,
 };
 
-use rcon_net::{Capabilities, HostNet, Problem, Report, TunnelTables, tunnel_client, tunnel_tables};
-use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK};
+use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
+use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK, changes::differing_keys};
 use rcon_proto::v1::Assignments;
 use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
@@ -24,10 +26,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use self::tunnel::SentTables;
 use crate::{
     limits,
     network::{
-        attachments::{Attachments, Table, arrivals::is_half_known},
+        attachments::{Attachments, Table, arrivals::is_half_known, copy_entries},
         desired::{Desired, desired},
         helpers::Helper,
         lingering::Lingering,
@@ -99,6 +102,15 @@ struct Watches {
     reports: watch::Receiver<Report>,
 }
 
+/// Why the loop runs again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wake {
+    /// The assignments, the containers or the host's networks have changed.
+    Changed,
+    /// Something may differ that those do not show, such as a helper process or the node's key.
+    Recheck,
+}
+
 /// Waits until the hands have noticed damage: what they could not mend by themselves, and what they have mended since `mended` steps, of which
 /// the tunnel must know.
 async fn damaged(reports: &mut watch::Receiver<Report>, mended: usize) {
@@ -154,13 +166,18 @@ impl Reconciler {
         let mut watches =
             Watches { sets: self.ledger.watch(), locals: self.locals.watch(), tables: self.attachments.watch(), reports: self.net.watch() };
         let mut pause = limits::PASS_RETRY.0;
+        let (mut table, mut sent) = (Table::new(), None);
         loop {
             self.let_arrive(&mut watches).await;
             let set = watches.sets.borrow_and_update().clone();
-            let table = watches.tables.borrow_and_update().clone();
+            {
+                let current = watches.tables.borrow_and_update();
+                let changed = differing_keys(&table, &current);
+                copy_entries(&mut table, &current, &changed);
+            }
             // After the containers': whoever is on a network of this host finds it here.
             let locals = watches.locals.borrow_and_update().clone();
-            let (whole, next) = self.pass(&set, &table, &locals).await;
+            let (whole, next) = self.pass(&set, &table, &locals, &mut sent).await;
             // The pass's own report is no news: taken for such, it would wake the loop for ever.
             watches.reports.mark_unchanged();
             let wait = if whole {
@@ -170,8 +187,10 @@ impl Reconciler {
                 pause = (pause * 2).min(limits::PASS_RETRY.1);
                 pause
             };
-            if !self.woken(&mut watches, whole.then_some(&set), wait, &stop).await {
-                return;
+            match self.woken(&mut watches, whole.then_some(&set), wait, &stop).await {
+                Some(Wake::Changed) => {}
+                Some(Wake::Recheck) => sent = None,
+                None => return,
             }
         }
     }
@@ -209,18 +228,18 @@ impl Reconciler {
         false
     }
 
-    /// Waits for the next reason to look; `false` at the end. `applied` is what the latest pass has applied in full.
-    async fn woken(&self, watches: &mut Watches, applied: Option<&Assignments>, wait: Duration, stop: &CancellationToken) -> bool {
+    /// Waits for the next reason to look; `None` at the end. `applied` is what the latest pass has applied in full.
+    async fn woken(&self, watches: &mut Watches, applied: Option<&Assignments>, wait: Duration, stop: &CancellationToken) -> Option<Wake> {
         let Watches { sets, locals, tables, reports } = watches;
         tokio::select! {
-            () = stop.cancelled() => false,
-            running = self.assignments_changed(sets, applied) => running,
-            changed = tables.changed() => changed.is_ok(),
-            changed = locals.changed() => changed.is_ok(),
-            () = self.tunnel_wish.wake.notified() => true,
-            () = damaged(reports, self.mended) => true,
-            () = self.helper_ended() => true,
-            () = sleep(wait) => true,
+            () = stop.cancelled() => None,
+            running = self.assignments_changed(sets, applied) => running.then_some(Wake::Changed),
+            changed = tables.changed() => changed.is_ok().then_some(Wake::Changed),
+            changed = locals.changed() => changed.is_ok().then_some(Wake::Changed),
+            () = self.tunnel_wish.wake.notified() => Some(Wake::Recheck),
+            () = damaged(reports, self.mended) => Some(Wake::Recheck),
+            () = self.helper_ended() => Some(Wake::Recheck),
+            () = sleep(wait) => Some(Wake::Recheck),
         }
     }
 
@@ -236,7 +255,13 @@ impl Reconciler {
     }
 
     /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
-    async fn pass(&mut self, set: &Arc<Assignments>, table: &Table, locals: &Arc<LocalTable>) -> (bool, Option<Duration>) {
+    async fn pass(
+        &mut self,
+        set: &Arc<Assignments>,
+        table: &Table,
+        locals: &Arc<LocalTable>,
+        sent: &mut Option<SentTables>,
+    ) -> (bool, Option<Duration>) {
         let mut desired = desired(set, table, locals, self.capabilities.backend);
         // Reserved first: a port that a process of the host has must not be redirected.
         let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests).await;
@@ -261,6 +286,7 @@ impl Reconciler {
         // It listens for a while without encrypted networks: containers often come back, and a peer that begins a handshake before this host is
         // ready must not be told by ICMP that nobody is there.
         wanted.listens = self.tunnel_needed.is_some_and(|at| at.elapsed() < limits::TUNNEL_IDLE);
+        let wanted = Arc::new(wanted);
         let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         self.obstacles(&wanted, &mut problems);
 
@@ -269,7 +295,7 @@ impl Reconciler {
         let mut kernel = true;
         let mut incomplete: BTreeSet<NetworkId> = wanted.ids().collect();
         let (mut unruly, mut tunnel_listens) = (BTreeSet::new(), false);
-        match self.net.apply(wanted.clone()).await {
+        match self.net.apply(Arc::clone(&wanted)).await {
             Ok(report) => {
                 whole &= report.applied;
                 self.mended = report.mended;
@@ -292,7 +318,7 @@ impl Reconciler {
             early.into_iter().for_each(|there| self.publish_early(there));
             (published, held)
         };
-        let tell = async { if is_userspace { Some(self.tell_tunnel(tables).await) } else { None } };
+        let tell = async { if is_userspace { Some(self.tell_tunnel(tables, sent).await) } else { None } };
         let ((published, held), told) = tokio::join!(serve, tell);
         let names = match published {
             Ok(()) => Some(Arc::new(table.iter().map(|(id, held)| (*id, held.name.clone())).collect())),
@@ -345,31 +371,6 @@ impl Reconciler {
                 problems.push(Problem { network: Some(*id), failure: missing.failure.clone() });
             }
         }
-    }
-
-    /// Brings the tunnel up to its tables, and has containers told of the addresses that are reached through it; whether it listens now.
-    async fn tell_tunnel(&self, tables: Option<TunnelTables>) -> Result<bool, Failure> {
-        let Some(tables) = tables else {
-            self.stop_tunnel().await?;
-            return Ok(false);
-        };
-        let mut stream = self.tunnel.connect().await?;
-        tunnel_client::set_tables(&mut stream, tables).await.map_err(|e| e.failure())?;
-        // A thread that is gone was told of by the pass.
-        let _ = self.net.announce_encrypted().await;
-        Ok(true)
-    }
-
-    /// Ends a tunnel that nobody needs, and waits until its port is free again.
-    async fn stop_tunnel(&self) -> Result<(), Failure> {
-        let Ok(mut stream) = tokio::net::UnixStream::connect(self.tunnel.socket()).await else { return Ok(()) };
-        tunnel_client::stop(&mut stream).await.map_err(|e| e.failure())?;
-        let gone = async {
-            while self.tunnel.answers().await {
-                sleep(limits::RECONNECT.0).await;
-            }
-        };
-        timeout(limits::MANAGER_ATTEMPT, gone).await.map_err(|_| Failure::new(FailureKind::Internal, "the tunnel did not stop on request"))
     }
 
     /// Says what is there already, so that nobody waits for a tunnel that he does not need. The rest of the latest pass still holds.
