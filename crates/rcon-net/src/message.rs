@@ -72,6 +72,13 @@ pub(crate) fn get_link(name: &str) -> Message {
     message(&RouteNetlinkMessage::GetLink(named(name)), 0)
 }
 
+/// One interface, by its index.
+pub(crate) fn get_link_at(index: u32) -> Message {
+    let mut link = LinkMessage::default();
+    link.header.index = index;
+    message(&RouteNetlinkMessage::GetLink(link), 0)
+}
+
 /// Removes an interface.
 pub(crate) fn delete_link(name: &str) -> Message {
     message(&RouteNetlinkMessage::DelLink(named(name)), 0)

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::{
     NetError, Options, Report, Surroundings, Underlay, WireguardPeer,
     flows::Settling,
+    message,
     monitor::Monitor,
     pass::{Look, Network},
     reading::{self, RawRoute},
@@ -354,6 +355,9 @@ fn underlay(socket: &mut Netlink, address: IpAddr) -> Result<Option<Underlay>, N
     let failed = |source| NetError::Observe { what: "the addresses", source };
     let addresses = reading::addresses(socket).map_err(failed)?;
     let Some((index, _)) = addresses.into_iter().find(|(_, net)| net.addr() == address) else { return Ok(None) };
-    let links = reading::links(socket).map_err(failed)?;
-    Ok(links.into_iter().find(|link| link.index == index).map(|link| Underlay { interface: link.name, mtu: Mtu(link.mtu) }))
+    let body = match socket.get(&message::get_link_at(index)) {
+        Err(error) if error.raw_os_error() == Some(libc::ENODEV) => return Ok(None),
+        answer => answer.map_err(failed)?,
+    };
+    Ok(reading::link(libc::RTM_NEWLINK, &body).map(|link| Underlay { interface: link.name, mtu: Mtu(link.mtu) }))
 }

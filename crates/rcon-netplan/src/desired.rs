@@ -200,6 +200,14 @@ impl HostNetwork {
         self.locals_mut().find_map(|local| local.get_mut(&id))
     }
 
+    /// The same where its network is known, without a search through all of them.
+    pub fn endpoint_on_mut(&mut self, network: NetworkId, id: EndpointId) -> Option<&mut LocalEndpoint> {
+        let overlay = self.networks.get_mut(&network).map(|overlay| &mut overlay.local);
+        let bridge = self.bridges.get_mut(&network).map(|bridge| &mut bridge.local);
+        let macvlan = self.macvlans.get_mut(&network).map(|macvlan| &mut macvlan.local);
+        overlay.or(bridge).or(macvlan).or(self.plugged.get_mut(&network))?.get_mut(&id)
+    }
+
     fn locals_mut(&mut self) -> impl Iterator<Item = &mut BTreeMap<EndpointId, LocalEndpoint>> {
         let overlays = self.networks.values_mut().map(|network| &mut network.local);
         let bridges = self.bridges.values_mut().map(|bridge| &mut bridge.local);

@@ -85,12 +85,12 @@ fn of_cluster(set: &v1::Assignments, attachments: &Table, backend: EncryptedBack
     }
     let held = held(attachments);
     for assignment in &set.networks {
-        let name = assignment.network.as_ref().and_then(|n| n.spec.as_ref()).map(|s| s.name.clone()).unwrap_or_default();
+        let name = || assignment.network.as_ref().and_then(|n| n.spec.as_ref()).map(|s| s.name.clone()).unwrap_or_default();
         match network(assignment, own, &held, &out.network.hosts) {
             Ok((id, network)) => {
                 out.network.networks.insert(id, network);
             }
-            Err(error) => out.malformed.push((name, error)),
+            Err(error) => out.malformed.push((name(), error)),
         }
     }
     out
@@ -193,8 +193,8 @@ fn overlay_subnet(wire: &v1::Subnet, internal: bool) -> Result<OverlaySubnet, Ma
 /// A container's default route leads into the first of its networks, in the order of joining, that has a way out.
 fn default_routes(host: &mut HostNetwork, attachments: &Table) {
     for networks in attachments.values() {
-        if let Some(endpoint) = networks.attached.iter().find_map(|attached| way_out(host, attached)) {
-            host.endpoint_mut(endpoint).into_iter().for_each(|endpoint| endpoint.default_route = true);
+        if let Some(attached) = networks.attached.iter().find(|attached| way_out(host, attached).is_some()) {
+            host.endpoint_on_mut(attached.network_id, attached.endpoint_id).into_iter().for_each(|endpoint| endpoint.default_route = true);
         }
     }
 }
@@ -225,9 +225,10 @@ pub fn unheld(set: &v1::Assignments, attachments: &Table) -> Vec<Unheld> {
     let held = held(attachments);
     let own = set.networks.iter().flat_map(|network| &network.endpoints).filter(|endpoint| endpoint.node_id == node.id);
     let leases = own.filter_map(|lease| {
-        Some(Unheld { endpoint: EndpointId::from_slice(&lease.id).ok()?, container: lease.container_id.parse().ok()? })
+        let endpoint = EndpointId::from_slice(&lease.id).ok().filter(|endpoint| !held.contains_key(endpoint))?;
+        Some(Unheld { endpoint, container: lease.container_id.parse().ok()? })
     });
-    leases.filter(|lease| !held.contains_key(&lease.endpoint)).collect()
+    leases.collect()
 }
 
 #[cfg(test)]

@@ -28,6 +28,9 @@ impl Lingering {
     /// Adds to `wanted` the networks that were left a moment ago and are in nobody's way; how long the first of them has still to stay.
     pub fn add_to(&mut self, wanted: &mut HostNetwork, now: Instant) -> Option<Duration> {
         for (id, network) in wanted.networks.iter().filter(|(id, _)| **id != MESH_NETWORK) {
+            if self.networks.get(id).is_some_and(|known| known.left.is_none() && known.network.has_settings_of(network)) {
+                continue;
+            }
             let network = OverlayNetwork { local: BTreeMap::new(), remote: BTreeMap::new(), ..network.clone() };
             self.networks.insert(*id, Empty { network, left: None });
         }

@@ -2,7 +2,7 @@
 //! and the figures.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::SocketAddr,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -119,9 +119,11 @@ impl TunnelWatch {
             EncryptedBackend::Kernel => {
                 let now = now_ms();
                 let known = self.net.wireguard_peers().await.unwrap_or_default();
+                // Reversed, so that the first peer with a key is the one that stays in the map.
+                let by_key: HashMap<&[u8], &v1::Peer> =
+                    set.peers.iter().chain(&set.mesh_peers).rev().map(|peer| (&peer.wireguard_public_key[..], peer)).collect();
                 let named = known.into_iter().filter_map(|peer| {
-                    let mut described = set.peers.iter().chain(&set.mesh_peers);
-                    let described = described.find(|described| described.wireguard_public_key[..] == peer.public_key[..])?;
+                    let described = by_key.get(&peer.public_key[..])?;
                     Some(Peer {
                         node: NodeId::from_slice(&described.node_id).ok()?,
                         connected: now.saturating_sub(peer.last_handshake_unix_ms) < SESSION_MS,
@@ -144,10 +146,10 @@ impl TunnelWatch {
     pub async fn without_handshake(&self, set: &Assignments, network: NetworkId, patience: Duration) -> Missing {
         let mut wanted = hosts(set, network);
         let mut missing = Missing::default();
-        let is_down =
-            |node: &NodeId| set.peers.iter().any(|peer| peer.node_id[..] == node.to_bytes()[..] && peer.state() == v1::NodeState::Down);
+        let down_nodes = set.peers.iter().filter(|peer| peer.state() == v1::NodeState::Down);
+        let down_nodes: BTreeSet<NodeId> = down_nodes.filter_map(|peer| NodeId::from_slice(&peer.node_id).ok()).collect();
         wanted.retain(|node, name| {
-            let down = is_down(node);
+            let down = down_nodes.contains(node);
             missing.down.extend(down.then(|| name.clone()));
             !down
         });
@@ -157,7 +159,7 @@ impl TunnelWatch {
         let deadline = Instant::now() + patience;
         let mut pause = ASK.0;
         loop {
-            let connected: Vec<NodeId> = self.all(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
+            let connected: BTreeSet<NodeId> = self.all(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
             let mute: Vec<String> = wanted.iter().filter(|(node, _)| !connected.contains(node)).map(|(_, name)| name.clone()).collect();
             if mute.is_empty() || Instant::now() >= deadline {
                 return Missing { mute, ..missing };
@@ -216,11 +218,7 @@ fn hosts(set: &Assignments, network: NetworkId) -> BTreeMap<NodeId, String> {
         return BTreeMap::new();
     }
     let own = set.node.as_ref().map(|node| node.id.clone()).unwrap_or_default();
-    let others = assignment.endpoints.iter().map(|endpoint| &endpoint.node_id).filter(|node| **node != own);
-    others
-        .filter_map(|node| {
-            let peer = set.peers.iter().find(|peer| peer.node_id == *node)?;
-            Some((NodeId::from_slice(node).ok()?, peer.hostname.clone()))
-        })
-        .collect()
+    let nodes: BTreeSet<_> = assignment.endpoints.iter().map(|endpoint| &endpoint.node_id).filter(|node| **node != own).collect();
+    let others = set.peers.iter().filter(|peer| nodes.contains(&peer.node_id));
+    others.filter_map(|peer| Some((NodeId::from_slice(&peer.node_id).ok()?, peer.hostname.clone()))).collect()
 }

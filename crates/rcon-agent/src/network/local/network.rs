@@ -167,7 +167,7 @@ impl LocalNetwork {
         for (container, attached) in
             table.iter().flat_map(|(container, held)| held.attached.iter().map(move |attached| (container, attached)))
         {
-            if let Some(Lease { addresses, mac, .. }) = attached.lease.clone().filter(|_| attached.network_id == self.id) {
+            if let Some(Lease { addresses, mac, .. }) = attached.lease.as_ref().filter(|_| attached.network_id == self.id).cloned() {
                 let interface = attached.interface_name();
                 local
                     .insert(attached.endpoint_id, LocalEndpoint { container: *container, interface, addresses, mac, default_route: false });

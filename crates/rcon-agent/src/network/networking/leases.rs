@@ -87,7 +87,7 @@ impl Networking {
                     self.tear_down(container).await;
                 }
             }
-            let unheld = unheld_leases(&self.ledger.current(), &self.attachments.table());
+            let unheld = self.attachments.read(|table| unheld_leases(&self.ledger.current(), table));
             let due = unclaimed.due(&unheld, |lease| self.may_claim(lease, &alive), Instant::now(), limits::LEASE_GRACE);
             // Right after a start the way to the managers is not known yet, and containers wait for their names.
             let told = self.release(due).await;
@@ -104,7 +104,7 @@ impl Networking {
 
     /// Containers that have a namespace or hold an endpoint.
     fn known_containers(&self) -> BTreeSet<ContainerId> {
-        let mut known: BTreeSet<ContainerId> = self.attachments.table().keys().copied().collect();
+        let mut known: BTreeSet<ContainerId> = self.attachments.read(|table| table.keys().copied().collect());
         let directory = self.net.overlay_namespace();
         let entries = directory.parent().and_then(|path| std::fs::read_dir(path).ok()).into_iter().flatten().flatten();
         known.extend(entries.filter_map(|entry| entry.file_name().to_str()?.parse::<ContainerId>().ok()));

@@ -46,9 +46,11 @@ impl Ports {
             return MeshPorts::default();
         }
         let mut held = self.held.lock().await;
-        let (table, previous) = (self.attachments.table(), self.mesh().clone());
-        let mut ports = plan(requests, self.address, &table, &previous.granted);
-        let wanted: BTreeSet<HeldPort> = held_by(&table, &ports.granted);
+        let previous = self.mesh().clone();
+        let (wanted, mut ports) = self.attachments.read(|table| {
+            let ports = plan(requests, self.address, table, &previous.granted);
+            (held_by(table, &ports.granted), ports)
+        });
         if held.as_ref() != Some(&wanted) {
             // Without the relay the ports are published unreserved, like those of containers; `hold` reports that.
             for refused in self.tell(&mut held, wanted).await.unwrap_or_default() {

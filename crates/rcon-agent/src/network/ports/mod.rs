@@ -148,7 +148,8 @@ impl Ports {
     /// When it cannot be told, or does not get a port back that it lost.
     pub async fn hold(&self) -> Result<(), Failure> {
         let mut held = self.held.lock().await;
-        let wanted = held_by(&self.attachments.table(), &self.mesh().granted);
+        let mesh = self.mesh().granted.clone();
+        let wanted = self.attachments.read(|table| held_by(table, &mesh));
         let known = held.as_ref() == Some(&wanted);
         if wanted.is_empty() && (known || !self.relay.answers().await) {
             *held = Some(wanted);
