@@ -28,6 +28,8 @@ use crate::{
 
 /// Ways that are measured at the same time.
 const AT_ONCE: usize = 8;
+/// Paths that were wide or silent and are measured again in one round. Narrow ones are measured in every round.
+const SAMPLE: usize = 32;
 /// Rounds for which a way that does not answer is taken to be as narrow as the last daemon found one.
 const GUESSED_ROUNDS: u64 = 8;
 
@@ -55,6 +57,7 @@ impl Paths {
         let mut narrow: BTreeMap<_, _> =
             neighbours(&self.ledger.current()).into_iter().filter_map(|other| Some((other, before?.0))).collect();
         let (mut settled, mut rounds) = (BTreeSet::new(), 0_u64);
+        let mut cursor = None;
         let mut due = std::pin::pin!(sleep(limits::PATH_LOOK));
         loop {
             let known = neighbours(&sets.borrow_and_update());
@@ -65,7 +68,8 @@ impl Paths {
                 tokio::select! {
                     () = &mut due => {
                         due.set(sleep(limits::PATH_LOOK));
-                        settled.clear();
+                        settled.retain(|other| known.contains(other));
+                        take_sample(&mut settled, &mut cursor);
                         rounds += 1;
                         if rounds == GUESSED_ROUNDS && before.is_some() {
                             narrow.clear();
@@ -102,6 +106,15 @@ impl Paths {
     }
 }
 
+/// Removes the [`SAMPLE`] addresses after `cursor` from `settled`, so that each comes up in turn.
+fn take_sample(settled: &mut BTreeSet<IpAddr>, cursor: &mut Option<IpAddr>) {
+    let (later, earlier): (Vec<IpAddr>, Vec<IpAddr>) = settled.iter().partition(|other| Some(**other) > *cursor);
+    for other in later.into_iter().chain(earlier).take(SAMPLE) {
+        settled.remove(&other);
+        *cursor = Some(other);
+    }
+}
+
 /// The ways that carry less than `mtu`, and what. Of a host that did not answer, what was known holds: one lost ping must not change the MTU of a cluster.
 fn narrow_ways(before: &BTreeMap<IpAddr, u32>, measured: Vec<(IpAddr, Option<u32>)>, mtu: Mtu) -> BTreeMap<IpAddr, u32> {
     let known = measured.into_iter().filter_map(|(other, carries)| Some((other, carries.or_else(|| before.get(&other).copied())?)));
@@ -130,6 +143,19 @@ mod tests {
         let [silent, mended, gone] = [1, 2, 3].map(|last| IpAddr::from([10, 0, 0, last]));
         let before = BTreeMap::from([(silent, 1400), (mended, 1400), (gone, 1400)]);
         assert_eq!(narrow_ways(&before, vec![(silent, None), (mended, Some(1500))], Mtu(1500)), BTreeMap::from([(silent, 1400)]));
+    }
+
+    #[test]
+    fn every_path_is_sampled_in_turn() {
+        let all: BTreeSet<IpAddr> = (0..70).map(|last| IpAddr::from([10, 0, 0, last])).collect();
+        let (mut cursor, mut sampled) = (None, BTreeSet::new());
+        for _ in 0..all.len().div_ceil(SAMPLE) {
+            let mut settled = all.clone();
+            take_sample(&mut settled, &mut cursor);
+            assert_eq!(settled.len(), all.len() - SAMPLE);
+            sampled.extend(&all - &settled);
+        }
+        assert_eq!(sampled, all);
     }
 
     #[test]
