@@ -85,6 +85,7 @@ fn a_lease_from_an_outdated_ledger_is_requested_again() {
     cluster.lab.kill("h1", None).unwrap();
     cluster.lab.off("h2").unwrap();
     std::fs::write(&path, outdated).unwrap();
+    std::fs::write(path.with_extension("journal"), "").unwrap();
     cluster.lab.on("h2").unwrap();
     h2.run(&["start", "website"]).unwrap();
     cluster.lab.start("h1").unwrap();

@@ -2,11 +2,16 @@
 //!
 //! A set or a delta of the session comes in; whoever waits on [`Ledger::watch`] sees the new set at once, and the file follows
 //! behind. That the file may lag is no loss: the session asks for what is missing. An older set than the one at hand is refused.
+//!
+//! Deltas are appended to a journal. The whole set is written for a full set, and a second after the journal's first delta.
+
+mod journal;
 
 use std::{
     fs, io,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use rcon_proto::{
@@ -19,14 +24,20 @@ use rcon_types::NodeId;
 use thiserror::Error;
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::warn;
 
+use self::journal::Journal;
 use crate::{
     file::{self, Durability},
     limits,
 };
+
+/// From the first delta in the journal until the whole set is written.
+const CHECKPOINT_DELAY: Duration = Duration::from_secs(1);
+/// Deltas that wait for the disk. Beyond that they are dropped, and the whole set is written.
+const UNWRITTEN_BYTES: usize = 1 << 20;
 
 /// Why an assignment was not taken.
 #[derive(Debug, Error)]
@@ -73,10 +84,36 @@ pub struct Ledger {
     path: PathBuf,
     current: watch::Sender<Arc<Assignments>>,
     validity: watch::Sender<Validity>,
-    /// The set that the file has.
+    /// The set that the file and the journal have.
     stored: watch::Sender<Arc<Assignments>>,
     /// Held while the file changes: what was forgotten is not written again.
-    writing: Mutex<()>,
+    writing: Mutex<Files>,
+    /// Held while `current` changes. Locked after `writing`.
+    recent: Mutex<Recent>,
+}
+
+struct Files {
+    journal: Journal,
+    /// Whether the ledger's file lacks something of `stored`.
+    is_behind: bool,
+}
+
+/// How the current set came about.
+#[derive(Default)]
+struct Recent {
+    /// The journal records that lead from `stored` to it; `None` where the whole set has to be written.
+    unwritten: Option<Vec<u8>>,
+    /// The set before it, and the delta between them. Once its readers have moved on, that set is reused instead of a copy.
+    previous: Option<(Arc<Assignments>, AssignmentsDelta)>,
+}
+
+/// What a write does with deltas.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// Appends them to the journal.
+    Append,
+    /// Writes the whole set, and empties the journal.
+    Checkpoint,
 }
 
 impl Ledger {
@@ -100,9 +137,15 @@ impl Ledger {
                 })
             }
         };
-        let set = Arc::new(set);
+        let (journal, revision) = (Journal::beside(&path), set.revision);
+        let set = Arc::new(journal.replay(set));
+        let writing = Mutex::new(Files { journal, is_behind: set.revision != revision });
         let (current, stored) = (watch::Sender::new(set.clone()), watch::Sender::new(set));
-        Ok(Self { path, current, validity: watch::Sender::new(Validity::Unconfirmed), stored, writing: Mutex::new(()) })
+        Ok(Self { path, current, validity: watch::Sender::new(Validity::Unconfirmed), stored, writing, recent: Mutex::default() })
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Read it before the set: a set is published before it is confirmed.
@@ -146,11 +189,13 @@ impl Ledger {
     /// # Errors
     /// When it is older than the one at hand.
     pub fn take_full(&self, mut set: Assignments) -> Result<(), LedgerError> {
+        let mut recent = self.recent();
         let have = self.current();
         if (set.epoch, set.revision) < (have.epoch, have.revision) {
             return Err(LedgerError::Older { have_epoch: have.epoch, have: have.revision, got_epoch: set.epoch, got: set.revision });
         }
         assignments::sort(&mut set);
+        *recent = Recent::default();
         self.current.send_replace(Arc::new(set));
         self.validity.send_replace(Validity::Confirmed);
         Ok(())
@@ -161,8 +206,15 @@ impl Ledger {
     /// # Errors
     /// When it does not start from the set at hand; the session then asks for a full set.
     pub fn take_delta(&self, delta: AssignmentsDelta) -> Result<(), LedgerError> {
-        let set = assignments::apply_delta((*self.current()).clone(), delta).map_err(LedgerError::Delta)?;
-        self.current.send_replace(Arc::new(set));
+        let mut recent = self.recent();
+        let reused = recent.previous.take().and_then(|(set, delta)| assignments::apply_delta(Arc::into_inner(set)?, delta).ok());
+        let base = reused.unwrap_or_else(|| (*self.current()).clone());
+        let set = assignments::apply_delta(base, delta.clone()).map_err(LedgerError::Delta)?;
+        recent.unwritten.take_if(|records| records.len() > UNWRITTEN_BYTES);
+        if let Some(records) = &mut recent.unwritten {
+            records.extend(delta.encode_length_delimited_to_vec());
+        }
+        recent.previous = Some((self.current.send_replace(Arc::new(set)), delta));
         Ok(())
     }
 
@@ -171,10 +223,15 @@ impl Ledger {
     /// # Errors
     /// When the file cannot be removed.
     pub fn clear(&self) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.current.send_replace(Arc::new(Assignments::default()));
-        self.stored.send_replace(self.current());
-        file::forget(&self.path)
+        let mut files = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        {
+            let mut recent = self.recent();
+            *recent = Recent::default();
+            self.current.send_replace(Arc::new(Assignments::default()));
+            self.stored.send_replace(self.current());
+        }
+        let cleared = files.journal.clear();
+        file::forget(&self.path).and(cleared)
     }
 
     /// Forgets everything unless it was told to this node, or to a host that is none: a new cluster's revisions begin anew, and would all be
@@ -191,33 +248,60 @@ impl Ledger {
         }
     }
 
-    fn write(&self) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let set = self.current();
-        if set.node.is_some() && !Arc::ptr_eq(&set, &self.stored.borrow()) {
-            file::replace(&self.path, &set.encode_to_vec(), Durability::Synced)?;
-            self.stored.send_replace(set);
-        }
+    fn write(&self, mode: Mode) -> io::Result<()> {
+        let mut files = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let (set, records) = {
+            let mut recent = self.recent();
+            let set = self.current();
+            let is_stored = Arc::ptr_eq(&set, &self.stored.borrow()) && !(files.is_behind && mode == Mode::Checkpoint);
+            if set.node.is_none() || is_stored {
+                return Ok(());
+            }
+            (set, recent.unwritten.replace(Vec::new()).filter(|_| mode == Mode::Append))
+        };
+        let written = match &records {
+            Some(records) => files.journal.append(records),
+            None => file::replace(&self.path, &set.encode_to_vec(), Durability::Synced).and_then(|()| files.journal.clear()),
+        };
+        files.is_behind = records.is_some() || written.is_err();
+        // The journal may end in a torn record now, so nothing more is appended to it.
+        written.inspect_err(|_| self.recent().unwritten = None)?;
+        self.stored.send_replace(set);
         Ok(())
     }
 
     /// Writes the set at hand unless the file has it.
     pub async fn flush(self: Arc<Self>) {
-        let written = tokio::task::spawn_blocking(move || self.write().map_err(|error| (self.path.clone(), error)));
+        self.store(Mode::Checkpoint).await;
+    }
+
+    async fn store(self: Arc<Self>, mode: Mode) {
+        let written = tokio::task::spawn_blocking(move || self.write(mode).map_err(|error| (self.path.clone(), error)));
         if let Ok(Err((path, error))) = written.await {
             warn!(path = %path.display(), %error, "could not store the assignments; a restart without a manager would use older ones");
         }
     }
 
-    /// Keeps the file up with the set until the ledger is dropped; one write a change at most, fewer when they come quickly.
+    /// Keeps the files up with the set until the ledger is dropped; one write a change at most, fewer when they come quickly.
     pub async fn persist(self: Arc<Self>) {
         let mut changes = self.watch();
         let weak = Arc::downgrade(&self);
         drop(self);
-        while changes.changed().await.is_ok() {
-            let Some(ledger) = weak.upgrade() else { return };
+        let mut checkpoint: Option<Instant> = None;
+        loop {
+            let changed = match checkpoint {
+                Some(due) => timeout_at(due, changes.changed()).await.unwrap_or(Ok(())),
+                None => changes.changed().await,
+            };
+            let Some(ledger) = changed.ok().and_then(|()| weak.upgrade()) else { return };
             let has_services = has_services(&changes.borrow_and_update());
-            ledger.flush().await;
+            let now = Instant::now();
+            if checkpoint.take_if(|due| *due <= now).is_some() {
+                ledger.store(Mode::Checkpoint).await;
+            } else {
+                checkpoint.get_or_insert(now + CHECKPOINT_DELAY);
+                ledger.store(Mode::Append).await;
+            }
             if has_services {
                 // Rollouts change the set many times a second.
                 sleep(limits::LEDGER_WRITE_INTERVAL).await;
@@ -256,6 +340,13 @@ pub fn only_tasks_differ(old: &Assignments, new: &Assignments) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::{
+        collection::{btree_set, vec},
+        prelude::*,
+    };
+
     use super::*;
 
     fn set(revision: u64) -> Assignments {
@@ -284,7 +375,7 @@ mod tests {
         assert_eq!(ledger.resume_revision(), 0);
         ledger.take_full(Assignments { feature_level: feature_level(), ..set(8) }).unwrap();
         assert_eq!(ledger.resume_revision(), 8);
-        ledger.write().unwrap();
+        ledger.write(Mode::Checkpoint).unwrap();
         let reopened = Ledger::open(path).unwrap();
         assert_eq!((reopened.current().revision, reopened.resume_revision()), (8, 0));
     }
@@ -303,16 +394,80 @@ mod tests {
         let told = |node: NodeId| rcon_proto::v1::Node { id: node.to_bytes().to_vec().into(), ..Default::default() };
         let ledger = Ledger::open(path.clone()).unwrap();
         ledger.take_full(Assignments { node: Some(told(ours)), ..set(50_000) }).unwrap();
-        ledger.write().unwrap();
+        ledger.write(Mode::Checkpoint).unwrap();
         ledger.keep_only(Some(ours));
         assert_eq!(Ledger::open(path.clone()).unwrap().current().revision, 50_000);
         ledger.keep_only(Some(NodeId::from_bytes([2; 16])));
         // A write that was on its way.
-        ledger.write().unwrap();
+        ledger.write(Mode::Checkpoint).unwrap();
         assert!(!path.exists(), "the file is back");
         ledger.take_full(Assignments { node: Some(told(NodeId::from_bytes([2; 16]))), ..set(3) }).unwrap();
         ledger.keep_only(None);
         assert_eq!(ledger.current().revision, 0, "a host outside has no assignments");
+    }
+
+    /// A set with these peers.
+    fn with_peers(revision: u64, peers: &BTreeSet<u8>) -> Assignments {
+        let peers = peers.iter().map(|peer| rcon_proto::v1::Peer { node_id: vec![*peer].into(), ..Default::default() });
+        Assignments { peers: peers.collect(), ..set(revision) }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
+
+        #[test]
+        fn deltas_and_the_journal_lead_to_the_full_set(rounds in vec((btree_set(0_u8..6, 0..6), 0_u8..8), 1..16)) {
+            let directory = tempfile::tempdir().unwrap();
+            let open = || Ledger::open(directory.path().join("ledger")).unwrap();
+            let mut ledger = open();
+            ledger.take_full(set(1)).unwrap();
+            let mut readers = Vec::new();
+            for (revision, (peers, then)) in (2..).zip(rounds) {
+                let full = with_peers(revision, &peers);
+                if then == 0 {
+                    ledger.take_full(full.clone()).unwrap();
+                } else {
+                    let delta = assignments::delta(&ledger.current(), &full);
+                    ledger.take_delta(delta).unwrap();
+                }
+                prop_assert_eq!(&*ledger.current(), &full);
+                if then == 1 {
+                    readers.push((ledger.current(), full));
+                    continue;
+                }
+                ledger.write(if then == 2 { Mode::Checkpoint } else { Mode::Append }).unwrap();
+                prop_assert_eq!(&*open().current(), &full);
+                if then == 3 {
+                    ledger = open();
+                }
+            }
+            prop_assert!(readers.iter().all(|(held, full)| **held == *full));
+        }
+    }
+
+    #[test]
+    fn a_torn_or_foreign_journal_loses_only_its_own_deltas() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, journal) = (directory.path().join("ledger"), directory.path().join("ledger.journal"));
+        let ledger = Ledger::open(path.clone()).unwrap();
+        ledger.take_full(set(1)).unwrap();
+        ledger.write(Mode::Append).unwrap();
+        for revision in [2, 3] {
+            let delta = assignments::delta(&ledger.current(), &with_peers(revision, &[1, 2].into()));
+            ledger.take_delta(delta).unwrap();
+            ledger.write(Mode::Append).unwrap();
+        }
+        let records = fs::read(&journal).unwrap();
+        let revision_with = |bytes: &[u8]| {
+            fs::write(&journal, bytes).unwrap();
+            Ledger::open(path.clone()).unwrap().current().revision
+        };
+        let mut revisions: Vec<u64> = (0..=records.len()).map(|length| revision_with(&records[..length])).collect();
+        revisions.dedup();
+        assert_eq!(revisions, [1, 2, 3]);
+        assert_eq!(revision_with(&[0; 64]), 1);
+        fs::write(&path, set(7).encode_to_vec()).unwrap();
+        assert_eq!(revision_with(&records), 7);
     }
 
     #[tokio::test]
@@ -323,7 +478,7 @@ mod tests {
         let keeper = tokio::spawn(ledger.clone().persist());
         tokio::task::yield_now().await;
         ledger.take_full(set(9)).unwrap();
-        tokio::time::timeout(std::time::Duration::from_secs(5), async {
+        tokio::time::timeout(Duration::from_secs(5), async {
             while Ledger::open(path.clone()).unwrap().current().revision != 9 {
                 tokio::task::yield_now().await;
             }

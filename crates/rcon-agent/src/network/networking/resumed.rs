@@ -61,6 +61,8 @@ impl Networking {
                 }
             }
             known = current;
+            // The ledger reuses a set that nobody holds.
+            drop(set);
             sleep(COMPARE_INTERVAL).await;
             // A change of the ledger, or time for another attempt.
             let _ = timeout(interval, sets.changed()).await;
