@@ -39,7 +39,8 @@ fn each(site: &Site, host: &str, titles: &[&str], fields: &[&str]) -> anyhow::Re
     Ok(found)
 }
 
-fn kibibytes(text: &str, fields: &[&str]) -> Option<f64> {
+/// The sum of these fields of a `smaps_rollup`.
+pub fn kibibytes(text: &str, fields: &[&str]) -> Option<f64> {
     let one = |field: &&str| {
         let line = text.lines().find_map(|line| line.strip_prefix(*field)?.strip_prefix(':'))?;
         line.trim().strip_suffix(" kB")?.trim().parse::<f64>().ok()

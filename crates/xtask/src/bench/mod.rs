@@ -15,6 +15,7 @@ mod idle;
 mod images;
 mod logs;
 mod memory;
+mod node_scale;
 mod overlay;
 mod path;
 mod peer;
@@ -87,6 +88,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "overlay", run: overlay::run },
     Bench { name: "raft", run: raft::run },
     Bench { name: "idle", run: idle::run },
+    Bench { name: "scale.node", run: node_scale::run },
     Bench { name: "images", run: images::run },
     Bench { name: "hostnet", run: hostnet::run },
     Bench { name: "services.lifecycle", run: services::lifecycle },
