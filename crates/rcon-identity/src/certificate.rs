@@ -216,6 +216,15 @@ pub fn certificate_key_digest(der: &CertificateDer<'_>) -> Result<KeyDigest, Ide
     Ok(key_digest(parse(der)?.public_key().raw))
 }
 
+/// The subject and the `SubjectPublicKeyInfo` of a certificate, all in DER.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn subject_and_public_key(der: &CertificateDer<'_>) -> Result<(Vec<u8>, Vec<u8>), IdentityError> {
+    let certificate = parse(der)?;
+    Ok((certificate.subject().as_raw().to_vec(), certificate.public_key().raw.to_vec()))
+}
+
 /// The cluster that a root certificate (DER) is of.
 pub(crate) fn cluster_of_root(der: &CertificateDer<'_>) -> Result<ClusterId, IdentityError> {
     let certificate = parse(der)?;

@@ -126,7 +126,11 @@ pub fn view(state: &State) -> Result<v1::AuthorityView, Failure> {
     let is_late = |node: &v1::Node| !has_certificate(node) || (!rotating && !trusts_it_alone(node));
     let mut waiting: Vec<String> = state.nodes().filter(|(_, node)| is_late(node)).map(|(_, node)| named(node)).collect();
     waiting.sort();
+    let (subject, public_key) = rcon_identity::certificate::subject_and_public_key(&alone.certificates()[0])?;
     Ok(v1::AuthorityView {
+        root_subject: subject.into(),
+        root_public_key: public_key.into(),
+        root_key_sha256: issuer.to_vec().into(),
         root_sha256: Sha256::digest(&alone.certificates()[0]).to_vec().into(),
         root_certificate_pem: alone.to_pem().into(),
         rotating,
