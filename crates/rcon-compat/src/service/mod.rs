@@ -3,6 +3,7 @@
 mod container_spec;
 mod document;
 mod filter;
+pub mod log_sources;
 pub mod logs;
 pub mod mounts;
 pub mod ports;

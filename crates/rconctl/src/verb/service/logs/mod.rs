@@ -2,16 +2,15 @@
 
 mod format;
 mod reader;
-mod sources;
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 use clap::Args as ClapArgs;
 use format::LineFormat;
 use futures::{StreamExt, stream::FuturesUnordered};
+use rcon_compat::service::log_sources::{LISTING_INTERVAL, Sources};
 use rcon_proto::v1;
 use rcon_types::FailureKind;
-use sources::Sources;
 
 use super::{client, target, wait::Poller};
 use crate::{
@@ -21,13 +20,6 @@ use crate::{
     report::{Outcome, Report},
     stdio::Output,
 };
-
-/// Logs that are read at once.
-const MAX_READERS: usize = 16;
-/// Logs that are followed at once. Each costs the manager a connection.
-const MAX_FOLLOWERS: usize = 256;
-/// How often `--follow` looks for new tasks and retries nodes.
-const LISTING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Example: rconctl service logs -f --tail 10 web
 ///
@@ -81,10 +73,10 @@ impl LogFlags {
         let since_ms = self.since.as_ref().map_or(Ok(0), |time| clock::parse("--since", time))?;
         let request =
             v1::LogsRequest { follow: self.follow, tail: self.tail, since_ms, details: self.format.details, ..Default::default() };
-        let mut sources = Sources::new(request, &self.format);
+        let mut sources = Sources::new(request);
         sources.update(tasks);
         let output = Output::start();
-        let copied = copy(agent, &mut sources, self.follow.then_some(selection), &output).await;
+        let copied = copy(agent, &mut sources, &self.format, self.follow.then_some(selection), &output).await;
         output.finish().await?;
         copied.map(|()| if sources.have_all_failed() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
@@ -93,17 +85,18 @@ impl LogFlags {
 /// Prints the logs of `sources`. While there is a `selection`, its tasks are listed again and again.
 async fn copy(
     agent: &Agent,
-    sources: &mut Sources<'_>,
+    sources: &mut Sources,
+    format: &LineFormat,
     mut selection: Option<v1::ListTasksRequest>,
     output: &Output,
 ) -> Result<(), Report> {
-    let (format, limit) = (sources.format(), if selection.is_some() { MAX_FOLLOWERS } else { MAX_READERS });
+    let limit = sources.max_open();
     let (mut readers, mut listings, mut poller) = (FuturesUnordered::new(), FuturesUnordered::new(), Poller::new());
     while !output.is_closed() {
         while readers.len() < limit
             && let Some((task, mut reader)) = sources.start_next()
         {
-            readers.push(async move { (reader.read(agent, format, output).await, task, reader) });
+            readers.push(async move { (reader::read(&mut reader, agent, format, output).await, task, reader) });
         }
         if selection.is_some() && sources.unfinished() > limit {
             sources.warn_once("", format!("only {limit} tasks are followed at once; name a slot or a node to follow the others"));

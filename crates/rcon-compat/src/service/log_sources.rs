@@ -1,18 +1,42 @@
 //! Which tasks' logs remain to be read, and which nodes have failed to answer.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
 
-use rcon_compat::{service::logs::has_started, text::printable};
 use rcon_proto::{Bytes, v1};
-use rcon_types::FailureKind;
+use rcon_types::{Failure, FailureKind, NodeId};
 
-use super::{format::LineFormat, reader::Reader};
-use crate::report::Report;
+use super::logs::{LogCursor, has_started};
+use crate::text::printable;
+
+/// How long a node may take to begin its answer.
+pub const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often a follower looks for new tasks and retries nodes.
+pub const LISTING_INTERVAL: Duration = Duration::from_millis(500);
+/// Logs that are read at once.
+const MAX_READERS: usize = 16;
+/// Logs that are followed at once. Each costs the manager a connection.
+const MAX_FOLLOWERS: usize = 256;
+/// A longer line is returned in parts.
+const MAX_LINE_BYTES: usize = 1 << 20;
+
+/// The log of one task, and the position in it.
+pub struct Reader {
+    /// The node that has the log.
+    pub node: NodeId,
+    /// The task, as it was first listed.
+    pub view: v1::TaskView,
+    /// The highest slot in that listing, for aligning prefixes.
+    pub highest_slot: u64,
+    /// What has been read.
+    pub cursor: LogCursor,
+}
 
 /// The logs of the selected tasks, by task id.
-pub struct Sources<'a> {
+pub struct Sources {
     request: v1::LogsRequest,
-    format: &'a LineFormat,
     sources: BTreeMap<Bytes, Source>,
     /// The tasks that wait for a free stream.
     queue: VecDeque<Bytes>,
@@ -34,12 +58,12 @@ struct Source {
     is_finished: bool,
 }
 
-impl<'a> Sources<'a> {
+impl Sources {
     /// `request` is the pattern for each task's request.
-    pub fn new(request: v1::LogsRequest, format: &'a LineFormat) -> Self {
+    #[must_use]
+    pub fn new(request: v1::LogsRequest) -> Self {
         Self {
             request,
-            format,
             sources: BTreeMap::new(),
             queue: VecDeque::new(),
             silent_nodes: BTreeSet::new(),
@@ -50,9 +74,10 @@ impl<'a> Sources<'a> {
         }
     }
 
-    /// The format of the lines.
-    pub const fn format(&self) -> &'a LineFormat {
-        self.format
+    /// How many logs may be open at once.
+    #[must_use]
+    pub const fn max_open(&self) -> usize {
+        if self.request.follow { MAX_FOLLOWERS } else { MAX_READERS }
     }
 
     /// Takes in a listing: queues new tasks and those whose stream has ended early, and forgets deleted ones.
@@ -69,7 +94,7 @@ impl<'a> Sources<'a> {
             let Some(node) = task.node() else { continue };
             let mut source = known.remove(&task.id).unwrap_or_else(|| {
                 let request = v1::LogsRequest { container: view.container_id.clone(), ..self.request.clone() };
-                let reader = Some(Reader::new(node, request, self.format.prefix(view, highest_slot)));
+                let reader = Some(Reader { node, view: view.clone(), highest_slot, cursor: LogCursor::new(request, MAX_LINE_BYTES) });
                 let node = if view.node_hostname.is_empty() { node.to_string() } else { printable(&view.node_hostname) };
                 Source { name: printable(&view.name), node, reader, is_finished: false }
             });
@@ -100,20 +125,20 @@ impl<'a> Sources<'a> {
     }
 
     /// Records how a read has ended. The reader is kept if there may be more to read.
-    pub fn finish(&mut self, task: &Bytes, reader: Reader, outcome: Result<(), Report>) {
+    pub fn finish(&mut self, task: &Bytes, reader: Reader, outcome: Result<(), Failure>) {
         self.has_read_any |= outcome.is_ok();
         let Some(source) = self.sources.get_mut(task) else { return };
         match outcome {
             // Without a container, the task is about to get one or its node has removed it.
-            Err(report) if report.kind() != FailureKind::NotFound => {
+            Err(failure) if failure.kind != FailureKind::NotFound => {
                 self.has_failed_any = true;
                 let (node, name) = (source.node.clone(), source.name.clone());
-                if matches!(report.kind(), FailureKind::Unavailable | FailureKind::DeadlineExceeded) {
+                if matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded) {
                     source.reader = Some(reader);
                     self.warn_once(&node, format!("node {node} does not answer; the logs of its tasks are missing"));
                     self.silent_nodes.insert(node);
                 } else {
-                    let cause = report.to_string().lines().map(printable).collect::<Vec<_>>().join("\n");
+                    let cause = failure.to_string().lines().map(printable).collect::<Vec<_>>().join("\n");
                     self.warn_once(&cause, format!("could not read the log of {name} on {node}: {cause}"));
                 }
             }
@@ -122,11 +147,13 @@ impl<'a> Sources<'a> {
     }
 
     /// The number of tasks that have not finished.
+    #[must_use]
     pub fn unfinished(&self) -> usize {
         self.sources.values().filter(|source| !source.is_finished).count()
     }
 
     /// Whether there were logs to read and none could be.
+    #[must_use]
     pub const fn have_all_failed(&self) -> bool {
         self.has_failed_any && !self.has_read_any
     }
@@ -147,7 +174,6 @@ impl<'a> Sources<'a> {
 #[cfg(test)]
 mod tests {
     use rcon_proto::v1::TaskState;
-    use rcon_types::Failure;
 
     use super::*;
 
@@ -158,10 +184,10 @@ mod tests {
     }
 
     /// Reads all queued tasks one after the other, and returns their ids.
-    fn read_all(sources: &mut Sources<'_>, failing: &[u8]) -> Vec<u8> {
+    fn read_all(sources: &mut Sources, failing: &[u8]) -> Vec<u8> {
         let mut read = Vec::new();
         while let Some((id, reader)) = sources.start_next() {
-            let outcome = if failing.contains(&id[0]) { Err(Failure::new(FailureKind::Unavailable, "refused").into()) } else { Ok(()) };
+            let outcome = if failing.contains(&id[0]) { Err(Failure::new(FailureKind::Unavailable, "refused")) } else { Ok(()) };
             sources.finish(&id, reader, outcome);
             read.push(id[0]);
         }
@@ -170,8 +196,7 @@ mod tests {
 
     #[test]
     fn a_task_is_read_until_it_has_finished() {
-        let format = LineFormat::default();
-        let mut sources = Sources::new(v1::LogsRequest::default(), &format);
+        let mut sources = Sources::new(v1::LogsRequest::default());
         sources.update(&[task(1, 1, TaskState::Running), task(2, 1, TaskState::Failed), task(3, 1, TaskState::Preparing)]);
         assert_eq!(read_all(&mut sources, &[]), [2, 1]);
         let later = [task(1, 1, TaskState::Shutdown), task(2, 1, TaskState::Failed), task(3, 1, TaskState::Running)];
@@ -183,8 +208,7 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_answer_is_named_once_and_tried_again_after_the_next_listing() {
-        let format = LineFormat::default();
-        let mut sources = Sources::new(v1::LogsRequest::default(), &format);
+        let mut sources = Sources::new(v1::LogsRequest::default());
         let tasks = [task(1, 2, TaskState::Complete), task(2, 2, TaskState::Complete), task(3, 1, TaskState::Complete)];
         for expected in [&[1, 3][..], &[1]] {
             sources.update(&tasks);
