@@ -2,7 +2,7 @@
 //! everybody's, and looking at a whole host again after each of them would cost more than the change.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     net::IpAddr,
 };
 
@@ -78,6 +78,12 @@ impl News {
             }
             _ => {}
         }
+    }
+
+    /// Drops the notifications about these ports of bridges, and about their forwarding entries.
+    pub(crate) fn ignore_ports(&mut self, ports: &HashSet<String>, names: &Names) {
+        self.links.retain(|(name, _), _| !ports.contains(name));
+        self.stations.retain(|(port, _), _| names.get(port).is_none_or(|name| !ports.contains(name)));
     }
 
     /// Whether nothing was heard of.

@@ -56,6 +56,8 @@ pub(crate) struct Network {
     left: BTreeSet<IpAddr>,
     /// Containers whose end was told of, and that are still wanted somewhere: their loss is no problem.
     ended: HashSet<ContainerId>,
+    /// The ports of containers that have ended. The kernel removes them in its own time, before or after the next pass.
+    departing: HashSet<String>,
     /// What the kernel looks like if nobody else touched it; `None` after a failure.
     belief: Option<Belief>,
     passes: u64,
@@ -89,6 +91,7 @@ impl Network {
             unannounced: Vec::new(),
             left: BTreeSet::new(),
             ended: HashSet::new(),
+            departing: HashSet::new(),
             belief: None,
             passes: 0,
             full_passes: 0,
@@ -101,7 +104,10 @@ impl Network {
         match look {
             Look::Unknown => {}
             Look::Heard => self.belief.iter_mut().for_each(|belief| belief.is_doubtful = true),
-            Look::Everything => self.belief = None,
+            Look::Everything => {
+                self.belief = None;
+                self.departing.clear();
+            }
         }
         self.passes += 1;
         let (mut report, trusting) = self.attempt(desired)?;
@@ -122,7 +128,8 @@ impl Network {
     }
 
     /// Whether news of a namespace tell of anything but what we have done there.
-    pub(crate) fn is_surprised(&mut self, namespace: Namespace, news: &News, names: &Names) -> bool {
+    pub(crate) fn is_surprised(&mut self, namespace: Namespace, mut news: News, names: &Names) -> bool {
+        news.ignore_ports(&self.departing, names);
         if news.is_empty() {
             return false;
         }
@@ -171,6 +178,11 @@ impl Network {
         let on_bridges = |link: &&Link| matches!(link.kind, LinkKind::Veth { peer_namespace: Namespace::Host, .. });
         let addresses = believed.into_iter().flat_map(|state| state.links.values().filter(on_bridges)).flat_map(|link| &link.addresses);
         self.left.extend(addresses.map(IpNet::addr));
+        for link in believed.into_iter().flat_map(|state| state.links.values()) {
+            if let LinkKind::Veth { peer, .. } = &link.kind {
+                self.departing.insert(peer.clone());
+            }
+        }
         let Some(handle) = self.hands.containers.get_mut(&container) else { return Ok(()) };
         let links = reading::links(&mut handle.route)?;
         let is_given = |kind: &RawKind| matches!(kind, RawKind::Macvlan(_)) || (shared && *kind == RawKind::Veth);
@@ -249,6 +261,12 @@ impl Network {
     /// Carries out the steps, and what follows from them.
     fn execute(&mut self, plan: &Plan, desired: &HostNetwork, trusting: bool) -> Outcome {
         let Plan { wanted, observed, steps, .. } = plan;
+        for step in steps {
+            // A container that starts without a manager gets its last endpoint again.
+            if let Action::CreateLink { name, .. } = &step.action {
+                self.departing.remove(name);
+            }
+        }
         self.applied.before(steps);
         let mut outcome = self.hands.execute(steps, wanted, &overlay_namespace(&self.directory));
         self.applied.after(steps, wanted, observed, &outcome.failed.iter().map(|(scope, _)| *scope).collect());

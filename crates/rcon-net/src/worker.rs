@@ -301,7 +301,7 @@ impl Worker {
     /// What others have done makes a look due soon, not at once: changes come in bursts.
     fn listen(&mut self, delay: Duration) {
         for (namespace, monitor) in [(Namespace::Host, Some(&mut self.host)), (Namespace::Overlay, self.overlay.as_mut())] {
-            if monitor.is_some_and(|monitor| self.network.is_surprised(namespace, &monitor.take(), &monitor.names)) {
+            if monitor.is_some_and(|monitor| self.network.is_surprised(namespace, monitor.take(), &monitor.names)) {
                 self.due = self.due.min(Instant::now() + delay);
             }
         }

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, UdpSocket};
 
-use crate::support::{DEADLINE, Lab, SILENCE, World, addresses, eventually, inside, lab, network, run};
+use crate::support::{DEADLINE, Lab, SILENCE, World, addresses, container, eventually, inside, lab, network, run};
 
 /// One container on each of two hosts of a plain network.
 fn two(lab: &Lab) {
@@ -92,4 +92,21 @@ fn containers_of_one_overlay_reach_nobody_on_another() {
             assert!(!heard(SILENCE), "a container of another network got through to {address}");
         }
     }
+}
+
+#[test]
+fn containers_that_come_and_go_cause_no_full_pass() {
+    let Some(lab) = lab(1) else { return };
+    let world = |containers: &[u8]| containers.iter().fold(World::default().network(network(1, false)), |world, at| world.place(0, 0, *at));
+    lab.settle(&world(&[11]));
+    eventually("the first network has settled", || lab.is_quiet(0));
+    let before = lab.net(0).watch().borrow().full_passes;
+    assert!(lab.settle(&world(&[11, 12]))[0].applied);
+    // Its port goes before the next pass.
+    lab.wait(lab.net(0).delete_container_namespace(container(12), false)).unwrap();
+    eventually("the port is gone", || run(&lab.overlay(0), "ip -o link | grep -c rcp").trim() == "1");
+    assert!(lab.settle(&world(&[11]))[0].applied);
+    assert!(lab.is_quiet(0));
+    assert_eq!(lab.net(0).watch().borrow().full_passes, before);
+    assert_eq!(lab.wait(lab.net(0).differences()).unwrap(), []);
 }
