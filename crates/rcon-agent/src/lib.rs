@@ -28,7 +28,7 @@ pub use cluster::{
     settings::{self, NodeSettings},
 };
 pub use network::{lingering, local::BridgeMtu, ports::holder_of_port};
-pub use observe::doctor::DiagnosisService;
+pub use observe::{doctor::DiagnosisService, figures::sample_metrics};
 pub use operations::{Operations, SetLogFilter};
 pub use peers::blobs::BlobsService;
 pub use session::{

@@ -41,5 +41,6 @@ mod version;
 
 pub use initial::{Founded, Founding, initial_transaction};
 pub use manager::Manager;
+pub use observe::sample_metrics;
 pub use recovery::{Restored, alone, on_new_host, pack, unpack};
 pub use shared::ManagerGate;

@@ -7,7 +7,7 @@
 //! - `rcond unpack …` writes an image's layer to disk in a sandbox;
 //! - `rcond clear …` takes an agent's networks out of the kernel, for packages that are removed;
 //! - `rcond doctor …` looks whether the host is fit for an agent;
-//! - `rcond manual` prints the agent's manual page, for packages.
+//! - `rcond manual` prints the agent's manual page, for packages; `rcond manual settings` and `metrics` print pages of the manual.
 
 mod attributes;
 mod config;
@@ -21,6 +21,7 @@ mod locking;
 mod log_limit;
 mod logging;
 mod node;
+mod reference;
 mod remap;
 mod roles;
 mod shutdown;
@@ -43,7 +44,7 @@ fn main() -> ExitCode {
         Some("unpack") => roles::unpack(arguments.collect()),
         Some("clear") => roles::clear(arguments.collect()),
         Some("doctor") => roles::doctor(arguments.collect()),
-        Some("manual") => roles::manual(),
+        Some("manual") => roles::manual(arguments.collect()),
         _ => roles::agent(),
     }
 }

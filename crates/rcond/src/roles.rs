@@ -1,6 +1,6 @@
 //! What `rcond` is, by its first argument.
 
-use std::{ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
 
 use clap::{CommandFactory, Parser};
 
@@ -8,7 +8,7 @@ use crate::{
     config::{Config, Flags},
     daemon,
     doctor::{self, DoctorFlags},
-    logging,
+    logging, reference,
 };
 
 /// `rcond tunnel`: started by the agent, outlives it.
@@ -156,10 +156,28 @@ pub fn doctor(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// The agent's manual page, out of the grammar of its flags.
-pub fn manual() -> ExitCode {
-    let page = clap_mangen::Man::new(Flags::command()).section("8");
-    match page.render(&mut std::io::stdout()) {
+/// Print rcond's manual page, or a Markdown reference
+#[derive(Debug, Parser)]
+#[command(name = "rcond manual")]
+struct ManualFlags {
+    /// Reference to print instead of the manual page
+    #[arg(value_parser = ["settings", "metrics"])]
+    reference: Option<String>,
+}
+
+/// The agent's manual page, out of the grammar of its flags; or one of its references.
+pub fn manual(arguments: Vec<OsString>) -> ExitCode {
+    let flags = match parse::<ManualFlags>("manual", arguments) {
+        Ok(flags) => flags,
+        Err(code) => return code,
+    };
+    let mut output = std::io::stdout();
+    let printed = match flags.reference.as_deref() {
+        Some("settings") => output.write_all(reference::settings().as_bytes()),
+        Some(_) => output.write_all(reference::metrics().as_bytes()),
+        None => clap_mangen::Man::new(Flags::command()).section("8").render(&mut output),
+    };
+    match printed {
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         rendered => finish(rendered.map_err(anyhow::Error::new)),
     }

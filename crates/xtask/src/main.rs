@@ -3,6 +3,7 @@
 mod bench;
 mod demo;
 mod lab;
+mod reference;
 mod vms;
 
 use std::process::ExitCode;
@@ -31,6 +32,8 @@ enum Command {
     Lab(lab::LabArgs),
     /// Run virtual machines, for features that this machine's kernel lacks
     Vms(vms::VmsArgs),
+    /// Regenerate the references of commands, settings and metrics
+    Reference(reference::ReferenceArgs),
 }
 
 fn main() -> ExitCode {
@@ -39,6 +42,7 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Lab(arguments) => lab::run(arguments),
         Command::Vms(arguments) => vms::run(arguments),
+        Command::Reference(arguments) => reference::run(&arguments),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("error: {error}");

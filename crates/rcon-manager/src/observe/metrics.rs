@@ -55,6 +55,14 @@ impl Counters {
     /// These counters, and the gauges of a state.
     #[must_use]
     pub fn text(&self, state: &State) -> String {
+        let services = state.services().filter_map(|(id, service)| {
+            let name = service.spec.as_ref()?.name.as_str();
+            Some((name, rcon_planner::view(state, service), self.services.get(&id).copied().unwrap_or_default()))
+        });
+        self.render(&services.collect::<Vec<_>>(), state.pending_tasks().count())
+    }
+
+    fn render(&self, services: &[(&str, v1::ServiceView, ServiceCounters)], pending: usize) -> String {
         type Value = fn(&v1::ServiceView, ServiceCounters) -> u64;
         let per_service: [(&str, &str, &str, Value); 5] = [
             ("gauge", "service_desired_tasks", "Desired number of tasks of a service.", |view, _| view.desired_tasks),
@@ -64,21 +72,24 @@ impl Counters {
             ("counter", "service_task_failures_total", "Tasks that failed or were rejected.", |_, counted| counted.failures),
         ];
         // The name of a service has no character that needs escaping.
-        let services = state.services().filter_map(|(id, service)| {
-            let labels = format!("{{service=\"{}\"}}", service.spec.as_ref()?.name);
-            Some((labels, rcon_planner::view(state, service), self.services.get(&id).copied().unwrap_or_default()))
-        });
-        let services: Vec<(String, v1::ServiceView, ServiceCounters)> = services.collect();
+        let labels: Vec<String> = services.iter().map(|(name, ..)| format!("{{service=\"{name}\"}}")).collect();
         let mut text = String::new();
         for (kind, name, help, value) in per_service {
-            metric(&mut text, kind, name, help, services.iter().map(|(labels, view, counted)| (labels.as_str(), value(view, *counted))));
+            let values = services.iter().map(|(_, view, counted)| value(view, *counted));
+            metric(&mut text, kind, name, help, labels.iter().map(String::as_str).zip(values));
         }
-        metric(&mut text, "gauge", "pending_tasks", "Pending tasks, which wait for a node.", [("", state.pending_tasks().count())]);
+        metric(&mut text, "gauge", "pending_tasks", "Pending tasks, which wait for a node.", [("", pending)]);
         let seconds = format!("{}.{:03}", self.scheduling_ms / 1_000, self.scheduling_ms % 1_000);
         let help = "Time from the creation of a task to its assignment.";
         metric(&mut text, "summary", "task_scheduling_seconds", help, [("_sum", seconds), ("_count", self.scheduled.to_string())]);
         text
     }
+}
+
+/// A page on which every metric appears, with zero values. The reference of metrics is generated from it.
+#[must_use]
+pub fn sample_metrics() -> String {
+    Counters::default().render(&[("", v1::ServiceView::default(), ServiceCounters::default())], 0)
 }
 
 /// Each sample is what follows the name, and a value.

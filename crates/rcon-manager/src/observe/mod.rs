@@ -12,7 +12,7 @@ use rcon_proto::v1;
 use rcon_state::{ObjectKey, State};
 use tokio::{sync::broadcast, time::sleep};
 
-pub use self::metrics::Counters;
+pub use self::metrics::{Counters, sample_metrics};
 use crate::{limits::BEAT, replica::Replica, shared::lock};
 
 /// Follows the state for ever. The events have no time; their receiver gives them its own.

@@ -16,6 +16,7 @@ use rcon_proto::v1::{self, Assignments};
 use rcon_types::{Failure, NetworkId};
 use tokio::{net::TcpStream, time::timeout};
 
+pub use page::sample_metrics;
 pub use server::{listen, serve};
 
 use crate::{

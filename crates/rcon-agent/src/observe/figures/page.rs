@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use rcon_proto::v1::{Counters, HostTraffic, NetworkTraffic};
+use rcon_proto::v1::{Counters, HostTraffic, NetworkTraffic, PeerTraffic};
 
 /// What is said of the host as a whole.
 #[derive(Debug, Clone, Copy)]
@@ -80,6 +80,24 @@ pub fn text(host: &Host, traffic: &HostTraffic) -> String {
     page.0
 }
 
+/// A page on which every metric appears, with zero values. The reference of metrics is generated from it.
+#[must_use]
+pub fn sample_metrics() -> String {
+    let network = NetworkTraffic { traffic: Some(Counters::default()), remote: Some(Counters::default()), ..Default::default() };
+    let peer = PeerTraffic {
+        dropped: [(String::new(), 0)].into(),
+        handshake_age_ms: Some(0),
+        rtt_us: Some(0),
+        path_mtu: Some(0),
+        rx_packets: Some(0),
+        tx_packets: Some(0),
+        ..Default::default()
+    };
+    let tunnel_dropped = [(String::new(), 0)].into();
+    let traffic = HostTraffic { networks: vec![network], peers: vec![peer], tunnel_dropped, ..Default::default() };
+    text(&Host { revision: 0, applied: 0, containers: 0, running: 0 }, &traffic)
+}
+
 fn networks(page: &mut Page, traffic: &HostTraffic) {
     type Part = fn(&NetworkTraffic) -> Option<&Counters>;
     type Count = fn(&Counters) -> u64;
@@ -131,8 +149,6 @@ fn peers(page: &mut Page, traffic: &HostTraffic) {
 
 #[cfg(test)]
 mod tests {
-    use rcon_proto::v1::PeerTraffic;
-
     use super::*;
 
     #[test]
