@@ -35,6 +35,7 @@ mod lists;
 mod live_restore;
 mod locking;
 mod lost_records;
+mod manual;
 mod mesh;
 mod names;
 mod network_flags;

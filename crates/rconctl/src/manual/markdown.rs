@@ -67,7 +67,8 @@ fn section(page: &mut String, root: &Command, command: &Command, path: &str) {
 
 fn table<'a>(page: &mut String, arguments: impl Iterator<Item = &'a Arg>) {
     let shown = arguments.filter(|argument| !argument.is_hide_set() && !matches!(argument.get_long(), Some("help" | "version")));
-    let rows: Vec<String> = shown.map(|argument| format!("| `{}` | {} |", name(argument).replace('|', "\\|"), cell(&help(argument)))).collect();
+    let rows: Vec<String> =
+        shown.map(|argument| format!("| `{}` | {} |", name(argument).replace('|', "\\|"), cell(&help(argument)))).collect();
     if !rows.is_empty() {
         _ = writeln!(page, "\n| argument | description |\n|---|---|\n{}", rows.join("\n"));
     }

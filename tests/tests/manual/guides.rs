@@ -1,0 +1,65 @@
+//! Each guide runs in a lab that has what the guide assumes.
+
+use rcon_lab::{Daemon, HostOptions, Workload};
+use rcon_tests::{Cluster, machine_can};
+
+use super::{files, read, reference::assert_metrics_are_documented, script};
+
+const GETTING_STARTED: &str = "docs/getting-started.md";
+const SERVICES: &str = "docs/services.md";
+/// These run on a cluster of one node. The services of one are removed before the next.
+const FOR_ONE_NODE: [&str; 5] =
+    ["docs/networking.md", "docs/storage.md", "docs/service-networking.md", "docs/secrets.md", "docs/operations.md"];
+
+/// Imports busybox on these hosts, and nginx under all names that the guides use. `None` if this machine lacks something.
+fn lab_with_images(hosts: &[&str], create: impl FnOnce() -> Cluster) -> Option<Cluster> {
+    let nginx = Workload::Nginx.find_or_skip()?;
+    let cluster = machine_can().then(create)?;
+    for host in hosts {
+        cluster.import_image(host);
+        nginx.import(&cluster.lab, host).unwrap();
+        for name in ["nginx:1.27", "web:1", "web:2"] {
+            cluster.rconctl(host).run(&["tag", "nginx", name]).unwrap();
+        }
+    }
+    Some(cluster)
+}
+
+#[test]
+fn getting_started_leads_to_a_stack_on_three_hosts_and_through_a_lost_manager() {
+    let daemon = Daemon::Rcond { arguments: vec!["--metrics-address".into(), "127.0.0.1:9324".into()] };
+    let create = || Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }; 4]);
+    let Some(cluster) = lab_with_images(&["h1", "h2", "h3", "h4"], create) else { return };
+    let page = read(GETTING_STARTED);
+    let (guide, clean_up) = page.split_once("## Clean up").unwrap();
+    script::run(&cluster, guide);
+    assert_metrics_are_documented(&script::shell(&cluster, "h2", "busybox wget -qO- http://127.0.0.1:9324/metrics").unwrap());
+    script::run(&cluster, clean_up);
+    assert_eq!(cluster.rconctl("h2").line("service ls -q").unwrap(), "");
+}
+
+#[test]
+fn the_guide_to_services_works() {
+    let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], || Cluster::one_manager(3)) else { return };
+    script::run(&cluster, &read(SERVICES));
+}
+
+#[test]
+fn the_guides_for_one_node_work() {
+    let Some(cluster) = lab_with_images(&["h1"], || Cluster::one_manager(1)) else { return };
+    let files = "echo 'server { listen 80; }' > site.conf && echo second > new-password.txt";
+    script::shell(&cluster, "h1", files).unwrap();
+    for page in FOR_ONE_NODE {
+        script::run(&cluster, &read(page).replace("$PASSWORD", "first"));
+        script::shell(&cluster, "h1", "rconctl service ls -q | xargs -r rconctl service rm").unwrap();
+    }
+}
+
+#[test]
+fn every_page_with_marked_blocks_is_run() {
+    let has_steps = |page: &&str| !script::steps(&read(page)).is_empty();
+    let pages = files("docs", "md");
+    let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps);
+    let forgotten: Vec<&str> = marked.filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, SERVICES].contains(page)).collect();
+    assert!(forgotten.is_empty(), "no test runs the marked blocks of {forgotten:?}");
+}
