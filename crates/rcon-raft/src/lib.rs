@@ -22,6 +22,7 @@ mod manager_file;
 mod membership;
 mod network;
 mod options;
+mod pacemaker;
 mod peers;
 mod propose;
 mod recovery;

@@ -19,6 +19,7 @@ use crate::{
     machine::StateMachine,
     network::Links,
     options::Timing,
+    pacemaker::Pacemaker,
     peers,
     seal::{Sealer, key_file},
     types::{ManagerNode, Raft, TypeConfig},
@@ -177,9 +178,11 @@ impl Manager {
     async fn follow_core(&self) -> String {
         let Some(raft) = self.raft() else { return "it did not start".to_owned() };
         let mut watched = raft.metrics();
+        let mut pacemaker = Pacemaker::new(&raft, Duration::from_millis(self.context.options.timing.heartbeat_ms));
         loop {
             let (failed, leads, participants, voters) = {
                 let metrics = watched.borrow_watched();
+                pacemaker.set_leading(metrics.state == ServerState::Leader);
                 let membership = metrics.membership_config.membership();
                 let participants: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
                 let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -203,8 +206,12 @@ impl Manager {
             if !participants.is_empty() {
                 self.context.peers.keep(|id| participants.contains(&id));
             }
-            if watched.changed().await.is_err() {
-                return "it is gone".to_owned();
+            tokio::select! {
+                biased;
+                () = pacemaker.send_heartbeat() => {}
+                changed = watched.changed() => if changed.is_err() {
+                    return "it is gone".to_owned();
+                },
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::{
     future::Future,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -24,6 +24,7 @@ use rcon_proto::{Message, v1};
 use rcon_rpc::tonic::{Response, Status, Streaming};
 use rcon_state::State;
 use rcon_types::Failure;
+use tokio::sync::mpsc;
 
 use crate::{
     RaftError,
@@ -54,7 +55,7 @@ impl RaftNetworkFactory<TypeConfig> for Links {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, node: &ManagerNode) -> Link {
-        Link { context: Arc::clone(&self.context), peer: self.context.peers.peer(target, node), prompt: false }
+        Link { context: Arc::clone(&self.context), peer: self.context.peers.peer(target, node), prompt: false, heartbeats: None }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &ManagerNode) -> Link {
@@ -68,6 +69,15 @@ pub(crate) struct Link {
     peer: Arc<Peer>,
     /// Whether entries go over the connection that is kept free for what is urgent: heartbeats.
     prompt: bool,
+    /// Kept between heartbeats, because opening a stream costs both managers more than the heartbeat does. The mutex only makes it `Sync`.
+    heartbeats: Option<Mutex<HeartbeatStream>>,
+}
+
+/// An open stream of entries without an unanswered request.
+struct HeartbeatStream {
+    requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
+    answers: Streaming<v1::RaftMessage>,
+    sent: Arc<AtomicU64>,
 }
 
 fn unreachable(failure: &Failure) -> Unreachable<TypeConfig> {
@@ -127,6 +137,29 @@ impl Link {
             Ok(Err(status)) => Err(RPCError::Unreachable(unreachable(&failure(status)))),
             Err(_) => Err(RPCError::Unreachable(Unreachable::from_string("no answer to a stream of entries"))),
         }
+    }
+
+    /// Sends one heartbeat and waits for its answer. A call that fails or is cancelled closes the stream, so no late answer is ever
+    /// taken for that of a later heartbeat.
+    async fn heartbeat(&mut self, request: AppendEntriesRequest<TypeConfig>, time: Duration) -> RpcResult<StreamAppendResult<TypeConfig>> {
+        let closed = || RPCError::Unreachable(Unreachable::from_string("the follower closed the stream of heartbeats"));
+        let mut stream = match self.heartbeats.take().map(|kept| kept.into_inner().unwrap_or_else(PoisonError::into_inner)) {
+            Some(stream) => {
+                stream.requests.try_send(request).map_err(|_| closed())?;
+                stream
+            }
+            None => {
+                let (requests, mut queue) = mpsc::channel(1);
+                let input = futures::stream::iter([request]).chain(futures::stream::poll_fn(move |context| queue.poll_recv(context)));
+                let (answers, sent) = self.open_stream(input, time).await?;
+                HeartbeatStream { requests, answers, sent }
+            }
+        };
+        // No count of answers equals this one, so silence is an error.
+        let result = self.next_answer(&mut stream.answers, &stream.sent, u64::MAX).await.ok_or_else(closed)??;
+        // A follower ends the stream with any other answer.
+        self.heartbeats = result.is_ok().then(|| Mutex::new(stream));
+        Ok(result)
     }
 
     /// The next answer on a stream; `answered` of `sent` requests have theirs.
@@ -191,6 +224,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 let none: BoxStream<'s, _> = Box::pin(futures::stream::empty());
                 return Ok(none);
             };
+            if self.prompt {
+                // openraft passes one heartbeat a call.
+                let result = self.heartbeat(first, OPEN_WITHIN.max(option.soft_ttl())).await?;
+                let one: BoxStream<'s, _> = Box::pin(futures::stream::iter([Ok(result)]));
+                return Ok(one);
+            }
             let input = futures::stream::iter([first]).chain(input);
             // The time of `option` is a heartbeat's, which its sender keeps itself; a connection may have to be made first.
             let (answers, sent) = self.open_stream(input, OPEN_WITHIN.max(option.soft_ttl())).await?;
