@@ -14,13 +14,21 @@ use crate::{RaftError, digest::Digests, mailbox::Mailboxes, types::LogId};
 
 /// Published states that are remembered. They share all that did not change between them.
 const REMEMBERED: usize = 1_024;
+/// The most objects that may have changed between them. Each change keeps copies of a few kilobytes of the maps.
+const REMEMBERED_CHANGES: usize = 8_192;
+
+/// The remembered states in order, each with the number of objects that it changed.
+#[derive(Debug, Default)]
+struct Past {
+    states: VecDeque<(State, usize)>,
+    changes: usize,
+}
 
 /// Shared by the state-machine driver, which writes, and everybody who reads. Survives a restart of the core.
 #[derive(Debug)]
 pub(crate) struct Applied {
     state: ArcSwap<State>,
-    /// In order.
-    past: Mutex<VecDeque<State>>,
+    past: Mutex<Past>,
     revision: watch::Sender<Revision>,
     pub(crate) mailboxes: Mailboxes,
     pub(crate) digests: Mutex<Digests>,
@@ -77,14 +85,21 @@ impl Applied {
         self.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
 
-    /// Remembers a state that is about to be published.
-    pub(crate) fn remember(&self, state: State) {
+    /// Remembers a state that is about to be published, in which `changes` objects differ from the one before.
+    pub(crate) fn remember(&self, state: State, changes: usize) {
         let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
         // A core that was started again replays what is known.
-        if past.back().is_none_or(|last| last.revision() < state.revision()) {
-            past.push_back(state);
+        if past.states.back().is_none_or(|(last, _)| last.revision() < state.revision()) {
+            past.states.push_back((state, changes));
+            past.changes += changes;
         }
-        let forgotten = if past.len() > REMEMBERED { past.pop_front() } else { None };
+        let mut forgotten = Vec::new();
+        while (past.states.len() > REMEMBERED || past.changes > REMEMBERED_CHANGES)
+            && let Some((state, changes)) = past.states.pop_front()
+        {
+            past.changes -= changes;
+            forgotten.push(state);
+        }
         drop(past);
         // Letting go of many objects takes time that nobody has to wait for.
         drop(forgotten);
@@ -100,7 +115,7 @@ impl Applied {
     /// The state as of an entry, while it is remembered.
     pub(crate) fn as_of(&self, revision: Revision) -> Option<State> {
         let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        past.binary_search_by_key(&revision, State::revision).ok().map(|position| past[position].clone())
+        past.states.binary_search_by_key(&revision, |(state, _)| state.revision()).ok().map(|position| past.states[position].0.clone())
     }
 
     pub(crate) fn halt(&self, why: RaftError) {
@@ -132,10 +147,17 @@ mod tests {
     #[test]
     fn the_states_of_the_last_entries_are_remembered_once_and_in_order() {
         let applied = Applied::new();
-        (1..=1_000).map(at).for_each(|state| applied.remember(state));
+        (1..=1_000).map(at).for_each(|state| applied.remember(state, 1));
         // Replayed.
-        (990..=1_100).map(at).for_each(|state| applied.remember(state));
+        (990..=1_100).map(at).for_each(|state| applied.remember(state, 1));
         let known = |index| applied.as_of(Revision(index)).map(|state| state.revision().0);
         assert_eq!([0, 76, 77, 995, 1_100, 1_101].map(known), [None, None, Some(77), Some(995), Some(1_100), None]);
+    }
+
+    #[test]
+    fn fewer_states_are_remembered_when_each_changes_much() {
+        let applied = Applied::new();
+        (1..=10).map(at).for_each(|state| applied.remember(state, REMEMBERED_CHANGES / 2));
+        assert_eq!([8, 9, 10].map(|index| applied.as_of(Revision(index)).is_some()), [false, true, true]);
     }
 }

@@ -191,7 +191,7 @@ impl Consensus {
         self.manager.context.applied.state()
     }
 
-    /// The state as of an entry, while it is remembered: of about the last thousand.
+    /// The state as of an entry, while it is remembered: of about the last thousand, or fewer large ones.
     #[must_use]
     pub fn state_as_of(&self, revision: Revision) -> Option<State> {
         self.manager.context.applied.as_of(revision)

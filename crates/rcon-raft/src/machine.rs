@@ -142,7 +142,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             // Published first: whoever is answered, or told, sees at least what it is answered or told about.
             // Only what was published can have been followed. To remember the state of each entry, too, would copy each change's way through
             // the maps: a third of the processor's time under load.
-            self.applied.remember(self.state.clone());
+            self.applied.remember(self.state.clone(), told.iter().map(|dirty| dirty.keys.len()).sum());
             self.applied.publish(&self.state);
             self.applied.mailboxes.deliver(&self.state, &told);
             for (responder, reply) in replies {

@@ -21,6 +21,9 @@ const MAX_KEYS_OF_ALL: usize = 65_536;
 /// What changed for a node since it last looked.
 #[derive(Debug, Clone)]
 pub struct Changes {
+    /// The state before these changes. Up to it, nothing of interest has changed but what was taken earlier. So a subscriber need not
+    /// keep a state while nothing concerns it, which would keep every object that has been replaced since.
+    pub before: State,
     /// The state after these changes. What interests the node and is in no earlier one is among them.
     pub state: State,
     /// Written or removed objects, unless `everything`.
@@ -95,10 +98,10 @@ impl Slot {
         Arc::new(Self { max_keys, pending: Mutex::default(), arrived: Notify::new() })
     }
 
-    fn put(&self, state: &State, keys: Option<&BTreeSet<ObjectKey>>) {
+    fn put(&self, [before, state]: [&State; 2], keys: Option<&BTreeSet<ObjectKey>>) {
         {
             let mut pending = lock(&self.pending);
-            let changes = pending.get_or_insert_with(|| Changes { state: state.clone(), keys: BTreeSet::new(), everything: false });
+            let changes = pending.get_or_insert_with(|| Changes { before: before.clone(), state: state.clone(), keys: BTreeSet::new(), everything: false });
             advance(&mut changes.state, state);
             match keys {
                 Some(keys) if !changes.everything => changes.keys.extend(keys),
@@ -135,6 +138,8 @@ impl Mailboxes {
     /// Tells the nodes that the applied entries interest. `state` is that after all of them, and each node is told at once of all that
     /// interests it: whoever has the state has the changes.
     pub(crate) fn deliver(&self, state: &State, entries: &[Dirty]) {
+        let before = lock(&self.delivered).clone();
+        let states = [&before, state];
         let mut slots = lock(&self.slots);
         let mut everyone: BTreeSet<ObjectKey> = BTreeSet::new();
         for dirty in entries {
@@ -157,17 +162,17 @@ impl Mailboxes {
         }
         if everyone.is_empty() {
             for (node, keys) in &some {
-                if slots.get_mut(node).is_some_and(|list| !put_all(list, state, Some(keys))) {
+                if slots.get_mut(node).is_some_and(|list| !put_all(list, states, Some(keys))) {
                     slots.remove(node);
                 }
             }
         } else {
-            slots.retain(|node, list| put_all(list, state, Some(some.get(node).unwrap_or(&everyone))));
+            slots.retain(|node, list| put_all(list, states, Some(some.get(node).unwrap_or(&everyone))));
         }
         drop(slots);
         let mut of_all = lock(&self.of_all);
         if !of_all.is_empty() && entries.iter().any(|dirty| !dirty.is_empty()) {
-            put_all(&mut of_all, state, Some(&entries.iter().flat_map(|dirty| &dirty.keys).copied().collect()));
+            put_all(&mut of_all, states, Some(&entries.iter().flat_map(|dirty| &dirty.keys).copied().collect()));
         }
         drop(of_all);
         advance(&mut lock(&self.delivered), state);
@@ -175,15 +180,16 @@ impl Mailboxes {
 
     /// Tells everybody that the whole state was replaced.
     pub(crate) fn deliver_everything(&self, state: &State) {
-        lock(&self.slots).retain(|_, list| put_all(list, state, None));
-        put_all(&mut lock(&self.of_all), state, None);
+        let before = lock(&self.delivered).clone();
+        lock(&self.slots).retain(|_, list| put_all(list, [&before, state], None));
+        put_all(&mut lock(&self.of_all), [&before, state], None);
         advance(&mut lock(&self.delivered), state);
     }
 }
 
 /// Puts into each living slot; false when none is left.
-fn put_all(list: &mut Vec<Weak<Slot>>, state: &State, keys: Option<&BTreeSet<ObjectKey>>) -> bool {
-    list.retain(|weak| weak.upgrade().map(|slot| slot.put(state, keys)).is_some());
+fn put_all(list: &mut Vec<Weak<Slot>>, states: [&State; 2], keys: Option<&BTreeSet<ObjectKey>>) -> bool {
+    list.retain(|weak| weak.upgrade().map(|slot| slot.put(states, keys)).is_some());
     !list.is_empty()
 }
 

@@ -1,7 +1,7 @@
 //! What to send next on a session. Pure: the state as it is in, a message, or none, out.
 //!
-//! The state that was sent last is all that is remembered. It shares what did not change with every other one, so a receiver that is slow costs
-//! next to nothing, and gets one larger change.
+//! At most the state that was sent last is remembered, and not even that while the mailbox has nothing for the node. A receiver that is
+//! slow gets one larger change.
 
 use std::collections::BTreeSet;
 
@@ -28,8 +28,16 @@ pub struct Outbox {
 struct Sent {
     /// The revision of its set: the next delta starts there.
     revision: u64,
-    /// The latest state in which the node's set is this one.
-    state: State,
+    /// The epoch and revision of the latest state in which the node's set is this one.
+    latest: (u64, u64),
+    /// That state, unless the mailbox will bring it, or a later one with the same set, with the next changes.
+    state: Option<State>,
+}
+
+impl Sent {
+    fn new(revision: u64, state: State) -> Self {
+        Self { revision, latest: (state.epoch(), state.revision().0), state: Some(state) }
+    }
 }
 
 impl Outbox {
@@ -41,7 +49,7 @@ impl Outbox {
 
     /// The node has the set of this state, whoever sent it.
     pub fn resume(&mut self, state: State) {
-        self.sent = Some(Sent { revision: state.revision().0, state });
+        self.sent = Some(Sent::new(state.revision().0, state));
     }
 
     /// What the node must be sent so that it has its set of this state, which has the node. `changed` has all objects that interest the node
@@ -51,44 +59,53 @@ impl Outbox {
         let down = match &mut self.sent {
             // A set is a function of its revision: what the node has is what we would send.
             None if self.claimed == (epoch, revision) => None,
-            Some(sent) if sent.state.epoch() == epoch => {
-                if revision <= sent.state.revision().0 {
-                    return None;
-                }
-                let compared = || Some(delta(&assignments(&sent.state, self.node)?, &assignments(&state, self.node)?));
+            Some(sent) if sent.latest.0 == epoch && revision <= sent.latest.1 => return None,
+            Some(Sent { revision: from_revision, latest, state: Some(before) }) if latest.0 == epoch => {
+                let compared = || Some(delta(&assignments(before, self.node)?, &assignments(&state, self.node)?));
                 let change = match changed {
-                    Some(keys) => change(self.node, &sent.state, &state, keys),
+                    Some(keys) => change(self.node, before, &state, keys),
                     None => compared()?,
                 };
                 // So every cluster of a test is a test of this, too.
                 debug_assert_eq!(Some(&change), compared().as_ref(), "a change is missing of {changed:?}");
                 if is_empty(&change) {
                     // The node keeps the revision that it has.
-                    sent.state = state;
+                    (*latest, *before) = ((epoch, revision), state);
                     return None;
                 }
-                Some(Down::Delta(v1::AssignmentsDelta { from_revision: sent.revision, ..change }))
+                Some(Down::Delta(v1::AssignmentsDelta { from_revision: *from_revision, ..change }))
             }
             _ => Some(Down::Full(assignments(&state, self.node)?)),
         };
-        self.sent = Some(Sent { revision, state });
+        self.sent = Some(Sent::new(revision, state));
         down.map(|down| v1::SessionDown { down: Some(down) })
     }
 
     /// Nothing of interest has happened up to this state.
     pub fn quiet_until(&mut self, state: State) {
         if let Some(sent) = &mut self.sent
-            && sent.state.epoch() == state.epoch()
-            && sent.state.revision() < state.revision()
+            && sent.latest.0 == state.epoch()
+            && sent.latest.1 <= state.revision().0
         {
-            sent.state = state;
+            *sent = Sent::new(sent.revision, state);
+        }
+    }
+
+    /// The mailbox is empty at this state. Forgets the sent state if the mailbox is not behind it: [`Outbox::quiet_until`] is then called
+    /// with the state before the next changes.
+    pub fn release(&mut self, delivered: &State) {
+        if let Some(sent) = &mut self.sent
+            && sent.latest.0 == delivered.epoch()
+            && sent.latest.1 <= delivered.revision().0
+        {
+            (sent.latest.1, sent.state) = (delivered.revision().0, None);
         }
     }
 
     /// Up to which revision the sent set is complete.
     #[must_use]
     pub fn complete(&self) -> u64 {
-        self.sent.as_ref().map_or(0, |sent| sent.state.revision().0)
+        self.sent.as_ref().map_or(0, |sent| sent.latest.1)
     }
 
     /// Up to which revision the node follows the state, when it has applied the message of revision `applied`: what does not concern it
@@ -96,7 +113,7 @@ impl Outbox {
     #[must_use]
     pub fn follows(&self, applied: u64) -> u64 {
         match &self.sent {
-            Some(sent) if applied >= sent.revision => sent.state.revision().0,
+            Some(sent) if applied >= sent.revision => sent.latest.1,
             _ => applied,
         }
     }

@@ -203,7 +203,10 @@ impl Session<'_> {
             return Ok(());
         }
         let (state, changed) = match self.mailbox.take() {
-            Some(changes) if self.last_flush.is_some() => (changes.state, (!changes.everything).then_some(changes.keys)),
+            Some(changes) if self.last_flush.is_some() => {
+                self.outbox.quiet_until(changes.before);
+                (changes.state, (!changes.everything).then_some(changes.keys))
+            }
             // At first, what came before this is in the state that is read now.
             _ => (self.shared.replica.state(), None),
         };
@@ -214,6 +217,7 @@ impl Session<'_> {
             if let Some(first) = self.pieces.pop_front() {
                 permit.send(Ok(first));
             }
+            self.release_state();
             self.confirm();
             return Ok(());
         }
@@ -226,11 +230,16 @@ impl Session<'_> {
         Err(Failure::new(FailureKind::Unavailable, "this manager does not know the node yet"))
     }
 
-    /// Each heartbeat interval: a sign of life, and what was left undone. No state is held for longer that is of the past.
-    fn tick(&mut self, down: &Sender<Message>) {
-        if let Some(state) = self.mailbox.quiet().filter(|_| !self.dirty) {
-            self.outbox.quiet_until(state);
+    /// Lets go of the sent state: thousands of sessions that each hold another one would keep all that has changed in between.
+    fn release_state(&mut self) {
+        if let Some(delivered) = self.mailbox.quiet().filter(|_| !self.dirty) {
+            self.outbox.release(&delivered);
         }
+    }
+
+    /// Each heartbeat interval: a sign of life, and what was left undone.
+    fn tick(&mut self, down: &Sender<Message>) {
+        self.release_state();
         self.told_interval = heartbeat_interval(&self.shared.replica.state());
         self.next_tick = Instant::now() + self.told_interval.duration();
         let interval_ms = self.told_interval.to_wire();

@@ -32,11 +32,11 @@ use crate::{
 };
 
 /// The largest file of the log; one is removed when all its entries are in a snapshot.
-const CHUNK_BYTES: usize = 32 << 20;
-/// The most records in a file.
-const CHUNK_RECORDS: usize = 64 << 10;
-/// Memory for entries that followers still need.
-const CACHE_BYTES: usize = 64 << 20;
+const CHUNK_BYTES: usize = 8 << 20;
+/// The most records in a file. The entries of the newest file always stay in memory.
+const CHUNK_RECORDS: usize = 4 << 10;
+/// Memory for entries that followers still need; older ones are read from their files.
+const CACHE_BYTES: usize = 1 << 20;
 /// Buffer for reading a file when the log is opened.
 const READ_BUFFER: usize = 1 << 20;
 
