@@ -13,6 +13,7 @@ use openraft::{
 };
 use rcon_proto::{Message, v1};
 use rcon_state::{ApplyError, Dirty, State};
+use tokio::sync::Semaphore;
 
 use crate::{
     RaftError, Timing,
@@ -25,6 +26,10 @@ use crate::{
 
 /// How many entries are applied before the new state is published.
 const BATCH: usize = 256;
+/// In a state with more objects than this, digests are further apart in proportion, so that their cost for each entry stays the same.
+const OBJECTS_PER_DIGEST: usize = 16_384;
+/// The most digests that are computed at once; a further one is skipped.
+const CONCURRENT_DIGESTS: usize = 2;
 
 /// A snapshot in memory: a clone of the state, which costs nothing.
 #[derive(Debug, Clone)]
@@ -39,6 +44,7 @@ pub(crate) struct StateMachine {
     membership: StoredMembership,
     applied: Arc<Applied>,
     digest_every: u64,
+    digests_running: Arc<Semaphore>,
     files: Files,
 }
 
@@ -69,6 +75,7 @@ impl StateMachine {
             membership: meta.last_membership,
             applied,
             digest_every: timing.digest_every.max(1),
+            digests_running: Arc::new(Semaphore::new(CONCURRENT_DIGESTS)),
             files,
         })
     }
@@ -79,7 +86,9 @@ impl StateMachine {
             self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
         }
         self.last_applied = Some(entry.log_id);
-        if entry.log_id.index.is_multiple_of(self.digest_every) {
+        // It follows from the state, so all managers choose the same entries.
+        let stride = self.state.object_count().div_ceil(OBJECTS_PER_DIGEST).next_power_of_two() as u64;
+        if entry.log_id.index.is_multiple_of(self.digest_every.saturating_mul(stride)) {
             self.digest();
         }
         Ok(applied)
@@ -87,10 +96,12 @@ impl StateMachine {
 
     /// Takes the state's digest aside, where it holds nobody up.
     fn digest(&self) {
+        let Ok(permit) = Arc::clone(&self.digests_running).try_acquire_owned() else { return };
         let (state, applied) = (self.state.clone(), Arc::clone(&self.applied));
         tokio::task::spawn_blocking(move || {
             let digest = Digest { index: state.revision().0, sha256: state.digest() };
             applied.digests.lock().unwrap_or_else(PoisonError::into_inner).add(digest);
+            drop(permit);
         });
     }
 }

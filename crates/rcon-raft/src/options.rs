@@ -54,7 +54,7 @@ pub struct Timing {
     pub snapshot_every: u64,
     /// That many entries before a snapshot stay in the log, for followers that are a little behind.
     pub entries_kept: u64,
-    /// Managers compare a digest of the state each time that many entries were applied.
+    /// Managers compare a digest of the state each time that many entries were applied; of a large state less often.
     pub digest_every: u64,
 }
 

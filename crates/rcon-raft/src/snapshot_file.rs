@@ -32,7 +32,7 @@ const MAX_BYTES: u64 = 4 << 30;
 /// The plaintext of a snapshot, also what travels to a follower.
 pub(crate) fn encode(meta: &SnapshotMeta, state: &State) -> Vec<u8> {
     let mut text = wire::snapshot_head(None, meta).encode_length_delimited_to_vec();
-    text.extend(state.snapshot().encode_to_vec());
+    state.encode_snapshot(&mut text);
     text
 }
 

@@ -1,6 +1,6 @@
 //! The state as one message, and back.
 
-use std::sync::Arc;
+use std::{mem::take, sync::Arc};
 
 use rcon_proto::{
     Message, convert,
@@ -15,10 +15,63 @@ use sha2::{Digest, Sha256};
 
 use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, limits::feature_level, workloads::TaskIds};
 
+/// Field numbers of `StateSnapshot`. Each is below 16, so that its key is one byte.
+const NODES_FIELD: u8 = 3;
+const ENDPOINTS_FIELD: u8 = 5;
+const TASKS_FIELD: u8 = 14;
+/// Protobuf's wire type of a nested message.
+const LENGTH_DELIMITED: u8 = 2;
+/// A piece of a list ends when it has this many bytes.
+const PIECE_BYTES: usize = 32 << 10;
+
 impl State {
     /// The whole state; equal states give equal bytes.
     #[must_use]
     pub fn snapshot(&self) -> v1::StateSnapshot {
+        v1::StateSnapshot {
+            nodes: self.nodes.values().map(|o| o.as_ref().clone()).collect(),
+            endpoints: self.endpoints.values().map(|o| o.as_ref().clone()).collect(),
+            tasks: self.tasks().map(|(_, task)| task.clone()).collect(),
+            ..self.snapshot_without_long_lists()
+        }
+    }
+
+    /// Appends the encoded [`State::snapshot`] to `bytes`, without a copy of the nodes, endpoints and tasks.
+    pub fn encode_snapshot(&self, bytes: &mut Vec<u8>) {
+        self.encode_pieces(self.snapshot_without_long_lists(), |piece| bytes.extend_from_slice(&piece));
+    }
+
+    /// How many nodes, endpoints and tasks there are: a measure of what a snapshot or a digest costs.
+    #[must_use]
+    pub fn object_count(&self) -> usize {
+        self.nodes.len() + self.endpoints.len() + self.workloads.tasks.len()
+    }
+
+    /// Encodes `rest` with the long lists in their places. Each piece has whole fields, and the fields are in the order of their numbers,
+    /// so the pieces together are the bytes of the whole message.
+    fn encode_pieces(&self, mut rest: v1::StateSnapshot, mut emit: impl FnMut(Vec<u8>)) {
+        let empty = v1::StateSnapshot::default;
+        emit(v1::StateSnapshot { last_index: take(&mut rest.last_index), cluster: rest.cluster.take(), ..empty() }.encode_to_vec());
+        encode_list(NODES_FIELD, self.nodes.values(), &mut emit);
+        emit(v1::StateSnapshot { networks: take(&mut rest.networks), ..empty() }.encode_to_vec());
+        encode_list(ENDPOINTS_FIELD, self.endpoints.values(), &mut emit);
+        let before_tasks = v1::StateSnapshot {
+            tokens: take(&mut rest.tokens),
+            tombstones: take(&mut rest.tombstones),
+            recent: take(&mut rest.recent),
+            next_vni: take(&mut rest.next_vni),
+            last_vtep: take(&mut rest.last_vtep),
+            cursors: take(&mut rest.cursors),
+            services: take(&mut rest.services),
+            templates: take(&mut rest.templates),
+            ..empty()
+        };
+        emit(before_tasks.encode_to_vec());
+        encode_list(TASKS_FIELD, self.workloads.tasks.values(), &mut emit);
+        emit(rest.encode_to_vec());
+    }
+
+    fn snapshot_without_long_lists(&self) -> v1::StateSnapshot {
         let recent =
             self.recent.iter().map(|(id, outcome)| v1::RecentTxn { id: convert::id_bytes(id), outcome: Some(outcome.as_ref().clone()) });
         let address = |address: Option<std::net::IpAddr>| address.map(convert::ip_bytes).unwrap_or_default();
@@ -30,9 +83,9 @@ impl State {
         v1::StateSnapshot {
             last_index: self.last_index,
             cluster: self.cluster.as_deref().cloned(),
-            nodes: self.nodes.values().map(|o| o.as_ref().clone()).collect(),
+            nodes: Vec::new(),
             networks: self.networks.values().map(|o| o.as_ref().clone()).collect(),
-            endpoints: self.endpoints.values().map(|o| o.as_ref().clone()).collect(),
+            endpoints: Vec::new(),
             tokens: self.tokens.values().map(|o| o.as_ref().clone()).collect(),
             tombstones: self
                 .tombstones
@@ -53,7 +106,7 @@ impl State {
                 .collect(),
             services: self.services().map(|(_, service)| service.clone()).collect(),
             templates: self.workloads.templates.values().map(|template| template.as_ref().clone()).collect(),
-            tasks: self.tasks().map(|(_, task)| task.clone()).collect(),
+            tasks: Vec::new(),
             pins: pins.collect(),
             logins: self.workloads.logins.values().map(|login| login.as_ref().clone()).collect(),
             secrets: self.secrets().map(|(_, secret)| secret.clone()).collect(),
@@ -66,7 +119,7 @@ impl State {
     /// The wording of recorded rejections is left out: it may differ between versions that otherwise agree.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        let mut snapshot = self.snapshot();
+        let mut snapshot = self.snapshot_without_long_lists();
         for recent in &mut snapshot.recent {
             if let Some(v1::TxnOutcome { outcome: Some(v1::txn_outcome::Outcome::Rejected(rejected)) }) = &mut recent.outcome {
                 rejected.message.clear();
@@ -74,9 +127,10 @@ impl State {
             }
         }
         // What managers of an older version do not know is no difference. A snapshot has no operations that this could refuse.
-        let encoded = snapshot.encode_to_vec().into();
         let level = self.cluster.as_ref().map_or_else(feature_level, |cluster| cluster.feature_level);
-        Sha256::digest(without_newer(Replicated::Snapshot, encoded, level).unwrap_or_default()).into()
+        let mut hasher = Sha256::new();
+        self.encode_pieces(snapshot, |piece| hasher.update(without_newer(Replicated::Snapshot, piece.into(), level).unwrap_or_default()));
+        hasher.finalize().into()
     }
 
     /// Whether the indexes are exactly those that the objects make. Always true; O(n), for tests.
@@ -148,6 +202,20 @@ impl State {
         }
         Ok(state)
     }
+}
+
+/// Encodes objects as a repeated field.
+fn encode_list<'a, T: Message + 'a>(field: u8, objects: impl Iterator<Item = &'a Arc<T>>, emit: &mut impl FnMut(Vec<u8>)) {
+    let mut piece = Vec::new();
+    for object in objects {
+        piece.push(field << 3 | LENGTH_DELIMITED);
+        // A vector always has room.
+        let _ = object.encode_length_delimited(&mut piece);
+        if piece.len() >= PIECE_BYTES {
+            emit(std::mem::replace(&mut piece, Vec::with_capacity(2 * PIECE_BYTES)));
+        }
+    }
+    emit(piece);
 }
 
 fn cursor(wire: &v1::AddressCursor) -> Result<AddressCursor, convert::Malformed> {
