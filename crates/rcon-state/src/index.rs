@@ -22,6 +22,7 @@ pub(crate) struct Index {
     pub(crate) underlay_mtus: OrdSet<(u32, NodeId)>,
     /// Nodes that other nodes send overlay packets to over IPv6.
     pub(crate) on_ipv6: OrdSet<NodeId>,
+    pub(crate) down: OrdSet<NodeId>,
     pub(crate) network_names: OrdMap<String, NetworkId>,
     pub(crate) vnis: OrdMap<u32, NetworkId>,
     /// First address of every subnet; they never overlap.
@@ -54,7 +55,21 @@ pub(crate) fn prefixes(network: &v1::Network) -> impl Iterator<Item = IpNet> + '
 }
 
 impl Index {
+    /// Most writes of a node change its state or its labels, and leave its keys and names as they are.
+    pub(crate) fn replace_node(&mut self, id: NodeId, old: &v1::Node, new: &v1::Node) {
+        if (&old.description, &old.public_key_digest, &old.vtep_address, &old.manager)
+            != (&new.description, &new.public_key_digest, &new.vtep_address, &new.manager)
+        {
+            self.remove_node(id, old);
+            self.insert_node(id, new);
+        } else if old.state != new.state {
+            self.down.remove(&id);
+            self.down.extend((new.state() == v1::NodeState::Down).then_some(id));
+        }
+    }
+
     pub(crate) fn insert_node(&mut self, id: NodeId, node: &v1::Node) {
+        self.down.extend((node.state() == v1::NodeState::Down).then_some(id));
         if let Some(description) = &node.description {
             self.hostnames.insert((description.hostname.clone(), id));
             if description.underlay_mtu > 0 {
@@ -77,6 +92,7 @@ impl Index {
     }
 
     pub(crate) fn remove_node(&mut self, id: NodeId, node: &v1::Node) {
+        self.down.remove(&id);
         if let Some(description) = &node.description {
             self.hostnames.remove(&(description.hostname.clone(), id));
             self.underlay_mtus.remove(&(description.underlay_mtu, id));

@@ -103,6 +103,11 @@ impl State {
         self.nodes.len()
     }
 
+    /// The nodes that are down, in order of their ids.
+    pub fn down_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.index.down.iter().copied()
+    }
+
     /// Whether a node of this id was removed and its certificate may still be valid.
     #[must_use]
     pub fn is_tombstoned(&self, id: NodeId) -> bool {

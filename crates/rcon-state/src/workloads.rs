@@ -70,6 +70,8 @@ pub(crate) struct WorkloadIndex {
     pub(crate) withdrawn: OrdSet<TaskId>,
     /// Without entries for nodes that have no active task.
     pub(crate) counts: OrdMap<(ServiceId, NodeId), TaskCounts>,
+    /// How many nodes have a task of the service that gets traffic; never 0.
+    pub(crate) serving_nodes: OrdMap<ServiceId, usize>,
 }
 
 /// The parsed ids of a task.
@@ -87,6 +89,30 @@ impl TaskIds {
             service: convert::id("task.service_id", &task.service_id)?,
             template: convert::id("task.template_id", &task.template_id)?,
         })
+    }
+}
+
+/// What the indexes have of a task; the default for one that does not exist.
+#[derive(Clone, Copy, Default)]
+struct TaskFacts {
+    /// Its slot and its sequence.
+    position: Option<(Slot, u64)>,
+    pending: bool,
+    withdrawn: bool,
+    node: Option<NodeId>,
+    /// What it adds to the counts of that node.
+    counts: TaskCounts,
+}
+
+impl TaskFacts {
+    fn of(task: &v1::Task) -> Self {
+        Self {
+            position: Some((Slot::of(task), task.sequence)),
+            pending: task.state() == v1::TaskState::Pending,
+            withdrawn: task.withdrawn_revision != 0,
+            node: assigned_node(task),
+            counts: TaskCounts { active: task.is_active().into(), serving: (task.is_active() && task.is_serving()).into() },
+        }
     }
 }
 
@@ -124,13 +150,12 @@ impl Workloads {
 
     /// Stores or removes a task.
     pub(crate) fn write_task(&mut self, ids: TaskIds, task: Option<v1::Task>) {
-        if let Some(old) = self.tasks.remove(&ids.task) {
-            self.index.task(ids, &old, false);
-        }
-        if let Some(task) = task {
-            self.index.task(ids, &task, true);
-            self.tasks.insert(ids.task, Arc::new(task));
-        }
+        let new = task.as_ref().map(TaskFacts::of).unwrap_or_default();
+        let old = match task {
+            Some(task) => self.tasks.insert(ids.task, Arc::new(task)),
+            None => self.tasks.remove(&ids.task),
+        };
+        self.index.task(ids, old.as_deref().map(TaskFacts::of).unwrap_or_default(), new);
     }
 }
 
@@ -159,29 +184,52 @@ impl WorkloadIndex {
         }
     }
 
-    fn task(&mut self, ids: TaskIds, task: &v1::Task, present: bool) {
-        let slot = (ids.service, Slot::of(task), task.sequence);
-        if present {
-            self.slots.insert(slot, ids.task);
+    /// Writes only the indexes that differ: each write copies a path of a map that readers share.
+    fn task(&mut self, ids: TaskIds, old: TaskFacts, new: TaskFacts) {
+        if old.position != new.position {
+            if let Some((slot, sequence)) = old.position {
+                self.slots.remove(&(ids.service, slot, sequence));
+            }
+            if let Some((slot, sequence)) = new.position {
+                self.slots.insert((ids.service, slot, sequence), ids.task);
+            }
+            set(&mut self.template_tasks, (ids.template, ids.task), new.position.is_some());
+        }
+        if old.pending != new.pending {
+            set(&mut self.pending, ids.task, new.pending);
+        }
+        if old.withdrawn != new.withdrawn {
+            set(&mut self.withdrawn, ids.task, new.withdrawn);
+        }
+        if old.node == new.node {
+            return self.recount(ids.service, new.node, old.counts, new.counts);
+        }
+        for (node, present) in [(old.node, false), (new.node, true)] {
+            if let Some(node) = node {
+                set(&mut self.node_tasks, (node, ids.task), present);
+            }
+        }
+        self.recount(ids.service, old.node, old.counts, TaskCounts::default());
+        self.recount(ids.service, new.node, TaskCounts::default(), new.counts);
+    }
+
+    /// Replaces one task's share of a node's counts.
+    fn recount(&mut self, service: ServiceId, node: Option<NodeId>, old: TaskCounts, new: TaskCounts) {
+        let Some(node) = node.filter(|_| old != new) else { return };
+        let before = self.counts.get(&(service, node)).copied().unwrap_or_default();
+        let active = (before.active + new.active).saturating_sub(old.active);
+        let serving = (before.serving + new.serving).saturating_sub(old.serving);
+        if active == 0 {
+            self.counts.remove(&(service, node));
         } else {
-            self.slots.remove(&slot);
+            self.counts.insert((service, node), TaskCounts { active, serving });
         }
-        set(&mut self.template_tasks, (ids.template, ids.task), present);
-        if task.state() == v1::TaskState::Pending {
-            set(&mut self.pending, ids.task, present);
-        }
-        if task.withdrawn_revision != 0 {
-            set(&mut self.withdrawn, ids.task, present);
-        }
-        let Some(node) = assigned_node(task) else { return };
-        set(&mut self.node_tasks, (node, ids.task), present);
-        if task.is_active() {
-            let counts = self.counts.entry((ids.service, node)).or_default();
-            let step = if present { 1 } else { -1 };
-            counts.active = counts.active.saturating_add_signed(step);
-            counts.serving = counts.serving.saturating_add_signed(if task.is_serving() { step } else { 0 });
-            if counts.active == 0 {
-                self.counts.remove(&(ids.service, node));
+        if (before.serving > 0) != (serving > 0) {
+            let nodes = self.serving_nodes.get(&service).copied().unwrap_or(0).saturating_add_signed(if serving > 0 { 1 } else { -1 });
+            if nodes == 0 {
+                self.serving_nodes.remove(&service);
+            } else {
+                self.serving_nodes.insert(service, nodes);
             }
         }
     }

@@ -52,7 +52,7 @@ impl<'a> Context<'a> {
 
     /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
     pub fn slots(&self) -> BTreeSet<Slot> {
-        let mut slots: BTreeSet<Slot> = self.state.tasks_of_service(self.id).map(|(_, task)| Slot::of(task)).collect();
+        let mut slots: BTreeSet<Slot> = self.state.slots_of_service(self.id).collect();
         match self.spec.mode() {
             v1::ServiceMode::Replicated => {}
             v1::ServiceMode::ReplicatedJob => slots.extend((1..=self.replicas()).map(Slot::Number)),

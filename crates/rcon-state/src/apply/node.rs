@@ -179,14 +179,25 @@ impl Transition {
         let node = v1::Node { version: self.index, ..node };
         let underlay = self.underlay();
         let old = self.state.nodes.insert(id, Arc::new(node.clone()));
-        if let Some(old) = &old {
-            self.state.index.remove_node(id, old);
+        match &old {
+            Some(old) => self.state.index.replace_node(id, old, &node),
+            None => self.state.index.insert_node(id, &node),
         }
-        self.state.index.insert_node(id, &node);
         self.dirty.everyone |= self.underlay() != underlay || as_manager(old.as_deref()) != as_manager(Some(&node));
-        self.node_changed(id);
+        if old.is_some_and(|old| is_same_to_peers(&old, &node)) {
+            self.dirty.keys.insert(ObjectKey::Node(id));
+            self.dirty.nodes.insert(id);
+        } else {
+            self.node_changed(id);
+        }
         v1::written::Object::Node(node)
     }
+}
+
+/// Whether other nodes are told the same of both. They know nothing of a node's labels, role and availability.
+fn is_same_to_peers(old: &v1::Node, new: &v1::Node) -> bool {
+    (old.state, &old.description, &old.vtep_address, &old.manager, &old.control_address_override)
+        == (new.state, &new.description, &new.vtep_address, &new.manager, &new.control_address_override)
 }
 
 /// What every node has to know of a manager.

@@ -140,8 +140,10 @@ impl Transition {
             return self.delete_task(&task);
         }
         self.task_changed(ids.task, &task);
+        // The first task of a slot is alone in it.
+        let has_predecessors = old.is_none() && task.sequence > 1;
         self.state.workloads.write_task(ids, Some(task));
-        if finished || old.is_none() { self.trim_history(ids.service, slot) } else { Ok(()) }
+        if finished || has_predecessors { self.trim_history(ids.service, slot) } else { Ok(()) }
     }
 
     fn update_endpoints(&mut self, id: TaskId, task: &v1::Task) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use rcon_proto::v1;
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 
@@ -44,6 +45,36 @@ impl State {
     /// The services that have ports in the routing mesh, in order of their ids.
     pub fn mesh_services(&self) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
         self.workloads.index.in_mesh.iter().filter_map(|id| Some((*id, self.service(*id)?)))
+    }
+
+    /// A service, if it has ports in the routing mesh.
+    #[must_use]
+    pub fn mesh_service(&self, id: ServiceId) -> Option<&v1::Service> {
+        self.workloads.index.in_mesh.contains(&id).then(|| self.service(id)).flatten()
+    }
+
+    /// The active tasks of a service on a node; `None` if it has none.
+    #[must_use]
+    pub fn task_counts(&self, service: ServiceId, node: NodeId) -> Option<TaskCounts> {
+        self.workloads.index.counts.get(&(service, node)).copied()
+    }
+
+    /// How many nodes have a task of a service that gets traffic.
+    #[must_use]
+    pub fn serving_node_count(&self, service: ServiceId) -> usize {
+        self.workloads.index.serving_nodes.get(&service).copied().unwrap_or(0)
+    }
+
+    /// Where [`State::task_counts`] differs from an earlier state, in order. What the two states share is not visited.
+    pub fn changed_task_counts<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = (ServiceId, NodeId)> + 'a {
+        earlier.workloads.index.counts.diff(&self.workloads.index.counts).map(|item| match item {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => *key,
+        })
+    }
+
+    /// The slot of each task of a service, in order.
+    pub fn slots_of_service(&self, service: ServiceId) -> impl Iterator<Item = Slot> + '_ {
+        self.workloads.index.slots.range((service, Slot::FIRST, 0)..=(service, Slot::LAST, u64::MAX)).map(|((_, slot, _), _)| *slot)
     }
 
     /// The nodes that have active tasks of a service, in order of their ids.
