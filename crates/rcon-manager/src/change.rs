@@ -10,8 +10,8 @@ use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 
 use crate::{
-    assignments::{Underlay, cluster_view, managers, peer, service_addresses, tasks, templates},
-    mesh::Mesh,
+    assignments::{Underlay, cluster_view, managers, peer, service_addresses, templates},
+    mesh,
 };
 
 /// The change that leads from the set of node `id` in one state to that in a later one of the same epoch. `keys` has all objects that were
@@ -141,11 +141,16 @@ impl<'a> Between<'a> {
         }
     }
 
-    /// Each list is compared whole, but only when an object of its kind has changed.
+    /// Templates and addresses are compared whole, but only when they may have changed.
     fn services(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
         let Self { id, before, after, .. } = *self;
-        if keys.iter().any(|key| matches!(key, ObjectKey::Task(_) | ObjectKey::Template(_))) {
-            (out.tasks, out.removed_tasks) = difference(tasks(before, id), tasks(after, id));
+        let changed = keys.iter().filter_map(|key| if let ObjectKey::Task(task) = key { Some(*task) } else { None });
+        let is_own = |task: &&v1::Task| task.assigned_ms > 0 && task.node() == Some(id);
+        let [old, new]: [Vec<&v1::Task>; 2] =
+            [before, after].map(|state| changed.clone().filter_map(|task| state.task(task)).filter(is_own).collect());
+        let has_other_tasks = !old.iter().map(|task| &task.id).eq(new.iter().map(|task| &task.id));
+        (out.tasks, out.removed_tasks) = difference(old, new);
+        if has_other_tasks || keys.iter().any(|key| matches!(key, ObjectKey::Template(_))) {
             (out.templates, out.removed_templates) = difference(templates(before, id), templates(after, id));
         }
         let any_service = keys.iter().any(|key| matches!(key, ObjectKey::Service(_)));
@@ -154,10 +159,7 @@ impl<'a> Between<'a> {
                 difference(service_addresses(before, id), service_addresses(after, id));
         }
         if any_service || keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Network(_))) {
-            let (old, new) = (Mesh::of(before, id), Mesh::of(after, id));
-            (out.mesh_services, out.removed_mesh_services) = difference(&old.services, &new.services);
-            (out.mesh_peers, out.removed_mesh_peers) = difference(&old.peers, &new.peers);
-            out.mesh_mtu = Some(new.mtu).filter(|mtu| *mtu != old.mtu);
+            mesh::add_changes(id, [before, after], keys, out);
         }
     }
 

@@ -5,12 +5,15 @@
 //! O(entries × backends). So entries choose only among the hashes below a cutoff that depends on the number of backends alone, and a backend
 //! accepts every entry whose hash is below it. Both sides then take O(nodes).
 
+mod change;
+
 use std::collections::BTreeSet;
 
 use rcon_proto::{convert, v1};
-use rcon_state::{State, TaskCounts};
+use rcon_state::State;
 use rcon_types::{NetworkId, NodeId, ServiceId, TemplateId};
 
+pub use self::change::add_changes;
 use crate::{
     assignments::{Underlay, peer},
     limits::MESH_BACKENDS,
@@ -35,44 +38,86 @@ impl Mesh {
         if services.is_empty() {
             return Self::default();
         }
-        let named = services.iter().flat_map(|service| service.backends.iter().map(|backend| &backend.node_id).chain(&service.entries));
-        let named: BTreeSet<NodeId> = named.filter_map(|id| NodeId::from_slice(id).ok()).collect();
+        let named: BTreeSet<NodeId> = services.iter().flat_map(named_nodes).collect();
         let peers = named.into_iter().filter_map(|id| state.node(id)).map(peer).collect();
-        Self { services, peers, mtu: Underlay::of(state).mtu_of(&v1::NetworkSpec { encrypted: true, ..v1::NetworkSpec::default() }).0 }
+        Self { services, peers, mtu: mtu(state) }
     }
 }
 
+/// 0 without services.
+fn mtu(state: &State) -> u32 {
+    let encrypted = v1::NetworkSpec { encrypted: true, ..v1::NetworkSpec::default() };
+    state.mesh_services().next().map_or(0, |_| Underlay::of(state).mtu_of(&encrypted).0)
+}
+
+/// The backends and entries of a service.
+fn named_nodes(service: &v1::MeshService) -> impl Iterator<Item = NodeId> {
+    service.backends.iter().map(|backend| &backend.node_id).chain(&service.entries).filter_map(|id| NodeId::from_slice(id).ok())
+}
+
 fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service) -> v1::MeshService {
-    let holders = holders(state, id);
-    let cutoff = cutoff(holders.iter().filter(|(_, serving)| *serving > 0).count());
-    let mut ranked: Vec<(bool, u64, NodeId, u32)> = holders
-        .iter()
-        .map(|(node, serving)| (*serving == 0, hash(own, id, *node), *node, *serving))
-        .filter(|(_, hash, node, _)| *hash <= cutoff && *node != own)
-        .collect();
-    ranked.sort_unstable();
-    ranked.truncate(MESH_BACKENDS);
-    ranked.sort_unstable_by_key(|(_, _, node, _)| *node);
-    let candidates = holders.iter().any(|(node, _)| *node == own).then(|| state.nodes().map(|(entry, _)| entry));
-    let entries = candidates.into_iter().flatten().filter(|entry| *entry != own && hash(*entry, id, own) <= cutoff);
+    let selection = Selection::of(state, own, id);
+    let candidates = selection.is_backend.then(|| state.nodes().map(|(entry, _)| entry));
+    let entries = candidates.into_iter().flatten().filter(|entry| selection.accepts(*entry));
+    let backends = selection.backends(state).into_iter();
     let network = default_network(state, service);
     v1::MeshService {
         service_id: service.id.clone(),
         ports: service.ports.iter().filter(|port| port.mode() == v1::PublishMode::Ingress).cloned().collect(),
         network_id: network.map(|network| network.id.clone()).unwrap_or_default(),
         ipv6: network.and_then(|network| network.spec.as_ref()).is_some_and(|spec| spec.ipv6),
-        backends: ranked.into_iter().map(|(_, _, node, serving)| v1::MeshBackend { node_id: convert::id_bytes(node), serving }).collect(),
+        backends: backends.map(|(node, serving)| v1::MeshBackend { node_id: convert::id_bytes(node), serving }).collect(),
         entries: entries.map(convert::id_bytes).collect(),
     }
 }
 
-/// The nodes with active tasks of a service, and how many of these get traffic: none on a node that is down, unless no others are left.
-fn holders(state: &State, service: ServiceId) -> Vec<(NodeId, u32)> {
-    let is_down = |node: NodeId| state.node(node).is_none_or(|node| node.state() == v1::NodeState::Down);
-    let all: Vec<(NodeId, TaskCounts, bool)> =
-        state.nodes_of_service(service).map(|(node, counts)| (node, counts, is_down(node))).collect();
-    let has_live = all.iter().any(|(_, counts, down)| counts.serving > 0 && !down);
-    all.into_iter().map(|(node, counts, down)| (node, if down && has_live { 0 } else { counts.serving })).collect()
+/// How one node selects its backends and entries of one service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Selection {
+    own: NodeId,
+    service: ServiceId,
+    cutoff: u64,
+    /// Whether a node that is not down has a task that gets traffic.
+    has_live: bool,
+    /// Whether this node has an active task of the service.
+    is_backend: bool,
+}
+
+impl Selection {
+    fn of(state: &State, own: NodeId, service: ServiceId) -> Self {
+        let serving = state.serving_node_count(service);
+        let down = state.down_nodes().filter(|node| state.task_counts(service, *node).is_some_and(|counts| counts.serving > 0)).count();
+        let has_live = serving > down;
+        let cutoff = cutoff(if has_live { serving - down } else { serving });
+        Self { own, service, cutoff, has_live, is_backend: state.task_counts(service, own).is_some() }
+    }
+
+    /// Whether a node may be one of this node's backends, if it has tasks.
+    fn may_choose(&self, backend: NodeId) -> bool {
+        backend != self.own && hash(self.own, self.service, backend) <= self.cutoff
+    }
+
+    /// Whether a node is one of this node's entries.
+    fn accepts(&self, entry: NodeId) -> bool {
+        self.is_backend && entry != self.own && hash(entry, self.service, self.own) <= self.cutoff
+    }
+
+    /// How many tasks of a node get traffic: none if it is down, unless no others are left. `None` if it has no active task.
+    fn serving(&self, state: &State, node: NodeId) -> Option<u32> {
+        let counts = state.task_counts(self.service, node)?;
+        let is_down = state.node(node).is_none_or(|node| node.state() == v1::NodeState::Down);
+        Some(if is_down && self.has_live { 0 } else { counts.serving })
+    }
+
+    /// The chosen backends with their serving tasks, in order of their ids.
+    fn backends(&self, state: &State) -> Vec<(NodeId, u32)> {
+        let candidates = state.nodes_of_service(self.service).filter(|(node, _)| self.may_choose(*node));
+        let mut chosen: Vec<(NodeId, u32)> = candidates.filter_map(|(node, _)| Some((node, self.serving(state, node)?))).collect();
+        chosen.sort_by_cached_key(|(node, serving)| (*serving == 0, hash(self.own, self.service, *node), *node));
+        chosen.truncate(MESH_BACKENDS);
+        chosen.sort_unstable();
+        chosen
+    }
 }
 
 /// The first network with a gateway of the service's current tasks.
