@@ -57,9 +57,9 @@ impl Orchestrator {
         }
     }
 
-    /// How many slots each node has. A task that is being replaced does not count.
-    pub fn tasks_per_node(&self) -> BTreeMap<NodeId, u64> {
-        self.census.tasks_per_node()
+    /// How many slots a node has. A task that is being replaced does not count.
+    pub fn tasks_on(&self, node: NodeId) -> u64 {
+        self.census.tasks_on(node)
     }
 
     /// Adds the service's operations to the batch, and returns when to plan it again.
@@ -72,6 +72,7 @@ impl Orchestrator {
         if let Some(op) = progress::halt(context, &self.census) {
             // The slots' decisions assumed that the update goes on.
             *self = Self::default();
+            batch.tables.rankings.forget(context.id);
             batch.ops.push(op);
             return None;
         }
@@ -84,6 +85,9 @@ impl Orchestrator {
         }
         if context.is_rebalancing() {
             self.rebalance(context, batch);
+        }
+        for node in std::mem::take(&mut self.census.recounted) {
+            batch.tables.rankings.node_changed(node);
         }
         let (status, next_run_ms) = progress::advance(context, &self.census);
         if let Some(status) = status {

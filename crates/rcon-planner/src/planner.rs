@@ -115,6 +115,7 @@ impl Cache {
             return;
         }
         self.services.remove(&id);
+        self.tables.rankings.forget(id);
         self.versions.remove(&id);
         self.service_timers.set(id, None);
         if let Some(version) = version {
@@ -137,6 +138,7 @@ impl Cache {
             self.slot_changed(service, Slot::Node(id));
         }
         self.set_orphan_timer(state, id, clock);
+        self.tables.rankings.node_changed(id);
         self.tables.queue.wake_all();
     }
 
@@ -163,7 +165,7 @@ impl Cache {
             }
         }
         let services = &self.services;
-        scheduler::schedule(&mut batch, clock.now_ms, |id| services.get(&id).map(Orchestrator::tasks_per_node).unwrap_or_default());
+        scheduler::schedule(&mut batch, clock.now_ms, |id, node| services.get(&id).map_or(0, |service| service.tasks_on(node)));
         let wake_times = [self.service_timers.next_ms(), self.orphan_timers.next_ms(), batch.tables.queue.wake_at_ms()];
         Plan { ops: batch.ops, wake_at_ms: wake_times.into_iter().flatten().min() }
     }

@@ -1,18 +1,18 @@
 //! Assigns pending tasks to nodes.
 //!
-//! Pending tasks are grouped by template. Nodes are filtered and ranked once for a group, so placing it costs
-//! O(nodes + tasks × log nodes). What remains of a group sleeps until a node changes or capacity is freed.
+//! Pending tasks are grouped by template. Nodes are filtered and ranked once for a group, and the ranking is kept, so placing it costs
+//! O((changed nodes + tasks) × log nodes). What remains of a group sleeps until a node changes or capacity is freed.
 
 mod binding;
 mod explain;
 mod filter;
+mod order;
 mod placer;
 mod queue;
 mod ranking;
+mod rankings;
 mod tables;
 mod usage;
-
-use std::collections::BTreeMap;
 
 use binding::Binding;
 pub use explain::pending_reasons;
@@ -29,8 +29,8 @@ use crate::{
     spec::{Rollout, has_local_volumes},
 };
 
-/// Places what can be placed. `tasks_per_node` says where a service's tasks are, or will be when its replacements are done.
-pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_per_node: impl Fn(ServiceId) -> BTreeMap<NodeId, u64>) {
+/// Places what can be placed. `tasks_on` says how many tasks of a service a node has, or will have when its replacements are done.
+pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_on: impl Fn(ServiceId, NodeId) -> u64) {
     let state = batch.state;
     let retry_addresses = batch.tables.queue.start_address_retry(now_ms);
     for id in batch.tables.queue.take_awake() {
@@ -41,7 +41,9 @@ pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_per_node: impl 
             continue;
         }
         let group = Group { id, template, now_ms, retry_addresses };
-        group.place(batch, || tasks_per_node(service));
+        let first = batch.ops.len();
+        group.place(batch, &|node| tasks_on(service, node));
+        order::group_by_node(state, template, &mut batch.ops[first..]);
     }
 }
 
@@ -54,7 +56,7 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    fn place(&self, batch: &mut Batch<'_>, tasks_per_node: impl Fn() -> BTreeMap<NodeId, u64>) {
+    fn place(&self, batch: &mut Batch<'_>, tasks_on: &dyn Fn(NodeId) -> u64) {
         let may_be_bound = self.template.mode().is_global() || has_local_volumes(self.template);
         let mut placer: Option<Placer<'_>> = None;
         let mut cursor = batch.tables.queue.cursor(self.id, self.retry_addresses);
@@ -64,7 +66,7 @@ impl Group<'_> {
                 Binding::Blocked { .. } => None,
                 Binding::Node(node) | Binding::Volume(node) => self.place_in_slot(batch, &task, Some(node)),
                 Binding::Free => {
-                    let placer = placer.get_or_insert_with(|| Placer::new(batch, self.template, &tasks_per_node(), self.now_ms));
+                    let placer = placer.get_or_insert_with(|| Placer::resume(batch, self.template, tasks_on, self.now_ms));
                     let best = placer.best(batch.tables);
                     // Only new tasks follow, and they have the same needs.
                     if best.is_none() && class == Class::New && !may_be_bound {
@@ -77,12 +79,16 @@ impl Group<'_> {
                 batch.assign(id, node);
                 // A pinned task must count in the ranking, even if no task has needed one yet.
                 if may_be_bound && !self.template.mode().is_global() && placer.is_none() {
-                    placer = Some(Placer::new(batch, self.template, &tasks_per_node(), self.now_ms));
+                    placer = Some(Placer::resume(batch, self.template, tasks_on, self.now_ms));
                 }
                 if let Some(placer) = &mut placer {
                     placer.placed(batch.tables, node);
+                    batch.tables.rankings.node_changed(node);
                 }
             }
+        }
+        if let Some(placer) = placer {
+            placer.keep(self.id, batch.tables);
         }
     }
 

@@ -60,6 +60,8 @@ pub(super) struct Census {
     pub counts: Counts,
     pub failed: BTreeSet<Slot>,
     pub slots: BTreeMap<Slot, Summary>,
+    /// The nodes whose number of slots has changed, until the scheduler is told.
+    pub recounted: BTreeSet<NodeId>,
     by_node: BTreeMap<NodeId, BTreeSet<Slot>>,
     candidates: BTreeSet<(Urgency, Slot, TaskCause)>,
 }
@@ -91,8 +93,8 @@ impl Census {
         self.candidates.iter().map(|(_, slot, cause)| (*slot, *cause))
     }
 
-    pub fn tasks_per_node(&self) -> BTreeMap<NodeId, u64> {
-        self.by_node.iter().map(|(node, slots)| (*node, slots.len() as u64)).collect()
+    pub fn tasks_on(&self, node: NodeId) -> u64 {
+        self.by_node.get(&node).map_or(0, |slots| slots.len() as u64)
     }
 
     /// The highest slot on a node that a rebalance may move.
@@ -101,6 +103,7 @@ impl Census {
     }
 
     fn move_slot(&mut self, slot: Slot, from: Option<NodeId>, to: Option<NodeId>) {
+        self.recounted.extend(from.into_iter().chain(to));
         if let Some(node) = from
             && let Some(slots) = self.by_node.get_mut(&node)
         {

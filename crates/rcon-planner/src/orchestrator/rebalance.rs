@@ -12,7 +12,7 @@ impl Orchestrator {
         if self.free_permits(context) == 0 {
             return;
         }
-        let mut placer = Placer::new(batch, context.template, &self.census.tasks_per_node(), context.clock.now_ms);
+        let mut placer = Placer::new(batch, context.template, &|node| self.census.tasks_on(node), context.clock.now_ms);
         while self.free_permits(context) > 0 {
             let sources = placer.fullest_nodes().into_iter().filter_map(|node| Some((node, self.census.movable_on(node)?)));
             let mut moves = sources.filter_map(|(source, slot)| Some((slot, placer.move_from(batch.tables, source)?)));

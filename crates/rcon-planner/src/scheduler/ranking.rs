@@ -18,7 +18,7 @@ pub(super) struct Score {
     pub all_tasks: u64,
 }
 
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 struct Vertex {
     parent: usize,
     /// The sum of all leaves below. `failing` and `all_tasks` are those of the best open one.
@@ -29,22 +29,23 @@ struct Vertex {
     node: Option<NodeId>,
 }
 
-pub(super) struct Ranking<'a> {
+#[derive(PartialEq)]
+pub(super) struct Ranking {
     vertices: Vec<Vertex>,
-    branches: BTreeMap<(usize, &'a str), usize>,
+    branches: BTreeMap<(usize, String), usize>,
     leaves: BTreeMap<NodeId, usize>,
 }
 
-impl<'a> Ranking<'a> {
+impl Ranking {
     pub fn new() -> Self {
         Self { vertices: vec![Vertex::default()], branches: BTreeMap::new(), leaves: BTreeMap::new() }
     }
 
     /// Adds a node below the values of its spread labels. The tasks of one that is not open still count for its branches.
-    pub fn insert(&mut self, node: NodeId, labels: impl Iterator<Item = &'a str>, score: Score, open: bool) {
+    pub fn insert<'a>(&mut self, node: NodeId, labels: impl Iterator<Item = &'a str>, score: Score, open: bool) {
         let mut parent = ROOT;
         for value in labels {
-            parent = *self.branches.entry((parent, value)).or_insert_with(|| {
+            parent = *self.branches.entry((parent, value.to_owned())).or_insert_with(|| {
                 self.vertices.push(Vertex { parent, ..Vertex::default() });
                 self.vertices.len() - 1
             });
@@ -52,6 +53,12 @@ impl<'a> Ranking<'a> {
         self.leaves.insert(node, self.vertices.len());
         self.vertices.push(Vertex { parent, node: Some(node), ..Vertex::default() });
         self.update(node, |leaf, is_open| (*leaf, *is_open) = (score, open));
+    }
+
+    /// Whether a node is in the tree, below these values of its spread labels.
+    pub fn has_below<'a>(&self, node: NodeId, mut labels: impl Iterator<Item = &'a str>) -> bool {
+        let parent = labels.try_fold(ROOT, |parent, value| self.branches.get(&(parent, value.to_owned())).copied());
+        self.leaves.get(&node).is_some_and(|leaf| Some(self.vertices[*leaf].parent) == parent)
     }
 
     pub fn best(&self) -> Option<NodeId> {

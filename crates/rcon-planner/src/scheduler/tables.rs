@@ -10,6 +10,7 @@ use rcon_types::{NodeId, ServiceId, TaskId, TemplateId};
 
 use super::{
     queue::Queue,
+    rankings::Rankings,
     usage::{Load, Usage},
 };
 
@@ -20,6 +21,7 @@ const FAILURE_WINDOW_MS: u64 = 5 * 60_000;
 #[derive(Default)]
 pub(crate) struct Tables {
     pub queue: Queue,
+    pub rankings: Rankings,
     entries: BTreeMap<TaskId, Entry>,
     nodes: BTreeMap<NodeId, NodeEntry>,
     /// When each failed task in the slots' histories ended.
@@ -88,9 +90,11 @@ impl Tables {
         self.nodes.get(&node).map_or(0, |node| node.tasks)
     }
 
-    pub(super) fn keeps_failing(&self, template: TemplateId, node: NodeId, now_ms: u64) -> bool {
-        let times = self.failures.get(&(template, node)).into_iter().flatten();
-        times.filter(|time_ms| time_ms.saturating_add(FAILURE_WINDOW_MS) > now_ms).count() >= MAX_FAILURES
+    /// Until when a node ranks last for a template, if it ever did.
+    pub(super) fn failing_until_ms(&self, template: TemplateId, node: NodeId) -> Option<u64> {
+        let mut times = self.failures.get(&(template, node)).filter(|times| times.len() >= MAX_FAILURES)?.clone();
+        times.sort_unstable();
+        Some(times[times.len() - MAX_FAILURES].saturating_add(FAILURE_WINDOW_MS))
     }
 
     /// The load of a node if these of its tasks, all of the template's service, had ended.
@@ -129,6 +133,7 @@ impl Tables {
     }
 
     fn add(&mut self, id: TaskId, entry: &Entry) {
+        self.outdate_rankings(entry);
         match &entry.phase {
             Phase::Pending(task) => self.queue.insert(entry.template, id, task),
             Phase::Active { node, usage, meant_to_run } => {
@@ -144,7 +149,14 @@ impl Tables {
         }
     }
 
+    fn outdate_rankings(&mut self, entry: &Entry) {
+        if let Phase::Active { node, .. } | Phase::Failed { node, .. } = entry.phase {
+            self.rankings.node_changed(node);
+        }
+    }
+
     fn withdraw(&mut self, id: TaskId, entry: &Entry) {
+        self.outdate_rankings(entry);
         match &entry.phase {
             Phase::Pending(task) => self.queue.remove(entry.template, id, task),
             Phase::Active { node, usage, meant_to_run } => {
