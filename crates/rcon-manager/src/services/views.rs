@@ -5,22 +5,29 @@ use std::collections::BTreeMap;
 use rcon_compat::service::ServiceFilter;
 use rcon_proto::v1;
 use rcon_state::State;
-use rcon_types::{Failure, NetworkId};
+use rcon_types::{Failure, FailureKind, NetworkId};
 
 use crate::shared::Shared;
 
 pub(crate) async fn inspect(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
-    of(&shared.replica.read().await?, reference)
+    let (state, reference) = (shared.replica.read().await?, reference.to_owned());
+    off_runtime(move || of(&state, &reference)).await?
 }
 
 pub(crate) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> Result<v1::ListServicesResponse, Failure> {
     let filter = ServiceFilter::parse(&request.filters)?;
     let state = shared.replica.read().await?;
-    let mut services: Vec<&v1::Service> = state.services().map(|(_, service)| service).collect();
-    services.sort_by_key(|service| service.spec.as_ref().map(|spec| &spec.name));
-    Ok(v1::ListServicesResponse {
-        services: services.into_iter().map(|service| view(&state, service)).filter(|view| filter.matches(view)).collect(),
-    })
+    let views = off_runtime(move || {
+        let mut services: Vec<&v1::Service> = state.services().map(|(_, service)| service).collect();
+        services.sort_by_key(|service| service.spec.as_ref().map(|spec| &spec.name));
+        services.into_iter().map(|service| view(&state, service)).collect::<Vec<_>>()
+    });
+    Ok(v1::ListServicesResponse { services: views.await?.into_iter().filter(|view| filter.matches(view)).collect() })
+}
+
+/// A view reads every task of its service, which must not delay heartbeats and writes.
+async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
 }
 
 pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Failure> {
