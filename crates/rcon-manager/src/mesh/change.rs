@@ -51,7 +51,7 @@ impl Changes<'_> {
         let Self { own, before, after, .. } = *self;
         let (old, new) = (before.mesh_service(id), after.mesh_service(id));
         let (Some(old), Some(new)) = (old, new) else { return old.is_some() || new.is_some() };
-        let networks = [(before, old), (after, new)].map(|(state, service)| default_network(state, service).map(|network| network.version));
+        let networks = [(before, old), (after, new)].map(|(state, service)| default_network(state, service));
         let selection = Selection::of(after, own, id);
         if old.version != new.version || networks[0] != networks[1] || selection != Selection::of(before, own, id) {
             return true;
