@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use ipnet::IpNet;
 use proptest::prelude::*;
-use rcon_proto::{Message, convert, v1};
+use rcon_proto::{Message, convert, levels::{Replicated, without_newer}, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 use sha2::{Digest, Sha256};
@@ -171,9 +171,22 @@ fn objects_of(state: &State) -> Vec<u8> {
     v1::StateSnapshot { recent: Vec::new(), last_index: 0, ..state.snapshot() }.encode_to_vec()
 }
 
+/// The digest as earlier versions compute it, with which managers compare theirs.
+fn digest_of_whole_snapshot(state: &State) -> [u8; 32] {
+    let mut snapshot = state.snapshot();
+    for outcome in snapshot.recent.iter_mut().filter_map(|recent| recent.outcome.as_mut()?.outcome.as_mut()) {
+        if let v1::txn_outcome::Outcome::Rejected(rejected) = outcome {
+            (rejected.message, rejected.hint) = Default::default();
+        }
+    }
+    let level = state.cluster().map_or(u32::MAX, |cluster| cluster.feature_level);
+    Sha256::digest(without_newer(Replicated::Snapshot, snapshot.encode_to_vec().into(), level).unwrap()).into()
+}
+
 /// What must hold of every state.
 fn check_invariants(state: &State) -> Result<(), TestCaseError> {
     prop_assert!(state.has_consistent_indexes());
+    prop_assert_eq!(state.digest(), digest_of_whole_snapshot(state));
     let vteps: Vec<&Bytes> = state.nodes().map(|(_, node)| &node.vtep_address).collect();
     prop_assert_eq!(vteps.iter().collect::<BTreeSet<_>>().len(), vteps.len(), "VTEPs are unique");
     let vtep_pool: IpNet = VTEPS.parse().unwrap();

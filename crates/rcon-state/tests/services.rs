@@ -96,7 +96,10 @@ impl World {
     fn run<const N: usize>(&mut self, ops: [Op; N]) {
         assert_eq!(self.apply(ops).unwrap(), [], "these operations record nothing in their outcome");
         assert!(self.state.has_consistent_indexes());
-        let snapshot = v1::StateSnapshot::decode(Bytes::from(self.state.snapshot().encode_to_vec())).unwrap();
+        let mut encoded = Vec::new();
+        self.state.encode_snapshot(&mut encoded);
+        assert_eq!(encoded, self.state.snapshot().encode_to_vec());
+        let snapshot = v1::StateSnapshot::decode(Bytes::from(encoded)).unwrap();
         assert_eq!(State::from_snapshot(snapshot).unwrap().digest(), self.state.digest());
     }
 }

@@ -99,7 +99,7 @@ mod tests {
     use rcon_types::Role;
 
     use super::{super::Mesh, *};
-    use crate::fixture::Fixture;
+    use crate::fixture::{Fixture, service_spec};
 
     /// Runs `step`, and compares some nodes' changes with the difference of their whole meshes. Returns how many of them had any.
     fn check(fixture: &mut Fixture, nodes: &[NodeId], step: impl FnOnce(&mut Fixture)) -> usize {
@@ -123,7 +123,12 @@ mod tests {
     fn with_many_backends_the_changes_are_the_difference_of_the_whole_meshes() {
         let mut fixture = Fixture::new();
         let nodes: Vec<NodeId> = (2..=200).map(|number| fixture.add_node(number, Role::Worker)).collect();
-        let [web, api] = [("web", 8080), ("api", 8081)].map(|(name, port)| fixture.add_service(name, &[], Some(port)));
+        // Fixed ids give the same hashes in every run.
+        let [web, api] = [("web", 80), ("api", 81)].map(|(name, port)| {
+            let (id, spec) = (ServiceId::from_bytes([port; 16]), Some(service_spec(name, &[], Some(port.into()))));
+            fixture.apply(vec![v1::op::Op::CreateService(v1::Service { id: convert::id_bytes(id), spec, ..Default::default() })]);
+            id
+        });
         let tasks: Vec<_> = (1..).zip(&nodes[..128]).map(|(slot, node)| fixture.run_task(web, slot, *node)).collect();
         for (slot, node) in (1..).zip(&nodes[60..]) {
             fixture.run_task(api, slot, *node);
