@@ -101,7 +101,12 @@ impl Slot {
     fn put(&self, [before, state]: [&State; 2], keys: Option<&BTreeSet<ObjectKey>>) {
         {
             let mut pending = lock(&self.pending);
-            let changes = pending.get_or_insert_with(|| Changes { before: before.clone(), state: state.clone(), keys: BTreeSet::new(), everything: false });
+            let changes = pending.get_or_insert_with(|| Changes {
+                before: before.clone(),
+                state: state.clone(),
+                keys: BTreeSet::new(),
+                everything: false,
+            });
             advance(&mut changes.state, state);
             match keys {
                 Some(keys) if !changes.everything => changes.keys.extend(keys),

@@ -8,7 +8,11 @@ use std::{
 use bytes::Bytes;
 use ipnet::IpNet;
 use proptest::prelude::*;
-use rcon_proto::{Message, convert, levels::{Replicated, without_newer}, v1};
+use rcon_proto::{
+    Message, convert,
+    levels::{Replicated, without_newer},
+    v1,
+};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 use sha2::{Digest, Sha256};

@@ -57,7 +57,8 @@ impl Changes<'_> {
             return true;
         }
         let counted = self.counts.iter().filter(|(service, _)| *service == id).map(|(_, node)| node);
-        let is_other_backend = |node: &NodeId| selection.may_choose(*node) && selection.serving(before, *node) != selection.serving(after, *node);
+        let is_other_backend =
+            |node: &NodeId| selection.may_choose(*node) && selection.serving(before, *node) != selection.serving(after, *node);
         let is_other_entry = |node: &NodeId| selection.accepts(*node) && before.node(*node).is_some() != after.node(*node).is_some();
         counted.chain(&self.nodes).any(is_other_backend) || self.nodes.iter().any(is_other_entry)
     }
@@ -71,7 +72,8 @@ impl Changes<'_> {
         }
         let kept = self.named_by_others(recomputed, &candidates);
         for id in candidates {
-            let known = |state: &State, named: &BTreeSet<NodeId>| state.node(id).filter(|_| named.contains(&id) || kept.contains(&id)).map(peer);
+            let known =
+                |state: &State, named: &BTreeSet<NodeId>| state.node(id).filter(|_| named.contains(&id) || kept.contains(&id)).map(peer);
             match (known(self.before, &old_named), known(self.after, &new_named)) {
                 (old, Some(new)) if old.as_ref() != Some(&new) => out.mesh_peers.push(new),
                 (Some(_), None) => out.removed_mesh_peers.push(convert::id_bytes(id)),

@@ -19,7 +19,10 @@ const ONE_TRANSACTION: usize = 500;
 pub(super) fn group_by_node(state: &State, template: &v1::Template, ops: &mut [Op]) {
     let node = |op: &Op| if let Op::AssignTask(assign) = op { Some(assign.node_id.clone()) } else { None };
     let mut networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok());
-    if ops.len() > ONE_TRANSACTION && ops.iter().all(|op| node(op).is_some()) && networks.all(|id| has_ample_addresses(state, id, ops.len())) {
+    if ops.len() > ONE_TRANSACTION
+        && ops.iter().all(|op| node(op).is_some())
+        && networks.all(|id| has_ample_addresses(state, id, ops.len()))
+    {
         ops.sort_by_cached_key(node);
     }
 }
@@ -31,6 +34,8 @@ fn has_ample_addresses(state: &State, id: NetworkId, wanted: usize) -> bool {
     let needed = 2 * (state.endpoints_of_network(id).count() + wanted) as u128;
     network.subnets.iter().all(|subnet| {
         let range = subnet.range.as_ref().or(subnet.prefix.as_ref()).and_then(|range| convert::prefix("range", range).ok());
-        range.is_some_and(|range| 1_u128.checked_shl(u32::from(range.max_prefix_len() - range.prefix_len())).is_none_or(|size| size >= needed))
+        range.is_some_and(|range| {
+            1_u128.checked_shl(u32::from(range.max_prefix_len() - range.prefix_len())).is_none_or(|size| size >= needed)
+        })
     })
 }

@@ -41,10 +41,12 @@ impl<'a> Scorer<'a> {
 
     /// A node's score, and whether it is open. Notes when the score changes by itself.
     fn score(&self, id: NodeId, node: &v1::Node, recoveries: &mut Timers<NodeId>) -> (Score, bool) {
-        let failing_until_ms = TemplateId::from_slice(&self.template.id).ok().and_then(|template| self.tables.failing_until_ms(template, id));
+        let failing_until_ms =
+            TemplateId::from_slice(&self.template.id).ok().and_then(|template| self.tables.failing_until_ms(template, id));
         let failing_until_ms = failing_until_ms.filter(|time_ms| *time_ms > self.now_ms);
         recoveries.set(id, failing_until_ms);
-        let score = Score { failing: failing_until_ms.is_some(), service_tasks: (self.tasks_on)(id), all_tasks: self.tables.task_count(id) };
+        let score =
+            Score { failing: failing_until_ms.is_some(), service_tasks: (self.tasks_on)(id), all_tasks: self.tables.task_count(id) };
         (score, filter::check_node(self.template, node).is_ok())
     }
 

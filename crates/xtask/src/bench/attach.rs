@@ -7,19 +7,21 @@
 //! hundred more nodes are on. Those are real to the managers and have no host (`crates/rcon-agent/examples/agents.rs`): nobody would answer
 //! their neighbours' handshakes, so that network is not encrypted.
 
-use std::io::{BufRead, BufReader};
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
-use std::process::{Child, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 
-use rcon_lab::{Binaries, network};
+use rcon_lab::network;
+use serde::Deserialize;
 
 use super::probe::{Probe, Target};
 use super::report::quantile;
-use super::site::{Another, IMAGE, Site};
+use super::site::{Another, IMAGE, Site, example};
 use super::{Effort, Row};
 
 /// A network that is measured: its name, and the second number of its subnet 10.N.0.0/16.
@@ -88,7 +90,20 @@ impl Network {
 }
 
 /// The nodes without hosts; they go when this is dropped.
-pub struct Agents(Child);
+pub struct Agents(Child, BufReader<ChildStdout>);
+
+/// What they say after each command.
+#[derive(Debug, Deserialize)]
+pub struct AgentsStatus {
+    /// Tasks that the managers have stored as running.
+    pub running: usize,
+    /// Tasks that were made to fail so far.
+    pub failed: usize,
+    /// Open sessions, by the address of their manager.
+    pub sessions: BTreeMap<String, usize>,
+    /// Changes when a task moves, or a node goes down or comes back.
+    pub placement: u64,
+}
 
 impl Agents {
     /// Returns when all of them have joined, are on their networks and follow their assignments.
@@ -106,19 +121,30 @@ impl Agents {
 
     /// Starts `count` nodes on h4 that advertise `first` and the addresses after it, and returns when all have joined.
     pub fn spawn(site: &Site, first: Ipv4Addr, count: usize, networks: &[String]) -> anyhow::Result<Self> {
-        let program = Binaries::find()?.program("agents");
-        ensure!(program.is_file(), "`{}` is not built; `./dev bench` does that", program.display());
+        let program = example("agents")?;
         let token = site.run("h1", &["swarm", "join-token", "--quiet", "worker"])?;
         let mut command = site.lab.command(AGENTS_HOST, "sh")?;
         // Each node has connections of its own.
         command.args(["-c", "ulimit -n $(ulimit -Hn) && exec \"$0\" \"$@\""]).arg(&program);
         command.args([&token, "10.99.0.11:2377", &first.to_string(), &count.to_string()]).args(networks);
-        let mut agents = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("could not start the agents")?);
-        let output = agents.0.stdout.take().context("the agents have no output")?;
-        let mut line = String::new();
-        BufReader::new(output).read_line(&mut line)?;
-        ensure!(!line.is_empty(), "the agents ended: {}", agents.0.wait()?);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("could not start the agents")?;
+        let output = child.stdout.take().context("the agents have no output")?;
+        let mut agents = Self(child, BufReader::new(output));
+        agents.read_status()?;
         Ok(agents)
+    }
+
+    /// Gives them a command, and returns when it is carried out.
+    pub fn ask(&mut self, command: &str) -> anyhow::Result<AgentsStatus> {
+        writeln!(self.0.stdin.as_ref().context("the agents have no input")?, "{command}")?;
+        self.read_status()
+    }
+
+    fn read_status(&mut self) -> anyhow::Result<AgentsStatus> {
+        let mut line = String::new();
+        self.1.read_line(&mut line)?;
+        ensure!(!line.is_empty(), "the agents ended: {}", self.0.wait()?);
+        Ok(serde_json::from_str(&line)?)
     }
 
     /// Fails where they are gone: then nothing was measured.

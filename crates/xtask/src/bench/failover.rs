@@ -36,7 +36,8 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     ])
 }
 
-fn kill_and_write(site: &Site, leader: &str, number: usize) -> anyhow::Result<Duration> {
+/// Kills the leader's daemon, and gives the time until another manager has accepted a write.
+pub fn kill_and_write(site: &Site, leader: &str, number: usize) -> anyhow::Result<Duration> {
     let writer = if leader == "h1" { "h2" } else { "h1" };
     let daemon = site.daemon(leader)?;
     let begin = Instant::now();

@@ -24,6 +24,7 @@ mod raft;
 mod remote;
 mod report;
 mod revoke;
+mod scale;
 mod services;
 mod site;
 mod stacks;
@@ -89,6 +90,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "raft", run: raft::run },
     Bench { name: "idle", run: idle::run },
     Bench { name: "scale.node", run: node_scale::run },
+    Bench { name: "scale.cluster", run: scale::run },
     Bench { name: "images", run: images::run },
     Bench { name: "hostnet", run: hostnet::run },
     Bench { name: "services.lifecycle", run: services::lifecycle },

@@ -150,7 +150,7 @@ fn processes(site: &Site, host: &str, titles: &[&str]) -> anyhow::Result<Vec<i32
 }
 
 /// User and system time of processes, including threads that have ended.
-fn cpu_seconds(processes: &[i32]) -> anyhow::Result<f64> {
+pub fn cpu_seconds(processes: &[i32]) -> anyhow::Result<f64> {
     let ticks = |process: &i32| {
         let stat = fs::read_to_string(format!("/proc/{process}/stat")).with_context(|| format!("process {process} has ended"))?;
         cpu_ticks(&stat).with_context(|| format!("`{stat}` has no CPU times"))
@@ -169,7 +169,7 @@ fn resident_megabytes(process: i32) -> anyhow::Result<f64> {
 }
 
 #[allow(clippy::disallowed_methods, reason = "the time itself is what is measured")]
-fn wait(time: Duration) {
+pub fn wait(time: Duration) {
     std::thread::sleep(time);
 }
 

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use rcon_lab::{Binaries, Daemon, HostOptions, Lab, LabName, LabOptions, process, rootfs, wait};
+use rcon_lab::{Binaries, Daemon, HostOptions, HostStatus, Lab, LabName, LabOptions, process, rootfs, wait};
 use serde_json::Value;
 
 /// The image that [`Site::import_image`] makes.
@@ -26,6 +26,13 @@ pub struct Site {
     hosts: BTreeMap<String, PathBuf>,
     /// How many of them, from the first on, are managers of a cluster.
     managers: usize,
+}
+
+/// An example of another crate that a bench needs.
+pub fn example(name: &str) -> anyhow::Result<PathBuf> {
+    let program = Binaries::find()?.program(name);
+    ensure!(program.is_file(), "`{}` is not built; `./dev bench` does that", program.display());
+    Ok(program)
 }
 
 /// What a host beside the managers is.
@@ -176,8 +183,12 @@ impl Site {
 
     /// The first process of a host, as the machine numbers it; also of one without a daemon.
     pub fn init(&self, host: &str) -> anyhow::Result<i32> {
-        let found = self.lab.status()?.hosts.into_iter().find(|status| status.name == host);
-        found.and_then(|status| status.pid).with_context(|| format!("there is no host `{host}`"))
+        self.host(host)?.pid.with_context(|| format!("`{host}` is off"))
+    }
+
+    /// A host's address, socket and data directory.
+    pub fn host(&self, host: &str) -> anyhow::Result<HostStatus> {
+        self.lab.status()?.hosts.into_iter().find(|status| status.name == host).with_context(|| format!("there is no host `{host}`"))
     }
 }
 
