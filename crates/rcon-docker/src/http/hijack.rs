@@ -5,7 +5,7 @@
 
 use std::{
     io::{self, Cursor},
-    os::fd::{AsFd, OwnedFd},
+    os::fd::AsFd,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -19,7 +19,7 @@ use axum::{
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use tokio::{
-    io::{AsyncReadExt, Chain, Interest, unix::AsyncFd},
+    io::{AsyncReadExt, Chain, Interest},
     net::{
         UnixStream,
         unix::{OwnedReadHalf, OwnedWriteHalf},
@@ -43,21 +43,19 @@ impl RawStream {
 }
 
 /// Tells a client that has closed its connection from one that has only finished sending.
-pub struct Hangup(AsyncFd<OwnedFd>);
+pub struct Hangup(UnixStream);
 
 impl Hangup {
     pub fn of(socket: &UnixStream) -> io::Result<Self> {
         // A descriptor of its own, so that clearing its readiness does not stall the socket's writer.
-        AsyncFd::with_interest(socket.as_fd().try_clone_to_owned()?, Interest::WRITABLE).map(Self)
+        UnixStream::from_std(socket.as_fd().try_clone_to_owned()?.into()).map(Self)
     }
 
     /// Completes when both directions are closed. Data that the client sent before may still be unread.
     pub async fn wait(&self) {
-        while let Ok(mut guard) = self.0.writable().await {
-            if guard.ready().is_write_closed() {
-                return;
-            }
-            guard.clear_ready();
+        while self.0.ready(Interest::WRITABLE).await.is_ok_and(|ready| !ready.is_write_closed()) {
+            // Clears the readiness, to wait for the next event.
+            let _ = self.0.try_io(Interest::WRITABLE, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
         }
     }
 }

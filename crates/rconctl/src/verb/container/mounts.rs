@@ -85,6 +85,7 @@ mod tests {
     #[test]
     fn a_driver_for_volumes_is_that_of_the_short_flag_alone() {
         let flags = MountFlags {
+            use_api_socket: false,
             volume: vec!["data:/d".into(), "/host:/h".into()],
             volume_driver: "rclone".into(),
             mount: vec!["source=other,target=/o".into()],
