@@ -1,5 +1,7 @@
 //! Events: Docker's line and JSON object, and the filters of `events`.
 
+pub mod api;
+
 use rcon_proto::v1;
 use rcon_types::{Failure, text::escape_controls};
 use serde_json::{Value, json};

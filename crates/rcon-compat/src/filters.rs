@@ -79,6 +79,19 @@ impl Filters {
         }
     }
 
+    /// The value of a boolean key, if it was given.
+    ///
+    /// # Errors
+    /// When a value is not a boolean, or the values contradict each other.
+    pub fn boolean(&self, key: &str) -> Result<Option<bool>, Failure> {
+        let all_are = |words: [&str; 2]| self.values(key).all(|value| words.contains(&value));
+        match (all_are(["true", "1"]), all_are(["false", "0"])) {
+            (true, true) => Ok(None),
+            (false, false) => Err(invalid(format!("invalid filter '{key}=[{}]'", self.values(key).collect::<Vec<_>>().join(" ")))),
+            (is_true, _) => Ok(Some(is_true)),
+        }
+    }
+
     /// The `until` filters in ms since 1970. A time without a zone is UTC; clients convert local times first.
     ///
     /// # Errors

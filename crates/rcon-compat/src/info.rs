@@ -1,5 +1,7 @@
 //! `info` as Docker prints it, as JSON and as text.
 
+pub mod api;
+
 use std::env::consts::ARCH;
 
 use rcon_proto::{convert, v1};

@@ -51,6 +51,11 @@ pub fn map_json(map: &std::collections::BTreeMap<String, String>) -> Value {
     Value::Object(map.iter().map(|(k, v)| (k.clone(), Value::String(v.clone()))).collect())
 }
 
+/// The same, but `null` if it is empty, as Go prints a map that was never set.
+pub fn map_json_or_null(map: &std::collections::BTreeMap<String, String>) -> Value {
+    if map.is_empty() { Value::Null } else { map_json(map) }
+}
+
 /// A text in double quotes, as Go's `strconv.Quote` writes it.
 pub fn quoted(text: &str) -> String {
     format!("\"{}\"", rcon_types::text::escape_controls(&text.replace('\\', "\\\\").replace('"', "\\\"")))

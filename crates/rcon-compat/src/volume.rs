@@ -1,5 +1,7 @@
 //! A volume as it is printed, with Docker's field names.
 
+pub mod api;
+
 use rcon_proto::v1;
 use serde_json::{Value, json};
 

@@ -1,5 +1,6 @@
 //! Images: the inspect document, the rows of `image ls`, and its filters.
 
+pub mod api;
 mod filter;
 mod view;
 

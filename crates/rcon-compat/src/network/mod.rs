@@ -1,5 +1,6 @@
 //! Networks: the inspect document, the row of `network ls`, its filters, and the rules between host and cluster networks.
 
+pub mod api;
 mod filter;
 mod scope;
 mod view;

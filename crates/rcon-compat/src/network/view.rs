@@ -148,7 +148,7 @@ fn local_object(view: &v1::HostNetworkView) -> Value {
     object
 }
 
-fn ipam(spec: &v1::NetworkSpec, subnets: &[v1::Subnet]) -> Value {
+pub(super) fn ipam(spec: &v1::NetworkSpec, subnets: &[v1::Subnet]) -> Value {
     let subnet = |subnet: &v1::Subnet| {
         let mut object = json!({"Subnet": prefix_text(subnet.prefix.as_ref()), "Gateway": ip_text(&subnet.gateway)});
         if subnet.range.is_some() {

@@ -1,0 +1,155 @@
+//! The document of a network, and how a name or id selects one.
+
+use rcon_proto::{services::INGRESS_NETWORK, v1};
+use rcon_types::{
+    Failure,
+    id::{EndpointKind, NetworkKind},
+};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    container::is_up,
+    invalid,
+    network::{of_cluster, view::ipam},
+    text::{id_text, ip_text, mac_text, map_json, map_json_or_null, time_text},
+};
+
+/// The option in which Docker shows an overlay's VXLAN id.
+pub(super) const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
+
+/// A network with its settings.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Described {
+    /// What lists and filters use.
+    pub row: v1::HostNetwork,
+    /// Its specification and subnets; empty for a predefined network that has none.
+    pub description: v1::Network,
+}
+
+impl Described {
+    /// A network of the cluster.
+    #[must_use]
+    pub fn of_cluster(network: v1::Network) -> Self {
+        Self { row: of_cluster(network.clone()), description: network }
+    }
+
+    /// Whether it belongs to the cluster.
+    #[must_use]
+    pub fn is_in_cluster(&self) -> bool {
+        self.row.scope == "swarm"
+    }
+
+    /// Whether it is the network of the routing mesh.
+    #[must_use]
+    pub fn is_ingress(&self) -> bool {
+        self.description.id[..] == INGRESS_NETWORK.to_bytes()
+    }
+
+    /// Whether it is one of the networks that every host has.
+    #[must_use]
+    pub fn is_predefined(&self) -> bool {
+        !self.is_in_cluster() && matches!(self.row.name.as_str(), "bridge" | "host" | "none")
+    }
+}
+
+/// The network that `term` means: by its id, else by its name, else by the start of its id.
+///
+/// # Errors
+/// When several networks match equally well.
+pub fn find<'a>(networks: &'a [Described], term: &str) -> Result<Option<&'a Described>, Failure> {
+    let unique = |rule: &str, matches: &dyn Fn(&v1::HostNetwork) -> bool| {
+        let found: Vec<&'a Described> = networks.iter().filter(|network| matches(&network.row)).collect();
+        match found.len() {
+            0 | 1 => Ok(found.first().copied()),
+            count => Err(invalid(format!("network {term} is ambiguous ({count} matches found based on {rule})"))),
+        }
+    };
+    if let Some(network) = networks.iter().find(|network| network.row.id == term) {
+        return Ok(Some(network));
+    }
+    match unique("name", &|row| row.name == term)? {
+        Some(network) => Ok(Some(network)),
+        // A predefined network may have its name as its id, and `ho` must not mean `host`.
+        None => unique("ID prefix", &|row| row.id != row.name && row.id.starts_with(term)),
+    }
+}
+
+/// An entry of `GET /networks`. Inspect adds [`containers`] and [`peers`].
+#[must_use]
+pub fn document(network: &Described, minor: u32) -> Value {
+    let Described { row, description } = network;
+    let mut spec = description.spec.clone().unwrap_or_default();
+    if network.is_in_cluster() {
+        spec.options.insert(VNI_OPTION.to_owned(), description.vni.to_string());
+        spec.options.extend(spec.encrypted.then(|| ("encrypted".to_owned(), String::new())));
+    }
+    let mut document = json!({
+        "Name": row.name,
+        "Id": row.id,
+        "Created": time_text(row.created_ms),
+        "Scope": row.scope,
+        "Driver": row.driver,
+        "EnableIPv6": row.ipv6,
+        "IPAM": ipam(&spec, &description.subnets),
+        "Internal": row.internal,
+        "Attachable": spec.attachable,
+        "Ingress": network.is_ingress(),
+        "ConfigFrom": {"Network": ""},
+        "ConfigOnly": false,
+        "Containers": {},
+        "Options": map_json(&spec.options),
+        "Labels": map_json(&row.labels),
+    });
+    document["IPAM"]["Options"] = map_json_or_null(&spec.ipam_options);
+    if minor >= 47 {
+        document["EnableIPv4"] = true.into();
+    }
+    document
+}
+
+/// The field `Containers`: those of this host that are running on the network, by id.
+#[must_use]
+pub fn containers(network: &Described, all: &[v1::ContainerView]) -> Map<String, Value> {
+    let with_length = |address: &[u8], length: u32| if address.is_empty() { String::new() } else { format!("{}/{length}", ip_text(address)) };
+    let entry = |container: &v1::ContainerView| {
+        let found = container.endpoints.iter().find(|endpoint| id_text::<NetworkKind>(&endpoint.network_id) == network.row.id);
+        // `host` and `none` have no endpoints.
+        let is_mode = network.row.id == network.row.name && container.network_mode == network.row.name;
+        let endpoint = found.cloned().or_else(|| is_mode.then(v1::EndpointView::default))?;
+        let fields = json!({
+            "Name": container.name,
+            "EndpointID": id_text::<EndpointKind>(&endpoint.endpoint_id),
+            "MacAddress": mac_text(&endpoint.mac),
+            "IPv4Address": with_length(&endpoint.ipv4, endpoint.ipv4_length),
+            "IPv6Address": with_length(&endpoint.ipv6, endpoint.ipv6_length),
+        });
+        Some((container.id.clone(), fields))
+    };
+    all.iter().filter(|container| is_up(container)).filter_map(entry).collect()
+}
+
+/// The field `Peers`: the nodes that have an endpoint on an overlay.
+#[must_use]
+pub fn peers(view: &v1::NetworkView) -> Vec<Value> {
+    let descriptions = view.nodes.iter().filter_map(|node| node.description.as_ref());
+    descriptions.map(|node| json!({"Name": node.hostname, "IP": ip_text(&node.data_address)})).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_wins_over_a_name_and_a_name_over_a_prefix() {
+        let networks = [("ab1", "web"), ("ab2", "ab1"), ("cd3", "ab"), ("ef4", "web"), ("host", "host")].map(|(id, name)| Described {
+            row: v1::HostNetwork { id: id.into(), name: name.into(), ..Default::default() },
+            ..Default::default()
+        });
+        let id = |term| find(&networks, term).map(|found| found.map(|network| network.row.id.as_str())).map_err(|failure| failure.message);
+        for (term, expected) in [("ab1", Some("ab1")), ("ab", Some("cd3")), ("e", Some("ef4")), ("host", Some("host")), ("ho", None)] {
+            assert_eq!(id(term), Ok(expected), "{term}");
+        }
+        assert_eq!(id("web").unwrap_err(), "network web is ambiguous (2 matches found based on name)");
+        assert_eq!(id("a").unwrap_err(), "network a is ambiguous (2 matches found based on ID prefix)");
+    }
+}
