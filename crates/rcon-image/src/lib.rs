@@ -42,7 +42,7 @@ pub use limits::UnpackLimits;
 pub use owners::act_as_root_of;
 pub use pack::{Compressor, PackError, PackStyle, Packer, Packing};
 pub use platform::{ParsePlatformError, Platform};
-pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest};
+pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest, has_no_tag};
 pub use repository::Repository;
 pub use store::{
     Collected, CommitRequest, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest, Imported, Loaded, Names, PruneFilter, Pruned,
@@ -52,6 +52,6 @@ pub use store::{
 pub use transfer::fuzzing;
 pub use transfer::{
     BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, Reach,
-    RegistryError, RegistrySettings, Resolved, Transfers, Update,
+    RegistryError, RegistrySettings, RemoteManifest, Resolved, Transfers, Update,
 };
 pub use unpack::{Purpose, UnpackReport, Unpacker, unpack_main};

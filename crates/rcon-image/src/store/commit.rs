@@ -86,7 +86,9 @@ impl ImageStore {
         rootfs.set_diff_ids(diffs.iter().map(ToString::to_string).collect());
         next.set_created(own.created().clone()).set_config(own.config().clone()).set_history(Some(history)).set_rootfs(rootfs);
         next.set_author(Some(request.author).filter(|author| !author.is_empty()));
-        let text = document(&self.with_shell(with_docker_fields(&next, &defaults), &parent.id)?)?;
+        let mut fields = self.with_shell(with_docker_fields(&next, &defaults), &parent.id)?;
+        fields["parent"] = parent.id.to_string().into();
+        let text = document(&fields)?;
         let id = self.put(&pins, &text)?;
         let described = |media_type: &str, digest, bytes| descriptor(media_type, digest, bytes).map_err(spec_error);
         let mut layers = below.layers().clone();

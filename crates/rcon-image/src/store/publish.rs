@@ -143,6 +143,21 @@ impl ImageStore {
         Ok(name)
     }
 
+    /// Takes a `REPOSITORY@DIGEST` name from the images that have it.
+    ///
+    /// # Errors
+    /// When the index cannot be written.
+    pub fn forget_digest(&self, digest: &RepositoryDigest) -> Result<(), ImageError> {
+        let mut images = self.images();
+        let mut next = images.clone();
+        for image in next.values_mut().filter(|image| image.digests.contains(digest)) {
+            Arc::make_mut(image).digests.retain(|known| known != digest);
+        }
+        self.save_index(&next)?;
+        *images = next;
+        Ok(())
+    }
+
     /// Remembers where an image can be had by digest, after it was pushed there.
     pub(crate) fn note_digest(&self, id: &ImageId, digest: RepositoryDigest) -> Result<(), ImageError> {
         let mut images = self.images();

@@ -8,6 +8,7 @@ mod documents;
 mod endpoint;
 mod ensure;
 mod fetch;
+mod lookup;
 mod peers;
 mod progress;
 mod pull;
@@ -26,6 +27,7 @@ use std::{
 use tokio::sync::{Mutex, Semaphore};
 
 pub use endpoint::RegistrySettings;
+pub use lookup::RemoteManifest;
 pub use peers::{Duties, Duty, Offer, PeerImage, Peers, Reach};
 pub use progress::{Part, PartStep, Progress, Update};
 pub use pull::{PullRequest, Pulled};

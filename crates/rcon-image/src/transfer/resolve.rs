@@ -96,7 +96,7 @@ impl Inner {
     }
 
     /// The platforms of an index's entries, or the one in a manifest's configuration.
-    async fn platforms_of(&self, document: &Bytes, registry: Option<&Registry>) -> Option<Vec<Platform>> {
+    pub(super) async fn platforms_of(&self, document: &Bytes, registry: Option<&Registry>) -> Option<Vec<Platform>> {
         if is_index(document) {
             let index: ImageIndex = parse(document, String::new).ok()?;
             return Some(Platform::of_index(index.manifests()));

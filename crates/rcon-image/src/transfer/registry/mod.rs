@@ -12,6 +12,7 @@ mod proxy;
 mod retry;
 mod tls;
 mod upload;
+mod web;
 
 use std::{fmt, sync::Arc};
 
@@ -25,6 +26,7 @@ use reqwest::{
 use serde::Deserialize;
 
 pub(crate) use retry::backoff;
+pub(crate) use web::WebServer;
 
 use crate::{
     digest::Digest,

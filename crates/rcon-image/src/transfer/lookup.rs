@@ -1,0 +1,88 @@
+//! Requests to registries and web servers that store nothing.
+
+use bytes::Bytes;
+use reqwest::Url;
+
+use crate::{
+    digest::Digest,
+    error::ImageError,
+    platform::Platform,
+    reference::ImageName,
+    repository::Repository,
+    store::is_index,
+    transfer::{BlobStream, Credentials, Inner, RegistryError, Transfers, blocking, documents::NamedDocument, registry::WebServer},
+};
+
+/// The manifest or index that a registry has under a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemoteManifest {
+    /// Its media type.
+    pub media_type: String,
+    /// Its digest.
+    pub digest: Digest,
+    /// Its length.
+    pub size_bytes: u64,
+    /// The platforms of its images; empty if they cannot be read.
+    pub platforms: Vec<Platform>,
+}
+
+impl Transfers {
+    /// Asks the registry of a name, or its mirrors, what the name means. Unlike [`Transfers::resolve`] it never asks the cluster.
+    ///
+    /// # Errors
+    /// When the registry cannot be reached, refuses, or does not have the name.
+    pub async fn remote_manifest(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<RemoteManifest, ImageError> {
+        let NamedDocument { registry, bytes, digest, .. } = self.inner.named_document(name, credentials, 0).await?;
+        let platforms = self.inner.platforms_of(&bytes, Some(&registry)).await.unwrap_or_default();
+        let document: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        // Only OCI documents may leave their type out.
+        let implied = if is_index(&bytes) { "application/vnd.oci.image.index.v1+json" } else { "application/vnd.oci.image.manifest.v1+json" };
+        let media_type = document["mediaType"].as_str().unwrap_or(implied).to_owned();
+        Ok(RemoteManifest { media_type, digest, size_bytes: bytes.len() as u64, platforms })
+    }
+
+    /// Searches the registry at `HOST[:PORT]`, and returns its JSON answer.
+    ///
+    /// # Errors
+    /// When the registry cannot be reached, refuses, or has no search.
+    pub async fn search(&self, host: &str, term: &str, limit: u32, credentials: Option<&Credentials>) -> Result<Bytes, ImageError> {
+        // The host names a directory of certificates, so it is validated first.
+        format!("{host}/search").parse::<Repository>()?;
+        let mut last = RegistryError::Unreachable("it has no address".into());
+        for server in self.inner.web_servers(host).await? {
+            match server.search(term, limit, credentials).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => last = error,
+            }
+            if server.has_answered() {
+                break;
+            }
+        }
+        Err(ImageError::registry("search", host, last))
+    }
+
+    /// The body of an `http` or `https` URL.
+    ///
+    /// # Errors
+    /// When the URL is invalid, or its server cannot be reached or refuses.
+    pub async fn download(&self, url: &str) -> Result<BlobStream, ImageError> {
+        let invalid = || ImageError::registry("download", "the archive", RegistryError::Other("its URL is invalid".to_owned()));
+        let url = url.parse::<Url>().ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(invalid)?;
+        // Without the user and password, which errors must not show.
+        let host = url.authority().rsplit('@').next().unwrap_or_default().to_owned();
+        let server = self.inner.web_servers(&host).await?.into_iter().next().ok_or_else(invalid)?;
+        server.download(url).await.map_err(|error| ImageError::registry("download from", host, error))
+    }
+}
+
+impl Inner {
+    /// The addresses of a host in the order to try, without mirrors.
+    async fn web_servers(&self, host: &str) -> Result<Vec<WebServer>, ImageError> {
+        let (settings, host) = (self.settings.clone(), host.to_owned());
+        blocking(move || {
+            let server = |endpoint| WebServer::new(endpoint).map_err(|error| ImageError::registry("prepare for", host.as_str(), error));
+            settings.endpoints(&host)?.into_iter().filter(|endpoint| !endpoint.mirror).map(server).collect()
+        })
+        .await
+    }
+}

@@ -1,0 +1,50 @@
+//! Requests outside the distribution specification: searches, and downloads of archives.
+
+use bytes::Bytes;
+use reqwest::{Method, Url};
+
+use super::{
+    BlobStream,
+    http::{Http, body_stream, read_body},
+};
+use crate::{
+    limits::{DOCUMENT_BYTES, REGISTRY_SILENCE},
+    transfer::{Credentials, RegistryError, TOKEN_USER, endpoint::Endpoint},
+};
+
+/// A web server at one address, reached with the TLS and proxy settings of a registry there.
+pub(crate) struct WebServer {
+    endpoint: Endpoint,
+    http: Http,
+}
+
+impl WebServer {
+    /// Prepares a client. Blocks: it reads the system's root certificates.
+    pub(crate) fn new(endpoint: Endpoint) -> Result<Self, RegistryError> {
+        Ok(Self { http: Http::new(&endpoint)?, endpoint })
+    }
+
+    /// Whether any HTTP response has come. If so, the same host is not tried without TLS.
+    pub(crate) fn has_answered(&self) -> bool {
+        self.http.has_answered()
+    }
+
+    /// The answer to a search, by version 1 of Docker's registry API. Only a password is sent, never a token.
+    pub(crate) async fn search(&self, term: &str, limit: u32, credentials: Option<&Credentials>) -> Result<Bytes, RegistryError> {
+        let url = format!("{}/v1/search", self.endpoint);
+        let mut url = url.parse::<Url>().map_err(|error| RegistryError::Other(format!("`{url}`: {error}")))?;
+        url.query_pairs_mut().append_pair("q", term).append_pair("n", &limit.to_string());
+        let mut request = self.http.request(Method::GET, url, None);
+        if let Some(account) = credentials.filter(|account| !account.user.is_empty() && account.user != TOKEN_USER) {
+            request = request.basic_auth(&account.user, Some(&account.secret));
+        }
+        let response = self.http.send(request, REGISTRY_SILENCE).await.map_err(|failed| failed.error)?;
+        read_body(self.http.success(response).await?, DOCUMENT_BYTES).await
+    }
+
+    /// The body of a URL.
+    pub(crate) async fn download(&self, url: Url) -> Result<BlobStream, RegistryError> {
+        let response = self.http.send(self.http.request(Method::GET, url, None), REGISTRY_SILENCE).await.map_err(|failed| failed.error)?;
+        Ok(body_stream(self.http.success(response).await?))
+    }
+}
