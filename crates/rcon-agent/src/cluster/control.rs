@@ -57,6 +57,12 @@ impl Control {
         self.client()?.remove_network(v1::NetworkReference { network: reference.to_owned() }).await.map(drop).map_err(status_to_failure)
     }
 
+    /// All services of the cluster.
+    pub async fn services(&self) -> Result<Vec<v1::ServiceView>, Failure> {
+        let mut client = ServicesClient::new(self.channel()?);
+        Ok(collect(client.list(v1::ListServicesRequest::default())).await.map_err(status_to_failure)?.services)
+    }
+
     /// Lets the slots of services follow a volume that was moved.
     pub async fn volume_moved(&self, moved: v1::VolumeMovedRequest) -> Result<(), Failure> {
         let mut request = Request::new(moved);

@@ -258,6 +258,7 @@ mod tests {
             driver: Driver::Bridge,
             created_ms: 0,
             internal: false,
+            attachable: false,
             labels: Default::default(),
             options: Default::default(),
             pools: Vec::new(),

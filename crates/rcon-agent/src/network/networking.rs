@@ -102,7 +102,7 @@ pub struct Networking {
     pub(crate) passes: watch::Receiver<Pass>,
     pub(crate) tunnel: TunnelWatch,
     tunnel_wish: Arc<TunnelWish>,
-    events: Arc<EventLog>,
+    pub(crate) events: Arc<EventLog>,
     ports: Arc<Ports>,
     names: Arc<NameServer>,
     journal: Journal,

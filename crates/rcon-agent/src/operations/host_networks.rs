@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
-use rcon_compat::prune;
+use rcon_compat::{network::api::Described, prune};
 use rcon_engine::{Engine, ListFilter};
 use rcon_netplan::EncryptedBackend;
 use rcon_proto::{convert, v1};
@@ -53,6 +53,17 @@ impl HostNetworks {
             network.in_use = network.id.parse().is_ok_and(|id| used.contains(&id));
         }
         networks
+    }
+
+    /// The same with their settings. Unlike [`HostNetworks::inspect`], this never creates the default network.
+    pub fn describe(&self) -> Vec<Described> {
+        let (locals, overlays) = (self.networking.locals.current(), self.overlays());
+        let describe = |row: v1::HostNetwork| {
+            let local = row.id.parse::<NetworkId>().ok().and_then(|id| locals.get(&id)).map(description);
+            let overlay = || overlays.iter().find(|(overlay, _)| overlay.id == row.id)?.1.network.clone();
+            Described { description: local.or_else(overlay).unwrap_or_default(), row }
+        };
+        self.list().into_iter().map(describe).collect()
     }
 
     /// What this host has of a network, and its problems.
@@ -189,9 +200,23 @@ impl HostNetworks {
 
     /// The names and ids of networks that some container will be on when it starts.
     fn wanted(&self) -> BTreeSet<String> {
+        self.wanted_unless(Reach::Cluster)
+    }
+
+    /// The same for the networks of the cluster.
+    pub(super) fn wanted_overlays(&self) -> BTreeSet<String> {
+        self.wanted_unless(Reach::Host)
+    }
+
+    fn wanted_unless(&self, reach: Reach) -> BTreeSet<String> {
         let records = self.engine.list(ListFilter::All);
         let networks = records.iter().flat_map(|record| Notes::parse(&record.notes).networks);
-        networks.filter(|requested| requested.reach != Some(Reach::Cluster)).map(|requested| requested.network).collect()
+        networks.filter(|requested| requested.reach != Some(reach)).map(|requested| requested.network).collect()
+    }
+
+    /// Records the event that ends a prune.
+    pub(super) fn report_prune(&self) {
+        self.networking.events.tell("network", "prune", String::new(), [("reclaimed".to_owned(), "0".to_owned())]);
     }
 }
 
@@ -217,6 +242,7 @@ fn description(network: &LocalNetwork) -> v1::Network {
         driver: network.driver_name().to_owned(),
         labels: network.labels.clone(),
         options: network.options.clone(),
+        attachable: network.attachable,
         internal: network.internal,
         ipv6: network.pools.iter().any(|pool| pool.prefix.addr().is_ipv6()),
         dns_servers: network.dns.servers.iter().map(|server| convert::ip_bytes(*server)).collect(),

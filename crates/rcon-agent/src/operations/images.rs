@@ -1,5 +1,8 @@
 //! Images of this host, and transfers to and from registries.
 
+mod lookup;
+mod names;
+
 use std::sync::Arc;
 
 use rcon_compat::image::Shown;
@@ -198,6 +201,11 @@ impl Images {
             history: history.collect(),
             manifest: details.image.manifest.to_string(),
         })
+    }
+
+    /// The name of the storage driver that holds the images' layers.
+    pub fn storage_driver(&self) -> String {
+        self.engine.storage_driver().to_string()
     }
 
     /// Gives an image another name.

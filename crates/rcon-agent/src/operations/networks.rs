@@ -1,6 +1,8 @@
 //! Networks as users see them: those of this host and those of the cluster in one namespace.
 
-use rcon_compat::network::{self, Filter};
+mod cleanup;
+
+use rcon_compat::network::{self, Filter, api::Described};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 
@@ -34,6 +36,17 @@ impl Networks {
             }
         }
         Ok(v1::ListHostNetworksResponse { networks: network::merge(cluster, self.host.list(), &filter) })
+    }
+
+    /// Whether this node is a manager, and so knows all networks of the cluster.
+    pub fn is_manager(&self) -> bool {
+        self.cluster.is_manager()
+    }
+
+    /// All networks of the cluster with their settings; none on another node than a manager.
+    pub async fn describe_cluster(&self) -> Result<Vec<Described>, Failure> {
+        let networks = if self.cluster.is_manager() { self.cluster.networks().await? } else { Vec::new() };
+        Ok(networks.into_iter().map(Described::of_cluster).collect())
     }
 
     /// What this host and, on a manager, the cluster know of a network.

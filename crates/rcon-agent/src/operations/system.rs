@@ -110,6 +110,14 @@ impl System {
         Ok(info)
     }
 
+    /// An id of this daemon in the form of a UUID, derived from the machine's id, or else its name, and the data directory.
+    pub fn daemon_id(&self) -> String {
+        let machine = std::fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty());
+        let machine = machine.as_deref().unwrap_or(&self.facts.hostname);
+        let hex = rcon_image::Digest::of(format!("rcon daemon {machine} {}", self.data_dir.display()).as_bytes()).hex();
+        [0..8, 8..12, 12..16, 16..20, 20..32].map(|digits| &hex[digits]).join("-")
+    }
+
     /// Changes what the daemon logs until it restarts.
     pub fn set_log_filter(&self, filter: &str) -> Result<(), Failure> {
         (self.set_log_filter)(filter).map_err(|why| {

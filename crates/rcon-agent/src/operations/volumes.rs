@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rcon_engine::{Engine, EngineError, VolumeInfo, VolumeRequest};
+use rcon_engine::{Engine, EngineError, PrunedVolumes, VolumeInfo, VolumeRequest};
 use rcon_image::Packing;
 use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind, VolumeName};
@@ -83,10 +83,18 @@ impl Volumes {
 
     /// Removes unused volumes.
     pub async fn prune(&self, asked: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Failure> {
-        let pruned = self.engine.prune_volumes(asked.all, &asked.filters).await?;
+        Ok(self.report_prune(&self.engine.prune_volumes(asked.all, &asked.filters).await?))
+    }
+
+    /// The same by Docker's rule, which keeps the volumes of plugins and local ones with options.
+    pub async fn prune_plain(&self, asked: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Failure> {
+        Ok(self.report_prune(&self.engine.prune_plain_volumes(asked.all, &asked.filters).await?))
+    }
+
+    fn report_prune(&self, pruned: &PrunedVolumes) -> v1::PruneVolumesResponse {
         self.events.tell("volume", "prune", String::new(), [("reclaimed".to_owned(), pruned.reclaimed_bytes.to_string())]);
         let removed = pruned.removed.iter().map(ToString::to_string).collect();
-        Ok(v1::PruneVolumesResponse { removed, reclaimed_bytes: pruned.reclaimed_bytes })
+        v1::PruneVolumesResponse { removed, reclaimed_bytes: pruned.reclaimed_bytes }
     }
 
     /// A volume's files as an archive.

@@ -14,7 +14,11 @@ use crate::invalid;
 ///
 /// # Errors
 /// When the range is empty.
-pub fn request(since: Option<u64>, until: Option<u64>, mut filters: Vec<String>) -> Result<(v1::EventsRequest, RangeInclusive<u64>), Failure> {
+pub fn request(
+    since: Option<u64>,
+    until: Option<u64>,
+    mut filters: Vec<String>,
+) -> Result<(v1::EventsRequest, RangeInclusive<u64>), Failure> {
     let range = since.unwrap_or(0)..=until.unwrap_or(u64::MAX);
     if range.is_empty() {
         let seconds = |ns: &u64| ns / 1_000_000_000;
@@ -47,7 +51,10 @@ mod tests {
     #[test]
     fn an_end_alone_replays_and_unknown_filters_are_dropped() {
         let (asked, range) = request(None, Some(2_500_000), vec!["colour=red".into(), "type=image".into()]).unwrap();
-        assert_eq!((asked.since_ms, asked.until_ms, asked.filters, range), (Some(0), Some(2), vec!["type=image".to_owned()], 0..=2_500_000));
+        assert_eq!(
+            (asked.since_ms, asked.until_ms, asked.filters, range),
+            (Some(0), Some(2), vec!["type=image".to_owned()], 0..=2_500_000)
+        );
         assert_eq!(request(None, None, Vec::new()).unwrap().0.since_ms, None);
         assert!(request(Some(2), Some(1), Vec::new()).is_err());
     }

@@ -44,7 +44,8 @@ pub fn document(info: &v1::InfoResponse, daemon_id: &str, swarm: Value, minor: u
     document["CgroupVersion"] = if info.cgroup_version == "2" { "2" } else { "1" }.into();
     document["Warnings"] = info.warnings.iter().map(|warning| format!("WARNING: {warning}")).collect();
     let registries = &mut document["RegistryConfig"];
-    registries["IndexConfigs"]["docker.io"] = json!({"Name": "docker.io", "Mirrors": registries["Mirrors"], "Secure": true, "Official": true});
+    registries["IndexConfigs"]["docker.io"] =
+        json!({"Name": "docker.io", "Mirrors": registries["Mirrors"], "Secure": true, "Official": true});
     if minor < 47 {
         registries["AllowNondistributableArtifactsCIDRs"] = json!([]);
         registries["AllowNondistributableArtifactsHostnames"] = json!([]);

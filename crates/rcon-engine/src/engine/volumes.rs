@@ -92,11 +92,23 @@ impl Engine {
     /// # Errors
     /// When a filter is none, or a volume cannot be removed.
     pub async fn prune_volumes(&self, all: bool, filters: &[String]) -> Result<PrunedVolumes, EngineError> {
+        self.prune_selected(filters, |record| all || record.anonymous).await
+    }
+
+    /// The same, but only of volumes that are directories of this host: not those of plugins, nor local ones with options.
+    ///
+    /// # Errors
+    /// As [`Engine::prune_volumes`].
+    pub async fn prune_plain_volumes(&self, all: bool, filters: &[String]) -> Result<PrunedVolumes, EngineError> {
+        self.prune_selected(filters, |record| (all || record.anonymous) && record.driver == LOCAL && record.options.is_empty()).await
+    }
+
+    async fn prune_selected(&self, filters: &[String], is_selected: impl Fn(&VolumeRecord) -> bool) -> Result<PrunedVolumes, EngineError> {
         let filters = Filters::parse(filters, &["label"])?;
         let mut pruned = PrunedVolumes::default();
         for volume in self.inner.volumes.table.all() {
             let record = &volume.record;
-            if !volume.holders().is_empty() || !(all || record.anonymous) || !filters.accept(record, false) {
+            if !volume.holders().is_empty() || !is_selected(record) || !filters.accept(record, false) {
                 continue;
             }
             let data = self.inner.volumes.paths.data(&record.name);

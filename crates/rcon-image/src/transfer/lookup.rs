@@ -36,7 +36,8 @@ impl Transfers {
         let platforms = self.inner.platforms_of(&bytes, Some(&registry)).await.unwrap_or_default();
         let document: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
         // Only OCI documents may leave their type out.
-        let implied = if is_index(&bytes) { "application/vnd.oci.image.index.v1+json" } else { "application/vnd.oci.image.manifest.v1+json" };
+        let implied =
+            if is_index(&bytes) { "application/vnd.oci.image.index.v1+json" } else { "application/vnd.oci.image.manifest.v1+json" };
         let media_type = document["mediaType"].as_str().unwrap_or(implied).to_owned();
         Ok(RemoteManifest { media_type, digest, size_bytes: bytes.len() as u64, platforms })
     }

@@ -50,6 +50,9 @@ pub struct LocalNetwork {
     pub created_ms: u64,
     /// Whether nothing leaves it.
     pub internal: bool,
+    /// As the user gave it, for clients that compare it. Every container may join a network of this host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub attachable: bool,
     /// As the user gave them.
     pub labels: BTreeMap<String, String>,
     /// As the user gave them; checked.
@@ -231,6 +234,7 @@ mod tests {
             driver: Driver::Macvlan,
             created_ms: 0,
             internal: false,
+            attachable: false,
             labels: BTreeMap::new(),
             options: [("parent".to_owned(), parent.to_owned())].into(),
             pools: vec![Pool::new("192.0.2.0/24".parse().unwrap()).unwrap()],

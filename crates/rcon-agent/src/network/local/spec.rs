@@ -80,6 +80,7 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
         driver,
         created_ms,
         internal: spec.internal,
+        attachable: spec.attachable,
         pools: if plugins.is_some() || around.remote.has_null_ipam() { Vec::new() } else { pools(&spec, id, &taken, around)? },
         labels: spec.labels,
         options: spec.options,

@@ -103,7 +103,9 @@ mod tests {
 
     #[test]
     fn the_host_is_taken_from_a_url() {
-        for (address, host) in [("", "index.docker.io"), ("https://index.docker.io/v1/", "index.docker.io"), ("r.test:5000/v2", "r.test:5000")] {
+        for (address, host) in
+            [("", "index.docker.io"), ("https://index.docker.io/v1/", "index.docker.io"), ("r.test:5000/v2", "r.test:5000")]
+        {
             assert_eq!(AuthConfig { server_address: address.to_owned(), ..Default::default() }.host(), host);
         }
     }

@@ -77,7 +77,8 @@ impl Search {
     /// # Errors
     /// When the answer is malformed.
     pub fn results(&self, answer: &[u8]) -> Result<Value, Failure> {
-        let malformed = |error| Failure::new(FailureKind::Unavailable, format!("the search results of {} are malformed: {error}", self.host));
+        let malformed =
+            |error| Failure::new(FailureKind::Unavailable, format!("the search results of {} are malformed: {error}", self.host));
         let Answer { mut results } = go_json::from_slice(answer).map_err(malformed)?;
         results.retain(|entry| {
             entry.star_count >= self.min_stars
@@ -104,7 +105,8 @@ mod tests {
     #[test]
     fn results_are_filtered() {
         let answer = br#"{"results": [{"name": "a", "star_count": 9, "is_official": true}, {"name": "b", "description": null}]}"#;
-        let count = |filter: &str| Ok::<_, Failure>(Search::parse("x", 0, &[filter.to_owned()])?.results(answer)?.as_array().unwrap().len());
+        let count =
+            |filter: &str| Ok::<_, Failure>(Search::parse("x", 0, &[filter.to_owned()])?.results(answer)?.as_array().unwrap().len());
         assert_eq!(["", "stars=9", "stars=10", "is-official=false"].map(|filter| count(filter).unwrap()), [2, 1, 0, 1]);
         assert!(count("stars=many").is_err() && count("is-official=perhaps").is_err());
     }

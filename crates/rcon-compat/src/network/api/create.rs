@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn what_is_sent_comes_back_and_can_be_sent_again() {
-        let pool = json!({"Subnet": "10.1.0.0/16", "IPRange": "10.1.2.0/24", "Gateway": "10.1.0.9", "AuxiliaryAddresses": {"a": "10.1.0.5"}});
+        let pool =
+            json!({"Subnet": "10.1.0.0/16", "IPRange": "10.1.2.0/24", "Gateway": "10.1.0.9", "AuxiliaryAddresses": {"a": "10.1.0.5"}});
         let sent = json!({"Name": "n", "Driver": "overlay", "Attachable": true, "Internal": true, "Labels": {"a": "b"},
             "IPAM": {"Driver": "default", "Options": null, "Config": [pool]}});
         let (first, _) = spec(sent.clone(), 50).unwrap();
@@ -151,7 +152,8 @@ mod tests {
 
     #[test]
     fn zero_values_mean_a_bridge_and_unsupported_fields_are_refused() {
-        let zero = json!({"Name": "n", "Driver": "", "EnableIPv4": false, "EnableIPv6": null, "IPAM": {"Config": [{}]}, "ConfigFrom": null});
+        let zero =
+            json!({"Name": "n", "Driver": "", "EnableIPv4": false, "EnableIPv6": null, "IPAM": {"Config": [{}]}, "ConfigFrom": null});
         assert_eq!(spec(zero, 47).unwrap().0, v1::NetworkSpec { name: "n".into(), driver: "bridge".into(), ..Default::default() });
         for (body, word) in [
             (json!({"EnableIPv4": false}), "EnableIPv4"),

@@ -110,7 +110,8 @@ pub fn document(network: &Described, minor: u32) -> Value {
 /// The field `Containers`: those of this host that are running on the network, by id.
 #[must_use]
 pub fn containers(network: &Described, all: &[v1::ContainerView]) -> Map<String, Value> {
-    let with_length = |address: &[u8], length: u32| if address.is_empty() { String::new() } else { format!("{}/{length}", ip_text(address)) };
+    let with_length =
+        |address: &[u8], length: u32| if address.is_empty() { String::new() } else { format!("{}/{length}", ip_text(address)) };
     let entry = |container: &v1::ContainerView| {
         let found = container.endpoints.iter().find(|endpoint| id_text::<NetworkKind>(&endpoint.network_id) == network.row.id);
         // `host` and `none` have no endpoints.
