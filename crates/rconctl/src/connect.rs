@@ -65,6 +65,11 @@ impl Agent {
         self.is_forwarded
     }
 
+    /// The connection, for code that makes its own clients.
+    pub fn channel(&self) -> Channel {
+        self.channel.clone()
+    }
+
     /// What the agent says of itself.
     pub fn system(&self) -> SystemClient<Channel> {
         SystemClient::new(self.channel.clone())

@@ -6,7 +6,7 @@ use clap::Command;
 
 /// In this order.
 const COMMON: &[&str] = &["run", "exec", "ps", "pull", "push", "images", "login", "logout", "version", "info", "doctor"];
-const SWARM: &[&str] = &["config", "node", "secret", "service", "stack", "swarm"];
+const SWARM: &[&str] = &["config", "dashboard", "node", "secret", "service", "stack", "swarm"];
 
 const BUILD: &str = "rcon does not build images. Build with buildah, podman or BuildKit, then use `rconctl pull` or `rconctl load`";
 const CONTEXT: &str = "a context holds only an address: `rconctl context inspect` shows it, and `rconctl context create` sets it elsewhere";

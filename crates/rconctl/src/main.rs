@@ -103,6 +103,8 @@ enum Command {
     Version(verb::system::version::Args),
     /// Check this host for problems, and show how to fix them
     Doctor(verb::doctor::Args),
+    /// Serve a live view of the cluster to a browser on this machine
+    Dashboard(verb::dashboard::Args),
     /// Print a shell completion script
     Completion(completion::Args),
     /// Write manual pages, for packages
@@ -176,6 +178,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Events(args) => verb::system::events::run(args, &agent).await,
         Command::Version(args) => verb::system::version::run(args, &agent).await,
         Command::Doctor(args) => verb::doctor::run(&args, endpoint),
+        Command::Dashboard(args) => Box::pin(verb::dashboard::run(args, &agent, endpoint)).await,
         Command::Context(_) | Command::Completion(_) | Command::Manual(_) => unreachable!("these need no daemon"),
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod container;
 pub mod context;
+pub mod dashboard;
 pub mod doctor;
 pub mod each;
 pub mod image;

@@ -1,0 +1,158 @@
+//! One snapshot of the cluster, with its nodes.
+
+use std::collections::BTreeMap;
+
+use rcon_compat::text::id_text;
+use rcon_proto::{convert, v1};
+use rcon_types::{Failure, id::NodeKind};
+use serde::Serialize;
+
+use super::{
+    Message,
+    network::Network,
+    service::{Service, Task},
+};
+
+/// The cluster as the daemon last reported it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct Cluster {
+    pub status: Status,
+    pub host: Host,
+    /// Why the daemon does not answer, or why a manager has no quorum. The lists are then the last known ones.
+    pub error: Option<Message>,
+    pub revision: u64,
+    pub nodes: Vec<Node>,
+    pub services: Vec<Service>,
+    /// By service and slot, newest first within a slot.
+    pub tasks: Vec<Task>,
+    pub networks: Vec<Network>,
+}
+
+impl Cluster {
+    pub fn has_quorum(&self) -> bool {
+        self.status == Status::Manager && self.error.is_none()
+    }
+
+    /// The same after the daemon has stopped answering.
+    pub fn disconnected(&self, failure: Failure) -> Self {
+        Self { status: Status::Disconnected, error: Some(failure.into()), ..self.clone() }
+    }
+
+    /// The ids of the nodes that are not down.
+    pub fn ready_nodes(&self) -> Vec<String> {
+        self.nodes.iter().filter(|node| !node.down).map(|node| node.id.clone()).collect()
+    }
+
+    pub fn tasks_of<'a>(&'a self, service: &str) -> impl Iterator<Item = &'a Task> {
+        self.tasks.iter().filter(move |task| task.service == service)
+    }
+}
+
+/// What the daemon can show.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    #[default]
+    Connecting,
+    Disconnected,
+    /// In no cluster.
+    Standalone,
+    Locked,
+    Worker,
+    Manager,
+}
+
+impl Status {
+    pub fn of(info: &v1::InfoResponse) -> Self {
+        match info.role() {
+            _ if info.locked => Self::Locked,
+            v1::Role::Manager => Self::Manager,
+            v1::Role::Worker => Self::Worker,
+            v1::Role::Unspecified => Self::Standalone,
+        }
+    }
+}
+
+/// The host of the daemon.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Host {
+    pub name: String,
+    pub version: String,
+    /// HOST:PORT of the managers that it knows.
+    pub managers: Vec<String>,
+    /// Why it cannot take part in its cluster.
+    pub error: String,
+}
+
+impl From<&v1::InfoResponse> for Host {
+    fn from(info: &v1::InfoResponse) -> Self {
+        Self {
+            name: info.hostname.clone(),
+            version: info.version.clone(),
+            managers: info.manager_addresses.clone(),
+            error: info.cluster_error.clone(),
+        }
+    }
+}
+
+/// A node's part in Raft.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Rank {
+    #[default]
+    Worker,
+    Leader,
+    Reachable,
+    Unreachable,
+    Learner,
+}
+
+/// A member of the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Node {
+    pub id: String,
+    pub name: String,
+    pub rank: Rank,
+    pub down: bool,
+    /// When it last went down or came back; 0 if unknown.
+    pub since_ms: u64,
+    /// `active`, `pause` or `drain`.
+    pub availability: String,
+    pub address: String,
+    pub version: String,
+    pub cpus: u64,
+    pub memory_bytes: u64,
+    pub labels: BTreeMap<String, String>,
+    /// Why managers refuse its session.
+    pub warning: String,
+}
+
+impl From<&v1::NodeView> for Node {
+    fn from(view: &v1::NodeView) -> Self {
+        let node = view.node.clone().unwrap_or_default();
+        let down = node.state() == v1::NodeState::Down;
+        let description = node.description.unwrap_or_default();
+        let resources = description.resources.unwrap_or_default();
+        Self {
+            id: id_text::<NodeKind>(&node.id),
+            name: description.hostname,
+            rank: match view.rank() {
+                v1::ManagerRank::None => Rank::Worker,
+                v1::ManagerRank::Leader => Rank::Leader,
+                v1::ManagerRank::Reachable => Rank::Reachable,
+                v1::ManagerRank::Unreachable => Rank::Unreachable,
+                v1::ManagerRank::Learner => Rank::Learner,
+            },
+            down,
+            since_ms: node.state_changed_ms,
+            availability: convert::availability(node.availability).to_string(),
+            address: if node.control_address_override.is_empty() { description.control_address } else { node.control_address_override },
+            version: description.engine_version,
+            cpus: resources.nano_cpus / 1_000_000_000,
+            memory_bytes: resources.memory_bytes,
+            labels: node.labels,
+            warning: view.warning.clone(),
+        }
+    }
+}

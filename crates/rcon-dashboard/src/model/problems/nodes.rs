@@ -1,0 +1,98 @@
+//! Problems of the quorum and of nodes.
+
+use super::{
+    Problem,
+    Severity::{Error, Warning},
+    or,
+};
+use crate::model::{
+    Message,
+    cluster::{Cluster, Node, Rank},
+    usage::{NodeUsage, Usage},
+};
+
+/// The nodes that a problem names.
+const NAMED: usize = 5;
+/// Unanswered samples in a row that make a problem. The first few may be a node that is about to be declared down.
+const MISSES: u32 = 3;
+/// The share of memory in use that makes a problem.
+const MEMORY_PRESSURE: f64 = 0.95;
+
+pub fn no_quorum(cluster: &Cluster, error: &Message) -> Problem {
+    let voters = voters(cluster);
+    let detail = format!(
+        "{} of the {voters} managers must reach each other. Containers keep running, but nothing can be changed or rescheduled. ({})",
+        voters / 2 + 1,
+        error.text
+    );
+    let remedy = "Start the missing managers, or repair the network between them. If they are lost for good, run `rconctl swarm recover` on this one.";
+    Problem::new(Error, "The managers have no quorum", detail, remedy)
+}
+
+pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
+    let (down, ready): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| node.down);
+    let sampled: Vec<(&Node, &NodeUsage)> = ready.iter().filter_map(|node| Some((*node, usage.nodes.get(&node.id)?))).collect();
+    let mut problems: Vec<Problem> =
+        [down_nodes(&down), unreachable_managers(cluster), silent_nodes(&sampled)].into_iter().flatten().collect();
+    for node in cluster.nodes.iter().filter(|node| !node.warning.is_empty()) {
+        let title = format!("The managers refused a session of node {}", node.name);
+        problems.push(Problem::new(Warning, title, &node.warning, "Run `rconctl doctor` on that host."));
+    }
+    for (node, load) in sampled {
+        for problem in &load.problems {
+            let remedy = or(&problem.hint, "Run `rconctl doctor` on that host.");
+            problems.push(Problem::new(Error, format!("Node {} reports a problem", node.name), &problem.text, remedy));
+        }
+        if load.memory.is_some_and(|share| share >= MEMORY_PRESSURE) {
+            let remedy = "Set `--reserve-memory` and `--limit-memory` on its services, or add a node and run `rconctl service rebalance`.";
+            let detail = "Less than 5% is available. The kernel kills processes when it runs out.";
+            problems.push(Problem::new(Warning, format!("Node {} is low on memory", node.name), detail, remedy));
+        }
+    }
+    problems
+}
+
+fn voters(cluster: &Cluster) -> usize {
+    cluster.nodes.iter().filter(|node| matches!(node.rank, Rank::Leader | Rank::Reachable | Rank::Unreachable)).count()
+}
+
+fn down_nodes(down: &[&Node]) -> Option<Problem> {
+    let (title, reference) = match down {
+        [] => return None,
+        [node] => (format!("Node {} is down", node.name), shell_word(node)),
+        _ => (format!("{} nodes are down: {}", down.len(), names(down)), "NODE"),
+    };
+    let demote =
+        if down.iter().any(|node| node.rank != Rank::Worker) { format!("`rconctl node demote {reference}` and ") } else { String::new() };
+    let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: {demote}`rconctl node rm {reference}`.");
+    Some(Problem::new(Error, title, "The managers get no heartbeat. Replicas move to the other nodes.", remedy))
+}
+
+fn unreachable_managers(cluster: &Cluster) -> Option<Problem> {
+    let lost: Vec<&Node> = cluster.nodes.iter().filter(|node| node.rank == Rank::Unreachable).collect();
+    let voters = voters(cluster);
+    let (reachable, needed) = (voters - lost.len(), voters / 2 + 1);
+    let title = if reachable <= needed { "One more failed manager would end the quorum" } else { "A manager is unreachable" };
+    let detail = format!("{reachable} of {voters} managers are reachable, and {needed} are needed. Unreachable: {}.", names(&lost));
+    let remedy = "Bring the manager back, or replace it: `rconctl node demote` it, then `rconctl node promote` a worker.";
+    (!lost.is_empty()).then(|| Problem::new(Warning, title, detail, remedy))
+}
+
+fn silent_nodes(sampled: &[(&Node, &NodeUsage)]) -> Option<Problem> {
+    let (silent, loads): (Vec<&Node>, Vec<&NodeUsage>) = sampled.iter().copied().filter(|(_, load)| load.misses >= MISSES).unzip();
+    let detail = format!("Heartbeats arrive, but load and logs cannot be read. ({})", loads.first()?.error);
+    let remedy = "Allow the managers to reach 2377/tcp there; `rconctl doctor` on that host checks its firewall.";
+    Some(Problem::new(Warning, format!("The manager cannot connect to {}", names(&silent)), detail, remedy))
+}
+
+fn names(nodes: &[&Node]) -> String {
+    let named = nodes.iter().take(NAMED).map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
+    if nodes.len() > NAMED { format!("{named} and {} more", nodes.len() - NAMED) } else { named }
+}
+
+/// A node chooses its own name, and people paste remedies into a shell.
+fn shell_word(node: &Node) -> &str {
+    let is_plain = node.name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && node.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
+    if is_plain { &node.name } else { &node.id }
+}

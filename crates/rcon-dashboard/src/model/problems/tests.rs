@@ -1,0 +1,139 @@
+//! Each situation, and the problems that it must and must not raise.
+
+use super::*;
+use crate::model::{
+    Message,
+    cluster::{Node, Rank},
+    service::{Service, Task, Update},
+    usage::NodeUsage,
+};
+
+const NOW_MS: u64 = 1_000_000;
+
+/// Three managers, and a service with one running task on each.
+fn healthy() -> Cluster {
+    let node = |(name, rank): (&str, Rank)| Node { id: format!("id-{name}"), name: name.to_owned(), rank, ..Default::default() };
+    let task = |slot: u32| Task {
+        name: format!("web.{slot}"),
+        node: format!("id-h{slot}"),
+        state: "running",
+        current: true,
+        ..Default::default()
+    };
+    Cluster {
+        status: Status::Manager,
+        nodes: [("h1", Rank::Leader), ("h2", Rank::Reachable), ("h3", Rank::Reachable)].map(node).to_vec(),
+        services: vec![Service { name: "web".to_owned(), desired: 3, running: 3, ..Default::default() }],
+        tasks: (1..=3).map(task).collect(),
+        ..Default::default()
+    }
+}
+
+/// The same with the third task in another state, since just now.
+fn with_third_task(state: &'static str, error: &str) -> Cluster {
+    let mut cluster = healthy();
+    cluster.services[0].running = 2;
+    cluster.tasks[2] = Task { state, error: error.to_owned(), since_ms: NOW_MS, ..cluster.tasks[2].clone() };
+    cluster
+}
+
+/// Asserts that the problems have these titles, and that each has a remedy with that text in it.
+#[track_caller]
+fn expect(cluster: &Cluster, usage: &Usage, expected: &[(&str, &str)]) {
+    let found = find(cluster, usage, NOW_MS);
+    assert_eq!(found.iter().map(|problem| &problem.title[..]).collect::<Vec<_>>(), expected.iter().map(|pair| pair.0).collect::<Vec<_>>());
+    for (problem, (_, remedy)) in found.iter().zip(expected) {
+        assert!(problem.remedy.contains(remedy), "{problem:?}");
+    }
+}
+
+#[test]
+fn a_cluster_that_is_well_or_only_starting_tasks_has_no_problem() {
+    for cluster in [healthy(), with_third_task("starting", ""), with_third_task("pending", "")] {
+        expect(&cluster, &Usage::default(), &[]);
+    }
+}
+
+#[test]
+fn a_lost_manager_is_a_down_node_a_risk_to_the_quorum_and_a_missing_replica() {
+    let mut cluster = with_third_task("running", "");
+    (cluster.nodes[2].down, cluster.nodes[2].rank) = (true, Rank::Unreachable);
+    let expected = [
+        ("Node h3 is down", "`rconctl node demote h3` and `rconctl node rm h3`"),
+        ("One more failed manager would end the quorum", "promote"),
+        ("Service web runs 2 of 3 tasks", "--reschedule-after"),
+    ];
+    expect(&cluster, &Usage::default(), &expected);
+    cluster.error = Some(Message::default());
+    expect(&cluster, &Usage::default(), &[("The managers have no quorum", "swarm recover")]);
+}
+
+#[test]
+fn a_command_never_contains_a_name_that_a_shell_would_interpret() {
+    let mut cluster = healthy();
+    cluster.nodes.push(Node { id: "abc".to_owned(), name: "x; reboot".to_owned(), down: true, ..Default::default() });
+    expect(&cluster, &Usage::default(), &[("Node x; reboot is down", ": `rconctl node rm abc`")]);
+    cluster.nodes.extend((0..6).map(|number| Node { name: format!("w{number}"), down: true, ..Default::default() }));
+    expect(&cluster, &Usage::default(), &[("7 nodes are down: x; reboot, w0, w1, w2, w3 and 2 more", "rm NODE")]);
+}
+
+#[test]
+fn samples_show_silent_nodes_low_memory_and_what_a_daemon_reports() {
+    let problems = vec![Message { text: "no vxlan".to_owned(), hint: "modprobe vxlan".to_owned() }];
+    let loads = [
+        ("id-h1", NodeUsage { memory: Some(0.97), problems, ..Default::default() }),
+        ("id-h2", NodeUsage { misses: 3, ..Default::default() }),
+        ("id-h3", NodeUsage { misses: 1, ..Default::default() }),
+    ];
+    let usage = Usage { nodes: loads.into_iter().map(|(id, load)| (id.to_owned(), load)).collect(), ..Default::default() };
+    let expected = [
+        ("Node h1 reports a problem", "modprobe vxlan"),
+        ("The manager cannot connect to h2", "2377/tcp"),
+        ("Node h1 is low on memory", "--limit-memory"),
+    ];
+    expect(&healthy(), &usage, &expected);
+}
+
+#[test]
+fn a_pending_or_stuck_task_has_the_remedy_for_its_reason() {
+    for (reason, remedy) in [
+        ("no suitable node (scheduling constraints not satisfied on 3 nodes)", "--label-add"),
+        ("no suitable node (insufficient resources on 2 nodes; 1 node not available for new tasks)", "--reserve-memory"),
+        ("something new", "service inspect"),
+    ] {
+        expect(&with_third_task("pending", reason), &Usage::default(), &[("Service web runs 2 of 3 tasks", remedy)]);
+    }
+    let mut cluster = with_third_task("starting", "");
+    cluster.tasks[2].since_ms = 0;
+    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "health check")]);
+}
+
+#[test]
+fn a_failure_is_a_problem_until_its_replacement_has_settled() {
+    let mut cluster = with_third_task("ready", "");
+    cluster.tasks.push(Task { state: "failed", finished: true, error: "exit 3".to_owned(), ..cluster.tasks[2].clone() });
+    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "service logs web")]);
+    (cluster.services[0].running, cluster.tasks[2].state) = (3, "running");
+    expect(&cluster, &Usage::default(), &[]);
+    cluster.tasks[2].crashes = 2;
+    expect(&cluster, &Usage::default(), &[("Service web keeps failing", "service logs web")]);
+    cluster.tasks[2].since_ms = 0;
+    expect(&cluster, &Usage::default(), &[]);
+    (cluster.services[0].exhausted, cluster.services[0].job) = (1, true);
+    expect(&cluster, &Usage::default(), &[("Job web has failed", "--force web")]);
+}
+
+#[test]
+fn an_update_is_a_problem_when_it_has_paused_or_was_rolled_back_by_the_cluster() {
+    let with_update = |state, rolled_back_automatically| {
+        let mut cluster = healthy();
+        cluster.services[0].update = Some(Update { state, ..Default::default() });
+        cluster.services[0].rolled_back_automatically = rolled_back_automatically;
+        cluster
+    };
+    let none = Usage::default();
+    expect(&with_update("updating", false), &none, &[]);
+    expect(&with_update("rollback_completed", false), &none, &[]);
+    expect(&with_update("paused", false), &none, &[("The update of web is paused", "service rollback web")]);
+    expect(&with_update("rollback_completed", true), &none, &[("The update of web failed and was rolled back", "service update web")]);
+}

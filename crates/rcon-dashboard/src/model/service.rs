@@ -1,0 +1,152 @@
+//! Services and their tasks.
+
+use std::collections::BTreeMap;
+
+use rcon_compat::{
+    service::{logs::has_started, ports, words},
+    text::id_text,
+};
+use rcon_proto::v1;
+use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
+use serde::Serialize;
+
+/// A service, with the counts of `service ls`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Service {
+    pub id: String,
+    pub name: String,
+    /// As `--mode` names it.
+    pub mode: &'static str,
+    pub job: bool,
+    pub image: String,
+    pub ports: String,
+    /// The names of its overlay networks.
+    pub networks: Vec<String>,
+    pub constraints: Vec<String>,
+    pub labels: BTreeMap<String, String>,
+    pub desired: u64,
+    pub running: u64,
+    pub up_to_date: u64,
+    /// Of a job's current run: the completions so far, and those that it needs.
+    pub completed: u64,
+    pub completions: u64,
+    /// Slots whose restart policy allows no further attempt.
+    pub exhausted: u64,
+    pub updated_ms: u64,
+    pub update: Option<Update>,
+    #[serde(skip)]
+    pub rolled_back_automatically: bool,
+}
+
+/// The latest update or rollback.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Update {
+    /// As `UpdateStatus.State` of `service inspect`.
+    pub state: &'static str,
+    pub message: String,
+    pub started_ms: u64,
+}
+
+impl From<&v1::ServiceView> for Service {
+    fn from(view: &v1::ServiceView) -> Self {
+        let service = view.service.clone().unwrap_or_default();
+        let rolled_back_automatically = service.change() == v1::ServiceChange::AutomaticRollback;
+        let spec = service.spec.unwrap_or_default();
+        let mode = spec.mode();
+        let task = spec.task.unwrap_or_default();
+        let container = task.container.unwrap_or_default();
+        let update = service.status.and_then(|status| status.update).filter(|update| update.state() != v1::UpdateState::Unspecified);
+        Self {
+            id: id_text::<ServiceKind>(&service.id),
+            name: spec.name,
+            mode: words::mode(mode),
+            job: mode.is_job(),
+            image: container.image,
+            ports: ports::text(&service.ports),
+            networks: container.networks.iter().filter_map(|attachment| view.network_names.get(&attachment.network).cloned()).collect(),
+            constraints: task.placement.unwrap_or_default().constraints,
+            labels: spec.labels,
+            desired: view.desired_tasks,
+            running: view.running_tasks,
+            up_to_date: view.up_to_date_tasks,
+            completed: view.completed_tasks,
+            completions: view.total_completions,
+            exhausted: view.exhausted_slots,
+            updated_ms: service.updated_ms,
+            rolled_back_automatically,
+            update: update.map(|update| Update {
+                state: words::update_state(update.state()),
+                started_ms: update.started_ms,
+                message: update.message,
+            }),
+        }
+    }
+}
+
+/// A task, finished or not.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Task {
+    pub id: String,
+    /// The id of its service.
+    pub service: String,
+    /// SERVICE.SLOT, or SERVICE.HOSTNAME in global modes.
+    pub name: String,
+    /// The id of its node; empty while it has none.
+    pub node: String,
+    pub container: String,
+    pub image: String,
+    /// As in `service ps`, in lower case.
+    pub state: &'static str,
+    pub since_ms: u64,
+    pub finished: bool,
+    /// Whether it is meant to stop.
+    pub stopping: bool,
+    /// Whether it has the service's current specification.
+    pub current: bool,
+    pub has_log: bool,
+    /// Why it failed or is pending, and the remedy.
+    pub error: String,
+    pub hint: String,
+    /// How many tasks before it crashed in a row.
+    #[serde(skip)]
+    pub crashes: u32,
+}
+
+impl Task {
+    /// Whether it is on its way up on a node. These steps are not stored, so no revision announces them.
+    pub fn is_starting(&self) -> bool {
+        !self.finished && !self.stopping && !matches!(self.state, "new" | "pending" | "running")
+    }
+
+    pub fn has_failed(&self) -> bool {
+        matches!(self.state, "failed" | "rejected")
+    }
+}
+
+impl From<&v1::TaskView> for Task {
+    fn from(view: &v1::TaskView) -> Self {
+        let task = view.task.clone().unwrap_or_default();
+        let status = task.status.clone().unwrap_or_default();
+        let is_named_by_node = task.slot == 0 && !view.node_hostname.is_empty();
+        Self {
+            id: id_text::<TaskKind>(&task.id),
+            service: id_text::<ServiceKind>(&task.service_id),
+            name: if is_named_by_node { format!("{}.{}", view.service_name, view.node_hostname) } else { view.name.clone() },
+            node: id_text::<NodeKind>(&task.node_id),
+            container: view.container_id.clone(),
+            image: view.image.clone(),
+            state: words::task_state(task.state()),
+            since_ms: status.time_ms.max(task.created_ms),
+            finished: task.state().is_finished(),
+            stopping: task.is_meant_to_stop(),
+            current: view.current,
+            has_log: has_started(&task),
+            error: status.error,
+            hint: status.hint,
+            crashes: task.origin.map_or(0, |origin| origin.crashes),
+        }
+    }
+}

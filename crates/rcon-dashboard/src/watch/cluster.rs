@@ -1,0 +1,102 @@
+//! Polls the manager's revision, and reads the cluster's objects when it has changed.
+
+use std::{sync::Arc, time::Duration};
+
+use rcon_types::{Failure, FailureKind};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    daemon::Daemon,
+    hub::{Hub, now_ms},
+    limits,
+    model::{
+        cluster::{Cluster, Host, Node, Status},
+        events,
+        network::Network,
+        service::{Service, Task},
+    },
+};
+
+pub async fn run(hub: &Hub) {
+    let mut poller = Poller { daemon: &hub.daemon, refreshed: Instant::now(), backoff: limits::RETRY };
+    loop {
+        let (before, begin) = (hub.cluster(), Instant::now());
+        let (after, pause) = match Box::pin(poller.poll(&before)).await {
+            // The lists of a large cluster must not keep a processor of the manager busy all the time.
+            Ok(after) => (after, begin.elapsed().clamp(limits::POLL, limits::MAX_POLL)),
+            Err(failure) => (Some(before.disconnected(failure.clone())), poller.recover(&failure)),
+        };
+        if let Some(after) = after.filter(|after| *after != *before) {
+            let events = events::of_tasks(&before, &after, now_ms());
+            hub.cluster.send_replace(Arc::new(after));
+            hub.events.send_modify(|log| events.into_iter().for_each(|event| log.push(event)));
+        }
+        sleep(pause).await;
+    }
+}
+
+struct Poller<'a> {
+    daemon: &'a Daemon,
+    /// When the nodes were last read.
+    refreshed: Instant,
+    backoff: Duration,
+}
+
+impl Poller<'_> {
+    /// The cluster as it is now, or `None` if nothing was due. Fails only if the daemon does not answer.
+    async fn poll(&mut self, before: &Cluster) -> Result<Option<Cluster>, Failure> {
+        if before.has_quorum() {
+            match self.daemon.revision().await {
+                Ok(revision) if revision == before.revision && self.refreshed.elapsed() < limits::REFRESH => return Ok(None),
+                Ok(revision) => {
+                    if let Ok(after) = self.read(before, before.host.clone(), revision).await {
+                        return Ok(Some(after));
+                    }
+                }
+                // The calls below find out why.
+                Err(_) => {}
+            }
+        }
+        let info = self.daemon.info().await?;
+        self.backoff = limits::RETRY;
+        let (status, host) = (Status::of(&info), Host::from(&info));
+        if status != Status::Manager {
+            return Ok(Some(Cluster { status, host, ..Cluster::default() }));
+        }
+        let read = match self.daemon.revision().await {
+            Ok(revision) => self.read(before, host.clone(), revision).await,
+            Err(failure) => Err(failure),
+        };
+        let failure = match read {
+            Ok(after) => return Ok(Some(after)),
+            Err(failure) => failure,
+        };
+        // Without a quorum a manager still lists the nodes that it knows. Services and tasks stay as they were last seen.
+        let nodes = self.daemon.nodes().await?.iter().map(Node::from).collect();
+        Ok(Some(Cluster { status, host, error: Some(failure.into()), nodes, ..before.clone() }))
+    }
+
+    async fn read(&mut self, before: &Cluster, host: Host, revision: u64) -> Result<Cluster, Failure> {
+        self.refreshed = Instant::now();
+        let nodes = self.daemon.nodes().await?.iter().map(Node::from).collect();
+        let mut after = Cluster { status: Status::Manager, host, error: None, revision, nodes, ..before.clone() };
+        if revision != before.revision || revision == 0 || !before.has_quorum() || before.tasks.iter().any(Task::is_starting) {
+            let (services, tasks, networks) = tokio::try_join!(self.daemon.services(), self.daemon.tasks(), self.daemon.networks())?;
+            after.services = services.iter().map(Service::from).collect();
+            after.tasks = tasks.iter().map(Task::from).collect();
+            after.networks = networks.iter().map(Network::from).collect();
+        }
+        Ok(after)
+    }
+
+    /// Prepares the next attempt, and returns the time to wait for it.
+    fn recover(&mut self, failure: &Failure) -> Duration {
+        // A call that only timed out may be waiting for ssh to ask for a password.
+        if failure.kind != FailureKind::DeadlineExceeded {
+            self.daemon.reconnect();
+        }
+        let pause = self.backoff;
+        self.backoff = (pause * 3 / 2).min(limits::MAX_RETRY);
+        pause
+    }
+}

@@ -1,0 +1,129 @@
+// The small parts that all views are made of. Everything that is passed as a child becomes text, never markup.
+
+import { count, sentence } from "./format.js";
+import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { h } from "./vendor/preact.js";
+
+/** Outlines on a grid of 16. */
+const ICONS = {
+  check: "M3.5 8.5l3 3 6-7",
+  cross: "M4.5 4.5l7 7m0-7l-7 7",
+  dash: "M4.5 8h7",
+  alert: "M8 2.2l6.3 11.3H1.7zM8 6.7v3m0 1.8v.1",
+  lock: "M3.8 7.2h8.4v6.3H3.8zM5.5 7.2V5a2.5 2.5 0 015 0v2.2",
+  open: "M3.8 7.2h8.4v6.3H3.8zM5.5 7.2V4.5a2.5 2.5 0 014.8-1",
+  search: "M7 12A5 5 0 107 2a5 5 0 000 10zm3.6-1.4L14 14",
+  theme: "M8 14A6 6 0 108 2a6 6 0 000 12zM8 2v12M8 5l4.5-1M8 8.5l5.7-1.5M8 12l5.5-1.6",
+};
+
+/** @param {keyof typeof ICONS} name @param {{ x?: number, y?: number }} [place] Inside another SVG. */
+export function icon(name, place) {
+  return h(
+    "svg",
+    { class: "icon", viewBox: "0 0 16 16", width: 16, height: 16, "aria-hidden": true, ...place },
+    h("path", { d: ICONS[name] }),
+  );
+}
+
+/** @param {Tone} tone @param {Children[]} content */
+export function badge(tone, ...content) {
+  return h("span", { class: `badge ${tone}` }, ...content);
+}
+
+/** A word with a coloured dot. @param {{ word: string, tone: Tone }} state */
+export function status({ word, tone }) {
+  return h("span", { class: `status ${tone}` }, word);
+}
+
+/** @param {number} share From 0 to 1. @param {Tone} tone */
+export function bar(share, tone) {
+  return h("span", { class: `bar ${tone}` }, h("span", { style: { width: `${Math.min(share, 1) * 100}%` } }));
+}
+
+/** Text in which backticks mark commands. @param {string} text */
+export function prose(text) {
+  return text.split("`").map((part, at) => (at % 2 ? h("code", null, part) : part));
+}
+
+/** A heading with controls beside it, and its content. @param {string} title @param {Children} controls @param {Children[]} content */
+export function section(title, controls, ...content) {
+  return h("section", { "aria-label": title }, h("header", { class: "heading" }, h("h2", null, title), controls), ...content);
+}
+
+/** @param {string} text */
+export function empty(text) {
+  return h("p", { class: "card empty" }, h("span", null, prose(text)));
+}
+
+/**
+ * @param {string} label @param {string} value
+ * @param {[string, string][]} options Values and their names.
+ * @param {(value: string) => void} choose
+ */
+export function select(label, value, options, choose) {
+  const onChange = (/** @type {Event} */ event) => choose(/** @type {HTMLSelectElement} */ (event.target).value);
+  const choices = options.map(([key, name]) => h("option", { key, value: key }, name));
+  return h("label", { class: "control" }, label, h("select", { value, onChange }, choices));
+}
+
+/** @param {string} label @param {boolean} checked @param {(checked: boolean) => void} set */
+export function checkbox(label, checked, set) {
+  return h("label", { class: "control" }, h("input", { type: "checkbox", checked, onChange: () => set(!checked) }), label);
+}
+
+/**
+ * The first items of a long list, and a button for more of them.
+ * @template T
+ * @param {T[]} items @param {number} step
+ * @returns {[T[], Children]}
+ */
+export function usePaged(items, step) {
+  const [limit, setLimit] = useState(step);
+  const more = h("button", { class: "more", onClick: () => setLimit(limit * 3) }, `Show more (${count(items.length - limit, "other")})`);
+  return [items.slice(0, limit), items.length > limit && more];
+}
+
+/**
+ * A heading may end in `|CLASS`, such as `number`.
+ * @param {string[]} headings @param {Children} rows @param {Children} [footer]
+ */
+export function table(headings, rows, footer) {
+  const cells = headings.map((heading) => h("th", { scope: "col", class: heading.split("|")[1] }, heading.split("|")[0]));
+  return h("div", { class: "card table" }, h("table", null, h("thead", null, h("tr", null, cells)), h("tbody", null, rows)), footer);
+}
+
+/** @param {string} className @param {Children[]} content */
+export function cell(className, ...content) {
+  return h("td", { class: className }, ...content);
+}
+
+/** A ref for an element, and that element's width. */
+export function useWidth() {
+  const ref = useRef(/** @type {HTMLDivElement | null} */ (null));
+  const [width, setWidth] = useState(0);
+  useEffect(() => {
+    const observer = new ResizeObserver(([entry]) => setWidth(Math.floor(entry.contentRect.width)));
+    if (ref.current) observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, []);
+  return { ref, width };
+}
+
+/** @param {{ problems: Problem[], linked?: boolean }} props `linked`: titles lead to their services. */
+export function Problems({ problems, linked }) {
+  const [shown, more] = usePaged(problems, 5);
+  const item = (/** @type {Problem} */ { severity, service, title, detail, remedy }) =>
+    h(
+      "li",
+      { class: `problem ${severity === "error" ? "bad" : "warn"}` },
+      h("span", { class: "mark", role: "img", "aria-label": severity }, icon("alert")),
+      h(
+        "div",
+        null,
+        h("h3", null, linked && service ? h("a", { href: `#/services/${service}` }, title) : title),
+        h("p", null, prose(detail)),
+      ),
+      h("p", { class: "remedy" }, prose(sentence(remedy))),
+    );
+  return h("div", { class: "card" }, h("ul", { class: "problems" }, shown.map(item)), more);
+}

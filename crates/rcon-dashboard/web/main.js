@@ -1,0 +1,86 @@
+// The page: signs in, follows the cluster's stream, and shows the view that the address names.
+
+import { signIn, useStream } from "./api.js";
+import { Header } from "./header.js";
+import { index } from "./model.js";
+import { NetworkView } from "./network/view.js";
+import { ServiceView } from "./service/view.js";
+import { useEffect, useState } from "./vendor/hooks.js";
+import { Fragment, h, render } from "./vendor/preact.js";
+import { Events } from "./views/events.js";
+import { banner, notice } from "./views/notices.js";
+import { Overview } from "./views/overview.js";
+import { Services } from "./views/services.js";
+
+/** As many as the server keeps. */
+const EVENTS = 1000;
+
+function useCluster() {
+  const [state, setState] = useState(/** @type {import("./api.js").StreamState} */ ("paused"));
+  const [cluster, setCluster] = useState(/** @type {Index | null} */ (null));
+  const [usage, setUsage] = useState(/** @type {Usage} */ ({ nodes: {}, containers: {} }));
+  const [problems, setProblems] = useState(/** @type {Problem[]} */ ([]));
+  const [events, setEvents] = useState(/** @type {ClusterEvent[]} */ ([]));
+  useStream("/api/cluster", {
+    state: setState,
+    cluster: (next) => setCluster(index(next)),
+    usage: setUsage,
+    problems: setProblems,
+    // A new stream repeats the events that the server has kept.
+    events: (added) => setEvents((known) => [...known.filter((event) => event.number < added[0].number), ...added].slice(-EVENTS)),
+  });
+  return { state, cluster, usage, problems, events };
+}
+
+/** The words of `#/services/web`. */
+function useRoute() {
+  const [hash, setHash] = useState(location.hash);
+  useEffect(() => {
+    const changed = () => (location.hash.startsWith("#token=") ? location.reload() : setHash(location.hash));
+    addEventListener("hashchange", changed);
+    return () => removeEventListener("hashchange", changed);
+  }, []);
+  return hash.split("/").slice(1);
+}
+
+/** @param {string} tab @param {string} name @param {ViewProps} props */
+function view(tab, name, props) {
+  switch (tab) {
+    case "services":
+      return name ? h(ServiceView, { ...props, name, key: name }) : h(Services, props);
+    case "network":
+      return h(NetworkView, props);
+    case "events":
+      return h(Events, props);
+    default:
+      return h(Overview, props);
+  }
+}
+
+function App() {
+  const { state, cluster, usage, problems, events } = useCluster();
+  const [tab = "", name = ""] = useRoute();
+  const [search, setSearch] = useState("");
+  useEffect(() => {
+    setSearch("");
+    scrollTo(0, 0);
+  }, [tab, name]);
+  const title = `${problems.length ? `(${problems.length}) ` : ""}${cluster?.host.name ? `${cluster.host.name} · ` : ""}rcon`;
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
+
+  const instead = notice(state, cluster);
+  const warning = !instead && cluster && banner(state, cluster);
+  const content = instead ?? (cluster && view(tab, name, { cluster, usage, problems, events, query: search.trim().toLowerCase() }));
+  return h(
+    Fragment,
+    null,
+    h(Header, { tab, state, cluster, problems, search, setSearch, bare: Boolean(instead) }),
+    h("div", { class: "banners", role: "alert" }, warning),
+    h("main", { class: state === "lost" || cluster?.status === "disconnected" ? "stale" : "" }, content),
+  );
+}
+
+await signIn();
+render(h(App, null), /** @type {HTMLElement} */ (document.getElementById("app")));

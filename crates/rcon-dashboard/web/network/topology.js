@@ -1,0 +1,69 @@
+// Hosts, their containers and the links between them, from the messages of the network stream.
+
+import { byName, groupBy, matches } from "../model.js";
+
+/**
+ * @typedef {object} Container
+ * @property {string} id
+ * @property {string} node
+ * @property {string} name Its task's name, if it has a task.
+ * @property {string} reference What the doctor knows it by.
+ * @property {string} service Empty for a standalone container.
+ * @property {Endpoint[]} endpoints
+ * @property {boolean} dimmed Whether the search or the chosen network leaves it out.
+ *
+ * @typedef {{ node: ClusterNode, containers: Container[] }} Host
+ *
+ * @typedef {object} Link Seen from `from`.
+ * @property {ClusterNode} from
+ * @property {ClusterNode} to
+ * @property {Peer} peer
+ * @property {"encrypted" | "plain" | "mixed"} encryption Of the networks that the two share.
+ * @property {boolean} broken
+ */
+
+/**
+ * @param {ViewProps} props @param {Endpoint[]} endpoints
+ * @param {Network | undefined} network The chosen one.
+ * @returns {Host[]}
+ */
+export function hostsOf({ cluster, usage, query }, endpoints, network) {
+  const tasks = new Map(cluster.tasks.filter((task) => task.container && !task.finished).map((task) => [task.container, task]));
+  const attached = groupBy(endpoints, (endpoint) => endpoint.container);
+  const containers = [...new Set([...tasks.keys(), ...attached.keys(), ...Object.keys(usage.containers)])].map((id) => {
+    const [task, own, load] = [tasks.get(id), attached.get(id) ?? [], usage.containers[id]];
+    const node = task?.node ?? own[0]?.node ?? load?.node ?? "";
+    const name = task?.name ?? own[0]?.name ?? load?.name ?? "";
+    const isFound = matches(query, [name, cluster.node.get(node)?.name ?? "", ...own.map((endpoint) => endpoint.address)]);
+    const isAttached = !network || own.some((endpoint) => endpoint.network === network.id);
+    return { id, node, name, reference: id.slice(0, 24), service: task?.service ?? "", endpoints: own, dimmed: !isFound || !isAttached };
+  });
+  const ofNode = groupBy(containers, (container) => container.node);
+  return cluster.nodes.map((node) => ({ node, containers: (ofNode.get(node.id) ?? []).sort((a, b) => byName(a.name, b.name)) }));
+}
+
+/**
+ * One link for each pair of nodes that share a network, or the chosen one.
+ * @param {Index} cluster @param {Links | null} sampled @param {Network | undefined} network
+ * @returns {Link[]}
+ */
+export function linksOf(cluster, sampled, network) {
+  const encrypted = new Set(cluster.networks.filter((known) => known.encrypted).map((known) => known.name));
+  /** @type {Map<string, Link>} */
+  const links = new Map();
+  for (const from of cluster.nodes) {
+    for (const peer of sampled?.nodes[from.id]?.peers ?? []) {
+      const to = cluster.node.get(peer.node);
+      const shared = peer.networks.filter((name) => !network || name === network.name);
+      const key = [from.id, peer.node].sort().join();
+      // Behind NAT, only one of the two can measure the round-trip time.
+      if (!to || shared.length === 0 || (links.has(key) && (!links.get(key)?.broken || peer.rttUs === null))) continue;
+      const sealed = shared.filter((name) => encrypted.has(name)).length;
+      const encryption = sealed === shared.length ? "encrypted" : sealed === 0 ? "plain" : "mixed";
+      // Throughput and handshake are those of the tunnel, which plain networks do not use.
+      const shown = sealed > 0 ? peer : { ...peer, sent: null, received: null, handshakeAgeMs: null };
+      links.set(key, { from, to, peer: { ...shown, networks: shared }, encryption, broken: to.down || peer.rttUs === null });
+    }
+  }
+  return [...links.values()].sort((a, b) => byName(a.from.name, b.from.name) || byName(a.to.name, b.to.name));
+}

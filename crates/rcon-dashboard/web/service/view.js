@@ -1,0 +1,101 @@
+// One service: its replicas and update, its usage, its tasks and its logs.
+
+import { useStream } from "../api.js";
+import { badge, empty, Problems } from "../components.js";
+import { ago, bytes, count, image, pairs, percent, sentence } from "../format.js";
+import { groupBy, hue, isRolling, replicas, serviceState, taskState } from "../model.js";
+import { useState } from "../vendor/hooks.js";
+import { Fragment, h } from "../vendor/preact.js";
+import { append, Logs } from "./logs.js";
+import { Plot } from "./plot.js";
+import { Tasks } from "./tasks.js";
+
+/** More replicas than this are drawn as shares of a bar. */
+const SQUARES = 120;
+
+/** @param {Service} service */
+function facts(service) {
+  /** @type {[string, string[]][]} */
+  const rows = [
+    ["Image", [image(service.image)]],
+    ["Ports", [service.ports]],
+    ["Networks", service.networks],
+    ["Constraints", service.constraints],
+    ["Labels", pairs(service.labels).filter((label) => !label.startsWith("com.docker.stack."))],
+  ];
+  const row = (/** @type {[string, string[]]} */ [name, values]) => h("div", null, h("dt", null, name), h("dd", null, values.join(", ")));
+  return h("dl", { class: "service-facts" }, rows.filter(([, values]) => values.some(Boolean)).map(row));
+}
+
+/** One mark for each unfinished task, so that an update can be watched as it rolls. @param {Service} service @param {Index} cluster */
+function rollout(service, cluster) {
+  const marks = (cluster.tasksOfService.get(service.id) ?? [])
+    .filter((task) => !task.finished)
+    .map((task) => {
+      const { word, tone } = taskState(task, cluster);
+      return word === "running" && !task.current ? { task, word: "previous version", kind: "old" } : { task, word, kind: tone };
+    });
+  const groups = [...groupBy(marks, (mark) => mark.word)];
+  const squares =
+    marks.length > SQUARES
+      ? groups.map(([key, group]) => h("span", { key, class: group[0].kind, style: { flexGrow: group.length, maxWidth: "none" } }))
+      : marks.map(({ task, word, kind }) => h("span", { key: task.id, class: kind, title: `${task.name}: ${word}` }));
+  const legend = groups.map(([key, group]) => h("span", { key, class: `status ${group[0].kind}` }, `${group.length} ${key}`));
+  const { update } = service;
+  const progress =
+    isRolling(service) && `${service.upToDate} of ${count(service.desired, "task")} replaced, started ${ago(update?.startedMs ?? 0)}`;
+  return h(
+    "div",
+    { class: "card rollout" },
+    h("header", null, h("h2", null, "Replicas"), h("strong", null, replicas(service)), h("div", { class: "legend" }, legend)),
+    h("div", { class: "squares", "aria-hidden": true }, squares),
+    h(
+      "p",
+      { class: "muted" },
+      update ? `${sentence(update.message || update.state)}${progress ? `: ${progress}` : ""}` : `Last changed ${ago(service.updatedMs)}`,
+    ),
+  );
+}
+
+/** @param {ViewProps & { service: Service }} props */
+function Details(props) {
+  const { service, cluster, problems, query } = props;
+  const [points, setPoints] = useState(/** @type {Point[]} */ ([]));
+  const [lines, setLines] = useState(/** @type {import("./logs.js").NumberedLine[]} */ ([]));
+  const [only, setOnly] = useState("");
+  useStream(`/api/services/${service.id}${only && `/${only}`}`, {
+    state: (state) => state === "open" && setLines([]),
+    history: setPoints,
+    logs: (batch) => setLines((known) => append(known, batch)),
+  });
+  const state = serviceState(service, problems);
+  const own = problems.filter((problem) => problem.service === service.name);
+  return h(
+    Fragment,
+    null,
+    h(
+      "header",
+      { class: "service-header" },
+      h("h1", { class: "service-name", style: hue(service.id) }, service.name),
+      badge(state.tone, state.word),
+      badge("plain", service.mode.replace("-", " ")),
+      facts(service),
+    ),
+    own.length > 0 && h(Problems, { problems: own }),
+    rollout(service, cluster),
+    h(
+      "div",
+      { class: "plots" },
+      h(Plot, { title: "CPU", note: "all tasks; 100% is one processor", points, field: "cpu", format: percent }),
+      h(Plot, { title: "Memory", note: "all tasks", points, field: "memoryBytes", format: bytes }),
+    ),
+    h(Tasks, props),
+    h(Logs, { lines, query, only, setOnly, tasks: cluster.tasksOfService.get(service.id) ?? [] }),
+  );
+}
+
+/** @param {ViewProps & { name: string }} props */
+export function ServiceView(props) {
+  const service = props.cluster.services.find((known) => known.name === props.name);
+  return service ? h(Details, { ...props, service, key: service.id }) : empty(`There is no service ${props.name}.`);
+}

@@ -1,0 +1,72 @@
+// The list of services, by stack.
+
+import { bar, cell, empty, section, status, table, usePaged } from "../components.js";
+import { bytes, count, image, pairs, percent } from "../format.js";
+import { byName, groupBy, hue, matches, replicas, serviceLink, serviceState, sum } from "../model.js";
+import { h } from "../vendor/preact.js";
+
+const HEADINGS = ["Service", "Status", "Replicas", "Image|wide", "Ports|wide", "CPU|number wide", "Memory|number wide"];
+
+/** @param {Service} service */
+const stackOf = (service) => service.labels["com.docker.stack.namespace"] ?? "";
+
+/** @param {Service} service @param {ViewProps} props */
+function row(service, { cluster, usage, problems }) {
+  const state = serviceState(service, problems);
+  const loads = (cluster.tasksOfService.get(service.id) ?? []).map((task) => usage.containers[task.container]);
+  const share = service.job ? service.completed / service.completions : service.running / service.desired;
+  return h(
+    "tr",
+    { key: service.id },
+    cell("", h("a", { class: "service-name", style: hue(service.id), href: serviceLink(service) }, service.name)),
+    cell("", status(state)),
+    cell(
+      "",
+      h(
+        "span",
+        { class: "replicas" },
+        bar(share || 0, state.tone),
+        replicas(service),
+        service.mode === "global" && h("small", null, "global"),
+      ),
+    ),
+    cell("mono wide", image(service.image)),
+    cell("mono wide", service.ports),
+    cell("number wide", percent(sum(loads.map((load) => load?.cpu)))),
+    cell("number wide", bytes(sum(loads.map((load) => load?.memoryBytes)))),
+  );
+}
+
+/** @param {ViewProps} props */
+export function Services(props) {
+  const { cluster, problems, query } = props;
+  const found = cluster.services.filter((service) =>
+    matches(query, [
+      service.name,
+      image(service.image),
+      service.mode,
+      service.ports,
+      serviceState(service, problems).word,
+      ...pairs(service.labels),
+    ]),
+  );
+  const [shown, more] = usePaged(
+    found.sort((a, b) => byName(stackOf(a), stackOf(b)) || byName(a.name, b.name)),
+    100,
+  );
+  const stacks = groupBy(shown, stackOf);
+  const rows = [...stacks].flatMap(([stack, services]) => [
+    stack &&
+      h("tr", { key: `stack ${stack}`, class: "subheading" }, h("th", { colSpan: HEADINGS.length, scope: "rowgroup" }, `Stack ${stack}`)),
+    ...services.map((service) => row(service, props)),
+  ]);
+  const none =
+    cluster.services.length > 0
+      ? "No service matches the search."
+      : "There are no services. Deploy some with `rconctl stack deploy -c compose.yaml NAME`.";
+  return section(
+    "Services",
+    h("span", { class: "muted" }, count(found.length, "service")),
+    found.length > 0 ? table(HEADINGS, rows, more) : empty(none),
+  );
+}
