@@ -1,23 +1,6 @@
-//! Paths of proc and sysfs that a container may not read, or not write: moby's lists, the newer entries included.
+//! The masked and read-only paths of a runtime specification.
 
-/// Replaced by nothing. `/proc/interrupts` and the thermal counters leak timing of other processes; powercap leaks power (CVE-2020-8694).
-pub const MASKED_PATHS: [&str; 12] = [
-    "/proc/acpi",
-    "/proc/asound",
-    "/proc/interrupts",
-    "/proc/kcore",
-    "/proc/keys",
-    "/proc/latency_stats",
-    "/proc/sched_debug",
-    "/proc/scsi",
-    "/proc/timer_list",
-    "/proc/timer_stats",
-    "/sys/devices/virtual/powercap",
-    "/sys/firmware",
-];
-
-/// Bound over themselves read-only.
-pub const READ_ONLY_PATHS: [&str; 5] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+pub use rcon_types::system_paths::{MASKED_PATHS, READ_ONLY_PATHS};
 
 /// [`MASKED_PATHS`] and the `thermal_throttle` directories of the first `cpus` processors.
 pub(crate) fn masked(cpus: u32) -> Vec<String> {

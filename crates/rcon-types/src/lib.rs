@@ -17,6 +17,7 @@ pub mod net;
 pub mod port;
 pub mod size;
 pub mod ssh;
+pub mod system_paths;
 pub mod text;
 
 pub use cluster::{Availability, NodeState, Role};

@@ -7,7 +7,6 @@ mod completion;
 mod confirm;
 mod connect;
 mod credentials;
-mod detach_keys;
 mod endpoint;
 mod global_flags;
 mod grammar;

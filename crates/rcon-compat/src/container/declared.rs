@@ -11,10 +11,8 @@ use serde_json::{Value, json};
 
 /// Adds these fields to a container's inspect document.
 pub fn add(object: &mut Value, container: &v1::ContainerView) {
-    let values = |flag: &str| -> Vec<&str> {
-        container.declared_options.iter().filter_map(|option| option.strip_prefix(flag)?.strip_prefix('=')).collect()
-    };
-    let last = |flag: &str| values(flag).pop();
+    let values = |flag: &'static str| -> Vec<&str> { values(container, flag).collect() };
+    let last = |flag: &'static str| values(flag).pop();
     let (volumes, mounts, inherited) = (values("volume"), values("mount"), values("volumes-from"));
 
     let host = &mut object["HostConfig"];
@@ -44,6 +42,11 @@ pub fn add(object: &mut Value, container: &v1::ContainerView) {
     config["StdinOnce"] = attaches_stdin.into();
     config["AttachStdout"] = attached.contains("stdout").into();
     config["AttachStderr"] = attached.contains("stderr").into();
+}
+
+/// The values that a flag was given.
+pub(super) fn values<'a>(container: &'a v1::ContainerView, flag: &'a str) -> impl Iterator<Item = &'a str> {
+    container.declared_options.iter().filter_map(move |option| option.strip_prefix(flag)?.strip_prefix('='))
 }
 
 /// A `-v` that names a source, with a relative one replaced by its absolute path.

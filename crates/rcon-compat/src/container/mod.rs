@@ -1,9 +1,12 @@
 //! Containers: the inspect document, the row of `ps`, and its filters.
 
+pub mod api;
 mod declared;
+pub mod detach_keys;
 mod filter;
 mod health;
 pub mod host_config;
+pub mod options;
 pub mod ports;
 mod view;
 

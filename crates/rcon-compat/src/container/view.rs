@@ -34,7 +34,7 @@ pub fn is_up(container: &v1::ContainerView) -> bool {
 }
 
 /// Docker's words.
-fn status_text(container: &v1::ContainerView, now_ms: u64) -> String {
+pub(super) fn status_text(container: &v1::ContainerView, now_ms: u64) -> String {
     let up = || format!("Up {}", age_text(container.started_ms, now_ms).trim_end_matches(" ago"));
     match container.state() {
         v1::ContainerState::Running => match health_text(container) {
@@ -163,7 +163,7 @@ pub fn object(container: &v1::ContainerView) -> Value {
     object
 }
 
-fn is_anonymous(mount: &v1::MountView) -> bool {
+pub(super) fn is_anonymous(mount: &v1::MountView) -> bool {
     mount.name.len() == 64 && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 

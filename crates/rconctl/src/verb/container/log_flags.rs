@@ -1,8 +1,8 @@
 //! `--log-driver` and `--log-opt`.
 
 use clap::Args;
+use rcon_compat::container::options::log_settings;
 use rcon_proto::v1;
-use rcon_types::ByteSize;
 
 use crate::report::{Report, invalid};
 
@@ -17,58 +17,12 @@ pub struct LogFlags {
     pub log_opt: Vec<String>,
 }
 
-/// How much waits for a log that is slow, unless it is said: Docker's default, bytes.
-const BUFFER_BYTES: u64 = 1024 * 1024;
-
 impl LogFlags {
     /// The settings that were asked for.
     pub fn settings(self) -> Result<v1::LogSettings, Report> {
-        let is_journal = self.log_driver == "journald";
-        let mut settings = v1::LogSettings { driver: self.log_driver, ..Default::default() };
-        let (mut waits, mut buffer) = (true, None);
-        for option in &self.log_opt {
-            let (key, value) = option.split_once('=').ok_or_else(|| invalid(format!("--log-opt: `{option}` is not KEY=VALUE")))?;
-            let words = || value.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
-            match key {
-                "max-size" | "max-file" if is_journal => {
-                    return Err(invalid(format!("--log-opt: {key}: the journal's retention is set in the host's journald.conf")));
-                }
-                "tag" => settings.tag = value.to_owned(),
-                // Old files are few and small.
-                "compress" if !is_journal => {}
-                "mode" if matches!(value, "blocking" | "non-blocking") => waits = value == "blocking",
-                "mode" => return Err(invalid(format!("--log-opt: mode: `{value}` is neither blocking nor non-blocking"))),
-                "max-buffer-size" => buffer = Some(size(key, value)?),
-                // Docker's word for no limit.
-                "max-size" if value == "-1" => settings.max_bytes = Some(0),
-                "max-size" => settings.max_bytes = Some(size(key, value)?),
-                "max-file" => {
-                    let number = value.parse().ok().filter(|number| (1..=1000).contains(number));
-                    settings.max_files =
-                        number.ok_or_else(|| invalid(format!("--log-opt: max-file: `{value}` is not between 1 and 1000")))?;
-                }
-                "labels" => settings.labels = words(),
-                "env" => settings.env = words(),
-                _ => {
-                    return Err(invalid(format!(
-                        "--log-opt: `{key}` is unknown; valid values: max-size, max-file, labels, env, tag, mode and max-buffer-size"
-                    )));
-                }
-            }
-        }
-        match (waits, buffer) {
-            (true, Some(_)) => return Err(invalid("--log-opt: max-buffer-size needs mode=non-blocking")),
-            (false, Some(0)) => return Err(invalid("--log-opt: max-buffer-size must be greater than 0")),
-            (true, None) => {}
-            (false, _) => settings.buffer_bytes = buffer.unwrap_or(BUFFER_BYTES),
-        }
-        Ok(settings)
+        let pairs = self.log_opt.iter().map(|option| option.split_once('=').ok_or_else(|| invalid(format!("--log-opt: `{option}` is not KEY=VALUE"))));
+        Ok(log_settings(&self.log_driver, pairs.collect::<Result<Vec<_>, _>>()?)?)
     }
-}
-
-fn size(key: &str, value: &str) -> Result<u64, Report> {
-    let size: ByteSize = value.parse().map_err(|error| invalid(format!("--log-opt: {key}: {error}")))?;
-    Ok(size.0)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fs;
 
 use clap::Args;
+use rcon_compat::container::options;
 use rcon_proto::v1;
 use rcon_types::{
     ByteSize, Failure, FailureKind,
@@ -127,25 +128,7 @@ impl SecurityFlags {
 
 /// Applies one `--security-opt`.
 pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), Report> {
-    // A colon is how it was written of old.
-    let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
-    match (key, value) {
-        ("no-new-privileges", "" | "true") => security.no_new_privileges = true,
-        ("no-new-privileges", "false") => security.no_new_privileges = false,
-        ("seccomp", "builtin") => security.seccomp.clear(),
-        ("seccomp", "unconfined") => security.seccomp = "unconfined".to_owned(),
-        ("seccomp", file) if !file.is_empty() => security.seccomp = seccomp_profile(file)?,
-        ("apparmor", profile) if !profile.is_empty() => security.apparmor = profile.to_owned(),
-        ("systempaths", "unconfined") => security.system_paths_unconfined = true,
-        // There are no labels that could be disabled.
-        ("label", "disable") => {}
-        ("label", _) => return Err(invalid(format!("--security-opt: `{option}`: SELinux labels are not supported"))),
-        _ => {
-            let known = "no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE and systempaths=unconfined";
-            return Err(invalid(format!("--security-opt: `{option}` is unknown; valid values: {known}")));
-        }
-    }
-    Ok(())
+    options::security_option(option, security, seccomp_profile)
 }
 
 /// The text of a profile. Anything but JSON is refused here: to the daemon an empty text means the default profile.

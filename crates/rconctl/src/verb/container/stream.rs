@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
+use rcon_compat::container::detach_keys::{self, DetachKeys};
 use rcon_proto::{
     Bytes,
     v1::{self, stream_down::Down, stream_up::Up},
@@ -15,7 +16,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::typing::{PIECES, feed};
 use crate::{
     connect::request_to,
-    detach_keys::{self, DetachKeys},
     report::{Report, invalid, local},
     signals::Signals,
     stdio::{Output, Place, Target},

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rcon_proto::v1::{self, stream_up::Up};
 use tokio::{io::AsyncReadExt, sync::mpsc, time::timeout};
 
-use crate::detach_keys::{DetachKeys, Watcher};
+use rcon_compat::container::detach_keys::{DetachKeys, Watcher};
 
 /// Size of the pieces that standard input travels in.
 const PIECE_BYTES: usize = 32 * 1024;

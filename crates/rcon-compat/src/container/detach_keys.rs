@@ -2,7 +2,9 @@
 
 use std::str::FromStr;
 
-use crate::report::{Report, invalid};
+use rcon_types::Failure;
+
+use crate::invalid;
 
 /// A sequence of keys, as in Docker: single characters and `ctrl-` with a letter or one of `@[\]^_`, separated by commas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,10 +13,18 @@ pub struct DetachKeys(Vec<u8>);
 /// Docker's keys.
 pub const DEFAULT: &str = "ctrl-p,ctrl-q";
 
-impl FromStr for DetachKeys {
-    type Err = Report;
+impl DetachKeys {
+    /// What a terminal sends for the keys.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
 
-    fn from_str(text: &str) -> Result<Self, Report> {
+impl FromStr for DetachKeys {
+    type Err = Failure;
+
+    fn from_str(text: &str) -> Result<Self, Failure> {
         let key = |name: &str| match name.as_bytes() {
             [byte] if byte.is_ascii() => Some(*byte),
             [b'c', b't', b'r', b'l', b'-', key] => match key.to_ascii_uppercase() {

@@ -1,0 +1,154 @@
+//! A container in the list. It borrows from the view and is serialised directly, as lists can be long.
+
+use std::{borrow::Cow, collections::BTreeMap, net::IpAddr};
+
+use rcon_proto::v1;
+use rcon_types::{Mount, Protocol};
+use serde::Serialize;
+
+use super::{
+    endpoints::{Endpoint, endpoints},
+    is_zero,
+};
+use crate::container::{
+    declared, is_up, ports,
+    view::{is_anonymous, state_text, status_text},
+};
+
+/// The size of a container's files.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Size {
+    /// What the container has written.
+    pub written_bytes: u64,
+    /// Its image.
+    pub image_bytes: u64,
+}
+
+/// An entry of `GET /containers/json`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Summary<'a> {
+    id: &'a str,
+    names: [String; 1],
+    image: &'a str,
+    #[serde(rename = "ImageID")]
+    image_id: &'a str,
+    command: String,
+    created: u64,
+    ports: Vec<Port>,
+    #[serde(skip_serializing_if = "is_zero")]
+    size_rw: Option<u64>,
+    #[serde(skip_serializing_if = "is_zero")]
+    size_root_fs: Option<u64>,
+    labels: &'a BTreeMap<String, String>,
+    state: &'static str,
+    status: String,
+    host_config: HostConfig<'a>,
+    network_settings: NetworkSettings<'a>,
+    mounts: Vec<MountPoint<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Port {
+    #[serde(rename = "IP", skip_serializing_if = "is_zero")]
+    ip: Option<IpAddr>,
+    private_port: u16,
+    #[serde(skip_serializing_if = "is_zero")]
+    public_port: u16,
+    r#type: Protocol,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct HostConfig<'a> {
+    network_mode: &'a str,
+    #[serde(skip_serializing_if = "is_zero")]
+    annotations: Option<&'a BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NetworkSettings<'a> {
+    networks: BTreeMap<&'a str, Endpoint<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct MountPoint<'a> {
+    r#type: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    source: &'a str,
+    destination: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    driver: &'a str,
+    mode: &'a str,
+    #[serde(rename = "RW")]
+    rw: bool,
+    propagation: &'a str,
+}
+
+/// A container's entry in the list.
+#[must_use]
+pub fn summary(container: &v1::ContainerView, size: Option<Size>, version: u32, now_ms: u64) -> Summary<'_> {
+    let annotations = container.security.as_ref().map(|security| &security.annotations).filter(|all| version >= 46 && !all.is_empty());
+    Summary {
+        id: &container.id,
+        names: [format!("/{}", container.name)],
+        image: &container.image,
+        image_id: &container.image_id,
+        command: command_line(&container.command),
+        created: container.created_ms / 1000,
+        ports: if is_up(container) { listed_ports(container) } else { Vec::new() },
+        size_rw: size.map(|size| size.written_bytes),
+        size_root_fs: size.map(|size| size.written_bytes + size.image_bytes),
+        labels: &container.labels,
+        state: state_text(container.state),
+        status: status_text(container, now_ms),
+        host_config: HostConfig { network_mode: network_mode(container), annotations },
+        network_settings: NetworkSettings { networks: endpoints(container, version) },
+        mounts: mount_points(container),
+    }
+}
+
+/// The mode that the container was created with; another container is named by its id.
+pub(super) fn network_mode(container: &v1::ContainerView) -> &str {
+    let declared = declared::values(container, "network").last().filter(|_| !container.network_mode.starts_with("container:"));
+    declared.unwrap_or(&container.network_mode)
+}
+
+/// Arguments with a space are in single quotes.
+fn command_line(words: &[String]) -> String {
+    let quoted = words.iter().enumerate().map(|(index, word)| match index {
+        1.. if word.contains(' ') => Cow::Owned(format!("'{word}'")),
+        _ => Cow::Borrowed(word.as_str()),
+    });
+    quoted.collect::<Vec<_>>().join(" ")
+}
+
+fn listed_ports(container: &v1::ContainerView) -> Vec<Port> {
+    let mut listed = Vec::new();
+    for (port, addresses) in ports::reached(container) {
+        let entry = |ip, public_port| Port { ip, private_port: port.port, public_port, r#type: port.protocol };
+        listed.extend(addresses.is_empty().then(|| entry(None, 0)));
+        listed.extend(addresses.iter().map(|address| entry(Some(address.ip()), address.port())));
+    }
+    listed
+}
+
+/// As in Docker, those of `HostConfig.Tmpfs` are not among them.
+pub(super) fn mount_points(container: &v1::ContainerView) -> Vec<MountPoint<'_>> {
+    let tmpfs = declared::values(container, "tmpfs").filter_map(|text| Mount::from_tmpfs_flag(text).ok());
+    let hidden: Vec<String> = tmpfs.map(|mount| mount.target).collect();
+    let modes: BTreeMap<String, &str> =
+        declared::values(container, "volume").filter_map(|text| Some((Mount::from_volume_flag(text).ok()?.target, text.splitn(3, ':').nth(2)?))).collect();
+    let mounts = container.mounts.iter().filter(|mount| !hidden.contains(&mount.destination));
+    let points = mounts.map(|mount| {
+        let v1::MountView { r#type, name, source, destination, driver, read_only, propagation } = mount;
+        let default_mode = if name.is_empty() || is_anonymous(mount) { "" } else { "z" };
+        let mode = modes.get(destination).copied().unwrap_or(default_mode);
+        MountPoint { r#type, name, source, destination, driver, mode, rw: !read_only, propagation }
+    });
+    points.collect()
+}
