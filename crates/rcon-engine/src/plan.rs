@@ -44,7 +44,8 @@ pub(crate) fn record(
     let env = env(&defaults.env, &request.env)?;
     let invalid = |what, reason: &str| EngineError::Invalid { what, reason: reason.to_owned() };
     check_command_size(&args, &env)?;
-    let hostname = if request.hostname.is_empty() { default_hostname(&request.name, id) } else { request.hostname };
+    let name_for_host = if request.hostname_from_id { "" } else { request.name.as_str() };
+    let hostname = if request.hostname.is_empty() { default_hostname(name_for_host, id) } else { request.hostname };
     if hostname.len() > HOSTNAME_BYTES || hostname.bytes().any(|b| !b.is_ascii_alphanumeric() && !matches!(b, b'-' | b'.' | b'_')) {
         return Err(invalid("host name", "it must have at most 64 letters, digits, `-`, `_` and `.`"));
     }
@@ -127,7 +128,7 @@ fn args(request: &CreateRequest, defaults: &Defaults) -> Result<(Vec<String>, us
         None if request.command.is_empty() => (defaults.entrypoint.clone(), &defaults.command),
         None => (defaults.entrypoint.clone(), &request.command),
     };
-    let entrypoint_length = args.len();
+    let entrypoint_length = args.len() + request.entrypoint_arguments.min(request.command.len());
     args.extend(command.iter().cloned());
     if args.first().is_none_or(String::is_empty) {
         return Err(EngineError::Invalid { what: "command", reason: "neither the request nor the image has one".into() });

@@ -22,6 +22,12 @@ pub struct CreateRequest {
     pub command: Vec<String>,
     /// Replaces the image's entrypoint (and its command); an empty text takes the entrypoint away.
     pub entrypoint: Option<String>,
+    /// How many of the first words of `command` belong to `entrypoint`.
+    pub entrypoint_arguments: usize,
+    /// Without a `hostname`, use the start of the id even if the container has a name.
+    pub hostname_from_id: bool,
+    /// Paths that get an anonymous volume unless something else is mounted there, like those that the image declares.
+    pub declared_volumes: Vec<String>,
     /// `KEY=VALUE`; `KEY` alone takes the variable away.
     pub env: Vec<String>,
     /// Host name inside; empty: the first 12 digits of the id.

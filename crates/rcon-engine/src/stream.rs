@@ -51,6 +51,8 @@ pub struct IoSession {
     pub input: mpsc::Sender<InputFrame>,
     /// From the process; ends after [`OutputFrame::Exit`] or [`OutputFrame::Detached`], or without it when the shim died.
     pub output: mpsc::Receiver<OutputFrame>,
+    /// The process id of an exec, in the host's namespace.
+    pub pid: Option<u32>,
 }
 
 /// One piece of a container's log: a line with its newline, or part of a long one.

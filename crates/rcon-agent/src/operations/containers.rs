@@ -1,18 +1,23 @@
 //! The life cycle of containers: the engine for processes, the agent's networking for endpoints.
 
 mod connect;
+mod details;
+mod exec_table;
+mod execs;
 mod files;
 mod io;
 mod list;
 pub(super) mod origin;
 pub(crate) mod tasks;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use rcon_engine::{CreateRequest, Engine, StopRequest};
+use rcon_compat::container::api::CreateOptions;
+use rcon_engine::{CreateRequest, Engine, StopRequest, WaitCondition};
 use rcon_proto::{mounts, v1};
 use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 
+use self::exec_table::ExecTable;
 use super::{
     confinement, life, places, ports,
     starter::{Cause, Starter},
@@ -29,11 +34,12 @@ pub struct Containers {
     networking: Arc<Networking>,
     starter: Starter,
     events: Arc<EventLog>,
+    execs: Arc<Mutex<ExecTable>>,
 }
 
 impl Containers {
     pub(crate) fn new(engine: Engine, networking: Arc<Networking>, starter: Starter, events: Arc<EventLog>) -> Self {
-        Self { engine, networking, starter, events }
+        Self { engine, networking, starter, events, execs: Arc::default() }
     }
 
     /// The id of the container that a name or the start of an id refers to.
@@ -43,10 +49,15 @@ impl Containers {
 
     /// Creates a container from an image that this host has.
     pub async fn create(&self, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
-        Box::pin(self.create_for(None, asked)).await
+        self.create_with(asked, CreateOptions::default()).await
     }
 
-    async fn create_for(&self, task: Option<TaskId>, asked: v1::CreateContainerRequest) -> Result<v1::CreateContainerResponse, Failure> {
+    /// [`Containers::create`] with what only the Docker Engine API can express.
+    pub async fn create_with(&self, asked: v1::CreateContainerRequest, options: CreateOptions) -> Result<v1::CreateContainerResponse, Failure> {
+        Box::pin(self.create_for(None, asked, options)).await
+    }
+
+    async fn create_for(&self, task: Option<TaskId>, asked: v1::CreateContainerRequest, options: CreateOptions) -> Result<v1::CreateContainerResponse, Failure> {
         let mut notes = places::notes(&self.engine, asked.networks, asked.names)?;
         match task {
             Some(_) => notes.networks.iter_mut().for_each(tasks::set_reach),
@@ -71,6 +82,9 @@ impl Containers {
                 platform: super::images::platform(&asked.platform)?,
                 command: asked.command,
                 entrypoint: asked.entrypoint,
+                entrypoint_arguments: options.entrypoint_arguments,
+                hostname_from_id: options.hostname_from_id,
+                declared_volumes: options.declared_volumes,
                 env: asked.env,
                 hostname: places::hostname(&self.engine, &notes, asked.hostname)?,
                 domainname: asked.domainname,
@@ -170,5 +184,21 @@ impl Containers {
         let id = self.resolve(container).or_else(|unknown| container.parse().map_err(|_| unknown))?;
         let exit = self.starter.wait(id).await?;
         Ok(v1::WaitContainerResponse { exit_code: exit.code, error: exit.error })
+    }
+
+    /// Registers a waiter, which misses nothing that happens after this call. When it completes, the addresses and ports of a container
+    /// that is not running are free. A container that never ran has the exit code 0.
+    pub fn wait_for(
+        &self,
+        container: &str,
+        condition: WaitCondition,
+    ) -> Result<impl Future<Output = v1::WaitContainerResponse> + use<>, Failure> {
+        let id = self.resolve(container)?;
+        let (waiter, starter) = (self.engine.wait_for(id, condition)?, self.starter.clone());
+        Ok(async move {
+            let exit = waiter.await;
+            starter.clear_for_a_client(id).await;
+            exit.map(|exit| v1::WaitContainerResponse { exit_code: exit.code, error: exit.error }).unwrap_or_default()
+        })
     }
 }

@@ -36,6 +36,7 @@ pub use host_networks::HostNetworks;
 pub use images::Images;
 pub use membership::MembershipStatus;
 pub use networks::Networks;
+pub use rcon_engine::{FileOwner, WaitCondition};
 pub use shutdown::stop_containers;
 pub use system::{SetLogFilter, System};
 pub use volumes::Volumes;

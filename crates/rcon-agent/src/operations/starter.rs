@@ -213,7 +213,7 @@ impl Starter {
     }
 
     /// [`Self::clear`] for somebody who waits for an answer: returns after `limits::FORGOTTEN` at the latest.
-    async fn clear_for_a_client(&self, id: ContainerId) {
+    pub async fn clear_for_a_client(&self, id: ContainerId) {
         let starter = self.clone();
         // What takes longer is the giving back of leases to managers that do not answer, which goes on by itself.
         let _ = timeout(limits::FORGOTTEN, tokio::spawn(async move { starter.clear(id).await })).await;

@@ -45,7 +45,7 @@ pub fn join(
     told: impl FnOnce(Parting) + Send + 'static,
 ) -> Messages<v1::StreamDown> {
     let (sender, receiver) = mpsc::channel(PIECES);
-    let IoSession { input, mut output } = session;
+    let IoSession { input, mut output, .. } = session;
     let upward = tokio::spawn(feed(client, process, input.clone()));
     tokio::spawn(async move {
         let last = tokio::select! {

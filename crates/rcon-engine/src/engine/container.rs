@@ -6,6 +6,7 @@ use rcon_types::ContainerId;
 use tokio::sync::watch;
 
 use crate::{
+    engine::WaitCondition,
     error::EngineError,
     limits::PENDING_ATTACHMENTS,
     record::{ContainerRecord, ContainerState, Exit},
@@ -21,6 +22,10 @@ struct Life {
     settled: bool,
     /// It is not in the table any more.
     gone: bool,
+    /// How many runs have ended since the engine was opened.
+    exits: u64,
+    /// How the last run ended; unlike the record's, it outlasts the next start.
+    last_exit: Option<Exit>,
 }
 
 /// Somebody who attached before the start.
@@ -43,7 +48,7 @@ pub(super) struct Container {
 
 impl Container {
     pub(super) fn new(record: ContainerRecord) -> Self {
-        let life = Life { record: Arc::new(record), settled: true, gone: false };
+        let life = Life { last_exit: record.exit.clone(), record: Arc::new(record), settled: true, gone: false, exits: 0 };
         Self {
             id: life.record.id,
             life: watch::Sender::new(life),
@@ -71,6 +76,10 @@ impl Container {
             Ok(next) => {
                 // An end is not settled before what follows it is done.
                 life.settled &= !next.is_alive();
+                if life.record.is_alive() && !next.is_alive() {
+                    life.exits += 1;
+                    life.last_exit.clone_from(&next.exit);
+                }
                 life.record = Arc::new(next);
                 outcome = Ok(life.record.clone());
                 true
@@ -101,6 +110,19 @@ impl Container {
         // The sender is ours.
         let life = life.wait_for(is_over).await.ok()?;
         life.record.exit.clone()
+    }
+
+    /// Completes with the last exit, if any, once `condition` holds or the container is gone. It counts from this call on.
+    pub(super) fn wait_for(&self, condition: WaitCondition) -> impl Future<Output = Option<Exit>> + use<> {
+        let mut life = self.life.subscribe();
+        let exits = life.borrow().exits;
+        let holds = move |life: &Life| match condition {
+            _ if life.gone => true,
+            WaitCondition::NotRunning => life.exits > exits || !(life.record.is_alive() || life.record.restarts.pending),
+            WaitCondition::NextExit => life.exits > exits,
+            WaitCondition::Removed => false,
+        };
+        async move { life.wait_for(holds).await.ok().and_then(|life| life.last_exit.clone()) }
     }
 
     /// Waits until the process of that run does not run any more. The next run may have begun before anybody looks.

@@ -95,9 +95,10 @@ impl Inner {
         name: &ContainerName,
     ) -> Result<Arc<Container>, EngineError> {
         let (mounts, volumes_from) = (std::mem::take(&mut request.mounts), std::mem::take(&mut request.volumes_from));
+        let declared_volumes = [image.defaults.volumes.as_slice(), &request.declared_volumes].concat();
         let storage = Storage { driver: self.options.storage, size_bytes: request.size_bytes };
         let mut record = ContainerRecord { storage, ..plan::record(request, image, id, name.clone(), now_ms())? };
-        let claimed = self.claim_mounts(id, mounts, &volumes_from, &image.defaults.volumes).await?;
+        let claimed = self.claim_mounts(id, mounts, &volumes_from, &declared_volumes).await?;
         record.mounts.clone_from(&claimed.points);
         match self.put_down(&record, &claimed).await {
             Ok(()) => {

@@ -14,6 +14,7 @@ use crate::{
     archive::{ArchiveInput, ArchiveOutput, PieceWriter, output, unpack},
     engine::{
         Engine,
+        start::user,
         view::{Sight, View},
     },
     error::EngineError,
@@ -39,6 +40,21 @@ pub struct FileInfo {
     pub kind: FileKind,
     /// Its size, bytes.
     pub size_bytes: u64,
+    /// Type and permissions, as `st_mode` of stat(2).
+    pub mode: u32,
+    /// Modification time, in ns since 1970.
+    pub modified_ns: i64,
+}
+
+/// Who owns the files that are copied into a container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileOwner {
+    /// Root.
+    Root,
+    /// The owners in the archive.
+    Archive,
+    /// The user that the container runs as.
+    ContainerUser,
 }
 
 /// Which files to read.
@@ -69,7 +85,8 @@ impl Engine {
                     FileType::Symlink => FileKind::Symlink,
                     _ => FileKind::Other,
                 };
-                FileInfo { kind, size_bytes: u64::try_from(stat.st_size).unwrap_or(0) }
+                let modified_ns = stat.st_mtime.saturating_mul(1_000_000_000).saturating_add(i64::try_from(stat.st_mtime_nsec).unwrap_or(0));
+                FileInfo { kind, size_bytes: u64::try_from(stat.st_size).unwrap_or(0), mode: stat.st_mode, modified_ns }
             }))
         };
         self.inner.with_view(id, Sight::Whole, look).await
@@ -119,12 +136,23 @@ impl Engine {
     /// # Errors
     /// When there is no such directory, the archive is bad, or a directory would take a file's place or the other way round.
     pub async fn write_files(&self, id: ContainerId, into: &str, keep_owners: bool, archive: ArchiveInput) -> Result<(), EngineError> {
+        self.write_files_as(id, into, if keep_owners { FileOwner::Archive } else { FileOwner::Root }, archive).await
+    }
+
+    /// [`Engine::write_files`] with any choice of owner.
+    ///
+    /// # Errors
+    /// The same, and when the container's user does not exist in it.
+    pub async fn write_files_as(&self, id: ContainerId, into: &str, owner: FileOwner, archive: ArchiveInput) -> Result<(), EngineError> {
         let (unpacker, into) = (self.inner.options.unpacker.clone(), into.to_owned());
+        let record = self.inner.container(id)?.record();
         let write = move |view: &View| {
             if view.root.directory(&into).map_err(EngineError::io("open", &into))?.is_none() {
                 return Err(EngineError::NoFile(into));
             }
-            unpack(&unpacker, Purpose::Copy { into, keep_owners, ids: view.ids }, archive, &view.path, &UnpackLimits::NONE)
+            let found = (owner == FileOwner::ContainerUser).then(|| user(&view.root, &record.user)).transpose()?;
+            let (keep_owners, owner) = (owner == FileOwner::Archive, found.map_or((0, 0), |found| (found.user.uid, found.user.gid)));
+            unpack(&unpacker, Purpose::Copy { into, keep_owners, owner, ids: view.ids }, archive, &view.path, &UnpackLimits::NONE)
         };
         let inner = self.inner.clone();
         self.inner.unhurried(async move { inner.with_view(id, Sight::Whole, write).await }).await

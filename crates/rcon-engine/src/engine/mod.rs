@@ -8,6 +8,7 @@ mod calm;
 mod commit;
 mod confine;
 mod container;
+mod counters;
 mod create;
 mod diff;
 mod end;
@@ -29,6 +30,7 @@ mod update;
 mod usage;
 mod view;
 mod volumes;
+mod wait;
 
 use std::{
     path::PathBuf,
@@ -66,11 +68,12 @@ pub use images::ArchiveStream;
 
 pub use commit::CommitRequest;
 use container::Container;
-pub use files::{FileInfo, FileKind, ReadFiles};
+pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};
 use table::Table;
 pub use usage::{DiskUsage, ImageUsage};
 pub use volumes::PrunedVolumes;
 use volumes::Volumes;
+pub use wait::WaitCondition;
 
 /// Where an engine keeps things and what it starts containers with.
 #[derive(Debug, Clone)]

@@ -45,6 +45,22 @@ impl Engine {
         self.inner.exec(id, request).await
     }
 
+    /// Sets the size of a running container's terminal; does nothing if it has none.
+    ///
+    /// # Errors
+    /// When it is not running, or the shim fails.
+    pub async fn resize(&self, id: ContainerId, size: request::WindowSize) -> Result<(), EngineError> {
+        let record = self.inner.container(id)?.record();
+        if record.state != ContainerState::Running {
+            return Err(record.refusal("resize the terminal of"));
+        }
+        if record.tty {
+            let answer = ShimConnection::ask_once(&self.inner.run_directory(id), &Request::Resize { size: window(size) }).await;
+            answer.map_err(|error| error.of(record.name.as_str()))?;
+        }
+        Ok(())
+    }
+
     /// Attaches to a container that runs, or that will be started.
     ///
     /// # Errors
@@ -143,7 +159,7 @@ impl Inner {
             return Err(invalid("working directory", &format!("`{workdir}` does not exist in the container")));
         }
         match answer.map_err(refused)? {
-            Response::ExecStarted { .. } => Ok(connection.into_session()),
+            Response::ExecStarted { pid } => Ok(IoSession { pid: u32::try_from(pid).ok(), ..connection.into_session() }),
             other => Err(ShimError::Protocol(format!("it answered {other:?}")).of(&name)),
         }
     }

@@ -83,6 +83,9 @@ impl Table {
         if let Some(id) = by_name.filter(|id| self.containers.contains_key(id)) {
             return Ok(*id);
         }
+        if let Some(id) = text.parse().ok().filter(|id| self.containers.contains_key(id)) {
+            return Ok(id);
+        }
         if text.is_empty() || !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
             return Err(EngineError::Unknown(text.to_owned()));
         }

@@ -20,7 +20,7 @@ pub(crate) type Output = mpsc::Sender<OutputFrame>;
 pub(crate) fn channels() -> (Output, Input, IoSession) {
     let (input, from_client) = mpsc::channel(STREAM_FRAMES);
     let (to_client, output) = mpsc::channel(STREAM_FRAMES);
-    (to_client, from_client, IoSession { input, output })
+    (to_client, from_client, IoSession { input, output, pid: None })
 }
 
 /// Carries both directions until the process has ended, the shim hangs up, or the client lets go of the output.

@@ -149,7 +149,7 @@ fn copies_go_into_a_tree_that_is_lived_in_and_never_out_of_it() {
     symlink(dir.path(), root.join("out")).unwrap();
     symlink("../../../../../..", root.join("up")).unwrap();
     let archive = packed(&from, PackStyle::Plain);
-    let copy = |into: &str| unpacked(&archive, Purpose::Copy { into: into.into(), keep_owners: true, ids: None }, &root);
+    let copy = |into: &str| unpacked(&archive, Purpose::Copy { into: into.into(), keep_owners: true, owner: (0, 0), ids: None }, &root);
     copy("/link").unwrap();
     assert_eq!(fs::read_to_string(root.join("srv/real/sub/file")).unwrap(), "new");
     assert_eq!(fs::read_to_string(root.join("srv/real/sub/kept")).unwrap(), "old");

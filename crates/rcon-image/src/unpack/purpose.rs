@@ -21,8 +21,11 @@ pub enum Purpose {
     Copy {
         /// The path, as whoever lives in the tree has it.
         into: String,
-        /// Owners as the archive has them; else everything is root's.
+        /// Owners as the archive has them; else everything belongs to `owner`.
         keep_owners: bool,
+        /// A user and a group of the tree.
+        #[serde(default)]
+        owner: (u32, u32),
         /// The numbers that the users of the tree have here; absent: their own.
         ids: Option<IdMap>,
     },
@@ -46,7 +49,7 @@ impl Purpose {
     /// Whose an entry is.
     pub(super) fn owner(&self, entry: &Entry) -> (u32, u32) {
         let (user, group) = match self {
-            Self::Copy { keep_owners: false, .. } => (0, 0),
+            Self::Copy { keep_owners: false, owner, .. } => *owner,
             _ => (entry.uid, entry.gid),
         };
         match self {

@@ -1,6 +1,6 @@
 //! Files of containers as tar streams.
 
-use rcon_engine::{ChangeKind, CommitRequest, FileKind, ReadFiles};
+use rcon_engine::{ChangeKind, CommitRequest, FileInfo, FileKind, FileOwner, ReadFiles};
 use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind};
 
@@ -25,7 +25,8 @@ impl Containers {
                 FileKind::Symlink => v1::FileKind::Symlink,
                 FileKind::Other => v1::FileKind::Other,
             };
-            v1::FileView { exists: true, kind: kind.into(), size_bytes: info.size_bytes, link_target: String::new() }
+            let FileInfo { size_bytes, mode, modified_ns, .. } = info;
+            v1::FileView { exists: true, kind: kind.into(), size_bytes, mode, modified_ns, link_target: String::new() }
         });
         let link_target = self.engine.link_target(id, &path).await?.unwrap_or_default();
         Ok(v1::FileView { link_target: link_target.display().to_string(), ..view })
@@ -42,6 +43,12 @@ impl Containers {
     pub async fn write_files(&self, head: v1::WriteFilesHead, upload: Upload) -> Result<(), Failure> {
         let (id, path, _) = self.place(head.into)?;
         archive::with_queue(upload, |queue| self.engine.write_files(id, &path, head.keep_owners, queue)).await
+    }
+
+    /// Unpacks an archive into a directory of a container, with any choice of owner.
+    pub async fn write_files_as(&self, into: v1::FilePath, owner: FileOwner, upload: Upload) -> Result<(), Failure> {
+        let (id, path, _) = self.place(Some(into))?;
+        archive::with_queue(upload, |queue| self.engine.write_files_as(id, &path, owner, queue)).await
     }
 
     /// The paths that a container has added, changed or deleted.

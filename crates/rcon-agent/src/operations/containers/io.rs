@@ -45,16 +45,7 @@ impl Containers {
     /// Runs a command in a running container, with streams as for [`Containers::attach`].
     pub async fn exec(&self, head: v1::ExecHead, client: Messages<v1::StreamUp>) -> Result<Messages<v1::StreamDown>, Failure> {
         let id = self.engine.resolve(&head.container)?;
-        let asked = ExecRequest {
-            command: head.command,
-            env: head.env,
-            user: head.user,
-            workdir: head.workdir,
-            tty: head.tty,
-            privileged: head.privileged,
-            stdin: head.stdin,
-            size: head.size.map(streams::window),
-        };
+        let asked = exec_request(head);
         let command = asked.command.join(" ");
         let session = self.engine.exec(id, asked).await?;
         let (events, record) = (self.events.clone(), self.engine.inspect(id)?);
@@ -67,4 +58,17 @@ impl Containers {
         };
         Ok(streams::join(session, Process::Exec, client, told))
     }
+}
+
+pub(super) fn exec_request(head: v1::ExecHead) -> ExecRequest {
+        ExecRequest {
+            command: head.command,
+            env: head.env,
+            user: head.user,
+            workdir: head.workdir,
+            tty: head.tty,
+            privileged: head.privileged,
+            stdin: head.stdin,
+            size: head.size.map(streams::window),
+        }
 }

@@ -65,7 +65,7 @@ pub enum TaskRun {
 impl Containers {
     /// Creates the container of a task. Its networks are `bridge`, `host`, `none`, or the ids of overlays on which the task has endpoints.
     pub(crate) async fn create_task(&self, task: TaskId, asked: v1::CreateContainerRequest) -> Result<(), Failure> {
-        Box::pin(self.create_for(Some(task), asked)).await.map(drop)
+        Box::pin(self.create_for(Some(task), asked, Default::default())).await.map(drop)
     }
 
     /// Connects the container of a task to its networks and starts it.
