@@ -61,7 +61,8 @@ mod zfs;
 pub use archive::{ArchiveInput, ArchiveOutput};
 pub use diff::{ChangeKind, FileChange};
 pub use engine::{
-    ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, PrunedVolumes, ReadFiles, WaitCondition,
+    ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, PrunedVolumes, ReadFiles,
+    WaitCondition,
 };
 pub use error::EngineError;
 pub use event::{Event, EventKind, VolumeEvent, VolumeEventKind};

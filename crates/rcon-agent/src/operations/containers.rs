@@ -53,11 +53,20 @@ impl Containers {
     }
 
     /// [`Containers::create`] with what only the Docker Engine API can express.
-    pub async fn create_with(&self, asked: v1::CreateContainerRequest, options: CreateOptions) -> Result<v1::CreateContainerResponse, Failure> {
+    pub async fn create_with(
+        &self,
+        asked: v1::CreateContainerRequest,
+        options: CreateOptions,
+    ) -> Result<v1::CreateContainerResponse, Failure> {
         Box::pin(self.create_for(None, asked, options)).await
     }
 
-    async fn create_for(&self, task: Option<TaskId>, asked: v1::CreateContainerRequest, options: CreateOptions) -> Result<v1::CreateContainerResponse, Failure> {
+    async fn create_for(
+        &self,
+        task: Option<TaskId>,
+        asked: v1::CreateContainerRequest,
+        options: CreateOptions,
+    ) -> Result<v1::CreateContainerResponse, Failure> {
         let mut notes = places::notes(&self.engine, asked.networks, asked.names)?;
         match task {
             Some(_) => notes.networks.iter_mut().for_each(tasks::set_reach),

@@ -13,45 +13,44 @@ const BUFFER_BYTES: u64 = 1024 * 1024;
 /// # Errors
 /// When an option is unknown or malformed.
 pub fn log_settings<'a>(driver: &str, options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<v1::LogSettings, Failure> {
-        let is_journal = driver == "journald";
-        let mut settings = v1::LogSettings { driver: driver.to_owned(), ..Default::default() };
-        let (mut waits, mut buffer) = (true, None);
-        for (key, value) in options {
-            let words = || value.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
-            match key {
-                "max-size" | "max-file" if is_journal => {
-                    return Err(invalid(format!("--log-opt: {key}: the journal's retention is set in the host's journald.conf")));
-                }
-                "tag" => settings.tag = value.to_owned(),
-                // Old files are few and small.
-                "compress" if !is_journal => {}
-                "mode" if matches!(value, "blocking" | "non-blocking") => waits = value == "blocking",
-                "mode" => return Err(invalid(format!("--log-opt: mode: `{value}` is neither blocking nor non-blocking"))),
-                "max-buffer-size" => buffer = Some(size(key, value)?),
-                // Docker's word for no limit.
-                "max-size" if value == "-1" => settings.max_bytes = Some(0),
-                "max-size" => settings.max_bytes = Some(size(key, value)?),
-                "max-file" => {
-                    let number = value.parse().ok().filter(|number| (1..=1000).contains(number));
-                    settings.max_files =
-                        number.ok_or_else(|| invalid(format!("--log-opt: max-file: `{value}` is not between 1 and 1000")))?;
-                }
-                "labels" => settings.labels = words(),
-                "env" => settings.env = words(),
-                _ => {
-                    return Err(invalid(format!(
-                        "--log-opt: `{key}` is unknown; valid values: max-size, max-file, labels, env, tag, mode and max-buffer-size"
-                    )));
-                }
+    let is_journal = driver == "journald";
+    let mut settings = v1::LogSettings { driver: driver.to_owned(), ..Default::default() };
+    let (mut waits, mut buffer) = (true, None);
+    for (key, value) in options {
+        let words = || value.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
+        match key {
+            "max-size" | "max-file" if is_journal => {
+                return Err(invalid(format!("--log-opt: {key}: the journal's retention is set in the host's journald.conf")));
+            }
+            "tag" => settings.tag = value.to_owned(),
+            // Old files are few and small.
+            "compress" if !is_journal => {}
+            "mode" if matches!(value, "blocking" | "non-blocking") => waits = value == "blocking",
+            "mode" => return Err(invalid(format!("--log-opt: mode: `{value}` is neither blocking nor non-blocking"))),
+            "max-buffer-size" => buffer = Some(size(key, value)?),
+            // Docker's word for no limit.
+            "max-size" if value == "-1" => settings.max_bytes = Some(0),
+            "max-size" => settings.max_bytes = Some(size(key, value)?),
+            "max-file" => {
+                let number = value.parse().ok().filter(|number| (1..=1000).contains(number));
+                settings.max_files = number.ok_or_else(|| invalid(format!("--log-opt: max-file: `{value}` is not between 1 and 1000")))?;
+            }
+            "labels" => settings.labels = words(),
+            "env" => settings.env = words(),
+            _ => {
+                return Err(invalid(format!(
+                    "--log-opt: `{key}` is unknown; valid values: max-size, max-file, labels, env, tag, mode and max-buffer-size"
+                )));
             }
         }
-        match (waits, buffer) {
-            (true, Some(_)) => return Err(invalid("--log-opt: max-buffer-size needs mode=non-blocking")),
-            (false, Some(0)) => return Err(invalid("--log-opt: max-buffer-size must be greater than 0")),
-            (true, None) => {}
-            (false, _) => settings.buffer_bytes = buffer.unwrap_or(BUFFER_BYTES),
-        }
-        Ok(settings)
+    }
+    match (waits, buffer) {
+        (true, Some(_)) => return Err(invalid("--log-opt: max-buffer-size needs mode=non-blocking")),
+        (false, Some(0)) => return Err(invalid("--log-opt: max-buffer-size must be greater than 0")),
+        (true, None) => {}
+        (false, _) => settings.buffer_bytes = buffer.unwrap_or(BUFFER_BYTES),
+    }
+    Ok(settings)
 }
 
 fn size(key: &str, value: &str) -> Result<u64, Failure> {
@@ -63,7 +62,11 @@ fn size(key: &str, value: &str) -> Result<u64, Failure> {
 ///
 /// # Errors
 /// When the option is unknown or not supported, or `seccomp_profile` fails.
-pub fn security_option<E: From<Failure>>(option: &str, security: &mut v1::Security, seccomp_profile: impl FnOnce(&str) -> Result<String, E>) -> Result<(), E> {
+pub fn security_option<E: From<Failure>>(
+    option: &str,
+    security: &mut v1::Security,
+    seccomp_profile: impl FnOnce(&str) -> Result<String, E>,
+) -> Result<(), E> {
     // A colon is how it was written of old.
     let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
     match (key, value) {

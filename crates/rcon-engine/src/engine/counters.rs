@@ -51,7 +51,11 @@ impl Engine {
             CgroupVersion::V1 => V1_FILES.map(|name| (name, root.join(controller(name)).join(relative).join(name))).into(),
             CgroupVersion::V2 => V2_FILES.map(|name| (name, root.join(relative).join(name))).into(),
         };
-        paths.extend([("net/dev", format!("/proc/{pid}/net/dev").into()), ("stat", "/proc/stat".into()), ("meminfo", "/proc/meminfo".into())]);
+        paths.extend([
+            ("net/dev", format!("/proc/{pid}/net/dev").into()),
+            ("stat", "/proc/stat".into()),
+            ("meminfo", "/proc/meminfo".into()),
+        ]);
         blocking(move || Ok(paths.into_iter().filter_map(|(name, path)| Some((name, fs::read_to_string(path).ok()?))).collect())).await
     }
 

@@ -85,7 +85,8 @@ impl Engine {
                     FileType::Symlink => FileKind::Symlink,
                     _ => FileKind::Other,
                 };
-                let modified_ns = stat.st_mtime.saturating_mul(1_000_000_000).saturating_add(i64::try_from(stat.st_mtime_nsec).unwrap_or(0));
+                let modified_ns =
+                    stat.st_mtime.saturating_mul(1_000_000_000).saturating_add(i64::try_from(stat.st_mtime_nsec).unwrap_or(0));
                 FileInfo { kind, size_bytes: u64::try_from(stat.st_size).unwrap_or(0), mode: stat.st_mode, modified_ns }
             }))
         };

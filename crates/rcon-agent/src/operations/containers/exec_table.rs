@@ -78,7 +78,8 @@ impl ExecTable {
 }
 
 fn too_many(place: &str) -> Failure {
-    Failure::new(FailureKind::ResourceExhausted, format!("too many exec processes are running in {place}")).hint("wait until some have exited")
+    Failure::new(FailureKind::ResourceExhausted, format!("too many exec processes are running in {place}"))
+        .hint("wait until some have exited")
 }
 
 #[cfg(test)]

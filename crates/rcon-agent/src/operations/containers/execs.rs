@@ -48,7 +48,11 @@ impl Containers {
     /// The ids of a container's instances that have not exited.
     pub fn exec_ids(&self, container_id: &str) -> Vec<String> {
         let table = self.exec_table();
-        table.of(container_id).filter(|instance| !matches!(instance.state, ExecState::Exited(_))).map(|instance| instance.id.clone()).collect()
+        table
+            .of(container_id)
+            .filter(|instance| !matches!(instance.state, ExecState::Exited(_)))
+            .map(|instance| instance.id.clone())
+            .collect()
     }
 
     /// Sets the size of an instance's terminal, or the size that it starts with.
@@ -115,7 +119,11 @@ impl Containers {
         if let Ok(entry) = self.exec_table().get(&instance.id) {
             (entry.instance.state, entry.input, entry.since) = (ExecState::Exited(code), None, Instant::now());
         }
-        self.record_event(&instance.head.container, "exec_die", &[("execID", instance.id.as_str()), ("exitCode", code.to_string().as_str())]);
+        self.record_event(
+            &instance.head.container,
+            "exec_die",
+            &[("execID", instance.id.as_str()), ("exitCode", code.to_string().as_str())],
+        );
     }
 
     fn record_exec_event(&self, instance: &ExecInstance, action: &str) {

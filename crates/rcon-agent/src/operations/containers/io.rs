@@ -61,14 +61,14 @@ impl Containers {
 }
 
 pub(super) fn exec_request(head: v1::ExecHead) -> ExecRequest {
-        ExecRequest {
-            command: head.command,
-            env: head.env,
-            user: head.user,
-            workdir: head.workdir,
-            tty: head.tty,
-            privileged: head.privileged,
-            stdin: head.stdin,
-            size: head.size.map(streams::window),
-        }
+    ExecRequest {
+        command: head.command,
+        env: head.env,
+        user: head.user,
+        workdir: head.workdir,
+        tty: head.tty,
+        privileged: head.privileged,
+        stdin: head.stdin,
+        size: head.size.map(streams::window),
+    }
 }

@@ -35,8 +35,12 @@ pub fn commit_changes(body: Value) -> Result<Vec<String>, Failure> {
     if check.disabled {
         changes.push("HEALTHCHECK NONE".to_owned());
     } else if !check.command.is_empty() {
-        let times =
-            [("interval", check.interval_ms), ("timeout", check.timeout_ms), ("start-period", check.start_period_ms), ("start-interval", check.start_interval_ms)];
+        let times = [
+            ("interval", check.interval_ms),
+            ("timeout", check.timeout_ms),
+            ("start-period", check.start_period_ms),
+            ("start-interval", check.start_interval_ms),
+        ];
         let flags = times.iter().filter_map(|(flag, ms)| ms.map(|ms| format!("--{flag}={ms}ms ")));
         let flags: String = flags.chain(check.retries.map(|retries| format!("--retries={retries} "))).collect();
         changes.push(format!("HEALTHCHECK {flags}CMD {}", json!(check.command)));

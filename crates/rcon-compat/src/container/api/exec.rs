@@ -91,7 +91,13 @@ impl ExecConfig {
             size: window_size(&self.console_size),
             privileged: self.privileged,
         };
-        Ok(ExecInstance { head, stdout: self.attach_stdout, stderr: self.attach_stderr, detach_keys: self.detach_keys, ..Default::default() })
+        Ok(ExecInstance {
+            head,
+            stdout: self.attach_stdout,
+            stderr: self.attach_stderr,
+            detach_keys: self.detach_keys,
+            ..Default::default()
+        })
     }
 }
 

@@ -155,8 +155,8 @@ impl HostConfig {
         };
         let ulimit = |limit: &Ulimit| v1::Ulimit { name: limit.name.clone(), soft: limit.soft, hard: limit.hard };
         let oom_score_adj = i32::try_from(self.oom_score_adj).ok().filter(|score| (-1000..=1000).contains(score));
-        let oom_score_adj =
-            oom_score_adj.ok_or_else(|| invalid(format!("Invalid value {}, range for oom score adj is [-1000, 1000]", self.oom_score_adj)))?;
+        let oom_score_adj = oom_score_adj
+            .ok_or_else(|| invalid(format!("Invalid value {}, range for oom score adj is [-1000, 1000]", self.oom_score_adj)))?;
         let shm_size = u64::try_from(self.shm_size).map_err(|_| invalid("SHM size can not be less than 0"))?;
         let mut security = v1::Security {
             privileged: self.privileged,
@@ -208,7 +208,8 @@ impl HostConfig {
 
     pub fn block_io(&self) -> Vec<v1::BlockIoLimit> {
         let limit = |kind: Kind, path: &str, value: u64| v1::BlockIoLimit { kind: kind.into(), path: path.to_owned(), value };
-        let mut limits: Vec<_> = items(&self.blkio_weight_device).iter().map(|device| limit(Kind::Weight, &device.path, device.weight)).collect();
+        let mut limits: Vec<_> =
+            items(&self.blkio_weight_device).iter().map(|device| limit(Kind::Weight, &device.path, device.weight)).collect();
         for (kind, devices) in [
             (Kind::ReadBps, &self.blkio_device_read_bps),
             (Kind::WriteBps, &self.blkio_device_write_bps),
@@ -225,7 +226,9 @@ impl HostConfig {
         match driver.as_str() {
             // Docker does not look at the options of `none`.
             "none" => log_settings(driver, []),
-            "" | "json-file" | "local" | "journald" => log_settings(driver, config.iter().map(|(key, value)| (key.as_str(), value.as_str()))),
+            "" | "json-file" | "local" | "journald" => {
+                log_settings(driver, config.iter().map(|(key, value)| (key.as_str(), value.as_str())))
+            }
             _ => Err(invalid(format!("logger: no log driver named '{driver}' is registered"))),
         }
     }

@@ -171,7 +171,8 @@ pub(super) fn requested(host: &HostConfig, volumes: &[String]) -> Result<Vec<v1:
         }
         Ok(mounts::to_wire(mount))
     };
-    let tmpfs = host.tmpfs.iter().map(|(path, options)| Mount::from_tmpfs_flag(&format!("{path}:{options}")).map(mounts::to_wire).map_err(refused));
+    let tmpfs =
+        host.tmpfs.iter().map(|(path, options)| Mount::from_tmpfs_flag(&format!("{path}:{options}")).map(mounts::to_wire).map_err(refused));
     let all = items(&host.binds).iter().map(volume).chain(host.mounts.iter().map(MountSpec::to_wire)).chain(tmpfs);
     let mut all = all.collect::<Result<Vec<_>, _>>()?;
     if !host.volume_driver.is_empty() {

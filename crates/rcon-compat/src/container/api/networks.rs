@@ -132,7 +132,8 @@ pub(super) fn publications(host: &HostConfig) -> Result<Vec<v1::PortPublication>
     for (port, bindings) in host.port_bindings.iter().flatten() {
         let port: ContainerPort = port.parse().map_err(refused)?;
         for PortBinding { host_ip, host_port } in if bindings.is_empty() { &any[..] } else { bindings } {
-            publications.extend(Publication::from_flag(&format!("{host_ip}:{host_port}:{port}")).map_err(refused)?.iter().map(ports::to_wire));
+            publications
+                .extend(Publication::from_flag(&format!("{host_ip}:{host_port}:{port}")).map_err(refused)?.iter().map(ports::to_wire));
         }
     }
     Ok(publications)

@@ -87,7 +87,8 @@ pub fn update(container: String, body: Value) -> Result<(v1::UpdateContainerRequ
     let (resources, fixed): (Resources, HostConfig) = (read(body.clone())?, read(body)?);
     let (mut limits, mut warnings) = (resources.limits(), fixed.check()?);
     if limits.memory_swappiness.take().is_some() || !fixed.block_io().is_empty() {
-        warnings.push("MemorySwappiness and the limits of block devices are unchanged: they are set when a container is created".to_owned());
+        warnings
+            .push("MemorySwappiness and the limits of block devices are unchanged: they are set when a container is created".to_owned());
     }
     Ok((v1::UpdateContainerRequest { container, restart: resources.restart()?, resources: Some(limits) }, warnings))
 }

@@ -135,7 +135,8 @@ fn block_io(files: &Files) -> Value {
 fn networks(text: &str) -> Map<String, Value> {
     let interface = |line: &str| {
         let (name, counters) = line.split_once(':').filter(|(name, _)| name.trim() != "lo")?;
-        let [rx_bytes, rx_packets, rx_errors, rx_dropped, _, _, _, _, tx_bytes, tx_packets, tx_errors, tx_dropped, ..] = all_numbers(counters)[..]
+        let [rx_bytes, rx_packets, rx_errors, rx_dropped, _, _, _, _, tx_bytes, tx_packets, tx_errors, tx_dropped, ..] =
+            all_numbers(counters)[..]
         else {
             return None;
         };

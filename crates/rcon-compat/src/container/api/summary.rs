@@ -141,8 +141,9 @@ fn listed_ports(container: &v1::ContainerView) -> Vec<Port> {
 pub(super) fn mount_points(container: &v1::ContainerView) -> Vec<MountPoint<'_>> {
     let tmpfs = declared::values(container, "tmpfs").filter_map(|text| Mount::from_tmpfs_flag(text).ok());
     let hidden: Vec<String> = tmpfs.map(|mount| mount.target).collect();
-    let modes: BTreeMap<String, &str> =
-        declared::values(container, "volume").filter_map(|text| Some((Mount::from_volume_flag(text).ok()?.target, text.splitn(3, ':').nth(2)?))).collect();
+    let modes: BTreeMap<String, &str> = declared::values(container, "volume")
+        .filter_map(|text| Some((Mount::from_volume_flag(text).ok()?.target, text.splitn(3, ':').nth(2)?)))
+        .collect();
     let mounts = container.mounts.iter().filter(|mount| !hidden.contains(&mount.destination));
     let points = mounts.map(|mount| {
         let v1::MountView { r#type, name, source, destination, driver, read_only, propagation } = mount;

@@ -29,7 +29,8 @@ fn an_entrypoint_replaces_the_images_as_in_docker() {
 
 #[test]
 fn endpoints_decide_the_networks_and_the_mode_their_order() {
-    let body = |mode: &str, endpoints: Value| json!({"HostConfig": {"NetworkMode": mode}, "NetworkingConfig": {"EndpointsConfig": endpoints}});
+    let body =
+        |mode: &str, endpoints: Value| json!({"HostConfig": {"NetworkMode": mode}, "NetworkingConfig": {"EndpointsConfig": endpoints}});
     assert_eq!(networks(json!({})), "bridge");
     assert_eq!(networks(body("default", json!({"default": {"Links": ["db"]}}))), "bridge");
     assert_eq!(networks(body("front", json!({"back": null, "front": {}}))), "front back");

@@ -20,7 +20,10 @@ pub struct LogFlags {
 impl LogFlags {
     /// The settings that were asked for.
     pub fn settings(self) -> Result<v1::LogSettings, Report> {
-        let pairs = self.log_opt.iter().map(|option| option.split_once('=').ok_or_else(|| invalid(format!("--log-opt: `{option}` is not KEY=VALUE"))));
+        let pairs = self
+            .log_opt
+            .iter()
+            .map(|option| option.split_once('=').ok_or_else(|| invalid(format!("--log-opt: `{option}` is not KEY=VALUE"))));
         Ok(log_settings(&self.log_driver, pairs.collect::<Result<Vec<_>, _>>()?)?)
     }
 }
