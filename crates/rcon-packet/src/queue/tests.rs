@@ -19,7 +19,7 @@ fn signals(delay: u32, milliseconds: u32) -> Vec<u32> {
 
 #[test]
 fn a_standing_queue_is_signalled_after_an_interval_and_then_ever_more_often() {
-    assert_eq!(signals(4, 5000), []);
+    assert!(signals(4, 5000).is_empty());
     // 100 ms divided by the square roots of 1, 2, 3 and 4.
     assert_eq!(signals(10, 400), [110, 210, 281, 339, 389]);
 }
