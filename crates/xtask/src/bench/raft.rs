@@ -53,7 +53,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let leader = site.host(&site.wait_until_whole()?)?;
     let follower = site.host(if leader.name == "h1" { "h2" } else { "h1" })?;
     let load = |kind: &str, address: &str| {
-        let mut command = site.lab.command("h4", example("writes")?)?;
+        let mut command = site.lab.command("h4", &example("writes")?.to_string_lossy())?;
         command.arg(kind).arg(&follower.data_dir).args([address, &seconds]);
         anyhow::Ok(command)
     };
