@@ -32,9 +32,7 @@ impl Networks {
     async fn drain(&self, reference: &str) -> Result<bool, Failure> {
         let mut view = self.cluster.network(reference).await?;
         let id = view.network.take().unwrap_or_default().id;
-        let services = self.cluster.services().await?;
-        let mut addresses = services.iter().flat_map(|view| &view.service).flat_map(|service| &service.addresses);
-        if addresses.any(|address| address.network_id == id) {
+        if has_service(&self.cluster.services().await?, &id) {
             return Ok(false);
         }
         while !view.endpoints.is_empty() {
@@ -68,4 +66,9 @@ impl Networks {
         self.host.report_prune();
         Ok(removed)
     }
+}
+
+fn has_service(services: &[v1::ServiceView], network_id: &[u8]) -> bool {
+    let mut addresses = services.iter().flat_map(|view| &view.service).flat_map(|service| &service.addresses);
+    addresses.any(|address| address.network_id == network_id)
 }
