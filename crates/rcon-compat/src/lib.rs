@@ -16,6 +16,7 @@ pub mod prune;
 pub mod schema;
 pub mod secret;
 pub mod service;
+pub mod swarm;
 pub mod task_template;
 pub mod template;
 pub mod text;

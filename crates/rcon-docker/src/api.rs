@@ -28,6 +28,6 @@ impl Api {
     /// connects to that on first use.
     #[must_use]
     pub fn new(operations: Operations, control_socket: &Path, access: Access) -> Self {
-        Self { operations, cluster: Cluster::new(control_socket, access), access }
+        Self { cluster: Cluster::new(control_socket, access, operations.system.clone()), operations, access }
     }
 }

@@ -99,7 +99,7 @@ const fn message(state: v1::TaskState) -> &'static str {
 }
 
 /// An address with the prefix length of its subnet, or as a host route if that is unknown.
-fn cidr(address: &[u8], network: Option<&v1::Network>) -> Option<String> {
+pub fn cidr(address: &[u8], network: Option<&v1::Network>) -> Option<String> {
     let ip = convert::ip("address", address).ok()??;
     let subnets = network.into_iter().flat_map(|network| &network.subnets);
     let subnet = subnets.filter_map(|subnet| convert::prefix("subnet", subnet.prefix.as_ref()?).ok()).find(|subnet| subnet.contains(&ip));

@@ -14,6 +14,7 @@ mod spec;
 mod tests;
 pub mod words;
 
+pub(crate) use document::cidr;
 pub use document::{service_object, task_object};
 pub use filter::{ServiceFilter, TaskFilter};
 pub use pretty::pretty;

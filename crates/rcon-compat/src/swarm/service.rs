@@ -1,0 +1,218 @@
+//! From Docker's `ServiceSpec` to rcon's. Managers validate the result.
+
+use rcon_proto::v1::{self, EndpointMode, FailureAction, PublishMode, RestartCondition, ServiceMode, UpdateOrder};
+use rcon_types::{Failure, FailureKind, id::NetworkKind};
+
+use super::{
+    choose, container, omit_empty,
+    spec::{EndpointSpec, Mode, Placement, Reservations, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig},
+    update,
+};
+use crate::{
+    invalid,
+    service::words,
+    text::{id_text, quoted},
+};
+
+/// The largest request that is stored as it was sent. A larger one is shown as managers have normalised it.
+const MAX_STORED_BYTES: usize = 64 << 10;
+
+/// A specification for the managers.
+#[derive(Debug)]
+pub struct Converted {
+    /// With the request in its `docker_spec`.
+    pub spec: v1::ServiceSpec,
+    /// The fields that have no effect.
+    pub warnings: Vec<String>,
+}
+
+impl ServiceSpec {
+    /// The specification of a new service. `networks` are the cluster's.
+    ///
+    /// # Errors
+    /// When a field has no meaning, or a network does not exist.
+    pub fn create(mut self, networks: &[v1::Network]) -> Result<Converted, Failure> {
+        for attachment in self.networks.iter_mut().chain(&mut self.task_template.networks) {
+            attachment.target = network_id(&attachment.target, networks)?;
+        }
+        let mut converted = self.convert()?;
+        converted.spec.docker_spec =
+            Some(omit_empty::to_json(&self).to_string()).filter(|json| json.len() <= MAX_STORED_BYTES).unwrap_or_default();
+        Ok(converted)
+    }
+
+    /// The specification that replaces `current`. What a client of API 1.`minor` cannot express stays as it is.
+    ///
+    /// # Errors
+    /// As [`Self::create`].
+    pub fn update(mut self, current: &v1::ServiceSpec, networks: &[v1::Network], minor: u32) -> Result<Converted, Failure> {
+        if self.name.is_empty() {
+            self.name.clone_from(&current.name);
+        }
+        update::keep_newer_fields(&mut self, Self::shown(current), minor);
+        let mut converted = self.create(networks)?;
+        let shown = Self::of_fields(current).convert().map(|shown| shown.spec).unwrap_or_default();
+        update::keep_own_fields(&mut converted.spec, shown, current.clone());
+        Ok(converted)
+    }
+
+    /// Also fills in the defaults that Docker stores.
+    fn convert(&mut self) -> Result<Converted, Failure> {
+        if self.task_template.networks.is_empty() && !self.networks.is_empty() {
+            // The deprecated field is shown where it was sent.
+            self.task_template.networks.clone_from(&self.networks);
+            let converted = self.convert();
+            self.task_template.networks.clear();
+            return converted;
+        }
+        let mut warnings = Vec::new();
+        let mut spec = v1::ServiceSpec {
+            name: self.name.clone(),
+            labels: self.labels.clone(),
+            task: Some(task(&mut self.task_template, &mut warnings)?),
+            endpoint: Some(self.endpoint_spec.as_mut().map(endpoint).transpose()?.unwrap_or_default()),
+            update: self.update_config.as_mut().map(update_config).transpose()?,
+            rollback: self.rollback_config.as_mut().map(update_config).transpose()?,
+            ..Default::default()
+        };
+        set_mode(&mut spec, &mut self.mode)?;
+        Ok(Converted { spec, warnings })
+    }
+}
+
+/// Rounds up, so that a duration which is set does not become none.
+pub(super) const fn milliseconds(nanoseconds: u64) -> u64 {
+    nanoseconds.div_ceil(1_000_000)
+}
+
+/// As [`choose`], and writes Docker's spelling back.
+fn settle<T: Copy>(field: &str, word: &mut String, values: &[T], name: fn(T) -> &'static str) -> Result<T, Failure> {
+    let value = choose(field, word, values, name)?;
+    name(value).clone_into(word);
+    Ok(value)
+}
+
+/// The id of the overlay with an id, a name, or an unambiguous prefix of an id.
+fn network_id(reference: &str, networks: &[v1::Network]) -> Result<String, Failure> {
+    if ["host", "none", "bridge"].contains(&reference) {
+        return Ok(reference.to_owned());
+    }
+    let id = |network: &v1::Network| id_text::<NetworkKind>(&network.id);
+    let named = networks.iter().find(|network| network.spec.as_ref().is_some_and(|spec| spec.name == reference));
+    let prefixed: Vec<String> = networks.iter().map(id).filter(|id| !reference.is_empty() && id.starts_with(reference)).collect();
+    match (named, &prefixed[..]) {
+        (_, [id]) if id == reference => Ok(id.clone()),
+        (Some(network), _) => Ok(id(network)),
+        (None, [id]) => Ok(id.clone()),
+        (None, []) => Err(Failure::new(FailureKind::NotFound, format!("network {reference} not found"))),
+        (None, several) => Err(invalid(format!("network {reference} is ambiguous ({} matches found)", several.len()))),
+    }
+}
+
+fn set_mode(spec: &mut v1::ServiceSpec, mode: &mut Mode) -> Result<(), Failure> {
+    let chosen = match (&mut mode.replicated, &mode.global, &mut mode.replicated_job, &mode.global_job) {
+        (replicated, None, None, None) => {
+            spec.replicas = Some(*replicated.get_or_insert_default().replicas.get_or_insert(1));
+            ServiceMode::Replicated
+        }
+        (None, None, Some(job), None) => {
+            let concurrent = *job.max_concurrent.get_or_insert(1);
+            spec.replicas = Some(*job.total_completions.get_or_insert(concurrent));
+            // Without a limit, all run at once; rcon refuses a limit of 0.
+            spec.max_concurrent = Some(concurrent).filter(|concurrent| Some(*concurrent) != spec.replicas);
+            ServiceMode::ReplicatedJob
+        }
+        (None, Some(_), None, None) => ServiceMode::Global,
+        (None, None, None, Some(_)) => ServiceMode::GlobalJob,
+        _ => return Err(invalid("must specify only one service mode")),
+    };
+    spec.set_mode(chosen);
+    Ok(())
+}
+
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the ratio is checked to be from 0 to 1")]
+fn update_config(config: &mut UpdateConfig) -> Result<v1::UpdateConfig, Failure> {
+    if !(0.0..=1.0).contains(&config.max_failure_ratio) {
+        return Err(invalid("MaxFailureRatio must be from 0 to 1"));
+    }
+    let actions = [FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback];
+    Ok(v1::UpdateConfig {
+        parallelism: Some(config.parallelism),
+        delay_ms: milliseconds(config.delay),
+        monitor_ms: (config.monitor != 0).then(|| milliseconds(config.monitor)),
+        order: settle("Order", &mut config.order, &[UpdateOrder::StopFirst, UpdateOrder::StartFirst], words::update_order)?.into(),
+        failure_action: settle("FailureAction", &mut config.failure_action, &actions, words::failure_action)?.into(),
+        max_failure_ppm: (config.max_failure_ratio * 1e6).round() as u32,
+        deadline_ms: None,
+    })
+}
+
+fn endpoint(spec: &mut EndpointSpec) -> Result<v1::EndpointSpec, Failure> {
+    let mode = settle("endpoint mode", &mut spec.mode, &[EndpointMode::Vip, EndpointMode::Dnsrr], words::endpoint_mode)?;
+    let mut ports = Vec::new();
+    for port in &mut spec.ports {
+        ports.push(v1::ServicePort {
+            protocol: settle("Protocol", &mut port.protocol, &["tcp", "udp", "sctp"], |name| name)?.to_owned(),
+            target: port.target,
+            published: port.published,
+            mode: settle("PublishMode", &mut port.publish_mode, &[PublishMode::Ingress, PublishMode::Host], words::publish_mode)?.into(),
+            ..Default::default()
+        });
+    }
+    Ok(v1::EndpointSpec { mode: mode.into(), ports })
+}
+
+fn task(spec: &mut TaskSpec, warnings: &mut Vec<String>) -> Result<v1::TaskSpec, Failure> {
+    if !["", "container"].contains(&spec.runtime.as_str()) {
+        return Err(invalid(format!("unsupported runtime type: {}", quoted(&spec.runtime))).hint("rcon's tasks are containers"));
+    }
+    "container".clone_into(&mut spec.runtime);
+    let reserved = spec.resources.as_ref().and_then(|resources| resources.reservations.as_ref());
+    Ok(v1::TaskSpec {
+        reservations: reserved.map(|reserved| reservations(reserved, warnings)),
+        placement: Some(spec.placement.as_ref().map(placement).unwrap_or_default()),
+        restart: Some(spec.restart_policy.as_mut().map(restart_policy).transpose()?.unwrap_or_default()),
+        force_update: spec.force_update,
+        ..container::task(spec, warnings)?
+    })
+}
+
+fn reservations(reserved: &Reservations, warnings: &mut Vec<String>) -> v1::Resources {
+    let mut resources = v1::Resources { nano_cpus: reserved.nano_cpus, memory_bytes: reserved.memory_bytes, ..Default::default() };
+    for resource in &reserved.generic_resources {
+        let discrete = resource.discrete_resource_spec.iter().map(|spec| (&spec.kind, spec.value));
+        for (kind, count) in discrete.chain(resource.named_resource_spec.iter().map(|spec| (&spec.kind, 1))) {
+            let total = resources.generic.entry(kind.clone()).or_default();
+            *total = total.saturating_add(count);
+        }
+        warnings.extend(resource.named_resource_spec.iter().map(|named| {
+            format!("NamedResourceSpec: rcon only counts resources, so any {} is reserved instead of {}", named.kind, quoted(&named.value))
+        }));
+    }
+    resources
+}
+
+fn placement(spec: &Placement) -> v1::Placement {
+    // An empty field matches anything. The CLI empties the architecture `arm`.
+    let is_linux = |os: &str| os.is_empty() || os.eq_ignore_ascii_case("linux");
+    let runs_anywhere = spec.platforms.iter().any(|platform| is_linux(&platform.os) && platform.architecture.is_empty());
+    let or = |text: &str, default: &str| if text.is_empty() { default.to_owned() } else { text.to_owned() };
+    let platforms =
+        spec.platforms.iter().map(|platform| format!("{}/{}", or(&platform.os, "linux"), or(&platform.architecture, "unknown")));
+    v1::Placement {
+        constraints: spec.constraints.clone(),
+        spread: spec.preferences.iter().flat_map(|preference| &preference.spread).map(|spread| spread.spread_descriptor.clone()).collect(),
+        max_replicas_per_node: spec.max_replicas,
+        platforms: if runs_anywhere { Vec::new() } else { platforms.collect() },
+    }
+}
+
+fn restart_policy(policy: &mut RestartPolicy) -> Result<v1::TaskRestartPolicy, Failure> {
+    let conditions = [RestartCondition::Any, RestartCondition::OnFailure, RestartCondition::None];
+    Ok(v1::TaskRestartPolicy {
+        condition: settle("RestartCondition", &mut policy.condition, &conditions, words::restart_condition)?.into(),
+        delay_ms: policy.delay.map(milliseconds),
+        max_attempts: policy.max_attempts,
+        window_ms: policy.window.map_or(0, milliseconds),
+    })
+}

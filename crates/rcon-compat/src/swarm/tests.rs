@@ -1,0 +1,149 @@
+use rcon_proto::v1::{self, mount::Source};
+use rcon_types::{FailureKind, NetworkId, go_json};
+use serde_json::{Value, json};
+
+use super::*;
+
+const BACK: NetworkId = NetworkId::from_bytes([7; 16]);
+
+fn networks() -> [v1::Network; 1] {
+    let spec = Some(v1::NetworkSpec { name: "back".to_owned(), ..Default::default() });
+    [v1::Network { id: BACK.to_bytes().to_vec().into(), spec, ..Default::default() }]
+}
+
+fn request(body: Value) -> ServiceSpec {
+    go_json::from_value(body).unwrap()
+}
+
+fn inspect(spec: &v1::ServiceSpec, insert_defaults: bool) -> Value {
+    let service = Some(v1::Service { spec: Some(spec.clone()), ..Default::default() });
+    service_document(&v1::ServiceView { service, ..Default::default() }, &[], insert_defaults)["Spec"].take()
+}
+
+/// Every field, in the form in which Docker returns it.
+fn full() -> Value {
+    let container = json!({
+        "Image": "web:1", "Labels": {"empty": ""}, "Command": ["sh", "-c"], "Args": ["", "x"], "Hostname": "{{.Task.Slot}}",
+        "Env": ["B=2", "A=1"], "Dir": "/srv", "User": "5", "Groups": ["6"], "Init": false, "StopSignal": "SIGHUP", "TTY": true,
+        "OpenStdin": true, "ReadOnly": true, "StopGracePeriod": 1_500_000_000, "Isolation": "default",
+        "Privileges": {"Seccomp": {"Mode": "custom", "Profile": "e30="}, "AppArmor": {"Mode": "disabled"}, "NoNewPrivileges": true},
+        "Mounts": [{"Type": "volume", "Source": "data-{{.Task.Slot}}", "Target": "/data"}],
+        "Healthcheck": {"Test": ["CMD-SHELL", "true"], "Retries": 2},
+        "Hosts": ["10.0.0.9 db db.local"], "DNSConfig": {"Nameservers": ["10.0.0.53"]}, "Sysctls": {"net.core.somaxconn": "9"},
+        "Secrets": [{"File": {"Name": "key", "UID": "1", "GID": "0", "Mode": 256}, "SecretID": BACK, "SecretName": "key"}],
+        "CapabilityAdd": ["CAP_NET_ADMIN"], "CapabilityDrop": ["ALL"], "Ulimits": [{"Name": "core", "Soft": 0, "Hard": 0}], "OomScoreAdj": 5,
+    });
+    let task = json!({
+        "ContainerSpec": container,
+        "Resources": {"Limits": {"NanoCPUs": 5, "MemoryBytes": 8_388_608, "Pids": 9}, "Reservations": {"MemoryBytes": 7}},
+        "RestartPolicy": {"Condition": "on-failure", "Delay": 5, "MaxAttempts": 0},
+        "Placement": {"Constraints": ["node.role==worker"], "MaxReplicas": 2, "Platforms": [{"Architecture": "x86_64", "OS": "linux"}]},
+        "Networks": [{"Target": BACK, "Aliases": ["z", "a"]}], "LogDriver": {"Name": "json-file", "Options": {"max-size": "1m"}},
+        "ForceUpdate": 0, "Runtime": "container",
+    });
+    json!({
+        "Name": "web", "Labels": {}, "TaskTemplate": task, "Mode": {"Replicated": {"Replicas": 0}},
+        "UpdateConfig": {"Parallelism": 0, "Delay": 5, "FailureAction": "rollback", "MaxFailureRatio": 0.25, "Order": "start-first"},
+        "EndpointSpec": {"Mode": "vip", "Ports": [{"Name": "http", "Protocol": "tcp", "TargetPort": 80, "PublishMode": "ingress"}]},
+    })
+}
+
+#[test]
+fn every_field_takes_effect_and_comes_back_as_it_was_sent() {
+    let Converted { spec, warnings } = request(full()).create(&networks()).unwrap();
+    assert_eq!((inspect(&spec, false), warnings), (full(), Vec::new()));
+    let task = spec.task.unwrap();
+    assert_eq!((task.entrypoint_args, task.restart.unwrap().delay_ms, task.secrets[0].uid), (vec!["-c".to_owned()], Some(1), 1));
+    assert_eq!((spec.update.unwrap().max_failure_ppm, spec.update.unwrap().parallelism), (250_000, Some(0)));
+    let container = task.container.unwrap();
+    assert_eq!((container.stop_timeout_s, container.resources.unwrap().pids), (Some(2), Some(9)));
+    assert_eq!(container.names.unwrap().extra_hosts, ["db:10.0.0.9", "db.local:10.0.0.9"]);
+    assert!(matches!(&container.mounts[0].source, Some(Source::Volume(volume)) if volume.name == "data-{{.Task.Slot}}"));
+    let security = container.security.unwrap();
+    assert_eq!((security.seccomp.as_str(), security.apparmor.as_str(), security.no_new_privileges), ("{}", "unconfined", true));
+}
+
+/// A specification as `rconctl` makes it, with what Docker's format cannot express.
+fn own() -> v1::ServiceSpec {
+    let mut spec = v1::ServiceSpec { docker_spec: String::new(), ..request(full()).create(&networks()).unwrap().spec };
+    spec.reschedule_after_ms = Some(1);
+    spec.depends_on.push(v1::ServiceDependency { service: "db".to_owned(), ..Default::default() });
+    let update = v1::UpdateConfig { monitor_ms: Some(5), deadline_ms: Some(2), ..spec.update.unwrap() };
+    (spec.update, spec.rollback) = (Some(update), Some(update));
+    spec.endpoint.as_mut().unwrap().ports[0].address = vec![127, 0, 0, 1].into();
+    let task = spec.task.as_mut().unwrap();
+    (task.stop_drain_ms, task.secrets[0].data_version, task.restart.as_mut().unwrap().delay_ms) = (3, 4, None);
+    task.placement.as_mut().unwrap().platforms = vec!["linux/arm/v7".to_owned()];
+    let container = task.container.as_mut().unwrap();
+    container.stop_timeout_s = None;
+    let tmpfs = Source::Tmpfs(v1::TmpfsMount { options: vec!["exec".to_owned()] });
+    container.mounts.push(v1::Mount { target: "/tmp".to_owned(), read_only: false, source: Some(tmpfs) });
+    let security = container.security.as_mut().unwrap();
+    (security.privileged, security.shm_size_bytes, security.apparmor) = (true, Some(1 << 20), "strict".to_owned());
+    spec
+}
+
+#[test]
+fn writing_back_what_was_read_changes_nothing_and_keeps_rcons_own_fields() {
+    for insert_defaults in [false, true] {
+        let updated = request(inspect(&own(), insert_defaults)).update(&own(), &networks(), 50).unwrap().spec;
+        assert_eq!(v1::ServiceSpec { docker_spec: String::new(), ..updated }, own());
+    }
+    let mut changed = inspect(&own(), false);
+    changed["EndpointSpec"]["Ports"][0]["PublishedPort"] = 8080.into();
+    let port = request(changed).update(&own(), &networks(), 50).unwrap().spec.endpoint.unwrap().ports.remove(0);
+    assert_eq!((port.published, &port.address[..]), (8080, &[127, 0, 0, 1][..]));
+}
+
+#[test]
+fn a_client_removes_only_the_restrictions_that_its_api_version_has() {
+    let kept = |minor| {
+        let bare = request(json!({"TaskTemplate": {"ContainerSpec": {"Image": "web:2"}}}));
+        let security = bare.update(&own(), &[], minor).unwrap().spec.task.unwrap().container.unwrap().security.unwrap();
+        (security.no_new_privileges, !security.cap_drop.is_empty(), security.read_only)
+    };
+    assert_eq!([40, 41, 44].map(kept), [(true, true, false), (true, false, false), (false, false, false)]);
+}
+
+#[test]
+fn what_has_no_effect_is_named_and_what_has_no_meaning_is_refused() {
+    let with = |pointer: &str, value: Value| {
+        let mut body = full();
+        *body.pointer_mut(pointer).unwrap() = value;
+        request(body).create(&networks())
+    };
+    let container = "/TaskTemplate/ContainerSpec";
+    for (pointer, value, word) in [
+        (format!("{container}/Privileges"), json!({"SELinuxContext": {"Type": "t"}}), "SELinuxContext"),
+        (format!("{container}/Privileges"), json!({"CredentialSpec": {"File": "f"}}), "CredentialSpec"),
+        (format!("{container}/Isolation"), json!("hyperv"), "Isolation"),
+        ("/TaskTemplate/Networks".to_owned(), json!([{"Target": "back", "DriverOpts": {"a": "b"}}]), "DriverOpts"),
+    ] {
+        assert!(with(&pointer, value).unwrap().warnings.concat().starts_with(word), "{word}");
+    }
+    for (pointer, value, word) in [
+        (format!("{container}/Privileges/Seccomp/Profile"), json!("e3=="), "Profile"),
+        (format!("{container}/Hosts"), json!(["db"]), "Hosts"),
+        (format!("{container}/Secrets/0/File/UID"), json!("root"), "numbers"),
+        ("/TaskTemplate/Runtime".to_owned(), json!("plugin"), "runtime"),
+        ("/UpdateConfig/Order".to_owned(), json!("random"), "Order"),
+        ("/UpdateConfig/MaxFailureRatio".to_owned(), json!(-1), "0 to 1"),
+        ("/Mode".to_owned(), json!({"Global": {}, "GlobalJob": {}}), "only one"),
+    ] {
+        assert!(with(&pointer, value).unwrap_err().message.contains(word), "{word}");
+    }
+    assert_eq!(with("/TaskTemplate/Networks/0/Target", json!("front")).unwrap_err().kind, FailureKind::NotFound);
+}
+
+#[test]
+fn a_swarm_stores_no_key_and_rotates_its_root_once_for_each_request() {
+    let spec = |ca: Value| go_json::from_value::<SwarmSpec>(json!({"Raft": {"SnapshotInterval": 7}, "CAConfig": ca})).unwrap();
+    let asked = spec(json!({"ForceRotate": 1, "SigningCAKey": "hunter2"}));
+    let cluster = v1::Cluster { docker_spec: asked.to_wire().unwrap().docker_spec.unwrap(), ..Default::default() };
+    assert!(!cluster.docker_spec.contains("hunter2"));
+    let shown = cluster_document(&cluster, &v1::AuthorityView::default(), false)["Spec"].take();
+    assert_eq!(shown["Raft"]["SnapshotInterval"], 7);
+    assert!(spec(shown["CAConfig"].clone()).rotation(&cluster).is_none());
+    assert!(spec(json!({"ForceRotate": 2})).rotation(&cluster).is_some());
+    assert_eq!(spec(json!({"ExternalCAs": [{"URL": "https://ca"}]})).to_wire().unwrap_err().kind, FailureKind::Unimplemented);
+}

@@ -1,0 +1,155 @@
+//! Services.
+
+use axum::{
+    extract::{Path, State},
+    http::{HeaderMap, StatusCode},
+};
+use rcon_compat::{
+    image::api::AuthConfig,
+    swarm::{Converted, ServiceSpec, service_document},
+    text::id_text,
+};
+use rcon_proto::{
+    services::registry_host,
+    v1::{self, read_cluster_request::Query as Read},
+};
+use rcon_types::id::ServiceKind;
+use serde_json::{Value, json};
+
+use super::errors::{refused, require_create, require_version, rpc_error, version};
+use crate::{
+    Api,
+    http::{ApiError, ApiResult, ApiVersion, JsonBody, OrNotFound, Query, created, json},
+};
+
+pub async fn list(State(api): State<Api>, version: ApiVersion, query: Query) -> ApiResult {
+    let mut filters = query.filters_of(&["id", "label", "mode", "name", "runtime"])?;
+    let selects_containers = take_runtime(&mut filters);
+    let read = api.cluster.read(Read::Services(v1::ListServicesRequest { filters })).await?;
+    let with_status = query.flag("status") && version.at_least(41);
+    let document = |view: &v1::ServiceView| {
+        let document = service_document(view, &read.networks, false);
+        if with_status { document } else { without_status(document) }
+    };
+    Ok(json(&read.services.iter().filter(|_| selects_containers).map(document).collect()))
+}
+
+pub async fn inspect(State(api): State<Api>, Path(id): Path<String>, query: Query) -> ApiResult {
+    let (view, networks) = find(&api, &id).await?;
+    Ok(json(&without_status(service_document(&view, &networks, query.flag("insertDefaults")))))
+}
+
+pub async fn create(
+    State(api): State<Api>,
+    Path(segment): Path<String>,
+    headers: HeaderMap,
+    JsonBody(sent): JsonBody<ServiceSpec>,
+) -> ApiResult {
+    require_create(&segment)?;
+    let name = sent.name.clone();
+    let Converted { spec, warnings } = sent.create(&api.cluster.networks().await?)?;
+    let request = v1::CreateServiceRequest { login: login(&headers, &spec), spec: Some(spec) };
+    let view = match api.cluster.services_client()?.create(request).await.map_err(refused) {
+        Ok(view) => view.into_inner(),
+        // A port that is taken is a conflict too.
+        Err(error) if error.status == StatusCode::CONFLICT && exists(&api, &name).await => {
+            let description = format!("name conflicts with an existing object: service {name} already exists");
+            return Err(rpc_error(StatusCode::CONFLICT, "AlreadyExists", &description));
+        }
+        Err(error) => return Err(error),
+    };
+    let mut answer = json!({"ID": id_text::<ServiceKind>(&view.service.unwrap_or_default().id)});
+    if !warnings.is_empty() {
+        answer["Warnings"] = warnings.into();
+    }
+    Ok(created(&answer))
+}
+
+pub async fn update(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    (api_version, query, headers): (ApiVersion, Query, HeaderMap),
+    JsonBody(sent): JsonBody<ServiceSpec>,
+) -> ApiResult {
+    let based_on = version(&query, "service")?;
+    let service = find(&api, &id).await?.0.service.unwrap_or_default();
+    let (id, current) = (id_text::<ServiceKind>(&service.id), service.spec.unwrap_or_default());
+    // The cluster has one login for each registry, so both sources mean the same.
+    if !["", "spec", "previous-spec"].contains(&query.text("registryAuthFrom").as_str()) {
+        return Err(ApiError::bad_request("unsupported registryAuthFrom value"));
+    }
+    match query.get("rollback") {
+        None | Some("none") => {}
+        Some("previous") if service.previous_spec.is_none() => {
+            return Err(rpc_error(StatusCode::BAD_REQUEST, "FailedPrecondition", &format!("service {id} does not have a previous spec")));
+        }
+        Some("previous") => {
+            require_version(based_on, service.spec_version)?;
+            api.cluster.services_client()?.rollback(v1::ServiceReference { service: id }).await.map_err(refused)?;
+            return Ok(json(&json!({"Warnings": null})));
+        }
+        Some(other) => return Err(ApiError::bad_request(format!("unrecognized rollback option {other}"))),
+    }
+    let Converted { spec, warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
+    if spec.name != current.name {
+        return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "renaming services is not supported"));
+    }
+    if spec.mode != current.mode {
+        return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "service mode change is not allowed"));
+    }
+    require_version(based_on, service.spec_version)?;
+    let request = v1::UpdateServiceRequest {
+        service: id,
+        spec_version: based_on,
+        login: login(&headers, &spec),
+        spec: Some(spec),
+        skip_unchanged: false,
+    };
+    api.cluster.services_client()?.update(request).await.map_err(refused)?;
+    Ok(json(&json!({"Warnings": (!warnings.is_empty()).then_some(warnings)})))
+}
+
+pub async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {
+    api.cluster.services_client()?.remove(v1::ServiceReference { service: id.clone() }).await.or_not_found(|| missing(&id))?;
+    Ok(StatusCode::OK)
+}
+
+/// A service and its networks.
+pub async fn find(api: &Api, id: &str) -> ApiResult<(v1::ServiceView, Vec<v1::Network>)> {
+    let mut read = api.cluster.read(Read::Service(v1::ServiceReference { service: id.to_owned() })).await.or_not_found(|| missing(id))?;
+    Ok((read.services.pop().ok_or_else(|| ApiError::not_found(missing(id)))?, read.networks))
+}
+
+/// Removes the filter `runtime`, and returns whether it selects containers, which all of rcon's tasks are.
+pub fn take_runtime(filters: &mut Vec<String>) -> bool {
+    let runtimes = take_filter(filters, "runtime");
+    runtimes.is_empty() || runtimes.iter().any(|runtime| ["", "container"].contains(&runtime.as_str()))
+}
+
+/// Removes the filters with a key, and returns their values.
+pub fn take_filter(filters: &mut Vec<String>, key: &str) -> Vec<String> {
+    let prefix = format!("{key}=");
+    filters.extract_if(.., |filter| filter.starts_with(&prefix)).map(|filter| filter[prefix.len()..].to_owned()).collect()
+}
+
+fn missing(id: &str) -> String {
+    format!("service {id} not found")
+}
+
+async fn exists(api: &Api, name: &str) -> bool {
+    find(api, name).await.is_ok_and(|(view, _)| view.service.and_then(|service| service.spec).is_some_and(|spec| spec.name == name))
+}
+
+fn without_status(mut document: Value) -> Value {
+    if let Some(fields) = document.as_object_mut() {
+        fields.remove("ServiceStatus");
+    }
+    document
+}
+
+/// The login that a client sends for the registry of the service's image.
+fn login(headers: &HeaderMap, spec: &v1::ServiceSpec) -> Option<v1::RegistryLogin> {
+    let credentials = AuthConfig::from_header(headers.get("x-registry-auth")?.to_str().ok()?).credentials()?;
+    let host = registry_host(&spec.task.as_ref()?.container.as_ref()?.image).to_owned();
+    Some(v1::RegistryLogin { host, user: credentials.user, secret: credentials.secret })
+}
