@@ -9,6 +9,7 @@ mod closed;
 mod compatibility;
 mod compose;
 mod containers;
+mod dashboard;
 mod demo;
 mod deploy;
 mod disaster;
