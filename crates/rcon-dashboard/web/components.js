@@ -13,7 +13,7 @@ const ICONS = {
   lock: "M3.8 7.2h8.4v6.3H3.8zM5.5 7.2V5a2.5 2.5 0 015 0v2.2",
   open: "M3.8 7.2h8.4v6.3H3.8zM5.5 7.2V4.5a2.5 2.5 0 014.8-1",
   search: "M7 12A5 5 0 107 2a5 5 0 000 10zm3.6-1.4L14 14",
-  theme: "M8 14A6 6 0 108 2a6 6 0 000 12zM8 2v12M8 5l4.5-1M8 8.5l5.7-1.5M8 12l5.5-1.6",
+  theme: "M13.5 9.6A5.8 5.8 0 016.4 2.5a5.8 5.8 0 107.1 7.1z",
 };
 
 /** @param {keyof typeof ICONS} name @param {{ x?: number, y?: number }} [place] Inside another SVG. */

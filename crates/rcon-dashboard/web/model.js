@@ -1,7 +1,7 @@
 // Lookups and judgements that several views share.
 
 /** Hues of services. Red is left to errors. */
-const HUES = [250, 165, 305, 75, 205, 340, 130, 50, 278, 105];
+const HUES = [255, 160, 305, 65, 210, 350, 120, 280, 185, 95];
 /** @type {Map<string, number>} */
 const hues = new Map();
 

@@ -13,7 +13,7 @@ const LABEL = { width: 158, height: 38 };
 const NARROW_LABEL = { width: 96, height: 38 };
 /** With more links than this, only those of the selected node have labels. */
 const LABELLED = 10;
-/** With more containers than this, nodes show only their number. */
+/** With more containers than this, nodes are drawn without them. */
 const DOTS = 1500;
 
 /**
@@ -25,8 +25,11 @@ const DOTS = 1500;
  * @property {(name: string, node: string) => void} choose
  */
 
-/** @param {string} text @param {number} length */
-const shorten = (text, length) => (text.length > length ? `${text.slice(0, length - 1)}…` : text);
+/** Keeps the end, where the names of a cluster's hosts tend to differ. @param {string} text @param {number} length */
+const shorten = (text, length) => (text.length > length ? `…${text.slice(1 - length)}` : text);
+
+/** @param {Link} link */
+const kindOf = (link) => (link.broken ? "broken" : link.encryption);
 
 /** The attributes that make a shape a button. @param {string} label @param {boolean} pressed @param {() => void} act */
 function button(label, pressed, act) {
@@ -41,15 +44,15 @@ function button(label, pressed, act) {
 /** @param {Link} link @param {[Circle, Circle]} ends @param {boolean} isFaint */
 function line(link, [a, b], isFaint) {
   const throughput = sum([link.peer.sent, link.peer.received]) ?? 0;
-  const strokeWidth = Math.max(1.5, Math.min(Math.log10(throughput + 1) - 2, 6));
-  const className = `link ${link.broken ? "broken" : link.encryption} ${isFaint ? "faint" : ""}`;
+  const strokeWidth = isFaint ? 1 : Math.max(1.5, Math.min(Math.log10(throughput + 1) - 2, 6));
+  const className = `link ${kindOf(link)} ${isFaint ? "faint" : ""}`;
   return h("line", { key: link.from.id + link.to.id, class: className, x1: a.x, y1: a.y, x2: b.x, y2: b.y, style: { strokeWidth } });
 }
 
 /** @param {Link} link @param {{ x: number, y: number }} place @param {typeof LABEL} size */
 function label({ from, to, peer, encryption, broken }, { x, y }, size) {
   const throughput = sum([peer.sent, peer.received]);
-  const first = broken ? "no answer" : encryption === "plain" ? "plain" : throughput === null ? "idle" : rate(throughput);
+  const first = broken ? "no answer" : encryption === "plain" ? "cleartext" : throughput === null ? "idle" : rate(throughput);
   const handshake = size === LABEL && peer.handshakeAgeMs !== null && `handshake ${duration(peer.handshakeAgeMs)}`;
   const second = [peer.rttUs !== null && milliseconds(peer.rttUs), handshake].filter(Boolean).join(" · ");
   const [left, top] = [second ? -8 : 0, -size.height / 2];
@@ -63,8 +66,9 @@ function label({ from, to, peer, encryption, broken }, { x, y }, size) {
   );
 }
 
-/** @param {Host} host @param {Circle} circle @param {Props} props @param {{ dots: boolean, ring: boolean, above: boolean }} look */
+/** @param {Host} host @param {Circle} circle @param {Props} props @param {{ dots: boolean, ring: boolean, above: boolean, link?: Link }} look `link`: the one that colours it. */
 function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose }, look) {
+  const isSelected = !look.ring && node.id === selected;
   const places = look.dots ? placeContainers(containers.length, r) : [];
   const dots = places.map((place, at) => {
     const { id, name, service, endpoints, dimmed } = containers[at];
@@ -76,13 +80,23 @@ function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose },
   });
   const note = node.down ? "down" : count(containers.length, "container");
   const [nameY, noteY] = look.above ? [-r - 22, -r - 8] : [r + 17, r + 31];
+  const small = { fontSize: `${Math.min(r / 2.6, 11)}px` };
   const captions = look.ring
     ? [h("text", { class: "name", y: nameY }, shorten(node.name, 20)), h("text", { class: "note", y: noteY }, note)]
-    : !look.dots && r > 14 && h("text", { class: "small", y: 3, style: { fontSize: `${Math.min(r / 2.3, 12)}px` } }, shorten(node.name, 8));
+    : r > 14 &&
+      h(
+        "text",
+        { class: look.dots ? "note" : "", y: look.dots ? r + 4 : 3, style: small },
+        shorten(node.name, Math.max(8, Math.floor(r / 3))),
+      );
   const control = button(`Node ${node.name}, ${note}`, ends.includes(node.name), () => choose(node.name, node.id));
   return h(
     "g",
-    { key: node.id, class: `host ${node.down ? "down" : ""} ${node.id === selected ? "selected" : ""}`, transform: `translate(${x} ${y})` },
+    {
+      key: node.id,
+      class: `host ${node.down ? "down" : ""} ${look.link ? `linked ${kindOf(look.link)}` : ""} ${isSelected ? "selected" : ""}`,
+      transform: `translate(${x} ${y})`,
+    },
     h("circle", { class: "shell", r, ...control }, h("title", null, `${node.name}: ${note}`)),
     dots,
     captions,
@@ -109,12 +123,16 @@ export function Graph(props) {
     size,
   );
   const dots = (sum(hosts.map((host) => host.containers.length)) ?? 0) <= DOTS;
+  // Lines between packed hosts are hard to follow, so each host has the colour of its link too.
+  const linkTo = new Map(ring ? [] : links.map(({ link }) => [link.to.id, link]));
   const drawing = h(
     "svg",
     { width, height, role: "group", "aria-label": "Nodes, containers and links. The table below has the same figures." },
     links.map(({ link, ends, isOwn }) => line(link, ends, !isOwn || !ring)),
-    hosts.map((host, at) => drawHost(host, circles[at], props, { dots, ring, above: circles[at].y < height / 2 - 60 })),
+    hosts.map((host, at) =>
+      drawHost(host, circles[at], props, { dots, ring, link: linkTo.get(host.node.id), above: circles[at].y < height / 2 - 60 }),
+    ),
     places.map((place, at) => place && label(labelled[at].link, place, size)),
   );
-  return h("div", { class: "graph", ref }, width > 0 && drawing);
+  return h("div", { class: "graph", ref }, width > 0 && drawing, !dots && h("p", null, "Search for nodes to see their containers."));
 }

@@ -43,7 +43,7 @@ export function hostsOf({ cluster, usage, query }, endpoints, network) {
 }
 
 /**
- * One link for each pair of nodes that share a network, or the chosen one.
+ * One link for each pair of nodes that share a network, or the chosen one. Broken ones come first.
  * @param {Index} cluster @param {Links | null} sampled @param {Network | undefined} network
  * @returns {Link[]}
  */
@@ -65,5 +65,7 @@ export function linksOf(cluster, sampled, network) {
       links.set(key, { from, to, peer: { ...shown, networks: shared }, encryption, broken: to.down || peer.rttUs === null });
     }
   }
-  return [...links.values()].sort((a, b) => byName(a.from.name, b.from.name) || byName(a.to.name, b.to.name));
+  return [...links.values()].sort(
+    (a, b) => Number(b.broken) - Number(a.broken) || byName(a.from.name, b.from.name) || byName(a.to.name, b.to.name),
+  );
 }

@@ -50,7 +50,7 @@ function linkRow({ from, to, peer, encryption }) {
 
 /** @param {{ links: Link[], note: string }} props */
 function LinkTable({ links, note }) {
-  const [shown, more] = usePaged(links, 30);
+  const [shown, more] = usePaged(links, 20);
   const none = "No links. Two nodes have one when both have containers on the same overlay network.";
   return section("Links", h("span", { class: "muted" }, note), links.length > 0 ? table(HEADINGS, shown.map(linkRow), more) : empty(none));
 }

@@ -38,7 +38,7 @@ function rollout(service, cluster) {
   const groups = [...groupBy(marks, (mark) => mark.word)];
   const squares =
     marks.length > SQUARES
-      ? groups.map(([key, group]) => h("span", { key, class: group[0].kind, style: { flexGrow: group.length, maxWidth: "none" } }))
+      ? groups.map(([key, group]) => h("span", { key, class: group[0].kind, style: { flexGrow: group.length } }))
       : marks.map(({ task, word, kind }) => h("span", { key: task.id, class: kind, title: `${task.name}: ${word}` }));
   const legend = groups.map(([key, group]) => h("span", { key, class: `status ${group[0].kind}` }, `${group.length} ${key}`));
   const { update } = service;

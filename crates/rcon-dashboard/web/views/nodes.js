@@ -104,8 +104,8 @@ function tile(node, { cluster, usage }, isOpen, toggle) {
     h(
       "button",
       { class: `card tile ${node.down ? "down" : ""}`, onClick: toggle, "aria-expanded": isOpen },
-      h("strong", null, node.name),
-      h("span", { class: "facts" }, node.rank === "leader" ? "leader · " : "", note, load?.cpu != null && ` · ${percent(load.cpu)} CPU`),
+      h("strong", { title: node.name }, node.name, " ", node.rank === "leader" && badge("good", "leader")),
+      h("span", { class: "facts" }, note, load?.cpu != null && ` · ${percent(load.cpu)} CPU`),
       h("span", { class: "shares" }, shares),
     ),
   );

@@ -46,7 +46,7 @@ function totals({ nodes, services, tasks }, problems) {
   const rolling = services.filter(isRolling).length;
   const [running, desired] = [sum(services.map((service) => service.running)) ?? 0, sum(services.map((service) => service.desired)) ?? 0];
   const pending = tasks.filter((task) => task.state === "pending").length;
-  const serviceNotes = [troubled > 0 && `${troubled} with problems`, rolling > 0 && `${rolling} updating`].filter(Boolean);
+  const serviceNotes = [troubled > 0 && `${troubled} degraded`, rolling > 0 && `${rolling} updating`].filter(Boolean);
   const taskNote = pending ? `${pending} pending` : running < desired ? `${desired - running} not running` : "All running";
   return [
     figure("Nodes", down ? "bad" : "good", fraction(nodes.length - down, nodes.length), down ? `${down} down` : "All ready"),
