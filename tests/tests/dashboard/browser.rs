@@ -96,7 +96,8 @@ impl<'a> Browser<'a> {
     /// Presses the keys of a text. `\n` is Enter, `\t` is Tab and `\x1b` is Escape.
     pub fn press(&self, keys: &str) {
         let keys = keys.replace('\n', "\u{e007}").replace('\t', "\u{e004}").replace('\x1b', "\u{e00c}");
-        let actions: Vec<Value> = keys.chars().flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({"type": kind, "value": key}))).collect();
+        let actions: Vec<Value> =
+            keys.chars().flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({"type": kind, "value": key}))).collect();
         self.post("/actions", &json!({"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})).unwrap();
     }
 

@@ -163,7 +163,9 @@ fn keyboard_and_narrow_window(browser: &Browser<'_>) {
     eventually("the theme changes", || (background()? != light).then_some(()).context("it has not"));
 
     browser.resize(360);
-    for (view, part) in [("services", "tbody tr"), ("services/web", ".log time"), ("network", ".graph .shell"), ("events", "tbody tr"), ("", ".node")] {
+    for (view, part) in
+        [("services", "tbody tr"), ("services/web", ".log time"), ("network", ".graph .shell"), ("events", "tbody tr"), ("", ".node")]
+    {
         browser.open(&format!("{SITE}/#/{view}"));
         browser.see(part, "");
         assert_eq!(browser.evaluate("document.documentElement.scrollWidth <= innerWidth").unwrap(), true, "{view} is too wide");
@@ -176,11 +178,15 @@ fn a_token_works_once_and_other_hosts_origins_and_methods_are_refused() {
         return;
     }
     let cluster = Cluster::one_manager(1);
-    cluster.rconctl("h1").line(&format!("service create -d --no-resolve-image --name db --replicas 0 -e PASSWORD=hunter2 {IMAGE}")).unwrap();
+    cluster
+        .rconctl("h1")
+        .line(&format!("service create -d --no-resolve-image --name db --replicas 0 -e PASSWORD=hunter2 {IMAGE}"))
+        .unwrap();
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
     let dashboard = Dashboard::start(&laptop);
     let token = |number| dashboard.address(number).strip_prefix(&format!("{SITE}/#token=")).unwrap().to_owned();
-    let curl = |key: &str, rest: &str| laptop.finish(&format!("curl -si --noproxy '*' -H 'Authorization: Bearer {key}' {SITE}{rest}")).stdout;
+    let curl =
+        |key: &str, rest: &str| laptop.finish(&format!("curl -si --noproxy '*' -H 'Authorization: Bearer {key}' {SITE}{rest}")).stdout;
     let status = |key: &str, rest: &str| curl(key, rest).split(' ').nth(1).unwrap_or_default().to_owned();
 
     let first = token(0);

@@ -16,7 +16,8 @@ fn two_hundred_nodes_and_five_thousand_tasks_stay_usable_by_search_and_grouping(
     }
     // Cargo puts examples beside the directory of test programs.
     let examples = std::env::current_exe().unwrap().parent().unwrap().with_file_name("examples");
-    let Some(agents) = [Binaries::find().unwrap().program("agents"), examples.join("agents")].into_iter().find(|path| path.is_file()) else {
+    let Some(agents) = [Binaries::find().unwrap().program("agents"), examples.join("agents")].into_iter().find(|path| path.is_file())
+    else {
         eprintln!("SKIPPED: the example `agents` is not built; `./dev test` does that");
         return;
     };
@@ -38,8 +39,10 @@ fn two_hundred_nodes_and_five_thousand_tasks_stay_usable_by_search_and_grouping(
     };
     wait_for("node ls", "Ready", 201);
     for number in 0..10 {
-        h1.line(&format!("service create -d --no-resolve-image --name app{number} --replicas 500 --constraint node.role==worker simulated"))
-            .unwrap();
+        h1.line(&format!(
+            "service create -d --no-resolve-image --name app{number} --replicas 500 --constraint node.role==worker simulated"
+        ))
+        .unwrap();
     }
     wait_for("service ls", "500/500", 10);
 
