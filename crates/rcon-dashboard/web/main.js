@@ -5,7 +5,7 @@ import { Header } from "./header.js";
 import { index } from "./model.js";
 import { NetworkView } from "./network/view.js";
 import { ServiceView } from "./service/view.js";
-import { useEffect, useState } from "./vendor/hooks.js";
+import { useEffect, useLayoutEffect, useState } from "./vendor/hooks.js";
 import { Fragment, h, render } from "./vendor/preact.js";
 import { Events } from "./views/events.js";
 import { banner, notice } from "./views/notices.js";
@@ -35,7 +35,7 @@ function useCluster() {
 /** The words of `#/services/web`. */
 function useRoute() {
   const [hash, setHash] = useState(location.hash);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const changed = () => (location.hash.startsWith("#token=") ? location.reload() : setHash(location.hash));
     addEventListener("hashchange", changed);
     return () => removeEventListener("hashchange", changed);
@@ -61,7 +61,7 @@ function App() {
   const { state, cluster, usage, problems, events } = useCluster();
   const [tab = "", name = ""] = useRoute();
   const [search, setSearch] = useState("");
-  useEffect(() => {
+  useLayoutEffect(() => {
     setSearch("");
     scrollTo(0, 0);
   }, [tab, name]);
