@@ -51,8 +51,12 @@ impl Report {
 }
 
 impl fmt::Display for Report {
+    /// Omits a cause that the line above it already ends with, as errors of some libraries quote their source.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.failure.fmt(f)
+        let Failure { message, causes, .. } = &self.failure;
+        let is_new = |(above, cause): &(&String, &String)| above != cause && !above.ends_with(&format!(": {cause}"));
+        let causes = std::iter::once(message).chain(causes).zip(causes).filter(is_new).map(|(_, cause)| cause.clone()).collect();
+        Failure { causes, ..self.failure.clone() }.fmt(f)
     }
 }
 
@@ -76,4 +80,16 @@ pub fn invalid(message: impl Into<String>) -> Report {
 /// A failure of reading or writing on this side.
 pub fn local(what: impl Into<String>, error: &std::io::Error) -> Report {
     Failure::new(FailureKind::Internal, error.to_string()).during(what).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_is_printed_once() {
+        let mut failure = Failure::new(FailureKind::Internal, "could not open the store");
+        failure.causes = ["I/O error: disk full", "disk full", "disk full", "full"].map(String::from).into();
+        assert_eq!(Report::from(failure).to_string(), "could not open the store\n  caused by: I/O error: disk full\n  caused by: full");
+    }
 }
