@@ -1,0 +1,74 @@
+//! Creating a container, and changing its name and limits.
+
+use axum::{extract::State, http::StatusCode};
+use rcon_compat::container::api::{self as documents, Creation};
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+use serde_json::{Value, json};
+
+use super::lookup::{Container, find};
+use crate::{
+    Api,
+    http::{ApiError, ApiResult, ApiVersion, JsonBody, Query, created, json, no_content},
+};
+
+pub async fn create(State(api): State<Api>, version: ApiVersion, query: Query, JsonBody(body): JsonBody<Value>) -> ApiResult {
+    let containers = &api.operations.containers;
+    let Creation { mut request, options, needs_image_command, mut warnings } = documents::creation(body, version.0)?;
+    (request.name, request.platform) = (query.text("name"), query.text("platform"));
+    if needs_image_command {
+        request.command = containers.resolve_image(&request.image).map(|(_, command)| command).unwrap_or_default();
+    }
+    let image = v1::ImageReference { image: request.image.clone(), platform: request.platform.clone() };
+    match Box::pin(containers.create_with(request, options)).await {
+        Ok(made) => {
+            warnings.extend(made.warnings);
+            Ok(created(&json!({ "Id": made.id, "Warnings": warnings })))
+        }
+        Err(failure) if failure.kind == FailureKind::NotFound => Err(missing(&api, image, failure).await),
+        Err(failure) => Err(name_conflict(&api, &query.text("name"), failure)),
+    }
+}
+
+/// Clients answer a 404 by pulling the image, so nothing else that is missing may get one.
+async fn missing(api: &Api, wanted: v1::ImageReference, failure: Failure) -> ApiError {
+    let v1::ImageReference { image, platform } = wanted.clone();
+    if api.operations.containers.resolve_image(&image).is_none() {
+        ApiError::not_found(format!("No such image: {image}"))
+    } else if api.operations.images.inspect(wanted).await.is_err() {
+        ApiError::not_found(format!("image with reference {image} was found but does not match the specified platform: wanted {platform}"))
+    } else {
+        ApiError { status: StatusCode::BAD_REQUEST, ..failure.into() }
+    }
+}
+
+/// Docker's words if the failure is that a container has this name.
+fn name_conflict(api: &Api, name: &str, failure: Failure) -> ApiError {
+    let name = name.trim_start_matches('/');
+    match find(api, name) {
+        Ok(holder) if failure.kind == FailureKind::AlreadyExists && holder.name == name => ApiError::conflict(format!(
+            "Conflict. The container name \"/{name}\" is already in use by container \"{}\". You have to remove (or rename) that container to \
+             be able to reuse that name.",
+            holder.id
+        )),
+        _ => failure.into(),
+    }
+}
+
+pub async fn rename(State(api): State<Api>, query: Query, Container { view, .. }: Container) -> ApiResult {
+    let name = query.text("name");
+    if name.is_empty() {
+        return Err(ApiError::bad_request("Neither old nor new names may be empty"));
+    }
+    if name.trim_start_matches('/') == view.name {
+        return Err(ApiError::bad_request("Renaming a container with the same name as its current name"));
+    }
+    let renamed = api.operations.containers.rename(v1::RenameContainerRequest { container: view.id, name: name.clone() }).await;
+    renamed.map(|_| no_content()).map_err(|failure| name_conflict(&api, &name, failure))
+}
+
+pub async fn update(State(api): State<Api>, Container { view, .. }: Container, JsonBody(body): JsonBody<Value>) -> ApiResult {
+    let (request, mut warnings) = documents::update(view.id, body)?;
+    warnings.extend(api.operations.containers.update(request).await?.warnings);
+    Ok(json(&json!({ "Warnings": Some(warnings).filter(|warnings| !warnings.is_empty()) })))
+}

@@ -1,0 +1,84 @@
+//! Running commands in a container.
+
+use std::future::ready;
+
+use axum::{
+    body::Body,
+    extract::{Path, State},
+    http::{HeaderMap, StatusCode},
+    response::IntoResponse,
+};
+use futures::{StreamExt, stream};
+use rcon_compat::container::api::{ExecConfig, ExecInstance, ExecStart};
+use rcon_proto::v1::stream_up::Up;
+use rcon_types::{Failure, FailureKind};
+use serde_json::json;
+
+use super::{
+    attach::window_size,
+    lifecycle::not_runnable,
+    lookup::{Container, find, require_running, require_unpaused},
+    session::{self, Input, Outputs, Session},
+    transport,
+};
+use crate::{
+    Api,
+    http::{ApiError, ApiResult, ApiVersion, JsonBody, OutputStream, Query, created, error_message, json, read_json},
+};
+
+pub async fn create(State(api): State<Api>, Container { name, view }: Container, JsonBody(config): JsonBody<ExecConfig>) -> ApiResult {
+    let instance = config.instance(view.id.clone())?;
+    require_running(&view)?;
+    require_unpaused(&view, &name, "exec")?;
+    Ok(created(&json!({ "Id": api.operations.containers.create_exec(instance)? })))
+}
+
+pub async fn start(State(api): State<Api>, version: ApiVersion, Path(id): Path<String>, headers: HeaderMap, body: Body) -> ApiResult {
+    let options: ExecStart = read_json(body).await?.unwrap_or_default();
+    let containers = &api.operations.containers;
+    let instance = containers.inspect_exec(&id)?;
+    let container = find(&api, &instance.head.container)?;
+    require_running(&container)?;
+    require_unpaused(&container, &container.id, "exec")?;
+    let keys = session::detach_keys(&instance.detach_keys)?;
+    if let Some(size) = options.size() {
+        containers.resize_exec(&id, size).await?;
+    }
+    let (sender, queue) = session::input_queue();
+    let session = match Box::pin(containers.start_exec(&id, queue)).await {
+        Ok(messages) if options.detach => {
+            tokio::spawn(messages.count());
+            return Ok(StatusCode::OK.into_response());
+        }
+        Ok(messages) => {
+            let detach_keys = instance.head.tty.then_some(keys);
+            let input = Input { sender, detach_keys, at_end: Up::StdinClosed(true), flushes_by_detaching: false };
+            let output = session::output(messages, Outputs { stdout: instance.stdout, stderr: instance.stderr });
+            Session { input: instance.head.stdin.then_some(input), output }
+        }
+        // Without an exit code, the instance was not touched.
+        Err(failure) if failure.exit_code.is_none() => return Err(failure.into()),
+        Err(failure) if options.detach => return Err(ApiError::bad_request(start_error(&instance, &failure))),
+        // Clients show the output, and then ask for the exit code.
+        Err(failure) => {
+            let text = format!("{}\r\n", start_error(&instance, &failure));
+            Session { input: None, output: stream::once(ready((OutputStream::Stdout, text.into()))).boxed() }
+        }
+    };
+    Ok(transport::raw(&headers, version, options.tty, session))
+}
+
+fn start_error(instance: &ExecInstance, failure: &Failure) -> String {
+    let is_about_program = failure.kind == FailureKind::FailedPrecondition && failure.message.starts_with("could not run");
+    let reason = if is_about_program { not_runnable(&instance.head.command, failure) } else { error_message(failure) };
+    format!("OCI runtime exec failed: exec failed: {reason}")
+}
+
+pub async fn resize(State(api): State<Api>, Path(id): Path<String>, query: Query) -> ApiResult {
+    api.operations.containers.resize_exec(&id, window_size(&query)?).await?;
+    Ok(StatusCode::OK.into_response())
+}
+
+pub async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> ApiResult {
+    Ok(json(&api.operations.containers.inspect_exec(&id)?.document()))
+}

@@ -1,0 +1,96 @@
+//! Listing, inspecting and pruning containers.
+
+use std::collections::HashMap;
+
+use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
+use rcon_compat::container::api::{self as documents, Size, Summary};
+use rcon_proto::v1;
+use rcon_types::Failure;
+use serde_json::{Value, json};
+
+use super::{lookup::Container, now_ns};
+use crate::{
+    Api,
+    http::{ApiError, ApiResult, ApiVersion, Query, json},
+};
+
+const FILTERS: [&str; 15] = [
+    "ancestor",
+    "before",
+    "exited",
+    "expose",
+    "health",
+    "id",
+    "is-task",
+    "isolation",
+    "label",
+    "name",
+    "network",
+    "publish",
+    "since",
+    "status",
+    "volume",
+];
+
+type Listed = Vec<(v1::ContainerView, Option<Size>)>;
+
+pub async fn list(State(api): State<Api>, version: ApiVersion, query: Query) -> ApiResult {
+    let mut filters = query.filters_of(&FILTERS)?;
+    // Only Windows has more than one kind of isolation.
+    filters.retain(|filter| !filter.starts_with("isolation="));
+    filters.extend(["before", "since"].iter().filter_map(|key| Some(format!("{key}={}", query.get(key)?))));
+    let limit = query.number::<i64>("limit")?.filter(|limit| *limit > 0).map(i64::unsigned_abs);
+    let listed = select(&api, &v1::StreamContainersRequest { all: query.flag("all"), filters, limit }, query.flag("size")).await?;
+    let mut body = serde_json::to_vec(&summaries(&listed, version)).expect("summaries can be serialised");
+    body.push(b'\n');
+    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// The entries of all containers, with their sizes.
+pub async fn rows_with_sizes(api: &Api, version: ApiVersion) -> ApiResult<Vec<Value>> {
+    let listed = select(api, &v1::StreamContainersRequest { all: true, ..Default::default() }, true).await?;
+    Ok(summaries(&listed, version).iter().map(|summary| json!(summary)).collect())
+}
+
+async fn select(api: &Api, request: &v1::StreamContainersRequest, with_sizes: bool) -> ApiResult<Listed> {
+    let containers = &api.operations.containers;
+    let views = containers.list(request).map_err(filter_error)?.containers;
+    let (mut listed, mut image_ids) = (Vec::with_capacity(views.len()), HashMap::new());
+    for mut view in views {
+        containers.add_inactive_endpoints(&mut view);
+        // As in Docker, an image whose name has moved on is shown by its id.
+        let named = image_ids.entry(view.image.clone()).or_insert_with(|| containers.resolve_image(&view.image).map(|(id, _)| id));
+        if named.as_ref() != Some(&view.image_id) && !view.image.contains('@') {
+            view.image.clone_from(&view.image_id);
+        }
+        let size = if with_sizes { Some(containers.size(&view.id).await.unwrap_or_default()) } else { None };
+        listed.push((view, size));
+    }
+    Ok(listed)
+}
+
+fn summaries(listed: &Listed, version: ApiVersion) -> Vec<Summary<'_>> {
+    let now_ms = now_ns() / 1_000_000;
+    listed.iter().map(|(view, size)| documents::summary(view, *size, version.0, now_ms)).collect()
+}
+
+/// The messages name a flag of the command line.
+fn filter_error(failure: Failure) -> ApiError {
+    Failure { message: failure.message.replacen("--filter", "invalid filter", 1), ..failure }.into()
+}
+
+pub async fn inspect(State(api): State<Api>, version: ApiVersion, query: Query, Container { mut view, .. }: Container) -> ApiResult {
+    let containers = &api.operations.containers;
+    containers.add_inactive_endpoints(&mut view);
+    let size = if query.flag("size") { Some(containers.size(&view.id).await?) } else { None };
+    Ok(json(&documents::inspect(&view, &containers.exec_ids(&view.id), size, version.0)))
+}
+
+pub async fn prune(State(api): State<Api>, query: Query) -> ApiResult {
+    let report = api.operations.containers.prune(&query.filters_of(&["label", "label!", "until"])?).await.map_err(filter_error)?;
+    for error in &report.errors {
+        tracing::warn!(error, "could not prune a container");
+    }
+    let deleted = Some(report.removed).filter(|ids| !ids.is_empty());
+    Ok(json(&json!({ "ContainersDeleted": deleted, "SpaceReclaimed": report.reclaimed_bytes })))
+}
