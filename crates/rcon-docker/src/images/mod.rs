@@ -1,9 +1,107 @@
 //! The routes of images and registries.
 
-use axum::Router;
+mod archive;
+mod local;
+mod registry;
+mod transfer;
 
-use crate::Api;
+use axum::{
+    Router,
+    extract::{Path, Request, State},
+    http::{HeaderMap, Method},
+    routing::{any, get, post},
+};
+use rcon_agent::operations::Images;
+use rcon_compat::image::api::{AuthConfig, Name, platform_text};
+use rcon_proto::v1;
+use rcon_types::FailureKind;
+
+use crate::{
+    Api,
+    http::{ApiError, ApiResult, ApiVersion, Query},
+};
 
 pub fn routes() -> Router<Api> {
     Router::new()
+        .route("/images/{*path}", any(dispatch))
+        .route("/distribution/{*path}", get(registry::distribution))
+        .route("/auth", post(registry::log_in))
+}
+
+/// Names have slashes, so the action is the last segment of the path, which the router cannot match.
+async fn dispatch(State(api): State<Api>, Path(path): Path<String>, version: ApiVersion, query: Query, request: Request) -> ApiResult {
+    let (head, body) = request.into_parts();
+    let call = Call { api, version, query, credentials: credentials(&head.headers) };
+    let (name, action) = path.rsplit_once('/').map_or((None, path.as_str()), |(name, action)| (Some(name), action));
+    match (head.method, name, action) {
+        (Method::GET, None, "json") => local::list(&call).await,
+        (Method::GET, None, "search") => Box::pin(registry::search(&call)).await,
+        (Method::GET, None, "get") => archive::save(&call, call.query.all("names").map(str::to_owned).collect()).await,
+        (Method::GET, Some(name), "get") => archive::save(&call, vec![name.to_owned()]).await,
+        (Method::GET, Some(name), "json") => local::inspect(&call, name).await,
+        (Method::GET, Some(name), "history") => local::history(&call, name).await,
+        (Method::POST, None, "create") if call.query.get("fromImage").is_some() => Box::pin(transfer::pull(&call)).await,
+        (Method::POST, None, "create") => Box::pin(archive::import(&call, body)).await,
+        (Method::POST, None, "load") => Box::pin(archive::load(&call, body)).await,
+        (Method::POST, None, "prune") => local::prune(&call).await,
+        (Method::POST, Some(name), "push") => transfer::push(&call, name).await,
+        (Method::POST, Some(name), "tag") => local::tag(&call, name).await,
+        (Method::DELETE, ..) => local::remove(&call, &path).await,
+        _ => Err(ApiError::not_found("page not found")),
+    }
+}
+
+/// What the handlers need of a request.
+struct Call {
+    api: Api,
+    version: ApiVersion,
+    query: Query,
+    credentials: Option<v1::RegistryCredentials>,
+}
+
+impl Call {
+    fn images(&self) -> &Images {
+        &self.api.operations.images
+    }
+
+    /// The parameter `platform` in its JSON form, which a route has since version 1.`since`; empty if there is none.
+    fn platform(&self, since: u32) -> ApiResult<String> {
+        let given = self.query.get("platform").filter(|_| self.version.at_least(since));
+        Ok(given.map(platform_text).transpose()?.unwrap_or_default())
+    }
+}
+
+/// The credentials in the header `X-Registry-Auth`.
+fn credentials(headers: &HeaderMap) -> Option<v1::RegistryCredentials> {
+    AuthConfig::from_header(headers.get("x-registry-auth")?.to_str().ok()?).credentials()
+}
+
+/// A valid image name, or a 400 in Docker's words.
+fn parse_name(text: &str) -> ApiResult<Name> {
+    Images::parse_name(text).map_err(|failure| {
+        let is_case = Images::parse_name(&text.to_lowercase()).is_ok();
+        let reason = if is_case { "repository name must be lowercase".to_owned() } else { failure.causes.join(": ") };
+        ApiError::bad_request(format!("invalid reference format: {reason}"))
+    })
+}
+
+/// The image of a name or an id.
+pub(crate) async fn find(api: &Api, name: &str) -> ApiResult<v1::ImageDetail> {
+    let found = api.operations.images.inspect(v1::ImageReference { image: name.to_owned(), platform: String::new() }).await;
+    found.map_err(|failure| if failure.kind == FailureKind::NotFound { ApiError::not_found(no_such_image(name)) } else { failure.into() })
+}
+
+/// The same, and a 404 unless it is for the platform, if that is not empty.
+async fn find_for(api: &Api, name: &str, platform: &str) -> ApiResult<v1::ImageDetail> {
+    let detail = find(api, name).await?;
+    if !platform.is_empty() {
+        api.operations.images.inspect(v1::ImageReference { image: name.to_owned(), platform: platform.to_owned() }).await?;
+    }
+    Ok(detail)
+}
+
+/// The message that clients match to decide on a pull.
+pub(crate) fn no_such_image(name: &str) -> String {
+    let normalised = Images::parse_name(name).map_or_else(|_| name.to_owned(), |name| name.or_latest().to_string());
+    format!("No such image: {normalised}")
 }

@@ -1,0 +1,66 @@
+//! Connecting containers to networks, and disconnecting them.
+
+use axum::{
+    extract::{Path, State},
+    http::StatusCode,
+    response::IntoResponse,
+};
+use rcon_compat::container::{api::EndpointSettings, is_up};
+use rcon_proto::v1;
+use rcon_types::FailureKind;
+use serde::Deserialize;
+use tracing::warn;
+
+use super::{change::forbidden, find, not_found};
+use crate::{
+    Api, containers,
+    http::{ApiError, ApiResult, JsonBody, OrNotFound},
+};
+
+/// The body of both requests.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Connection {
+    container: String,
+    endpoint_config: EndpointSettings,
+    force: bool,
+}
+
+pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(body): JsonBody<Connection>) -> ApiResult {
+    let container = containers::find(&api, &body.container)?;
+    // A worker does not know an attachable overlay before a container joins it.
+    let name = find(&api, &term, "").await?.map_or_else(|| term.clone(), |network| network.row.name);
+    // A stopped container records the name, and shows it in inspect. An id is kept only where the name is ambiguous.
+    let reference = if find(&api, &name, "").await.is_ok() { &name } else { &term };
+    let request = v1::NetworkConnectRequest { container: container.id, attachment: Some(body.endpoint_config.attachment(reference)?) };
+    let connected = match Box::pin(api.operations.containers.connect(request)).await {
+        Err(failure) if failure.kind == FailureKind::AlreadyExists && container.endpoints.iter().any(|known| known.network == name) => {
+            return Err(forbidden(format!("endpoint with name {} already exists in network {name}", container.name)));
+        }
+        other => other.or_not_found(|| not_found(&term))?,
+    };
+    // The response has no body to carry them.
+    for warning in connected.warnings {
+        warn!(container = container.name, network = name, "{warning}");
+    }
+    Ok(StatusCode::OK.into_response())
+}
+
+pub async fn disconnect(State(api): State<Api>, Path(term): Path<String>, JsonBody(body): JsonBody<Connection>) -> ApiResult {
+    let container = containers::find(&api, &body.container)?;
+    let row = find(&api, &term, "").await?.map(|network| network.row);
+    // A stopped container has recorded the network as it was named then, and the network may be gone.
+    let mut references = vec![term.clone()];
+    references.extend(row.clone().into_iter().flat_map(|row| [row.name, row.id]));
+    references.dedup();
+    for network in references {
+        let request = v1::NetworkDisconnectRequest { container: container.id.clone(), network, force: body.force };
+        match Box::pin(api.operations.containers.disconnect(request)).await {
+            Err(failure) if failure.kind == FailureKind::NotFound => {}
+            outcome => return Ok(outcome.map(|()| StatusCode::OK.into_response())?),
+        }
+    }
+    let name = row.ok_or_else(|| ApiError::not_found(not_found(&term)))?.name;
+    let network = if is_up(&container) { "network" } else { "the network" };
+    Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("container {} is not connected to {network} {name}", container.id)))
+}
