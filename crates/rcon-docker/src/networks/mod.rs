@@ -55,7 +55,8 @@ impl Visible {
 async fn find(api: &Api, term: &str, scope: &str) -> ApiResult<Option<Described>> {
     let is_in_scope = |network: &Described| scope.is_empty() || network.row.scope == scope;
     // These cannot be ambiguous, so the cluster is not asked.
-    let is_certain = |network: &Described| (network.row.id == term && !network.is_in_cluster()) || (network.is_predefined() && network.row.name == term);
+    let is_certain =
+        |network: &Described| (network.row.id == term && !network.is_in_cluster()) || (network.is_predefined() && network.row.name == term);
     let certain = api.operations.networks.host.describe().into_iter().find(is_certain);
     if let Some(network) = certain {
         return Ok(Some(network).filter(is_in_scope));
