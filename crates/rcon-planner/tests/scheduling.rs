@@ -172,3 +172,16 @@ fn a_task_without_an_address_says_so_and_is_retried_slowly_or_when_one_is_freed(
     assert!(cluster.tasks().iter().all(|task| task.state() == TaskState::Running));
     assert_eq!(cluster.log.wake_at_ms, None);
 }
+
+#[test]
+fn many_assignments_are_written_node_by_node_unless_addresses_may_run_out() {
+    for (spec, runs_of_one_node) in [(web(600), 3), (web(600).on_small_network(), 600)] {
+        let mut cluster = Cluster::new(3);
+        cluster.create(spec);
+        let assigned = |op| if let v1::op::Op::AssignTask(assign) = op { Some(assign.node_id) } else { None };
+        let mut nodes: Vec<_> = cluster.log.plan_if_due().into_iter().filter_map(assigned).collect();
+        assert_eq!(nodes.len(), 600);
+        nodes.dedup();
+        assert_eq!(nodes.len(), runs_of_one_node);
+    }
+}

@@ -139,6 +139,10 @@ impl Host {
         self.manager.as_ref().unwrap().state()
     }
 
+    pub async fn propose(&self, txn: v1::Txn) {
+        self.manager.as_ref().unwrap().consensus().propose(txn).await.unwrap();
+    }
+
     /// An administrator on this host.
     pub fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(connect_unix(&self.socket))

@@ -318,3 +318,26 @@ async fn a_node_with_another_set_of_the_same_revision_gets_a_full_one() {
     }
     host.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_a_thousand_nodes_sessions_are_told_a_longer_heartbeat_interval() {
+    let host = Host::init().await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let mut session = Session::open(&two, v1::Hello::default()).await;
+    let mut next_interval = async || loop {
+        if let Down::Alive(alive) = session.next().await {
+            break alive.interval_ms;
+        }
+    };
+    assert_eq!(next_interval().await, 1_000);
+
+    let create = |number: u16| {
+        let description = Some(v1::NodeDescription { hostname: format!("n{number}"), ..Default::default() });
+        let (id, public_key_digest) = (number.to_be_bytes().repeat(8).into(), number.to_be_bytes().repeat(16).into());
+        let node = v1::Node { id, public_key_digest, role: v1::Role::Worker.into(), description, ..Default::default() };
+        v1::Op { op: Some(v1::op::Op::CreateNode(node)) }
+    };
+    host.propose(v1::Txn { id: vec![9; 16].into(), time_ms: 1, preconditions: Vec::new(), ops: (1..=999).map(create).collect() }).await;
+    let longer = async { while next_interval().await != 2_000 {} };
+    timeout(DEADLINE, longer).await.expect("the interval grows");
+}
