@@ -1,0 +1,103 @@
+//! Services and stacks on several hosts, through the `docker` CLI.
+
+use std::fs;
+
+use anyhow::ensure;
+use rcon_tests::{Docker, eventually};
+use serde_json::json;
+
+use super::{CREATE, cli, cluster, refusal};
+
+const STACK: &str = r#"
+services:
+  web:
+    image: busybox
+    command: httpd -f -p 80 -h /www
+    environment: {B: "2", A: "1"}
+    ports: ["8080:80"]
+    stop_grace_period: 0s
+    secrets: [key]
+    configs: [{source: page, target: /www/index.html}]
+    volumes: [{type: volume, source: data, target: /data}, {type: tmpfs, target: /scratch}]
+    deploy: {replicas: 2, update_config: {monitor: 100ms}}
+volumes:
+  data: {name: "data-{{.Task.Slot}}"}
+secrets:
+  key: {file: ./text}
+configs:
+  page: {file: ./text}
+"#;
+
+#[test]
+fn dockers_cli_follows_creation_update_scaling_rollback_and_logs_across_hosts() {
+    let Some(cli) = cli() else { return };
+    let cluster = cluster(2);
+    let h1 = Docker::rcon(&cluster.lab, "h1").with_cli(&cli);
+    let progress = |script: &str, expected: &str| {
+        let printed = h1.sh(script).unwrap();
+        assert!(printed.contains(expected), "`{script}`: {printed}");
+    };
+    let command = "busybox sh -c 'echo $V on $HOSTNAME; exec sleep 1000'";
+    progress(&format!("{CREATE} --name web --replicas 2 --hostname '{{{{.Node.Hostname}}}}' -e V=one {command}"), "2 out of 2 tasks");
+    let logs = "docker service logs --no-task-ids web | sed 's/^web.[0-9]//' | sort";
+    eventually("both tasks have written", || {
+        let lines = h1.sh(logs)?;
+        ensure!(lines == "@h1    | one on h1\n@h2    | one on h2", "{lines}");
+        Ok(())
+    });
+
+    let followed = cluster.lab.directory().join("followed");
+    h1.sh(&format!("(docker service logs -f --raw web && echo end) >{} 2>&1 </dev/null &", followed.display())).unwrap();
+    progress("docker service update --env-add V=two web", "2 out of 2 tasks");
+    progress("docker service scale web=3", "3 out of 3 tasks");
+    eventually("the follower has the lines of tasks that started after it", || {
+        let lines = fs::read_to_string(&followed)?;
+        ensure!((lines.matches("one on").count(), lines.matches("two on").count()) == (2, 3), "{lines}");
+        Ok(())
+    });
+    progress("docker service rollback web", "2 out of 2 tasks");
+    let broken = refusal(&h1, "docker service update --update-monitor 30s --args /nowhere web");
+    assert!(broken.contains("service update paused"), "{broken}");
+    h1.sh("docker service rm web").unwrap();
+    eventually("following ends with the service", || {
+        let lines = fs::read_to_string(&followed)?;
+        ensure!(lines.ends_with("end\n"), "{lines}");
+        Ok(())
+    });
+
+    progress("docker service create --no-resolve-image --name job --mode global-job busybox true", "job complete");
+}
+
+#[test]
+fn a_second_deploy_restarts_nothing_and_an_update_keeps_rcons_own_fields() {
+    let Some(cli) = cli() else { return };
+    let cluster = cluster(2);
+    let (docker, rconctl) = (Docker::rcon(&cluster.lab, "h1").with_cli(&cli), cluster.rconctl("h1"));
+    let directory = cluster.lab.directory();
+    fs::write(directory.join("stack.yml"), STACK).unwrap();
+    fs::write(directory.join("text"), "hello").unwrap();
+    let deploy = format!("cd {} && docker stack deploy --detach=false --resolve-image never -c stack.yml shop", directory.display());
+    docker.sh(&deploy).unwrap();
+    assert_eq!(eventually("the mesh serves the config", || cluster.page("h2")), "hello");
+    let tasks = rconctl.wait_for_tasks("shop_web", 2);
+    docker.sh(&deploy).unwrap();
+    assert_eq!((rconctl.tasks("shop_web").unwrap(), rconctl.update_state("shop_web").unwrap()), (tasks, String::new()));
+    // What was sent gives way to a change by rconctl.
+    rconctl.line("service scale -d shop_web=1").unwrap();
+    assert_eq!(docker.get("/services/shop_web").unwrap()["Spec"]["Mode"], json!({"Replicated": {"Replicas": 1}}));
+    docker.sh("docker stack rm shop").unwrap();
+    assert_eq!(docker.sh("docker service ls -q; docker secret ls -q; docker config ls -q; docker network ls -qf name=shop").unwrap(), "");
+
+    let own = "--stop-drain 1s --reschedule-after 1m --update-deadline 2m --shm-size 1m --mount type=tmpfs,dst=/scratch -p 127.0.0.1:81:80";
+    rconctl.line(&format!("service create -d --no-resolve-image --name own {own} busybox sleep 1000")).unwrap();
+    rconctl.line("service create -d --no-resolve-image --name nightly --mode replicated-job --schedule '0 3 29 2 *' busybox true").unwrap();
+    let tasks = rconctl.wait_for_tasks("own", 1);
+    for name in ["own", "nightly"] {
+        let spec = || rconctl.object(&["service", "inspect", name]).unwrap()["Spec"].take();
+        let mut expected = spec();
+        expected["Labels"] = json!({"team": "a"});
+        docker.sh(&format!("docker service update -d --label-add team=a {name}")).unwrap();
+        assert_eq!(spec(), expected);
+    }
+    assert_eq!((rconctl.tasks("own").unwrap(), rconctl.update_state("own").unwrap()), (tasks, String::new()));
+}
