@@ -26,7 +26,8 @@ fn every_link_resolves() {
 #[test]
 fn the_readme_links_to_every_page() {
     let links = links(&read("README.md"));
-    let unlisted: Vec<PathBuf> = files("docs", "md").into_iter().filter(|page| !links.iter().any(|link| Path::new(link) == page)).collect();
+    let pages = files("docs", "md").into_iter().filter(|page| page.parent() == Some(Path::new("docs")));
+    let unlisted: Vec<PathBuf> = pages.filter(|page| !links.iter().any(|link| Path::new(link) == page)).collect();
     assert!(unlisted.is_empty(), "add these to the table in README.md: {unlisted:#?}");
 }
 

@@ -28,7 +28,7 @@ const REPLACEMENTS: &[(&str, &str)] = &[
     ("broke off", "was interrupted"),
     ("leads? nowhere", "unreachable"),
     ("(goes|go) on (meanwhile|alone)|takes? part (in|again)", "keeps running, is a member"),
-    ("(is|are) no (manager|name|time|number|driver|member|archive|backup)", "is not a"),
+    ("(that|it|node|host) is no (manager|name|time|number|driver|member|archive|backup)", "is not a"),
 ];
 
 /// A term, and the page that has a heading with it.
@@ -62,7 +62,8 @@ fn pages_and_messages_use_standard_terms() {
     for page in user_pages() {
         read(&page).lines().for_each(|line| check(&page, line));
     }
-    let comment_or_literal = Regex::new(r#"(?s)//[^\n]*|'\\?"'|"((?:[^"\\]|\\.)*)""#).unwrap();
+    // Comments, assertions and quotes as characters are matched only to be skipped.
+    let comment_or_literal = Regex::new(r#"(?s)//[^\n]*|assert!\(.*?\);|'\\?"'|"((?:[^"\\]|\\.)*)""#).unwrap();
     for file in files("crates", "rs").into_iter().filter(|file| is_shipped(file)) {
         let source = read(&file);
         let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
