@@ -10,6 +10,7 @@ use super::lookup::{Container, find};
 use crate::{
     Api,
     http::{ApiError, ApiResult, ApiVersion, JsonBody, Query, created, json, no_content},
+    images::no_such_image,
 };
 
 pub async fn create(State(api): State<Api>, version: ApiVersion, query: Query, JsonBody(body): JsonBody<Value>) -> ApiResult {
@@ -34,7 +35,7 @@ pub async fn create(State(api): State<Api>, version: ApiVersion, query: Query, J
 async fn missing(api: &Api, wanted: v1::ImageReference, failure: Failure) -> ApiError {
     let v1::ImageReference { image, platform } = wanted.clone();
     if api.operations.containers.resolve_image(&image).is_none() {
-        ApiError::not_found(format!("No such image: {image}"))
+        ApiError::not_found(no_such_image(&image))
     } else if api.operations.images.inspect(wanted).await.is_err() {
         ApiError::not_found(format!("image with reference {image} was found but does not match the specified platform: wanted {platform}"))
     } else {
