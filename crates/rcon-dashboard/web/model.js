@@ -66,6 +66,7 @@ export function taskState(task, cluster) {
   if (cluster.node.get(task.node)?.down) return { word: "node down", tone: "bad" };
   if (task.stopping) return { word: "stopping", tone: "plain" };
   if (task.state === "running") return { word: "running", tone: "good" };
+  if (task.state === "ready") return { word: "waiting to start", tone: "info" };
   return { word: task.state, tone: task.state === "pending" ? "warn" : "info" };
 }
 

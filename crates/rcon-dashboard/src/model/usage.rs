@@ -88,13 +88,15 @@ fn host(before: Option<&v1::HostSample>, now: &v1::HostSample) -> NodeUsage {
 }
 
 fn containers(node: &str, before: Option<&v1::HostSample>, now: &v1::HostSample) -> Vec<(String, ContainerUsage)> {
+    // A container that is still starting is listed with zeros, its time included.
+    let has_counters = |stats: &&v1::ContainerStats| stats.time_ns != 0;
     let before: HashMap<&str, &v1::ContainerStats> =
-        before.iter().flat_map(|sample| &sample.containers).map(|stats| (stats.id.as_str(), stats)).collect();
+        before.iter().flat_map(|sample| &sample.containers).filter(has_counters).map(|stats| (stats.id.as_str(), stats)).collect();
     let usage = |now: &v1::ContainerStats| {
         let cpu = before.get(now.id.as_str()).and_then(|before| rate([before.cpu_ns, now.cpu_ns], [before.time_ns, now.time_ns]));
         (now.id.clone(), ContainerUsage { node: node.to_owned(), name: now.name.clone(), cpu, memory_bytes: now.memory_bytes })
     };
-    now.containers.iter().map(usage).collect()
+    now.containers.iter().filter(has_counters).map(usage).collect()
 }
 
 /// The usage of each service over time, by its id.
@@ -163,11 +165,12 @@ mod tests {
     #[test]
     fn load_comes_from_two_samples_and_an_old_node_is_not_a_silent_one() {
         let mut meter = Meter::default();
+        assert!(meter.measure(round(0)).containers.is_empty(), "they are starting");
         let first = meter.measure(round(1));
-        assert_eq!((first.nodes["h1"].cpu, first.nodes["h1"].memory, first.containers["a"].cpu), (None, Some(0.75), None));
+        assert_eq!((first.nodes["h1"].cpu, first.nodes["h1"].memory, first.containers["a"].cpu), (Some(0.25), Some(0.75), None));
         let second = meter.measure(round(2));
         assert_eq!((second.nodes["h1"].cpu, second.containers["a"].cpu), (Some(0.25), Some(0.5)));
-        assert_eq!((second.nodes["silent"].misses, second.nodes["old"].misses), (2, 0));
+        assert_eq!((second.nodes["silent"].misses, second.nodes["old"].misses), (3, 0));
     }
 
     #[test]

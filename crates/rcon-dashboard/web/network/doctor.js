@@ -10,6 +10,9 @@ import { h } from "../vendor/preact.js";
 const SUGGESTIONS = 50;
 const MARKS = /** @type {const} */ ({ ok: ["good", "check"], bad: ["bad", "cross"], skipped: ["plain", "dash"] });
 
+/** Without the ids at the end of tasks' names. @param {string} text */
+const short = (text) => text.replace(/\.[0-9a-z]{25}`/g, "`");
+
 /** @param {Verdict} verdict @param {number} at */
 function show({ code, text, hint, checks }, at) {
   const [tone, mark] = MARKS[code === "ok" ? "ok" : "bad"];
@@ -19,13 +22,13 @@ function show({ code, text, hint, checks }, at) {
       { class: MARKS[outcome][0] },
       h("span", { role: "img", "aria-label": outcome }, icon(MARKS[outcome][1])),
       h("b", null, what),
-      h("span", null, detail),
+      h("span", null, short(detail).replaceAll("`", "")),
     ),
   );
   return h(
     "div",
     { class: `verdict ${tone}` },
-    h("p", { class: "outcome" }, icon(mark), h("span", null, prose(text))),
+    h("p", { class: "outcome" }, icon(mark), h("span", null, prose(short(text)))),
     hint && h("p", { class: "remedy" }, prose(sentence(hint))),
     items.length > 0 &&
       h("details", { open: at === 0 && code !== "ok" }, h("summary", null, `${items.length} checks`), h("ul", null, items)),

@@ -19,6 +19,7 @@ import { byName, groupBy, matches } from "../model.js";
  * @property {ClusterNode} to
  * @property {Peer} peer
  * @property {"encrypted" | "plain" | "mixed"} encryption Of the networks that the two share.
+ * @property {Set<string>} encrypted The names of the encrypted networks.
  * @property {boolean} broken
  */
 
@@ -62,7 +63,7 @@ export function linksOf(cluster, sampled, network) {
       const encryption = sealed === shared.length ? "encrypted" : sealed === 0 ? "plain" : "mixed";
       // Throughput and handshake are those of the tunnel, which plain networks do not use.
       const shown = sealed > 0 ? peer : { ...peer, sent: null, received: null, handshakeAgeMs: null };
-      links.set(key, { from, to, peer: { ...shown, networks: shared }, encryption, broken: to.down || peer.rttUs === null });
+      links.set(key, { from, to, peer: { ...shown, networks: shared }, encryption, encrypted, broken: to.down || peer.rttUs === null });
     }
   }
   return [...links.values()].sort(

@@ -17,7 +17,6 @@ import { hostsOf, linksOf } from "./topology.js";
 const LEGEND = 10;
 const HEADINGS = [
   "Link",
-  "Encryption|wide",
   "Networks|wide",
   "Sent|number",
   "Received|number",
@@ -25,21 +24,20 @@ const HEADINGS = [
   "Handshake|number",
   "Dropped|number wide",
 ];
-const ENCRYPTION = /** @type {const} */ ({
-  encrypted: ["good", "encrypted"],
-  plain: ["warn", "not encrypted"],
-  mixed: ["info", "partly encrypted"],
-});
+const ENCRYPTION = { encrypted: "encrypted", plain: "not encrypted", mixed: "partly encrypted" };
 
 /** @param {Link} link */
-function linkRow({ from, to, peer, encryption }) {
-  const [tone, word] = ENCRYPTION[encryption];
+function linkRow({ from, to, peer, encryption, encrypted }) {
+  const networks = peer.networks.map((name) =>
+    encrypted.has(name)
+      ? h("span", { title: "Encrypted" }, badge("good", icon("lock"), name))
+      : h("span", { title: "Not encrypted" }, badge("warn", icon("open"), name)),
+  );
   return h(
     "tr",
     { key: from.id + to.id },
     cell("strong nowrap", `${from.name} → ${to.name}`, peer.pathMtu !== null && h("small", null, `path MTU ${peer.pathMtu}`)),
-    cell("wide", badge(tone, icon(encryption === "encrypted" ? "lock" : "open"), word)),
-    cell("wide", peer.networks.join(", ")),
+    cell("wide", h("span", { class: "badges" }, networks)),
     cell("number", rate(peer.sent)),
     cell("number", rate(peer.received)),
     cell("number", peer.rttUs === null ? badge("bad", "no answer") : milliseconds(peer.rttUs)),
@@ -85,7 +83,7 @@ function Networks({ networks, endpoints, sampled, chosen, choose }) {
 
 /** @param {Service[]} services */
 function legend(services) {
-  const lines = Object.entries(ENCRYPTION).map(([kind, [, word]]) => h("span", { class: `key ${kind}` }, word));
+  const lines = Object.entries(ENCRYPTION).map(([kind, word]) => h("span", { class: `key ${kind}` }, word));
   const dots = services
     .slice(0, LEGEND)
     .map((service) => h("a", { class: "service-name", style: hue(service.id), href: serviceLink(service) }, service.name));
@@ -140,7 +138,7 @@ export function NetworkView(props) {
         h(Networks, { networks: cluster.networks, endpoints, sampled, chosen, choose: setChosen }),
         h(Doctor, { ends, setEnds, names }),
       ),
+      h(LinkTable, { links: links.filter((link) => found.has(link.from) || found.has(link.to)), note }),
     ),
-    h(LinkTable, { links: links.filter((link) => found.has(link.from) || found.has(link.to)), note }),
   );
 }

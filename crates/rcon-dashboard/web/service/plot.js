@@ -9,7 +9,8 @@ import uPlot from "../vendor/uplot.js";
 const HEIGHT = 150;
 /** The shortest time that the plot spans. */
 const SPAN_S = 60;
-/** Steps of the axis of memory. */
+/** Steps of the axes. */
+const CPU_STEPS = [0.001, 0.01, 0.1, 1, 10, 100, 1000].flatMap((step) => [step, 2 * step, 5 * step]);
 const POWERS_OF_TWO = Array.from({ length: 44 }, (_, power) => 2 ** power);
 
 /**
@@ -30,7 +31,7 @@ function options(element, { field, format }, point) {
   const style = getComputedStyle(element);
   const axis = { stroke: () => style.color, font: `11px ${style.fontFamily}`, ticks: { show: false } };
   const grid = { stroke: () => style.borderTopColor, width: 1 };
-  const [least, steps] = field === "cpu" ? [0.01, undefined] : [1 << 20, POWERS_OF_TWO];
+  const [least, steps] = field === "cpu" ? [0.01, CPU_STEPS] : [1 << 20, POWERS_OF_TWO];
   return {
     width: element.clientWidth,
     height: HEIGHT,

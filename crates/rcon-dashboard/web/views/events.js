@@ -1,6 +1,6 @@
 // Events, newest first.
 
-import { badge, cell, empty, section, select, status, table, usePaged } from "../components.js";
+import { badge, cell, empty, prose, section, select, status, table, usePaged } from "../components.js";
 import { clock, pairs } from "../format.js";
 import { matches } from "../model.js";
 import { useState } from "../vendor/hooks.js";
@@ -17,9 +17,16 @@ function tone({ action, attributes }) {
 function details({ attributes }) {
   return Object.entries(attributes)
     .filter(([key]) => !key.startsWith("com.docker.") && !(key.endsWith(".old") && key.replace(/old$/, "new") in attributes))
+    .sort(([a], [b]) => Number(a === "error") - Number(b === "error"))
     .map(([key, value]) => {
       const old = key.endsWith(".new") && attributes[key.replace(/new$/, "old")];
-      return h("span", { class: "attribute" }, h("span", null, key.replace(/\.new$/, "")), " ", old ? `${old} → ${value}` : value);
+      return h(
+        "span",
+        { class: "attribute" },
+        h("span", null, key.replace(/\.new$/, "")),
+        " ",
+        old ? `${old} → ${value}` : key === "error" ? prose(value) : value,
+      );
     });
 }
 

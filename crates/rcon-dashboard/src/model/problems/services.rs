@@ -79,18 +79,16 @@ fn replicas(service: &Service, tasks: &[&Task], down: &HashSet<&str>, now_ms: u6
         return Some(Problem::new(severity, short, format!("{} is pending: {}", task.name, task.error), remedy));
     }
     if service.exhausted > 0 {
-        let why = failure.map(|task| format!(" {} failed: {}", task.name, task.error)).unwrap_or_default();
+        let why = failure.map(|task| format!(" {}: {}", task.name, task.error)).unwrap_or_default();
         let title = if service.job { format!("Job {name} has failed") } else { short };
         let remedy = format!("{logs} Then start it again with `rconctl service update --force {name}`.");
         return Some(Problem::new(severity, title, format!("Its restart policy allows no further attempt.{why}"), remedy));
     }
-    if let Some(failed) = failure {
-        let is_looping = wanted().any(|task| task.crashes >= CRASH_LOOP && (task.state != "running" || is_recent(task)));
-        let is_replaced = wanted().any(|task| task.name == failed.name && task.state != "running");
-        if is_looping || is_replaced {
-            let title = if is_looping { format!("Service {name} keeps failing") } else { short };
-            return Some(Problem::new(severity, title, format!("{} failed: {}", failed.name, failed.error), or(&failed.hint, logs)));
-        }
+    let is_looping = wanted().any(|task| task.crashes >= CRASH_LOOP && (task.state != "running" || is_recent(task)));
+    let unreplaced = tasks.chunk_by(|a, b| a.name == b.name).find_map(unreplaced_failure).filter(|_| service.running < service.desired);
+    if let Some(failed) = unreplaced.or(failure.copied().filter(|_| is_looping)) {
+        let title = if is_looping { format!("Service {name} keeps failing") } else { short };
+        return Some(Problem::new(severity, title, format!("{}: {}", failed.name, failed.error), or(&failed.hint, logs)));
     }
     if service.running >= service.desired {
         return None;
@@ -106,4 +104,10 @@ fn replicas(service: &Service, tasks: &[&Task], down: &HashSet<&str>, now_ms: u6
         "Check that its node can pull the image.".to_owned()
     };
     Some(Problem::new(severity, short, format!("{} has not started for over a minute: it is {}.", stuck.name, stuck.state), remedy))
+}
+
+/// The last task of a slot to finish, if it has failed and none runs in its place. A rejected one has no successor during its backoff.
+fn unreplaced_failure<'a>(slot: &[&'a Task]) -> Option<&'a Task> {
+    let decisive = slot.iter().copied().find(|task| task.finished || task.state == "running");
+    decisive.filter(|task| task.has_failed() && task.current)
 }

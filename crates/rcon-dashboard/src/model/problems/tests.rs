@@ -124,6 +124,13 @@ fn a_failure_is_a_problem_until_its_replacement_has_settled() {
 }
 
 #[test]
+fn a_rejected_task_is_a_problem_before_it_has_a_successor() {
+    let mut cluster = with_third_task("rejected", "could not pull");
+    (cluster.tasks[2].finished, cluster.tasks[2].hint) = (true, "log in".to_owned());
+    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "log in")]);
+}
+
+#[test]
 fn an_update_is_a_problem_when_it_has_paused_or_was_rolled_back_by_the_cluster() {
     let with_update = |state, rolled_back_automatically| {
         let mut cluster = healthy();
