@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::ensure;
 use rcon_lab::{Daemon, HostOptions};
-use rcon_tests::{Client, Cluster, DOCKER_SOCKET, Docker, IMAGE, Programs, eventually, machine_can};
+use rcon_tests::{Client, Cluster, Docker, IMAGE, Programs, eventually, machine_can};
 use serde_json::{Value, json};
 
 const READ_ONLY_SOCKET: &str = "/run/rcond/docker-ro.sock";
@@ -196,11 +196,11 @@ fn bad_slow_and_vanished_clients_get_an_error_and_leave_nothing_behind() {
     };
     let stalled: Vec<UnixStream> = stalls.iter().cycle().take(150).map(stall).collect();
     assert_eq!(docker.get("/containers/json?all=1").unwrap(), json!([]));
-    assert!(connections() >= stalled.len());
+    assert!(descriptors() >= at_rest + stalled.len());
     drop(stalled);
     eventually("the daemon has closed their connections", || {
-        let open = connections();
-        ensure!(open == 0, "{open} are open");
+        let open = descriptors();
+        ensure!(open <= at_rest, "{open} descriptors are open, {at_rest} were");
         Ok(())
     });
     assert_eq!(docker.get("/containers/json?all=1").unwrap(), json!([]));
