@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::Context;
-use rcon_lab::wait;
+use rcon_lab::{Binaries, wait};
 
 use crate::bench::site::Site;
 
@@ -24,7 +24,10 @@ pub struct Etcd {
 
 /// Returns when one of them leads. Each shows its host's certificate to clients, and asks them for one of the same cluster.
 pub fn start(site: &Site) -> anyhow::Result<Etcd> {
-    let version = Command::new("etcd").arg("--version").output().context("could not start etcd")?;
+    // `./dev bench` unpacks Debian's package there, unless it is installed.
+    let unpacked = Binaries::find()?.directory().with_file_name("etcd").join("usr/bin/etcd");
+    let program = unpacked.to_str().filter(|_| unpacked.is_file()).unwrap_or("etcd");
+    let version = Command::new(program).arg("--version").output().context("could not start etcd")?;
     eprintln!("peer etcd: {}", String::from_utf8_lossy(&version.stdout).lines().next().unwrap_or_default());
     let hosts = HOSTS.iter().map(|host| site.host(host)).collect::<anyhow::Result<Vec<_>>>()?;
     let cluster: Vec<String> = hosts.iter().map(|host| format!("{}=https://{}:{PEER_PORT}", host.name, host.address)).collect();
@@ -33,7 +36,7 @@ pub fn start(site: &Site) -> anyhow::Result<Etcd> {
     for host in &hosts {
         let (directory, identity) = (site.lab.directory().join(format!("etcd-{}", host.name)), host.data_dir.join("identity"));
         let [clients, peers] = [CLIENT_PORT, PEER_PORT].map(|port| format!("https://{}:{port}", host.address));
-        let mut command = site.lab.command(&host.name, "etcd")?;
+        let mut command = site.lab.command(&host.name, program)?;
         command.args(["--name", &host.name, "--initial-cluster", &cluster.join(",")]).arg("--data-dir").arg(&directory);
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients, "--client-cert-auth"]);
         command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers, "--peer-auto-tls"]);
