@@ -113,6 +113,8 @@ pub const MESH_BACKENDS: usize = 32;
 pub const WITHDRAWAL: Duration = Duration::from_secs(2);
 /// The pause after the leader could not propose for services.
 pub const PLANNER_RETRY: Duration = Duration::from_millis(200);
+/// The least time from a plan without operations to the next one. Most writes do not concern the planner, and each plan wakes a thread.
+pub const PLANNER_PAUSE: Duration = Duration::from_millis(5);
 /// The longest that the planner sleeps. Its wake-up times are by the wall clock, which may be set meanwhile.
 pub const PLANNER_SLEEP: Duration = Duration::from_secs(10);
 /// The most finished tasks that a slot may be asked to keep.

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    limits::{FLUSH_INTERVAL, PLANNER_RETRY, PLANNER_SLEEP},
+    limits::{FLUSH_INTERVAL, PLANNER_PAUSE, PLANNER_RETRY, PLANNER_SLEEP},
     random::{self, RandomError},
     shared::Shared,
     transaction::milliseconds,
@@ -40,6 +40,9 @@ async fn plan_until_failure(shared: &Shared) -> Result<std::convert::Infallible,
         let plan;
         (worker, plan) = worker.plan(state.clone(), changed).await?;
         let revision = shared.replica.propose_in_batches(plan.ops, &state).await?;
+        if revision == 0 {
+            sleep(PLANNER_PAUSE).await;
+        }
         let wait = plan.wake_at_ms.map_or(PLANNER_SLEEP, |at| Duration::from_millis(at.saturating_sub(now_ms())).min(PLANNER_SLEEP));
         let _ = timeout(wait, mailbox.changed()).await;
         changed = catch_up(&mailbox, &mut state, revision).await;
