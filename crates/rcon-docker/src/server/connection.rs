@@ -13,10 +13,16 @@ use axum::{
 use futures::FutureExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{io::AsyncWriteExt, net::UnixStream, sync::mpsc};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, join},
+    net::UnixStream,
+    sync::mpsc,
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use super::request_line::read_start;
 use crate::{
     http::{Hangup, Hijack, RawStream},
     limits,
@@ -43,7 +49,9 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
         }
         .boxed()
     });
-    let mut connection = builder().serve_connection(TokioIo::new(socket), service);
+    let (mut reader, writer) = socket.into_split();
+    let Some(start) = stop.run_until_cancelled(timeout(limits::HEAD_TIMEOUT, read_start(&mut reader))).await else { return Ok(()) };
+    let mut connection = builder().serve_connection(TokioIo::new(join(io::Cursor::new(start??).chain(reader), writer)), service);
     let mut is_stopping = false;
     let (head, hijack) = loop {
         tokio::select! {
@@ -58,7 +66,10 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
         }
     };
     let http1::Parts { io, read_buf, .. } = connection.into_parts();
-    let mut socket = io.into_inner();
+    let (reader, writer) = io.into_inner().into_inner();
+    let (start, reader) = reader.into_inner();
+    let read_buf = [&read_buf[..], bytes::Buf::chunk(&start)].concat().into();
+    let mut socket = reader.reunite(writer).map_err(io::Error::other)?;
     socket.write_all(&encode_head(&head)).await?;
     hijack.run(RawStream::new(socket, read_buf, hangup)).await;
     Ok(())

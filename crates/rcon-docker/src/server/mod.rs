@@ -1,6 +1,7 @@
 //! The server of one socket: accepts a bounded number of clients, and ends with the daemon.
 
 mod connection;
+mod request_line;
 
 use std::sync::LazyLock;
 
