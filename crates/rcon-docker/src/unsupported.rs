@@ -29,7 +29,8 @@ pub fn routes() -> Router<Api> {
         .route("/grpc", refuse(BUILD))
         .route("/build/prune", post(async || json(&json!({ "CachesDeleted": null, "SpaceReclaimed": 0 }))))
         .route("/plugins", get(async || json(&json!([]))))
-        .route("/plugins/{*rest}", refuse(PLUGINS))
+        // `docker inspect NAME` tries plugins too, and goes on only after a 404. `plugin install` first asks for the privileges.
+        .route("/plugins/{*rest}", refuse(PLUGINS).get(async || ApiError::not_found(format!("plugin not found: {PLUGINS}"))))
         .route("/containers/{id}/checkpoints", refuse(CHECKPOINTS))
         .route("/containers/{id}/checkpoints/{checkpoint}", refuse(CHECKPOINTS))
 }
