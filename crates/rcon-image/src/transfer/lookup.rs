@@ -77,6 +77,18 @@ impl Transfers {
 }
 
 impl Inner {
+    /// The tags of a repository at the first mirror that lists them.
+    pub(super) async fn tags_at_mirrors(&self, repository: &Repository) -> Option<Vec<String>> {
+        for registry in self.registries(repository, None).await.ok()? {
+            if registry.endpoint().mirror
+                && let Ok(tags) = registry.tags().await
+            {
+                return Some(tags);
+            }
+        }
+        None
+    }
+
     /// The addresses of a host in the order to try, without mirrors.
     async fn web_servers(&self, host: &str) -> Result<Vec<WebServer>, ImageError> {
         let (settings, host) = (self.settings.clone(), host.to_owned());

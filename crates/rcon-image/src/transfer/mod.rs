@@ -140,12 +140,15 @@ impl Transfers {
         registry.log_in().await.map_err(failed)
     }
 
-    /// The tags of a repository at its registry. Mirrors are not asked: they list only what they have cached.
+    /// The tags of a repository at its registry. Mirrors are asked only if that cannot be reached: they list only what they have cached.
     ///
     /// # Errors
     /// When the registry cannot be reached or refuses.
     pub async fn tags(&self, repository: &Repository, credentials: Option<&Credentials>) -> Result<Vec<String>, ImageError> {
-        let registry = self.inner.connect(repository, credentials, "list tags at").await?;
+        let registry = match self.inner.connect(repository, credentials, "list tags at").await {
+            Ok(registry) => registry,
+            Err(error) => return self.inner.tags_at_mirrors(repository).await.ok_or(error),
+        };
         registry.tags().await.map_err(|error| ImageError::registry("list tags at", repository.host(), error))
     }
 }

@@ -37,6 +37,7 @@ pub fn summary(image: &v1::ImageView, shown: &Shown, usage: Usage, minor: u32) -
     let is_shown = |digest: &&str| digest.split_once('@').is_some_and(|(repository, _)| shown.reference(&format!("{repository}:")));
     let mut tags: Vec<&str> = image.references.iter().map(String::as_str).filter(|name| shown.reference(name)).collect();
     let mut digests: Vec<&str> = image.digests.iter().map(String::as_str).filter(is_shown).collect();
+    digests.sort_unstable();
     if minor < 43 && tags.is_empty() && digests.is_empty() {
         (tags, digests) = (vec!["<none>:<none>"], vec!["<none>@<none>"]);
     }
@@ -61,9 +62,10 @@ pub fn summary(image: &v1::ImageView, shown: &Shown, usage: Usage, minor: u32) -
 ///
 /// # Errors
 /// When the image's configuration is not JSON.
-pub fn inspect(detail: v1::ImageDetail, storage_driver: &str, minor: u32) -> Result<Value, Failure> {
+pub fn inspect(mut detail: v1::ImageDetail, storage_driver: &str, minor: u32) -> Result<Value, Failure> {
     let stored: Value = serde_json::from_slice(&detail.configuration).unwrap_or_default();
     let text = |key: &str| stored[key].as_str().filter(|text| !text.is_empty());
+    detail.image.get_or_insert_default().digests.sort();
     let mut document = object(detail)?;
     document["Config"] = config(&stored["config"], minor);
     document["Parent"] = text("parent").unwrap_or_default().into();
