@@ -55,7 +55,9 @@ fn pull_error(name: &Name, failure: Failure) -> ApiError {
     let reason = failure.causes.last().unwrap_or(&failure.message).clone();
     match failure.kind {
         FailureKind::NotFound if failure.causes.is_empty() => ApiError::not_found(format!("no matching manifest: {reason}")),
-        FailureKind::NotFound => ApiError::not_found(format!("manifest for {name} not found: manifest unknown: {}", reason.trim_start_matches("not found: "))),
+        FailureKind::NotFound => {
+            ApiError::not_found(format!("manifest for {name} not found: manifest unknown: {}", reason.trim_start_matches("not found: ")))
+        }
         FailureKind::PermissionDenied => ApiError::not_found(format!(
             "pull access denied for {}, repository does not exist or may require 'docker login': {reason}",
             name.repository
