@@ -186,8 +186,8 @@ fn bad_slow_and_vanished_clients_get_an_error_and_leave_nothing_behind() {
     assert_eq!(docker.get("/containers/json?all=1").unwrap(), json!([]));
 
     // Clients that stall in the head, in the body, and in a stream that has nothing to send.
-    let connections =
-        || -> usize { docker.sh(&format!("ss -xH src '{}*' | wc -l", DOCKER_SOCKET.trim_end_matches("sock"))).unwrap().parse().unwrap() };
+    let descriptors = || -> usize { docker.sh("ls /proc/$(pgrep -xo rcond)/fd | wc -l").unwrap().parse().unwrap() };
+    let at_rest = descriptors();
     let stalls = [b"GET /inf".to_vec(), post(create, valid.len() + 1, &valid), b"GET /events HTTP/1.1\r\nHost: x\r\n\r\n".to_vec()];
     let stall = |request: &Vec<u8>| {
         let mut stream = connect(&docker);

@@ -1,6 +1,6 @@
 //! One client: HTTP/1.1 requests until it leaves, or until a handler hijacks the connection.
 
-use std::{convert::Infallible, future::pending, io, pin::Pin};
+use std::{convert::Infallible, future::pending, io};
 
 use axum::{
     body::Body,
@@ -61,7 +61,7 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
             () = hangup.wait() => return Ok(()),
             () = stop.cancelled(), if !is_stopping => {
                 is_stopping = true;
-                Pin::new(&mut connection).graceful_shutdown();
+                std::pin::Pin::new(&mut connection).graceful_shutdown();
             }
         }
     };
