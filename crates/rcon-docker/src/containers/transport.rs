@@ -1,6 +1,6 @@
 //! What carries a session: the hijacked connection itself, or a WebSocket on it.
 
-use std::{future::ready, io};
+use std::{future::ready, io, os::fd::AsRawFd, time::Duration};
 
 use axum::{
     http::{
@@ -11,7 +11,8 @@ use axum::{
 };
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt, sink};
-use tokio::{io::AsyncWriteExt, net::unix::OwnedWriteHalf};
+use nix::libc;
+use tokio::{io::AsyncWriteExt, net::{UnixStream, unix::OwnedWriteHalf}, time::{Instant, sleep}};
 use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{
@@ -29,11 +30,14 @@ use crate::http::{ApiError, ApiResult, ApiVersion, RawStream, frame, hijack, str
 const READ_BYTES: usize = 64 * 1024;
 /// The largest message of a WebSocket client.
 const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
+/// How long output waits for a client to read the head of the response, and the pause between two looks.
+const HEAD_READ: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(1));
 
 /// Runs a session on the raw connection; without a terminal, its output is in frames.
 pub fn raw(headers: &HeaderMap, version: ApiVersion, tty: bool, session: Session) -> Response {
     let content_type = stream_content_type(version, tty || !headers.contains_key(UPGRADE));
     hijack(headers, content_type, move |RawStream { reader, writer, hangup }| async move {
+        head_read(writer.as_ref()).await;
         let from_client = ReaderStream::with_capacity(reader, READ_BYTES).filter_map(|data| ready(data.ok()));
         let to_client = sink::unfold(writer, move |mut writer: OwnedWriteHalf, (stream, data): Chunk| async move {
             writer.write_all(&if tty { data } else { frame(stream, &data) }).await?;
@@ -41,6 +45,22 @@ pub fn raw(headers: &HeaderMap, version: ApiVersion, tty: bool, session: Session
         });
         session.run(from_client, to_client, &hangup).await;
     })
+}
+
+/// Waits until the client has read the head of the response. Docker's Python client reads the head through a buffer and the rest from
+/// the socket, so it loses any output that it receives together with the head.
+async fn head_read(socket: &UnixStream) {
+    let deadline = Instant::now() + HEAD_READ.0;
+    while has_unread_output(socket) && Instant::now() < deadline {
+        sleep(HEAD_READ.1).await;
+    }
+}
+
+#[allow(unsafe_code)]
+fn has_unread_output(socket: &UnixStream) -> bool {
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: the descriptor is open while it is borrowed, and SIOCOUTQ, which is TIOCOUTQ for sockets, writes one int.
+    unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) == 0 && bytes > 0 }
 }
 
 /// The answer to a WebSocket handshake (RFC 6455, section 4.2.2).

@@ -81,6 +81,17 @@ fn run_exec_and_attach_work_on_a_terminal() {
 }
 
 #[test]
+fn the_python_client_gets_the_output_of_commands_that_exit_at_once() {
+    let Some(python) = machine_can().then(|| Client::Python.find_or_skip()).flatten() else { return };
+    let cluster = host();
+    let script = format!(
+        "import docker; c = docker.from_env().containers.run('{IMAGE}', 'sleep 600', detach=True); \
+         print(sum(c.exec_run('echo hi').output == b'hi\\n' for _ in range(20)))"
+    );
+    assert_eq!(Docker::rcon(&cluster.lab, "h1").sh(&format!("{} -c \"{script}\"", python.display())).unwrap(), "20");
+}
+
+#[test]
 fn streams_lose_nothing_and_clients_that_vanish_leave_nothing_behind() {
     if !machine_can() {
         return;
