@@ -56,8 +56,8 @@ pub async fn start(State(api): State<Api>, version: ApiVersion, Path(id): Path<S
             let output = session::output(messages, Outputs { stdout: instance.stdout, stderr: instance.stderr });
             Session { input: instance.head.stdin.then_some(input), output }
         }
-        // Without an exit code, the instance was not touched.
-        Err(failure) if failure.exit_code.is_none() => return Err(failure.into()),
+        // The instance is gone, has run before, or must wait.
+        Err(failure) if matches!(failure.kind, FailureKind::NotFound | FailureKind::Conflict | FailureKind::ResourceExhausted) => return Err(failure.into()),
         Err(failure) if options.detach => return Err(ApiError::bad_request(start_error(&instance, &failure))),
         // Clients show the output, and then ask for the exit code.
         Err(failure) => {
@@ -69,8 +69,7 @@ pub async fn start(State(api): State<Api>, version: ApiVersion, Path(id): Path<S
 }
 
 fn start_error(instance: &ExecInstance, failure: &Failure) -> String {
-    let is_about_program = failure.kind == FailureKind::FailedPrecondition && failure.message.starts_with("could not run");
-    let reason = if is_about_program { not_runnable(&instance.head.command, failure) } else { error_message(failure) };
+    let reason = if matches!(failure.exit_code, Some(126 | 127)) { not_runnable(&instance.head.command, failure) } else { error_message(failure) };
     format!("OCI runtime exec failed: exec failed: {reason}")
 }
 

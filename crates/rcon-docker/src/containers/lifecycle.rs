@@ -141,7 +141,7 @@ pub async fn wait(State(api): State<Api>, version: ApiVersion, query: Query, Con
 
 pub async fn remove(State(api): State<Api>, query: Query, Container { view, .. }: Container) -> ApiResult {
     if query.flag("link") {
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, "rcon does not remove links: create the container again without the link"));
+        return Err(remove_link().await);
     }
     let force = query.flag("force");
     let refusal = match view.state() {
@@ -157,4 +157,9 @@ pub async fn remove(State(api): State<Api>, query: Query, Container { view, .. }
     }
     api.operations.containers.remove(v1::RemoveContainerRequest { container: view.id, force, volumes: query.flag("v") }).await?;
     Ok(no_content())
+}
+
+/// A link is named `CONTAINER/ALIAS`.
+pub async fn remove_link() -> ApiError {
+    ApiError::new(StatusCode::NOT_IMPLEMENTED, "rcon does not remove links: create the container again without the link")
 }

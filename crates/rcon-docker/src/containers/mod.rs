@@ -30,6 +30,7 @@ pub fn routes() -> Router<Api> {
         .route("/containers/create", post(create::create))
         .route("/containers/prune", post(list::prune))
         .route("/containers/{id}", delete(lifecycle::remove))
+        .route("/containers/{id}/{alias}", delete(lifecycle::remove_link))
         .route("/containers/{id}/json", get(list::inspect))
         .route("/containers/{id}/start", post(lifecycle::start))
         .route("/containers/{id}/stop", post(lifecycle::stop))

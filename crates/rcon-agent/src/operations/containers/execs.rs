@@ -18,8 +18,8 @@ use crate::operations::{Messages, streams};
 
 /// Chunks of output that may wait for a slow client.
 const OUTPUT_CHUNKS: usize = 16;
-/// The exit code of a command that could not be started, as in Docker.
-const NOT_STARTED: u8 = 126;
+/// The exit code of a command that could not be started, for whatever reason; clients of Docker expect it.
+const NOT_STARTED: i32 = 126;
 /// The exit code of a command whose shim died.
 const LOST: i32 = 255;
 
@@ -79,10 +79,8 @@ impl Containers {
         let session = match self.engine.exec(container, exec_request(instance.head.clone())).await {
             Ok(session) => session,
             Err(error) => {
-                let failure = error.failure();
-                let code = failure.exit_code.unwrap_or(NOT_STARTED);
-                self.finish_exec(&instance, code.into());
-                return Err(failure.exit_code(Some(code)));
+                self.finish_exec(&instance, NOT_STARTED);
+                return Err(error.into());
             }
         };
         if let Ok(entry) = self.exec_table().get(id) {
