@@ -61,6 +61,9 @@ pub struct Requested {
     /// Endpoint options for a network plugin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub driver_options: BTreeMap<String, String>,
+    /// A built-in driver ignores the options that Docker's own drivers ignore, instead of refusing them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_foreign_options: bool,
     /// The network with the highest one provides the default route.
     #[serde(default)]
     pub gateway_priority: i32,

@@ -109,6 +109,7 @@ fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
         reach: None,
         link_local: link_local.into_iter().collect(),
         driver_options: wire.driver_options,
+        ignores_foreign_options: false,
         gateway_priority: wire.gateway_priority,
         links: wire.links.iter().map(|text| Link::parse(text)).collect::<Result<_, _>>()?,
     })
@@ -129,7 +130,8 @@ fn link_local(bytes: &[u8]) -> Result<IpNet, Failure> {
 /// With the flag and the reason.
 pub fn check_for_driver(requested: &Requested, local: Option<&LocalNetwork>) -> Result<(), Failure> {
     let name = &requested.network;
-    if !requested.driver_options.is_empty() && local.is_none_or(|network| network.driver != Driver::Plugin) {
+    let needs_driver = |key: &String| !requested.ignores_foreign_options || key.starts_with("com.docker.");
+    if requested.driver_options.keys().any(needs_driver) && local.is_none_or(|network| network.driver != Driver::Plugin) {
         return Err(invalid(format!("--driver-opt is for network plugins, and `{name}` has a built-in driver"))
             .hint("an interface's kernel parameters are set with --sysctl, such as net.ipv4.conf.eth0.rp_filter=2"));
     }

@@ -68,6 +68,7 @@ impl Containers {
         options: CreateOptions,
     ) -> Result<v1::CreateContainerResponse, Failure> {
         let mut notes = places::notes(&self.engine, asked.networks, asked.names)?;
+        notes.networks.iter_mut().for_each(|network| network.ignores_foreign_options = options.ignores_foreign_options);
         match task {
             Some(_) => notes.networks.iter_mut().for_each(tasks::set_reach),
             None => self.networking.check(&mut notes.networks).await?,

@@ -57,7 +57,9 @@ pub async fn start(State(api): State<Api>, version: ApiVersion, Path(id): Path<S
             Session { input: instance.head.stdin.then_some(input), output }
         }
         // The instance is gone, has run before, or must wait.
-        Err(failure) if matches!(failure.kind, FailureKind::NotFound | FailureKind::Conflict | FailureKind::ResourceExhausted) => return Err(failure.into()),
+        Err(failure) if matches!(failure.kind, FailureKind::NotFound | FailureKind::Conflict | FailureKind::ResourceExhausted) => {
+            return Err(failure.into());
+        }
         Err(failure) if options.detach => return Err(ApiError::bad_request(start_error(&instance, &failure))),
         // Clients show the output, and then ask for the exit code.
         Err(failure) => {
@@ -69,7 +71,8 @@ pub async fn start(State(api): State<Api>, version: ApiVersion, Path(id): Path<S
 }
 
 fn start_error(instance: &ExecInstance, failure: &Failure) -> String {
-    let reason = if matches!(failure.exit_code, Some(126 | 127)) { not_runnable(&instance.head.command, failure) } else { error_message(failure) };
+    let reason =
+        if matches!(failure.exit_code, Some(126 | 127)) { not_runnable(&instance.head.command, failure) } else { error_message(failure) };
     format!("OCI runtime exec failed: exec failed: {reason}")
 }
 

@@ -12,7 +12,11 @@ use axum::{
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt, sink};
 use nix::libc;
-use tokio::{io::AsyncWriteExt, net::{UnixStream, unix::OwnedWriteHalf}, time::{Instant, sleep}};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{UnixStream, unix::OwnedWriteHalf},
+    time::{Instant, sleep},
+};
 use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{

@@ -33,7 +33,7 @@ pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(
     // A stopped container records the name, and shows it in inspect. An id is kept only where the name is ambiguous.
     let reference = if find(&api, &name, "").await.is_ok() { &name } else { &term };
     let request = v1::NetworkConnectRequest { container: container.id, attachment: Some(body.endpoint_config.attachment(reference)?) };
-    let connected = match Box::pin(api.operations.containers.connect(request)).await {
+    let connected = match Box::pin(api.operations.containers.connect_with(request, true)).await {
         Err(failure) if failure.kind == FailureKind::AlreadyExists && container.endpoints.iter().any(|known| known.network == name) => {
             return Err(forbidden(format!("endpoint with name {} already exists in network {name}", container.name)));
         }

@@ -13,9 +13,19 @@ use crate::{
 impl Containers {
     /// Connects a container to a network: at once if it is running, and at every later start.
     pub async fn connect(&self, asked: v1::NetworkConnectRequest) -> Result<v1::NetworkConnectResponse, Failure> {
+        self.connect_with(asked, false).await
+    }
+
+    /// [`Containers::connect`], with the choice that built-in drivers ignore endpoint options outside `com.docker.`, as Docker's do.
+    pub async fn connect_with(
+        &self,
+        asked: v1::NetworkConnectRequest,
+        ignores_foreign_options: bool,
+    ) -> Result<v1::NetworkConnectResponse, Failure> {
         let id = self.engine.resolve(&asked.container)?;
         self.refuse_task(id, "connect", "--network-add NETWORK")?;
         let mut wanted = places::one(asked.attachment)?;
+        wanted.ignores_foreign_options = ignores_foreign_options;
         // The end of its run waits until it has joined, and takes that down, too.
         let _turn = self.networking.turns.take(id).await;
         let record = self.engine.inspect(id)?;

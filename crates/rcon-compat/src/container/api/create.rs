@@ -19,6 +19,8 @@ pub struct CreateOptions {
     pub hostname_from_id: bool,
     /// Paths that get an anonymous volume unless something else is mounted there.
     pub declared_volumes: Vec<String>,
+    /// Built-in network drivers ignore endpoint options outside `com.docker.`, as Docker's do.
+    pub ignores_foreign_options: bool,
 }
 
 /// A container to create. The request has no name and no platform yet.
@@ -98,7 +100,12 @@ pub fn creation(body: Value, version: u32) -> Result<Creation, Failure> {
         ..Default::default()
     };
     let needs_image_command = config.entrypoint.as_ref().is_some_and(Vec::is_empty) && config.cmd.is_empty();
-    let options = CreateOptions { entrypoint_arguments: entrypoint_arguments.len(), hostname_from_id: true, declared_volumes };
+    let options = CreateOptions {
+        entrypoint_arguments: entrypoint_arguments.len(),
+        hostname_from_id: true,
+        declared_volumes,
+        ignores_foreign_options: true,
+    };
     Ok(Creation { request, options, needs_image_command, warnings })
 }
 
