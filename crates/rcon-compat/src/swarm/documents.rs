@@ -36,7 +36,7 @@ pub fn service_document(view: &v1::ServiceView, networks: &[v1::Network], insert
 /// The tasks of a response, with the specifications, networks and addresses that it has for them.
 #[must_use]
 pub fn task_documents(read: &v1::ReadClusterResponse) -> Vec<Value> {
-    let specs: BTreeMap<&Bytes, Value> = read.templates.iter().map(|template| (&template.id, task_spec(template))).collect();
+    let specs: BTreeMap<&Bytes, _> = read.templates.iter().map(|template| (&template.id, (template.mode(), task_spec(template)))).collect();
     let networks: BTreeMap<&Bytes, _> = read.networks.iter().map(|network| (&network.id, (network, network_object(network)))).collect();
     let mut attachments: BTreeMap<&Bytes, Vec<Value>> = BTreeMap::new();
     for endpoint in &read.endpoints {
@@ -46,9 +46,15 @@ pub fn task_documents(read: &v1::ReadClusterResponse) -> Vec<Value> {
     }
     let document = |view: &v1::TaskView| {
         let task = view.task.as_ref()?;
-        let mut object = omit_empty::to_json(&task_object(view, None, &[]));
         // Without its template, the task was deleted while the manager answered.
-        object["Spec"] = specs.get(&task.template_id)?.clone();
+        let (mode, spec) = specs.get(&task.template_id)?;
+        let mut object = task_object(view, None, &[]);
+        if *mode == v1::ServiceMode::ReplicatedJob {
+            // Swarm counts these from 0, and the CLI waits for slot 0.
+            object["Slot"] = task.slot.saturating_sub(1).into();
+        }
+        let mut object = omit_empty::to_json(&object);
+        object["Spec"] = spec.clone();
         object["Labels"] = json!({});
         if let Some(status) = object["Status"].get_mut("ContainerStatus") {
             // Managers do not know the process id.

@@ -23,9 +23,10 @@ scrape_configs:
 
 /// Flags that bind a program at `/bin/program`, with its shared libraries. That is quicker than an image of hundreds of megabytes.
 fn bind_program(program: &Path) -> String {
-    let linked = String::from_utf8(Command::new("ldd").arg(program).output().unwrap().stdout).unwrap();
-    let libraries = linked.split_whitespace().filter(|word| word.starts_with('/')).map(|library| (library, library));
-    let binds = libraries.chain([(program.to_str().unwrap(), "/bin/program")]);
+    // Traefik needs the dynamic loader, which `ldd` names only for programs that have libraries.
+    let linked = String::from_utf8(Command::new("ldd").arg(program).arg("/bin/sh").output().unwrap().stdout).unwrap();
+    let libraries: BTreeSet<&str> = linked.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':')).collect();
+    let binds = libraries.into_iter().map(|library| (library, library)).chain([(program.to_str().unwrap(), "/bin/program")]);
     binds.map(|(source, target)| format!("--mount type=bind,readonly,src={source},dst={target}")).collect::<Vec<_>>().join(" ")
 }
 

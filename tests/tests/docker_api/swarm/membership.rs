@@ -25,7 +25,7 @@ fn dockers_cli_creates_joins_rotates_locks_and_leaves_a_swarm() {
     assert_eq!(h1.get("/nodes/h2").unwrap()["Spec"], json!({"Role": "worker", "Availability": "drain", "Labels": {"zone": "b"}}));
 
     let root = h1.sh("docker swarm ca").unwrap();
-    let rotated = h1.sh("timeout 100 docker swarm ca --rotate -q").unwrap();
+    let rotated = h1.sh("timeout 100 docker swarm ca --rotate -q && docker swarm ca").unwrap();
     assert!(rotated.starts_with("-----BEGIN CERTIFICATE-----") && rotated != root, "{rotated}");
     assert_eq!(h1.sh("docker node ls --format '{{.Hostname}} {{.TLSStatus}}'").unwrap(), "h1 Ready\nh2 Ready");
 

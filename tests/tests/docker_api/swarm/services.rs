@@ -33,12 +33,19 @@ fn dockers_cli_follows_creation_update_scaling_rollback_and_logs_across_hosts() 
     let Some(cli) = cli() else { return };
     let cluster = cluster(2);
     let h1 = Docker::rcon(&cluster.lab, "h1").with_cli(&cli);
-    let progress = |script: &str, expected: &str| {
+    // The CLI prints no bars if an update has completed before its first look, so the tasks are checked instead.
+    let converge = |script: &str, value: &str, count: usize| {
         let printed = h1.sh(script).unwrap();
-        assert!(printed.contains(expected), "`{script}`: {printed}");
+        let tasks = h1.get("/tasks").unwrap();
+        let running =
+            tasks.as_array().unwrap().iter().filter(|task| task["Status"]["State"] == "running" && task["DesiredState"] == "running");
+        let values: Vec<_> = running.map(|task| task["Spec"]["ContainerSpec"]["Env"][0].as_str().unwrap()).collect();
+        assert_eq!(values, vec![value; count], "`{script}`: {printed}");
+        printed
     };
     let command = "busybox sh -c 'echo $V on $HOSTNAME; exec sleep 1000'";
-    progress(&format!("{CREATE} --name web --replicas 2 --hostname '{{{{.Node.Hostname}}}}' -e V=one {command}"), "2 out of 2 tasks");
+    let printed = converge(&format!("{CREATE} --name web --replicas 2 --hostname '{{{{.Node.Hostname}}}}' -e V=one {command}"), "V=one", 2);
+    assert!(printed.contains("2 out of 2 tasks") && printed.contains("converged"), "{printed}");
     let logs = "docker service logs --no-task-ids web | sed 's/^web.[0-9]//' | sort";
     eventually("both tasks have written", || {
         let lines = h1.sh(logs)?;
@@ -48,14 +55,18 @@ fn dockers_cli_follows_creation_update_scaling_rollback_and_logs_across_hosts() 
 
     let followed = cluster.lab.directory().join("followed");
     h1.sh(&format!("(docker service logs -f --raw web && echo end) >{} 2>&1 </dev/null &", followed.display())).unwrap();
-    progress("docker service update --env-add V=two web", "2 out of 2 tasks");
-    progress("docker service scale web=3", "3 out of 3 tasks");
+    converge("docker service update --env-add V=two web", "V=two", 2);
+    eventually("the update's monitor period is over", || {
+        h1.sh("docker service inspect -f '{{.UpdateStatus.State}}' web | grep -x completed")
+    });
+    converge("docker service scale web=3", "V=two", 3);
     eventually("the follower has the lines of tasks that started after it", || {
         let lines = fs::read_to_string(&followed)?;
         ensure!((lines.matches("one on").count(), lines.matches("two on").count()) == (2, 3), "{lines}");
         Ok(())
     });
-    progress("docker service rollback web", "2 out of 2 tasks");
+    converge("docker service update --env-add V=three web", "V=three", 3);
+    converge("docker service rollback web", "V=two", 3);
     let broken = refusal(&h1, "docker service update --update-monitor 30s --args /nowhere web");
     assert!(broken.contains("service update paused"), "{broken}");
     h1.sh("docker service rm web").unwrap();
@@ -65,7 +76,10 @@ fn dockers_cli_follows_creation_update_scaling_rollback_and_logs_across_hosts() 
         Ok(())
     });
 
-    progress("docker service create --no-resolve-image --name job --mode global-job busybox true", "job complete");
+    for mode in ["global-job", "replicated-job --replicas 3 --max-concurrent 2"] {
+        let printed = h1.sh(&format!("timeout 100 docker service create --no-resolve-image --mode {mode} busybox true")).unwrap();
+        assert!(printed.ends_with("job complete"), "{printed}");
+    }
 }
 
 #[test]
