@@ -3,6 +3,7 @@
 //! It wakes when the ledger, the host's own networks or a container's change, when somebody asks, and now and then by itself. What does not work is
 //! in the [`Pass`] it publishes; it is tried again with a growing pause.
 
+mod released;
 mod tunnel;
 
 use std::{
@@ -26,7 +27,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use self::tunnel::SentTables;
+use self::{released::only_leases_were_released, tunnel::SentTables};
 use crate::{
     limits,
     network::{
@@ -187,7 +188,7 @@ impl Reconciler {
                 pause = (pause * 2).min(limits::PASS_RETRY.1);
                 pause
             };
-            match self.woken(&mut watches, whole.then_some(&set), wait, &stop).await {
+            match self.woken(&mut watches, whole.then_some((&*set, &table)), wait, &stop).await {
                 Some(Wake::Changed) => {}
                 Some(Wake::Recheck) => sent = None,
                 None => return,
@@ -213,13 +214,15 @@ impl Reconciler {
     }
 
     /// Waits for assignments that may need another network than `applied`; `false` at the end. Those that differ only in tasks, which only
-    /// the routing mesh reads, count as applied at once.
-    async fn assignments_changed(&self, sets: &mut watch::Receiver<Arc<Assignments>>, applied: Option<&Assignments>) -> bool {
+    /// the routing mesh reads, or in released leases, count as applied at once.
+    async fn assignments_changed(&self, sets: &mut watch::Receiver<Arc<Assignments>>, applied: Option<(&Assignments, &Table)>) -> bool {
         while sets.changed().await.is_ok() {
             let set = sets.borrow_and_update().clone();
-            if !applied
-                .is_some_and(|applied| set.mesh_services.is_empty() && set.tasks != applied.tasks && only_tasks_differ(applied, &set))
-            {
+            let needs_no_pass = |(applied, table): (&Assignments, &Table)| {
+                (set.mesh_services.is_empty() && set.tasks != applied.tasks && only_tasks_differ(applied, &set))
+                    || only_leases_were_released(applied, &set, table)
+            };
+            if !applied.is_some_and(needs_no_pass) {
                 return true;
             }
             let pass = Pass { revision: Revision(set.revision), ..self.passes.borrow().clone() };
@@ -229,7 +232,13 @@ impl Reconciler {
     }
 
     /// Waits for the next reason to look; `None` at the end. `applied` is what the latest pass has applied in full.
-    async fn woken(&self, watches: &mut Watches, applied: Option<&Assignments>, wait: Duration, stop: &CancellationToken) -> Option<Wake> {
+    async fn woken(
+        &self,
+        watches: &mut Watches,
+        applied: Option<(&Assignments, &Table)>,
+        wait: Duration,
+        stop: &CancellationToken,
+    ) -> Option<Wake> {
         let Watches { sets, locals, tables, reports } = watches;
         tokio::select! {
             () = stop.cancelled() => None,
@@ -359,7 +368,7 @@ impl Reconciler {
         let before = self.passes.borrow();
         let endpoints = wanted
             .endpoints()
-            .filter(|(network, id, _)| before.endpoints.contains(id) || !(incomplete.contains(network) || unruly.contains(id)));
+            .filter(|(network, id, _)| !(incomplete.contains(network) || unruly.contains(id)) || before.endpoints.contains(id));
         let networks = wanted.ids().filter(|id| !incomplete.contains(id) || before.networks.contains(id));
         (Arc::new(endpoints.map(|(_, id, _)| id).collect()), Arc::new(networks.collect()))
     }

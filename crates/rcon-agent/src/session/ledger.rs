@@ -317,11 +317,17 @@ fn has_services(set: &Assignments) -> bool {
 /// Whether two sets differ in nothing but their revisions, tasks and templates, so that they ask for the same networks.
 #[must_use]
 pub fn only_tasks_differ(old: &Assignments, new: &Assignments) -> bool {
+    only_networks_and_tasks_differ(old, new) && old.networks == new.networks
+}
+
+/// Whether two sets differ in nothing but their revisions, networks, tasks and templates.
+#[must_use]
+pub fn only_networks_and_tasks_differ(old: &Assignments, new: &Assignments) -> bool {
     let Assignments {
         epoch,
         node,
         cluster,
-        networks,
+        networks: _,
         peers,
         managers,
         service_addresses,
@@ -334,7 +340,7 @@ pub fn only_tasks_differ(old: &Assignments, new: &Assignments) -> bool {
         templates: _,
     } = new;
     (epoch, node, cluster, mesh_mtu, feature_level) == (&old.epoch, &old.node, &old.cluster, &old.mesh_mtu, &old.feature_level)
-        && (networks, peers, managers) == (&old.networks, &old.peers, &old.managers)
+        && (peers, managers) == (&old.peers, &old.managers)
         && (service_addresses, mesh_services, mesh_peers) == (&old.service_addresses, &old.mesh_services, &old.mesh_peers)
 }
 
