@@ -170,7 +170,7 @@ fn task(spec: &mut TaskSpec, warnings: &mut Vec<String>) -> Result<v1::TaskSpec,
     let reserved = spec.resources.as_ref().and_then(|resources| resources.reservations.as_ref());
     Ok(v1::TaskSpec {
         reservations: reserved.map(|reserved| reservations(reserved, warnings)),
-        placement: Some(spec.placement.as_ref().map(placement).unwrap_or_default()),
+        placement: Some(spec.placement.as_ref().map(|spec| placement(spec, warnings)).unwrap_or_default()),
         restart: Some(spec.restart_policy.as_mut().map(restart_policy).transpose()?.unwrap_or_default()),
         force_update: spec.force_update,
         ..container::task(spec, warnings)?
@@ -192,7 +192,11 @@ fn reservations(reserved: &Reservations, warnings: &mut Vec<String>) -> v1::Reso
     resources
 }
 
-fn placement(spec: &Placement) -> v1::Placement {
+fn placement(spec: &Placement, warnings: &mut Vec<String>) -> v1::Placement {
+    let descriptors = spec.preferences.iter().flat_map(|preference| &preference.spread).map(|spread| spread.spread_descriptor.clone());
+    let is_label = |text: &String| ["node.labels.", "engine.labels."].iter().any(|prefix| text.to_ascii_lowercase().starts_with(prefix));
+    let (spread, others): (Vec<String>, Vec<String>) = descriptors.partition(is_label);
+    warnings.extend(others.iter().map(|text| format!("SpreadDescriptor {} is ignored: it names no node or engine label", quoted(text))));
     // An empty field matches anything. The CLI empties the architecture `arm`.
     let is_linux = |os: &str| os.is_empty() || os.eq_ignore_ascii_case("linux");
     let runs_anywhere = spec.platforms.iter().any(|platform| is_linux(&platform.os) && platform.architecture.is_empty());
@@ -201,7 +205,7 @@ fn placement(spec: &Placement) -> v1::Placement {
         spec.platforms.iter().map(|platform| format!("{}/{}", or(&platform.os, "linux"), or(&platform.architecture, "unknown")));
     v1::Placement {
         constraints: spec.constraints.clone(),
-        spread: spec.preferences.iter().flat_map(|preference| &preference.spread).map(|spread| spread.spread_descriptor.clone()).collect(),
+        spread,
         max_replicas_per_node: spec.max_replicas,
         platforms: if runs_anywhere { Vec::new() } else { platforms.collect() },
     }

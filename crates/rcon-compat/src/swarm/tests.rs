@@ -117,6 +117,7 @@ fn what_has_no_effect_is_named_and_what_has_no_meaning_is_refused() {
         (format!("{container}/Privileges"), json!({"SELinuxContext": {"Type": "t"}}), "SELinuxContext"),
         (format!("{container}/Privileges"), json!({"CredentialSpec": {"File": "f"}}), "CredentialSpec"),
         (format!("{container}/Isolation"), json!("hyperv"), "Isolation"),
+        ("/TaskTemplate/Placement".to_owned(), json!({"Preferences": [{"Spread": {"SpreadDescriptor": "zone"}}]}), "SpreadDescriptor"),
         ("/TaskTemplate/Networks".to_owned(), json!([{"Target": "back", "DriverOpts": {"a": "b"}}]), "DriverOpts"),
     ] {
         assert!(with(&pointer, value).unwrap().warnings.concat().starts_with(word), "{word}");
