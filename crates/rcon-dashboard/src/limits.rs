@@ -52,6 +52,6 @@ pub const FOLLOWED_LOGS: usize = 32;
 pub const LOG_TAIL: u64 = 100;
 /// A longer line is cut.
 pub const LOG_LINE_BYTES: usize = 4096;
-/// Lines are sent this often, and the newest [`LOG_BATCH`] of them each time.
+/// Lines are sent this often, and the newest [`LOG_BATCH`] of them each time, which is as many as the page keeps.
 pub const LOG_INTERVAL: Duration = Duration::from_millis(250);
 pub const LOG_BATCH: usize = 1000;

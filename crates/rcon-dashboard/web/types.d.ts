@@ -145,7 +145,7 @@ interface Messages {
   problems: Problem[];
   events: ClusterEvent[];
   history: Point[];
-  logs: { lines: LogLine[]; skipped: number };
+  logs: LogLine[];
   endpoints: Endpoint[];
   links: Links;
 }

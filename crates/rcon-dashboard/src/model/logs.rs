@@ -49,21 +49,12 @@ impl Line {
     }
 }
 
-/// The lines of one interval. A task that writes faster than anybody reads must not delay the newest lines, so the oldest are dropped.
-#[derive(Debug, Default, Serialize)]
-pub struct Batch {
-    pub lines: VecDeque<Line>,
-    skipped: u64,
-}
-
-impl Batch {
-    pub fn push(&mut self, line: Line) {
-        if self.lines.len() == limits::LOG_BATCH {
-            self.lines.pop_front();
-            self.skipped += 1;
-        }
-        self.lines.push_back(line);
+/// Adds a line to a batch. A task that writes faster than anybody reads must not delay the newest lines, so the oldest are dropped.
+pub fn keep_newest(batch: &mut VecDeque<Line>, line: Line) {
+    if batch.len() == limits::LOG_BATCH {
+        batch.pop_front();
     }
+    batch.push_back(line);
 }
 
 #[cfg(test)]
@@ -76,9 +67,9 @@ mod tests {
         let line = |data: Vec<u8>| Line::new(&Task::default(), &v1::LogChunk { data: data.into(), ..Default::default() });
         assert_eq!(line(b"a\xff\r\n".to_vec()).text, "a\u{fffd}");
         assert_eq!(line(vec![b'x'; 9000]).text, "x".repeat(limits::LOG_LINE_BYTES) + "…");
-        let mut batch = Batch::default();
-        (0..limits::LOG_BATCH + 2).for_each(|number| batch.push(line(number.to_string().into_bytes())));
-        assert_eq!((batch.skipped, batch.lines.len(), batch.lines[0].text.as_str()), (2, limits::LOG_BATCH, "2"));
+        let mut batch = VecDeque::new();
+        (0..limits::LOG_BATCH + 2).for_each(|number| keep_newest(&mut batch, line(number.to_string().into_bytes())));
+        assert_eq!((batch.len(), batch[0].text.as_str()), (limits::LOG_BATCH, "2"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Follows the logs of a service's tasks, each from its node.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::{BTreeSet, VecDeque}, sync::Arc};
 
 use rcon_compat::service::logs::LogCursor;
 use rcon_proto::v1;
@@ -18,7 +18,7 @@ use crate::{
     limits,
     model::{
         Message,
-        logs::{self, Batch, Line},
+        logs::{self, Line},
         service::Task,
     },
 };
@@ -26,12 +26,12 @@ use crate::{
 /// Sends the last lines of each task, then new ones in batches. Tasks that start later are followed too.
 pub async fn feed(hub: &Arc<Hub>, browser: &Browser, service: &str, only: Option<&str>) -> Option<()> {
     let (sender, mut lines) = mpsc::channel(limits::LOG_BATCH);
-    let (mut followers, mut started, mut batch) = (JoinSet::new(), BTreeSet::new(), Batch::default());
+    let (mut followers, mut started, mut batch) = (JoinSet::new(), BTreeSet::new(), VecDeque::new());
     let mut ticks = interval(limits::LOG_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            Some(line) = lines.recv() => batch.push(line),
+            Some(line) = lines.recv() => logs::keep_newest(&mut batch, line),
             _ = ticks.tick() => {
                 while followers.try_join_next().is_some() {}
                 let cluster = hub.cluster();
@@ -43,7 +43,7 @@ pub async fn feed(hub: &Arc<Hub>, browser: &Browser, service: &str, only: Option
                         followers.spawn(follow(hub.clone(), task.clone(), sender.clone()));
                     }
                 }
-                if !batch.lines.is_empty() {
+                if !batch.is_empty() {
                     browser.send("logs", json(&std::mem::take(&mut batch))).await?;
                 }
             }

@@ -107,7 +107,8 @@ function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose },
 export function Graph(props) {
   const { hosts, selected } = props;
   const { ref, width } = useWidth();
-  const { height, circles } = placeHosts(hosts.length, Math.max(width, 280));
+  const size = width < 560 ? NARROW_LABEL : LABEL;
+  const { height, circles } = placeHosts(hosts.length, Math.max(width, 280), size.width);
   const circleOf = new Map(hosts.map((host, at) => [host.node.id, circles[at]]));
   const links = props.links.flatMap((link) => {
     const [a, b] = [circleOf.get(link.from.id), circleOf.get(link.to.id)];
@@ -115,7 +116,6 @@ export function Graph(props) {
     return a && b ? [{ link, ends: /** @type {[Circle, Circle]} */ ([a, b]), isOwn }] : [];
   });
   const ring = hosts.length <= RING;
-  const size = width < 560 ? NARROW_LABEL : LABEL;
   const labelled = ring ? links.filter(({ isOwn }) => isOwn) : [];
   const places = placeLabels(
     labelled.map(({ ends }) => ends),

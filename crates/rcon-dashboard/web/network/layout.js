@@ -26,9 +26,10 @@ function packed(count) {
 
 /**
  * @param {number} count @param {number} width
+ * @param {number} labelWidth The label of a vertical link must fit beside the edge.
  * @returns {{ height: number, circles: Circle[] }}
  */
-export function placeHosts(count, width) {
+export function placeHosts(count, width, labelWidth) {
   if (count > RING) {
     const radius = Math.min(width, 760) / 2 - 8;
     const circles = packed(count).map(({ x, y, r }) => ({ x: width / 2 + x * radius, y: radius + 8 + y * radius, r: r * radius * 0.86 }));
@@ -37,7 +38,8 @@ export function placeHosts(count, width) {
   const height = count <= 2 ? 280 : count <= 4 ? 500 : 600;
   const r = Math.min(count <= 6 ? 54 : 38, width / (count <= 4 ? 9 : 12));
   const angles = Array.from({ length: count }, (_, at) => 2 * Math.PI * ((at - (count % 2 ? 0 : 0.5)) / count - 0.25));
-  const xs = stretch(angles.map(Math.cos), Math.max(r + 16, width / 2 - 340), Math.min(width - r - 16, width / 2 + 340));
+  const reach = Math.min(width / 2 - Math.max(r, labelWidth / 2) - 14, 340);
+  const xs = stretch(angles.map(Math.cos), width / 2 - reach, width / 2 + reach);
   const ys = stretch(angles.map(Math.sin), r + CAPTION + 12, height - r - CAPTION - 12);
   return { height, circles: angles.map((_, at) => ({ x: xs[at], y: ys[at], r })) };
 }

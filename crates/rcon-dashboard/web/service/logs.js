@@ -1,7 +1,7 @@
 // The live log of a service. It follows the end unless the reader has scrolled up.
 
 import { section, select } from "../components.js";
-import { clock, count } from "../format.js";
+import { clock } from "../format.js";
 import { matches } from "../model.js";
 import { useLayoutEffect, useMemo, useRef } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
@@ -22,13 +22,11 @@ function printable(text) {
 
 /**
  * The newest lines in the order of their times.
- * @param {NumberedLine[]} known @param {Messages["logs"]} batch
+ * @param {NumberedLine[]} known @param {LogLine[]} lines
  */
-export function append(known, { lines, skipped }) {
+export function append(known, lines) {
   const added = lines.map((line) => ({ ...line, text: printable(line.text), key: nextKey++ }));
-  const kept = [...known, ...added].sort((a, b) => a.timeMs - b.timeMs).slice(-LINES);
-  if (skipped > 0) kept[0] = { ...kept[0], task: "", source: "notice", text: `${count(skipped, "earlier line")} skipped`, key: nextKey++ };
-  return kept;
+  return [...known, ...added].sort((a, b) => a.timeMs - b.timeMs).slice(-LINES);
 }
 
 /** @param {{ lines: NumberedLine[], query: string, tasks: Task[], only: string, setOnly: (task: string) => void }} props */

@@ -61,12 +61,12 @@ function chips(tasks, cluster) {
   );
 }
 
-/** @param {ClusterNode} node */
-function badges(node) {
+/** @param {ClusterNode} node @param {Cluster} cluster */
+function badges(node, cluster) {
+  // Without a quorum nobody leads, whatever the manager remembers.
+  const word = cluster.error || node.down || node.rank === "reachable" ? role(node) : node.rank;
   return [
-    node.rank === "leader" && !node.down && badge("good", "leader"),
-    node.rank !== "leader" &&
-      badge(node.rank === "unreachable" && !node.down ? "warn" : "plain", node.rank === "reachable" || node.down ? role(node) : node.rank),
+    badge(word === "leader" ? "good" : word === "unreachable" ? "warn" : "plain", word),
     condition(node) !== "ready" && badge(node.down ? "bad" : "warn", condition(node)),
   ];
 }
@@ -83,7 +83,7 @@ function card(node, { cluster, usage }, standalone) {
   return h(
     "li",
     { key: node.id, class: `card node ${node.down ? "down" : ""}`, "data-node": node.name },
-    h("header", null, h("h3", { title: node.name }, node.name), badges(node)),
+    h("header", null, h("h3", { title: node.name }, node.name), badges(node, cluster)),
     h("p", { class: "facts", title: facts }, facts),
     h("div", { class: "load" }, silence ? h("p", { title: silence }, silence) : meters),
     tasks.length > 0 ? chips(tasks, cluster) : h("p", { class: "chips muted" }, "No tasks"),
@@ -104,7 +104,7 @@ function tile(node, { cluster, usage }, isOpen, toggle) {
     h(
       "button",
       { class: `card tile ${node.down ? "down" : ""}`, onClick: toggle, "aria-expanded": isOpen },
-      h("strong", { title: node.name }, node.name, " ", node.rank === "leader" && badge("good", "leader")),
+      h("strong", { title: node.name }, node.name, " ", node.rank === "leader" && !cluster.error && badge("good", "leader")),
       h("span", { class: "facts" }, note, load?.cpu != null && ` · ${percent(load.cpu)} CPU`),
       h("span", { class: "shares" }, shares),
     ),

@@ -40,7 +40,7 @@ function quorum({ nodes, error, status }) {
 }
 
 /** @param {Cluster} cluster @param {Problem[]} problems */
-function totals({ nodes, services, tasks }, problems) {
+function totals({ nodes, services, tasks, error }, problems) {
   const down = nodes.filter((node) => node.down).length;
   const troubled = new Set(problems.flatMap((problem) => problem.service ?? [])).size;
   const rolling = services.filter(isRolling).length;
@@ -48,6 +48,10 @@ function totals({ nodes, services, tasks }, problems) {
   const pending = tasks.filter((task) => task.state === "pending").length;
   const serviceNotes = [troubled > 0 && `${troubled} degraded`, rolling > 0 && `${rolling} updating`].filter(Boolean);
   const taskNote = pending ? `${pending} pending` : running < desired ? `${desired - running} not running` : "All running";
+  if (error) {
+    const counts = { Nodes: nodes.length, Services: services.length, Tasks: running };
+    return Object.entries(counts).map(([label, number]) => figure(label, "plain", number.toLocaleString("en"), "As last known"));
+  }
   return [
     figure("Nodes", down ? "bad" : "good", fraction(nodes.length - down, nodes.length), down ? `${down} down` : "All ready"),
     services.length === 0
