@@ -1,6 +1,9 @@
 //! Follows the logs of a service's tasks, each from its node.
 
-use std::{collections::{BTreeSet, VecDeque}, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use rcon_compat::service::logs::LogCursor;
 use rcon_proto::v1;
