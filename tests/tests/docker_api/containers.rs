@@ -90,3 +90,17 @@ fn routes_answer_with_dockers_status_codes() {
     );
     assert!(config["Env"].as_array().unwrap().contains(&json!("A=it's $B")), "{config}");
 }
+
+#[test]
+fn a_container_that_exits_between_the_stop_signal_and_sigkill_is_restarted() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = host();
+    let docker = Docker::rcon(&cluster.lab, "h1");
+    docker.sh(&format!("rconctl run -d --name quick --init --network none {IMAGE} sleep 600")).unwrap();
+    for _ in 0..20 {
+        let response = docker.request("POST", "/containers/quick/restart?t=0", &Value::Null).unwrap();
+        assert_eq!(response.status, 204, "{response:?}");
+    }
+}

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use nix::sys::signal::Signal;
 use rcon_oci::shim::Request;
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, FailureKind};
 use tokio::time::timeout;
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     record::{ContainerRecord, ContainerState},
     request::StopRequest,
     restart::RestartPolicy,
-    shim::ShimConnection,
+    shim::{ShimConnection, ShimError},
     signal::parse_signal,
 };
 
@@ -197,8 +197,11 @@ impl Inner {
             return Err(record.refusal("send a signal to"));
         }
         self.tell(container, EventKind::Signalled(signal));
-        let sent = ShimConnection::ask_once(&self.run_directory(container.id), &Request::Kill { signal }).await;
-        sent.map_err(|error| error.of(&container.name()))?;
+        match ShimConnection::ask_once(&self.run_directory(container.id), &Request::Kill { signal }).await {
+            // The process has just exited, and the record is about to say so.
+            Err(ShimError::Refused { failure, .. }) if failure.kind == FailureKind::FailedPrecondition => return Ok(()),
+            sent => sent.map_err(|error| error.of(&container.name()))?,
+        };
         if record.paused && signal == SIGKILL {
             // Frozen, it would not even die (v1 of the freezer).
             self.freeze(container, false).await?;
