@@ -130,7 +130,8 @@ impl Containers {
             return Ok(v1::StartContainerResponse::default());
         }
         self.refuse_task(id, "start", "--force")?;
-        Ok(v1::StartContainerResponse { warnings: self.starter.start(id, Cause::User).await? })
+        let started = self.starter.start(id, Cause::User).await;
+        Ok(v1::StartContainerResponse { warnings: started.inspect_err(|_| self.engine.drop_pending_attachments(id))? })
     }
 
     /// Sends the stop signal, and SIGKILL after the timeout.

@@ -35,7 +35,18 @@ pub async fn start(State(api): State<Api>, query: Query, headers: HeaderMap, Con
         ContainerState::Paused => Err(ApiError::conflict("cannot start a paused container, try unpause instead")),
         ContainerState::Removing => Err(ApiError::conflict("container is marked for removal and cannot be started")),
         _ if is_up(&view) => Ok(StatusCode::NOT_MODIFIED.into_response()),
-        _ => started(&view, Box::pin(api.operations.containers.start(&view.id)).await),
+        _ => {
+            let outcome = Box::pin(api.operations.containers.start(&view.id)).await;
+            if outcome.is_err() && view.auto_remove {
+                // Clients wait for this. If the process itself could not be started, the container is gone already.
+                let _ = api
+                    .operations
+                    .containers
+                    .remove(v1::RemoveContainerRequest { container: view.id.clone(), force: false, volumes: true })
+                    .await;
+            }
+            started(&view, outcome)
+        }
     }
 }
 

@@ -45,6 +45,13 @@ impl Engine {
         self.inner.exec(id, request).await
     }
 
+    /// Ends the attachments that wait for a container's start, because that has failed before it reached the engine.
+    pub fn drop_pending_attachments(&self, id: ContainerId) {
+        if let Ok(container) = self.inner.container(id) {
+            drop(container.take_pending());
+        }
+    }
+
     /// Sets the size of a running container's terminal; does nothing if it has none.
     ///
     /// # Errors
