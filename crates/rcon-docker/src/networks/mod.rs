@@ -59,7 +59,8 @@ async fn find(api: &Api, term: &str, scope: &str) -> ApiResult<Option<Described>
         |network: &Described| (network.row.id == term && !network.is_in_cluster()) || (network.is_predefined() && network.row.name == term);
     let certain = api.operations.networks.host.describe().into_iter().find(is_certain);
     if let Some(network) = certain {
-        return Ok(Some(network).filter(is_in_scope));
+        // Services can use the predefined networks, and the CLI looks those up in the scope `swarm`.
+        return Ok(Some(network).filter(|network| is_in_scope(network) || (scope == "swarm" && network.is_predefined())));
     }
     let Visible { mut networks, cluster_error } = Visible::read(api).await;
     networks.retain(is_in_scope);

@@ -37,6 +37,11 @@ pub async fn inspect(State(api): State<Api>, Path(term): Path<String>, version: 
         network = Described { row: view.network.unwrap_or(network.row), description: view.description.unwrap_or_default() };
     }
     let mut document = document(&network, &running(&api)?, version);
+    if query.get("scope") == Some("swarm") && !network.is_in_cluster() {
+        // To services, a predefined network's name is its id on every node.
+        document["Id"] = network.row.name.as_str().into();
+        document["Scope"] = "swarm".into();
+    }
     // A worker cannot ask for these.
     if network.is_in_cluster()
         && let Ok(view) = Box::pin(api.cluster.network(&network.row.id)).await

@@ -23,8 +23,11 @@ pub async fn init(State(api): State<Api>, JsonBody(request): JsonBody<InitReques
         if status.role != Some(Role::Manager) {
             api.cluster.control()?;
         }
-        api.cluster.swarm().recover(v1::SwarmRecoverRequest {}).await?;
-        return Ok(json(&json!(node.to_string())));
+        return match api.cluster.swarm().recover(v1::SwarmRecoverRequest {}).await.map_err(ApiError::from) {
+            // A working sole manager needs no recovery: it is the cluster that was asked for.
+            Err(error) if error.status != StatusCode::CONFLICT || status.managers.len() > 1 || status.no_manager.is_some() => Err(error),
+            _ => Ok(json(&json!(node.to_string()))),
+        };
     }
     require_outside(&status)?;
     let created = api.cluster.swarm().init(wire).await?.into_inner();

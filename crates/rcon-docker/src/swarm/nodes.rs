@@ -11,7 +11,7 @@ use rcon_compat::{
 use rcon_proto::v1::{self, read_cluster_request::Query as Read};
 use rcon_types::id::NodeKind;
 
-use super::errors::{refused, require_version, version};
+use super::errors::{refused, require_version, rpc_error, version};
 use crate::{
     Api,
     http::{ApiError, ApiResult, JsonBody, OrNotFound, Query, json},
@@ -39,7 +39,12 @@ pub async fn update(
     let node = find(&api, &id).await?.node.unwrap_or_default();
     let request = spec.update(&node)?;
     require_version(based_on, node.version)?;
-    api.cluster.control()?.update_node(request).await.map_err(refused)?;
+    let is_demotion = node.role() == v1::Role::Manager && request.role() == v1::Role::Worker;
+    let mut control = api.cluster.control()?;
+    if is_demotion && control.get_cluster(v1::GetClusterRequest::default()).await?.into_inner().managers == 1 {
+        return Err(rpc_error(StatusCode::BAD_REQUEST, "FailedPrecondition", "attempting to demote the last manager of the swarm"));
+    }
+    control.update_node(request).await.map_err(refused)?;
     Ok(StatusCode::OK)
 }
 

@@ -44,4 +44,5 @@ fn dockers_cli_creates_joins_rotates_locks_and_leaves_a_swarm() {
         ensure!(nodes == "h1", "{nodes}");
         Ok(())
     });
+    assert!(h1.sh("docker swarm init --force-new-cluster").unwrap().contains(&manager));
 }
