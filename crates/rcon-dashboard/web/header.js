@@ -1,7 +1,7 @@
 // The bar at the top: views, search, the state of the connection, the theme, and their keys.
 
 import { icon, status } from "./components.js";
-import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { h } from "./vendor/preact.js";
 
 /** Path and name. The keys 1 to 4 lead to them. */
@@ -15,7 +15,7 @@ const TABS = [
 /** Follows the system's theme until the returned function is called. */
 function useTheme() {
   const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");
-  useEffect(() => {
+  useLayoutEffect(() => {
     document.documentElement.style.colorScheme = theme;
     localStorage.setItem("theme", theme);
     dispatchEvent(new Event("themechange"));

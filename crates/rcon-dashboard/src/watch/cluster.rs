@@ -23,7 +23,10 @@ pub async fn run(hub: &Hub) {
         let (before, begin) = (hub.cluster(), Instant::now());
         let (after, pause) = match Box::pin(poller.poll(&before)).await {
             // The lists of a large cluster must not keep a processor of the manager busy all the time.
-            Ok(after) => (after, begin.elapsed().clamp(limits::POLL, limits::MAX_POLL)),
+            Ok(after) => {
+                poller.backoff = limits::RETRY;
+                (after, begin.elapsed().clamp(limits::POLL, limits::MAX_POLL))
+            }
             Err(failure) => (Some(before.disconnected(failure.clone())), poller.recover(&failure)),
         };
         if let Some(after) = after.filter(|after| *after != *before) {
@@ -58,7 +61,6 @@ impl Poller<'_> {
             }
         }
         let info = self.daemon.info().await?;
-        self.backoff = limits::RETRY;
         let (status, host) = (Status::of(&info), Host::from(&info));
         if status != Status::Manager {
             return Ok(Some(Cluster { status, host, ..Cluster::default() }));
