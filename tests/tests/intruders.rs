@@ -12,8 +12,8 @@ use rcon_proto::v1;
 use rcon_rpc::{
     tonic::{Code, Status},
     v1::{
-        blobs_client::BlobsClient, containers_client::ContainersClient, node_volumes_client::NodeVolumesClient, raft_client::RaftClient,
-        recall_client::RecallClient,
+        blobs_client::BlobsClient, containers_client::ContainersClient, monitoring_client::MonitoringClient,
+        node_volumes_client::NodeVolumesClient, raft_client::RaftClient, recall_client::RecallClient,
     },
 };
 use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can};
@@ -31,6 +31,7 @@ fn admitted_to(cluster: &Cluster, identity: &Arc<Identity>) -> Vec<&'static str>
             ("blobs", BlobsClient::new(channel.clone()).has(v1::BlobReference { digest: vec![0; 32].into() }).await.err()),
             ("volumes", NodeVolumesClient::new(channel.clone()).list(v1::ListVolumesRequest::default()).await.err()),
             ("containers", ContainersClient::new(channel.clone()).list(v1::ListContainersRequest::default()).await.err()),
+            ("monitoring", MonitoringClient::new(channel.clone()).sample(v1::SampleRequest::default()).await.err()),
             ("raft", RaftClient::new(channel).read_index(v1::ReadIndexRequest::default()).await.err()),
         ]
     };
@@ -69,7 +70,7 @@ fn workers_get_blobs_alone_and_removed_nodes_and_forged_managers_nothing() {
     h1.run(&["swarm", "ca", "--rotate", "--ca-cert", &certificate, "--ca-key", &key]).unwrap();
     cluster.join("h2", "worker");
     let worker = identity_of(&cluster, "h2");
-    assert_eq!(admitted_to(&cluster, &identity_of(&cluster, "h1")), ["blobs", "volumes", "containers", "raft"]);
+    assert_eq!(admitted_to(&cluster, &identity_of(&cluster, "h1")), ["blobs", "volumes", "containers", "monitoring", "raft"]);
     assert_eq!(admitted_to(&cluster, &worker), ["blobs"]);
     eventually("the worker listens to its manager", || Ok(recall(&cluster, &identity_of(&cluster, "h1"))?));
     assert_eq!(recall(&cluster, &worker).unwrap_err().code(), Code::PermissionDenied);

@@ -54,6 +54,7 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     service_view(&cluster, &browser);
     network_view(&browser);
     host_failure(&cluster, &browser);
+    hostile_hostname(&cluster, &browser);
     keyboard_and_narrow_window(&browser);
 
     // The login through ssh fails for as long as the daemon is away.
@@ -146,14 +147,26 @@ fn host_failure(cluster: &Cluster, browser: &Browser<'_>) {
     browser.count(":is([data-node=h1], [data-node=h2]) .chip.is-good", 3);
     browser.press("4");
     browser.wait("tbody tr", |rows| rows.iter().any(|row| row.contains("h3") && row.contains("ready → down")));
-    browser.wait("tbody tr", |rows| rows.iter().any(|row| row.contains("taskweb.") && row.contains("runningnode h2")));
+    browser.wait("tbody tr", |rows| rows.first().is_some_and(|newest| newest.contains("taskweb.") && newest.contains("running")));
+}
+
+/// The names of services and containers have no special characters, but a node calls itself what it likes.
+fn hostile_hostname(cluster: &Cluster, browser: &Browser<'_>) {
+    cluster.lab.run("h2", &["busybox", "hostname", HOSTILE]).unwrap().success().unwrap();
+    cluster.lab.kill("h2", None).unwrap();
+    cluster.lab.start("h2").unwrap();
+    for (key, part) in [("1", "[data-node] h3"), ("3", ".graph .shell title")] {
+        browser.press(key);
+        browser.see(part, HOSTILE);
+        browser.count("#injected, main img", 0);
+    }
 }
 
 fn keyboard_and_narrow_window(browser: &Browser<'_>) {
     browser.press("1");
     browser.count("[data-node]", 3);
     browser.press("/note=");
-    browser.wait("[data-node] h3", |names| names == ["h2"]);
+    browser.wait("[data-node] h3", |names| names == [HOSTILE]);
     browser.press("\x1b");
     browser.count("[data-node]", 3);
 
