@@ -141,7 +141,11 @@ impl Line {
     fn belongs(&self, raft_id: u64) -> bool {
         let node = self.caller.node_id;
         let (participants, _) = self.manager.participants();
-        let in_state = |state: &State| state.cluster().is_none() || state.node_by_raft_id(raft_id) == Some(node);
+        // A joining manager replays the log from its start, and may pass a point at which the leader had not joined yet. Until it has
+        // applied its own reservation, it cannot check a Raft id from a later entry.
+        let own_id = self.manager.context.me.raft_id;
+        let is_ahead_of_join = |state: &State| state.revision().0 < own_id.min(raft_id) && !state.is_tombstoned(node);
+        let in_state = |state: &State| state.cluster().is_none() || state.node_by_raft_id(raft_id) == Some(node) || is_ahead_of_join(state);
         participants.get(&raft_id).map_or_else(|| self.manager.context.applied.with(in_state), |known| known.node_id == node)
     }
 

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod full_disk;
+mod joining;
 mod rollback;
 mod support;
 mod transfer;
