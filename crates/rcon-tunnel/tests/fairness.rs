@@ -4,7 +4,7 @@ use std::{net::UdpSocket, thread, time::Duration};
 
 use crate::lab::{DEADLINE, Host, Lab, MTU, PORT, beside, eventually, node, noise, possible, run, transfer, underlay};
 use nix::sys::socket::{setsockopt, sockopt};
-use rcon_packet::control::{Network, Station};
+use rcon_packet::control::{DropReason, Network, Station};
 use rcon_types::{MacAddr, Mtu, Revision, Vni};
 
 /// Datagrams of somebody who asks for little.
@@ -174,4 +174,41 @@ fn a_sender_that_is_faster_than_the_tunnel_is_held_up_and_loses_nothing() {
     let sent = a.while_stopped(|| (0..10_000).take_while(|_| near.send_to(&[7; 1000], "10.0.0.2:7000").is_ok()).count());
     assert!(sent < 10_000, "nothing held the sender up");
     assert_eq!(heard(&far, sent), sent);
+}
+
+#[test]
+fn before_a_slow_link_a_sparse_flow_passes_a_bulk_flow_which_keeps_its_order_and_gets_drops() {
+    const BULK: u16 = 900;
+    if !possible(&["tc"]) {
+        return;
+    }
+    let lab = Lab::with_tunnels(2);
+    let [a, b] = &lab.hosts[..] else { unreachable!() };
+    let shape = |rate| {
+        run("tc", &["-n", &a.host.name, "qdisc", "replace", "dev", "wan", "root", "tbf", "rate", rate, "burst", "4k", "limit", "16m"])
+    };
+    let far = ear(b);
+    let [bulk, sparse] = [7001, 7002].map(|port| a.container.inside(|| UdpSocket::bind(("10.0.0.1", port)).unwrap()));
+    let frames_read = || a.status().unwrap().networks[0].frames_out;
+    shape("100kbit");
+    let before = frames_read();
+    for number in 0..BULK {
+        bulk.send_to(&number.to_be_bytes().repeat(650), "10.0.0.2:7000").unwrap();
+    }
+    sparse.send_to(&BULK.to_be_bytes(), "10.0.0.2:7000").unwrap();
+    eventually("the tunnel has read all frames", || (frames_read() > before + u64::from(BULK)).then_some(()));
+    shape("8mbit");
+    let mut arrived = Vec::new();
+    // CoDel spares the last packet of a queue.
+    while arrived.last() != Some(&(BULK - 1)) {
+        let mut number = [0; 2];
+        far.recv(&mut number).unwrap();
+        arrived.push(u16::from_be_bytes(number));
+    }
+    let place = arrived.iter().position(|number| *number == BULK).expect("the sparse flow has passed");
+    assert!(place < usize::from(BULK / 2), "{place} datagrams came before it");
+    arrived.remove(place);
+    assert!(arrived.is_sorted(), "{arrived:?}");
+    let dropped = a.status().unwrap().drops[&DropReason::Congested];
+    assert_eq!(arrived.len() as u64 + dropped, u64::from(BULK));
 }
