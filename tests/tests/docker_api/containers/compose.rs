@@ -58,7 +58,7 @@ fn run_project(client: Client, up: &str) {
     let listed = compose(1, "ps");
     assert!(listed.contains("healthy") && listed.contains("8080->80/tcp"), "{listed}");
     assert!(compose(1, "logs db").contains("starting"));
-    assert_eq!(compose(1, "exec -T web printenv REVISION </dev/null"), "1");
+    assert_eq!(compose(1, "exec -T web sh -c 'echo $REVISION' </dev/null"), "1");
     let one_off = docker.finish(&line(1, "run --rm -T web sh -c 'wget -qO- db; exit 3' </dev/null")).unwrap();
     assert_eq!((one_off.stdout.trim(), one_off.status.code()), ("hello", Some(3)), "{}", one_off.stderr);
 
