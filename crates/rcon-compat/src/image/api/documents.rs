@@ -79,8 +79,9 @@ pub fn inspect(mut detail: v1::ImageDetail, storage_driver: &str, minor: u32) ->
     }
     if minor < 45 {
         document["Container"] = text("container").unwrap_or_default().into();
-        document["ContainerConfig"] = config(&stored["container_config"], minor);
     }
+    // Docker dropped it with 1.45, but Compose 1.29 negotiates the newest version and cannot recreate a container without it.
+    document["ContainerConfig"] = config(&stored["container_config"], minor);
     let omitted = [
         ("Descriptor", true),
         ("Variant", document["Variant"] == ""),
@@ -159,7 +160,7 @@ mod tests {
     #[test]
     fn deprecated_fields_of_the_inspect_document_follow_the_version() {
         let detail = v1::ImageDetail { configuration: r#"{"config": {"Cmd": ["sh"], "Volumes": {}}}"#.into(), ..Default::default() };
-        for (pointer, last) in [("/VirtualSize", 43), ("/Created", 43), ("/ContainerConfig/Cmd", 44), ("/Config/Hostname", 49)] {
+        for (pointer, last) in [("/VirtualSize", 43), ("/Created", 43), ("/Container", 44), ("/Config/Hostname", 49)] {
             let has = |minor| inspect(detail.clone(), "overlay2", minor).unwrap().pointer(pointer).is_some();
             assert!(has(last) && !has(last + 1), "{pointer}");
         }
