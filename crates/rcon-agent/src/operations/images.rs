@@ -44,7 +44,7 @@ impl Images {
         };
         let imported = archive::with_reader(upload, |reader| self.engine.import_image(asked, reader)).await?;
         let name = imported.reference.as_ref().map_or_else(|| imported.id.to_string(), ToString::to_string);
-        self.events.tell_of_image("import", imported.id.to_string(), name);
+        self.record_event("import", imported.id.to_string(), name);
         Ok(v1::ImportResponse { id: imported.id.to_string(), reference: imported.reference.map(|r| r.to_string()).unwrap_or_default() })
     }
 
@@ -54,7 +54,7 @@ impl Images {
         let loaded = archive::with_reader(upload, |reader| self.engine.load_images(platform, reader)).await?;
         for image in &loaded {
             let name = image.references.first().map_or_else(|| image.id.to_string(), ToString::to_string);
-            self.events.tell_of_image("load", image.id.to_string(), name);
+            self.record_event("load", image.id.to_string(), name);
         }
         let images = loaded.into_iter().map(|image| v1::LoadedImage {
             id: image.id.to_string(),
@@ -66,7 +66,7 @@ impl Images {
     /// Images as an archive that [`Images::load`] reads.
     pub fn save(&self, names: Vec<String>) -> Messages<v1::ArchivePiece> {
         for name in &names {
-            self.events.tell_of_image("save", name.clone(), name);
+            self.record_event("save", name.clone(), name);
         }
         Box::pin(ReceiverStream::new(self.engine.save_images(names)).map(|piece| Ok(v1::ArchivePiece { data: piece? })))
     }
@@ -80,10 +80,10 @@ impl Images {
             name,
             cluster_first: asked.cluster_first,
         };
-        let (puller, events) = (self.transfers.clone(), self.events.clone());
+        let this = self.clone();
         Ok(transfers::run(move |progress| async move {
-            let pulled = puller.pull(&request, &progress).await?;
-            events.tell_of_image("pull", request.name.to_string(), &request.name);
+            let pulled = this.transfers.pull(&request, &progress).await?;
+            this.record_event("pull", request.name.to_string(), &request.name);
             Ok(v1::TransferDone {
                 id: pulled.image.id.to_string(),
                 digest: pulled.digest.to_string(),
@@ -133,7 +133,7 @@ impl Images {
             cluster_first: true,
         };
         if self.transfers.ensure(&request).await.map_err(|error| unavailable(&request.name, &error))?.is_some() {
-            self.events.tell_of_image("pull", request.name.to_string(), &request.name);
+            self.record_event("pull", request.name.to_string(), &request.name);
         }
         Ok(image.to_owned())
     }
@@ -149,10 +149,10 @@ impl Images {
     pub fn push(&self, asked: v1::PushImageRequest) -> Result<Messages<v1::TransferUpdate>, Failure> {
         let name: Reference = asked.image.parse().map_err(bad_name)?;
         let credentials = transfers::credentials(asked.credentials);
-        let (pusher, events) = (self.transfers.clone(), self.events.clone());
+        let this = self.clone();
         Ok(transfers::run(move |progress| async move {
-            let pushed = pusher.push(&name, credentials.as_ref(), &progress).await?;
-            events.tell_of_image("push", name.to_string(), &name);
+            let pushed = this.transfers.push(&name, credentials.as_ref(), &progress).await?;
+            this.record_event("push", name.to_string(), &name);
             Ok(v1::TransferDone {
                 digest: pushed.digest.to_string(),
                 reference: name.canonical(),
@@ -217,7 +217,7 @@ impl Images {
                 images.resolve(&asked.reference)
             })
             .await?;
-        self.events.tell_of_image("tag", image.id.to_string(), name);
+        self.record_event("tag", image.id.to_string(), name);
         Ok(())
     }
 
@@ -246,6 +246,12 @@ impl Images {
         self.events.tell("image", "prune", String::new(), [("reclaimed".to_owned(), pruned.reclaimed_bytes.to_string())]);
         let (untagged, deleted) = gone(&pruned.removed);
         Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed_bytes: pruned.reclaimed_bytes })
+    }
+
+    /// Records an event of the image that `id` names, with its labels among the attributes, as Docker does.
+    fn record_event(&self, action: &str, id: String, name: impl ToString) {
+        let labels = self.engine.images().resolve(&id).map(|image| image.defaults.labels.clone()).unwrap_or_default();
+        self.events.tell("image", action, id, labels.into_iter().chain([("name".to_owned(), name.to_string())]));
     }
 
     fn tell_of_removed(&self, removed: &Removed) {

@@ -29,7 +29,8 @@ pub struct Connection {
 pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(body): JsonBody<Connection>) -> ApiResult {
     let container = containers::find(&api, &body.container)?;
     // A worker does not know an attachable overlay before a container joins it.
-    let name = find(&api, &term, "").await?.map_or_else(|| term.clone(), |network| network.row.name);
+    let known = find(&api, &term, "").await?.map(|network| network.row.name);
+    let name = known.clone().unwrap_or_else(|| term.clone());
     // A stopped container records the name, and shows it in inspect. An id is kept only where the name is ambiguous.
     let reference = if find(&api, &name, "").await.is_ok() { &name } else { &term };
     let request = v1::NetworkConnectRequest { container: container.id, attachment: Some(body.endpoint_config.attachment(reference)?) };
@@ -37,7 +38,8 @@ pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(
         Err(failure) if failure.kind == FailureKind::AlreadyExists && container.endpoints.iter().any(|known| known.network == name) => {
             return Err(forbidden(format!("endpoint with name {} already exists in network {name}", container.name)));
         }
-        other => other.or_not_found(|| not_found(&term))?,
+        other if known.is_none() => other.or_not_found(|| not_found(&term))?,
+        other => other?,
     };
     // The response has no body to carry them.
     for warning in connected.warnings {

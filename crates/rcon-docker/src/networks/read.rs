@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{Visible, find, not_found};
 use crate::{
     Access, Api,
-    http::{ApiError, ApiResult, ApiVersion, Query, json},
+    http::{ApiError, ApiResult, ApiVersion, OrNotFound, Query, json},
 };
 
 pub async fn list(State(api): State<Api>, version: ApiVersion, query: Query) -> ApiResult {
@@ -33,8 +33,8 @@ pub async fn inspect(State(api): State<Api>, Path(term): Path<String>, version: 
     let mut network = find(&api, &term, &query.text("scope")).await?.ok_or_else(|| ApiError::not_found(not_found(&term)))?;
     // This creates the default network if no container has needed it yet, and asks plugins for their subnets.
     if !network.is_in_cluster() && api.access == Access::Full {
-        let view = Box::pin(api.operations.networks.host.inspect(&network.row.id)).await?;
-        network = Described { row: view.network.unwrap_or(network.row), description: view.description.unwrap_or_default() };
+        let view = Box::pin(api.operations.networks.host.inspect(&network.row.id)).await;
+        network = Described::of_host(view.or_not_found(|| not_found(&term))?);
     }
     let mut document = document(&network, &running(&api)?, version);
     if query.get("scope") == Some("swarm") && !network.is_in_cluster() {
