@@ -47,6 +47,8 @@ fn resources_follow_the_api_version_and_prunes_take_only_what_their_filters_sele
     expect(&docker, 201, "POST /networks/create", json!({"Name": "create", "IPAM": {"Config": [{"Subnet": "10.7.0.0/24"}]}}));
     expect(&docker, 403, "POST /networks/create", json!({"Name": "second", "IPAM": {"Config": [{"Subnet": "10.7.0.0/25"}]}}));
     expect(&docker, 204, "DELETE /networks/create", Value::Null);
+    let options = docker.get("/networks/bridge").unwrap()["Options"].take();
+    docker.sh(&format!("ip link show {}", options["com.docker.network.bridge.name"])).unwrap();
 
     // An event is selected by its time to the nanosecond.
     let created = |range: &str| {

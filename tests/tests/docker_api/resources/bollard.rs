@@ -15,12 +15,16 @@ use serde_json::Value;
 
 const VERSION: &str = "0.21.1";
 
+/// The tests that run by default, without those in [`SKIPPED`]. Those of plugins only learn that there are none.
+const EXPECTED: usize = 80;
+
 /// Tests that build an image, or need Docker Hub.
 const SKIPPED: [&str; 2] = ["integration_test_build_image", "integration_test_search_images"];
 
 /// Busybox with the programs that the tests run, under the names that they pull.
 const IMAGES: &str = r#"
-mkdir -p rootfs/usr/sbin
+mkdir -p rootfs/usr/sbin rootfs/etc/config
+printf '# The server\nconfig uhttpd main\n' >rootfs/etc/config/uhttpd
 printf '#!/bin/sh\necho; echo Hello from Docker!\n' >rootfs/hello
 printf '#!/bin/sh\nexec httpd -f -p 80 -h /www\n' >rootfs/usr/sbin/run_uhttpd
 chmod +x rootfs/hello rootfs/usr/sbin/run_uhttpd
@@ -55,7 +59,7 @@ fn bollards_own_tests_pass() {
         }
     }
     eprintln!("{passed} of bollard's tests passed");
-    assert!(failures.is_empty() && passed >= 63, "{passed} passed\n{failures}");
+    assert!(failures.is_empty() && passed == EXPECTED, "{passed} passed\n{failures}");
 }
 
 /// Builds the test programs below `kept`. Prints `SKIPPED` if the crate cannot be fetched.

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::ensure;
+use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{
     Client, Cluster, Docker, eventually, machine_can,
     registry::{Registry, Security},
@@ -54,4 +55,26 @@ fn the_docker_cli_logs_in_to_pull_and_push_and_imports_and_searches_at_a_web_ser
     expect(&docker, 404, "POST /images/create?fromSrc=http://127.0.0.1:8000/nothing", Value::Null);
     let found = docker.get(r#"/images/search?term=127.0.0.1:8000/web&filters={"stars":["5"]}"#).unwrap();
     assert_eq!(column(&found, "name"), ["team/web"]);
+}
+
+#[test]
+fn a_pull_without_a_tag_takes_all_tags_of_the_mirror_when_the_registry_is_unreachable() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let config = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&config, r#"registry_mirrors = ["http://127.0.0.1:5000"]"#).unwrap();
+    let daemon = Daemon::Rcond { arguments: vec!["--config".to_owned(), config.path().display().to_string()] };
+    // The way to Docker Hub is a closed port of the host.
+    let environment = [("HTTPS_PROXY", "http://127.0.0.1:9"), ("NO_PROXY", "127.0.0.1")].map(|(name, value)| (name.into(), value.into()));
+    let cluster = Cluster::hosts_with(vec![HostOptions { daemon, environment: environment.into(), ..HostOptions::default() }]);
+    cluster.import_image("h1");
+    let _mirror = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    let docker = Docker::rcon(&cluster.lab, "h1");
+    for tag in [1, 2] {
+        expect(&docker, 201, &format!("POST /images/busybox/tag?repo=127.0.0.1:5000/library/web&tag={tag}"), Value::Null);
+    }
+    expect(&docker, 200, "POST /images/127.0.0.1:5000/library/web/push", Value::Null);
+    expect(&docker, 200, "POST /images/create?fromImage=web", Value::Null);
+    assert_eq!(docker.get(r#"/images/json?filters={"reference":["web"]}"#).unwrap()[0]["RepoTags"], json!(["web:1", "web:2"]));
 }

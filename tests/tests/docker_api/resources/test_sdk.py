@@ -16,6 +16,7 @@ def client():
     yield client
     for container in client.containers.list(all=True):
         container.remove(force=True, v=True)
+    client.networks.prune()
     client.close()
 
 

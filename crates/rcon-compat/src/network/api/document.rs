@@ -38,7 +38,8 @@ impl Described {
     pub fn of_host(view: v1::HostNetworkView) -> Self {
         let mut network = Self { row: view.network.unwrap_or_default(), description: view.description.unwrap_or_default() };
         if network.row.name == "bridge" {
-            let settings = [("bridge.default_bridge", "true".to_owned()), ("bridge.name", view.device), ("driver.mtu", view.mtu.to_string())];
+            let settings =
+                [("bridge.default_bridge", "true".to_owned()), ("bridge.name", view.device), ("driver.mtu", view.mtu.to_string())];
             let options = settings.map(|(option, value)| (format!("com.docker.network.{option}"), value));
             network.description.spec.get_or_insert_default().options.extend(options);
         }
