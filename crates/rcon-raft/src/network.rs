@@ -6,7 +6,7 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -43,6 +43,9 @@ const OPEN_WITHIN: Duration = Duration::from_secs(1);
 /// How long the follower may take for one answer on a stream of entries.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
+/// How long a stream of heartbeats is used. Each new one shows our current certificate, which the follower checks again.
+const HEARTBEAT_STREAM_LIFE: Duration = Duration::from_secs(1);
+
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type TransferResult = openraft::raft::TransferLeaderResponse<TypeConfig>;
 
@@ -78,6 +81,7 @@ struct HeartbeatStream {
     requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
     answers: Streaming<v1::RaftMessage>,
     sent: Arc<AtomicU64>,
+    opened: Instant,
 }
 
 fn unreachable(failure: &Failure) -> Unreachable<TypeConfig> {
@@ -152,13 +156,19 @@ impl Link {
                 let (requests, mut queue) = mpsc::channel(1);
                 let input = futures::stream::iter([request]).chain(futures::stream::poll_fn(move |context| queue.poll_recv(context)));
                 let (answers, sent) = self.open_stream(input, time).await?;
-                HeartbeatStream { requests, answers, sent }
+                HeartbeatStream { requests, answers, sent, opened: Instant::now() }
             }
         };
         // No count of answers equals this one, so silence is an error.
         let result = self.next_answer(&mut stream.answers, &stream.sent, u64::MAX).await.ok_or_else(closed)??;
         // A follower ends the stream with any other answer.
-        self.heartbeats = result.is_ok().then(|| Mutex::new(stream));
+        if result.is_ok() && stream.opened.elapsed() < HEARTBEAT_STREAM_LIFE {
+            self.heartbeats = Some(Mutex::new(stream));
+        } else {
+            // Dropping an open stream would reset it, and HTTP/2 servers limit resets.
+            drop(stream.requests);
+            tokio::spawn(tokio::time::timeout(ANSWER_WITHIN, stream.answers.take(1).count()));
+        }
         Ok(result)
     }
 
