@@ -55,7 +55,7 @@ fn verbs_do_what_they_do_in_docker() {
 
     h1.run(&["rename", "web", "front"]).unwrap();
     let taken = h1.fail(&["rename", "front", "db"]).unwrap();
-    assert!(taken.contains("taken"), "{taken}");
+    assert!(taken.contains("is already in use"), "{taken}");
     assert_eq!(h1.run(&["ps", "--filter", "label=tier=front", "--format", "{{.Names}}"]).unwrap(), "front");
 
     // What fails for one does not keep the others from it.

@@ -277,7 +277,7 @@ fn the_doctor_follows_a_published_port_through_the_mesh_and_names_the_broken_par
     let nft = |host: &str, script: &str| cluster.lab.run(host, &["nft", script]).unwrap().success().unwrap();
     create_web(&cluster, "-p 8080:80 -p 8081:81");
     expect("h1", "ok", "port 8080/tcp of node h1 reaches the tasks of service `web`");
-    expect("h2", "ok", "port 8080/tcp of node h2 leads");
+    expect("h2", "ok", "port 8080/tcp of node h2 reaches");
     expect("h1", "not-listening", "port 8081/tcp of node h1 does not reach all tasks of service `web`: a task on node h2");
 
     nft("fabric", "table bridge cut { chain c { type filter hook forward priority 0; tcp dport 8080 drop; }; }");

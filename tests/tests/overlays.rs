@@ -171,7 +171,7 @@ fn what_cannot_be_is_refused_with_who_is_in_the_way() {
     let in_use = h1.fail(&["network", "rm", "backend"]).unwrap();
     assert!(in_use.contains("`web` on h2"), "{in_use}");
     let taken = cluster.rconctl("h2").fail(&["run", "--name", "WEB", "--network", "backend", IMAGE, "true"]).unwrap();
-    assert!(taken.contains("taken") && taken.contains("h2"), "{taken}");
+    assert!(taken.contains("is already in use") && taken.contains("h2"), "{taken}");
     let unknown = h1.fail(&["run", "--network", "nowhere", IMAGE, "true"]).unwrap();
     assert!(unknown.contains("nowhere") && unknown.contains("hint"), "{unknown}");
     let overlap = h1.fail(&["network", "create", "--driver", "overlay", "--subnet", "10.0.0.0/16", "other"]).unwrap();

@@ -42,7 +42,7 @@ fn the_ports_of_overlays_change_while_the_cluster_runs_and_a_clash_is_named() {
     assert!(["h1", "h2"].into_iter().all(|host| listens(host, "8472") && !listens(host, "4790") && !listens(host, "51821")));
 
     let same = h1.fail(&["swarm", "update", "--encrypted-port", "8472"]).unwrap();
-    assert!(same.contains("different"), "{same}");
+    assert!(same.contains("must differ"), "{same}");
 
     // Somebody else on h2 has the next one.
     let script = "socket(S, PF_INET, SOCK_DGRAM, 0) && bind(S, sockaddr_in(8473, INADDR_ANY)) or die $!; sleep 100";

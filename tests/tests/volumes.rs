@@ -228,7 +228,7 @@ fn a_volume_moves_to_another_node_with_all_its_files() {
     // Where it is, one of its name is nobody's to overwrite.
     shell(&h2, &["-v", "data:/d"], IMAGE, "echo other > /d/file").unwrap();
     let taken = h1.fail(&["volume", "move", "--from", "h2", "data", "h3"]).unwrap();
-    assert!(taken.contains("files"), "{taken}");
+    assert!(taken.contains("already has a volume"), "{taken}");
     assert_eq!(shell(&h3, &["-v", "data:/d"], IMAGE, "cat /d/file").unwrap(), "kept");
 }
 

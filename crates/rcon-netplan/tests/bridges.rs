@@ -103,13 +103,18 @@ host: attach rcp04a1ykcf8nmw to bridge rcon0 learning flooded returning"
 host: flush stale conntrack entries for 127.114.99.110:8080/tcp"
     );
     // Whoever sent datagrams before anybody was there is remembered as a client of the host itself.
-    assert!(steps(&with(Protocol::Udp, 8080), &applied(&without)).ends_with("misled at 0.0.0.0:8080/udp 127.114.99.110:8080/udp"));
+    assert!(
+        steps(&with(Protocol::Udp, 8080), &applied(&without))
+            .ends_with("stale conntrack entries for 0.0.0.0:8080/udp 127.114.99.110:8080/udp")
+    );
     // With its address go the connections to a container.
     let mut left = without.clone();
     left.bridges.values_mut().for_each(|bridge| bridge.local.clear());
     let text = steps(&left, &applied(&published));
     assert!(
-        text.contains("publish -0.0.0.0:8080/tcp") && !text.contains("misled") && text.ends_with("conntrack entries of 172.17.0.2"),
+        text.contains("publish -0.0.0.0:8080/tcp")
+            && !text.contains("stale conntrack")
+            && text.ends_with("conntrack entries of 172.17.0.2"),
         "{text}"
     );
 }

@@ -527,7 +527,7 @@ mod tests {
     #[test]
     fn what_does_no_harm_is_said_and_is_not_the_reason() {
         let (_, words) = broken(|case| facts(&mut case.to).troubles = vec![Trouble { text: "a chain".into(), hint: "look".into() }]);
-        assert!(words.contains("reach each other, but node h2 says: a chain"), "{words}");
+        assert!(words.contains("reach each other, but node h2 reports: a chain"), "{words}");
         let (code, _) = broken(|case| case.to.dropped = [("chain INPUT: drop".into(), 12)].into());
         assert_eq!(code, "ok", "a firewall that dropped something else");
     }
