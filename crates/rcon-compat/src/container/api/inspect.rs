@@ -68,6 +68,12 @@ fn config(mut config: Map<String, Value>, container: &v1::ContainerView, submitt
     let volumes = config.entry("Volumes").or_insert(Value::Null);
     let Some(submitted) = submitted else { return config };
     submitted.volumes.iter().for_each(|path| volumes[path] = json!({}));
+    if let Some(Value::Object(ports)) = config.get_mut("ExposedPorts") {
+        for port in &submitted.bare_ports {
+            ports.remove(&format!("{port}/tcp"));
+            ports.insert(port.clone(), json!({}));
+        }
+    }
     config.insert("StdinOnce".into(), false.into());
     for (name, value) in &submitted.config {
         match (config.get_mut(name), value) {

@@ -20,6 +20,8 @@ pub(super) struct Submitted {
     pub variables: Vec<String>,
     /// The keys of `Volumes`.
     pub volumes: Vec<String>,
+    /// The keys of `ExposedPorts` that were sent without a protocol only.
+    pub bare_ports: Vec<String>,
 }
 
 impl Submitted {
@@ -31,7 +33,9 @@ impl Submitted {
 
 /// The record of a request, and the flags that it stands for.
 pub(super) fn declared_options(config: &Config, host: &HostConfig) -> Vec<String> {
+    let is_bare = |port: &&String| !port.contains('/') && !config.exposed_ports.contains_key(&format!("{port}/tcp"));
     let submitted = Submitted {
+        bare_ports: config.exposed_ports.keys().filter(is_bare).cloned().collect(),
         config: set_fields(config),
         host_config: set_fields(host),
         variables: config.env.iter().map(|variable| variable_name(variable).to_owned()).collect(),

@@ -77,11 +77,12 @@ fn inspect_returns_what_was_sent_and_can_be_sent_again() {
         "LogConfig": {"Type": "local", "Config": {"max-size": "1m"}}, "PortBindings": {"80/tcp": [{"HostIp": "", "HostPort": "0"}]},
     });
     let check = json!({"Test": ["CMD", "true"], "Retries": 3});
-    let body = json!({"Env": ["B=2", "UNSET"], "StopSignal": "15", "Healthcheck": check, "Volumes": {"/v": {}}, "HostConfig": host});
+    let body = json!({"Env": ["B=2", "UNSET"], "StopSignal": "15", "Healthcheck": check, "Volumes": {"/v": {}}, "ExposedPorts": {"81": {}}, "HostConfig": host});
     let request = create(body.clone()).unwrap().request;
     let view = v1::ContainerView {
         image: request.image,
         env: vec!["A=1".into(), "B=2".into()],
+        exposed_ports: request.exposed_ports,
         declared_options: request.declared_options,
         ..Default::default()
     };
@@ -89,7 +90,7 @@ fn inspect_returns_what_was_sent_and_can_be_sent_again() {
     for (name, sent) in host.as_object().unwrap() {
         assert_eq!(&document["HostConfig"][name], sent, "{name}");
     }
-    for name in ["StopSignal", "Healthcheck", "Volumes"] {
+    for name in ["StopSignal", "Healthcheck", "Volumes", "ExposedPorts"] {
         assert_eq!(document["Config"][name], body[name], "{name}");
     }
     assert_eq!((&document["Config"]["Env"], &document["HostConfig"]["DnsSearch"]), (&json!(["B=2", "UNSET", "A=1"]), &Value::Null));
