@@ -42,19 +42,23 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
         return;
     }
     let cluster = Cluster::hosts(3);
+    // Managers refuse such names for nodes, services and containers, but a host outside a cluster can have one.
+    rename_h1(&cluster, HOSTILE);
     let Some(laptop) = Laptop::with_access_to(&cluster.lab, "h1") else { return };
     let dashboard = Dashboard::start(&laptop);
     let browser = Browser::start(&cluster.lab, &laptop);
     browser.open(&dashboard.address(0));
-    browser.see("h1", "h1 is not in a cluster");
+    browser.see("h1", &format!("{HOSTILE} is not in a cluster"));
+    browser.count("#injected, main img", 0);
     assert_eq!(browser.evaluate("location.href + document.cookie").unwrap(), format!("{SITE}/#/"));
     browser.evaluate("window.neverReloaded = true").unwrap();
+    rename_h1(&cluster, "h1");
+    browser.see("h1", "h1 is not in a cluster");
 
     deploy(&cluster, &browser);
     service_view(&cluster, &browser);
     network_view(&browser);
     host_failure(&cluster, &browser);
-    hostile_hostname(&cluster, &browser);
     keyboard_and_narrow_window(&browser);
 
     // The login through ssh fails for as long as the daemon is away.
@@ -73,6 +77,12 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     browser.see("h1", "not signed in");
     browser.open(&dashboard.address(0));
     browser.see(".connection", "Live");
+}
+
+fn rename_h1(cluster: &Cluster, name: &str) {
+    cluster.lab.run("h1", &["busybox", "hostname", name]).unwrap().success().unwrap();
+    cluster.lab.kill("h1", None).unwrap();
+    cluster.lab.start("h1").unwrap();
 }
 
 fn deploy(cluster: &Cluster, browser: &Browser<'_>) {
@@ -150,23 +160,11 @@ fn host_failure(cluster: &Cluster, browser: &Browser<'_>) {
     browser.wait("tbody tr", |rows| rows.first().is_some_and(|newest| newest.contains("taskweb.") && newest.contains("running")));
 }
 
-/// The names of services and containers have no special characters, but a node calls itself what it likes.
-fn hostile_hostname(cluster: &Cluster, browser: &Browser<'_>) {
-    cluster.lab.run("h2", &["busybox", "hostname", HOSTILE]).unwrap().success().unwrap();
-    cluster.lab.kill("h2", None).unwrap();
-    cluster.lab.start("h2").unwrap();
-    for (key, part) in [("1", "[data-node] h3"), ("3", ".graph .shell title")] {
-        browser.press(key);
-        browser.see(part, HOSTILE);
-        browser.count("#injected, main img", 0);
-    }
-}
-
 fn keyboard_and_narrow_window(browser: &Browser<'_>) {
     browser.press("1");
     browser.count("[data-node]", 3);
     browser.press("/note=");
-    browser.wait("[data-node] h3", |names| names == [HOSTILE]);
+    browser.wait("[data-node] h3", |names| names == ["h2"]);
     browser.press("\x1b");
     browser.count("[data-node]", 3);
 

@@ -59,7 +59,7 @@ fn voters(cluster: &Cluster) -> usize {
 fn down_nodes(down: &[&Node]) -> Option<Problem> {
     let (title, reference) = match down {
         [] => return None,
-        [node] => (format!("Node {} is down", node.name), shell_word(node)),
+        [node] => (format!("Node {} is down", node.name), node.name.as_str()),
         _ => (format!("{} nodes are down: {}", down.len(), names(down)), "NODE"),
     };
     let demote =
@@ -88,11 +88,4 @@ fn silent_nodes(sampled: &[(&Node, &NodeUsage)]) -> Option<Problem> {
 fn names(nodes: &[&Node]) -> String {
     let named = nodes.iter().take(NAMED).map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
     if nodes.len() > NAMED { format!("{named} and {} more", nodes.len() - NAMED) } else { named }
-}
-
-/// A node chooses its own name, and people paste remedies into a shell.
-fn shell_word(node: &Node) -> &str {
-    let is_plain = node.name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && node.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
-    if is_plain { &node.name } else { &node.id }
 }
