@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use rcon_packet::{echo, flow, fragment, frame, icmp, lookup, probe, vxlan, wireguard};
+use rcon_packet::{echo, ecn, flow, fragment, frame, icmp, lookup, probe, vxlan, wireguard};
 
 fuzz_target!(|bytes: &[u8]| {
     if let Ok(headers) = frame::Headers::parse(bytes) {
@@ -20,7 +20,7 @@ fuzz_target!(|bytes: &[u8]| {
         let headers = frame::Headers::parse(&fragment).expect("a fragment is a sound frame");
         assert!(headers.end == fragment.len() && headers.end - headers.network_at <= 68);
     }
-    let _ = echo::reply(bytes);
+    let _ = (echo::reply(bytes), ecn::mark(&mut bytes.to_vec()));
     if let Ok(inner) = vxlan::decapsulate(bytes) {
         assert!(inner.frame.end <= bytes.len() && inner.frame.len() >= frame::ETHERNET);
     }

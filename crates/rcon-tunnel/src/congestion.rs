@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use crate::{
     lane::{LANES, Lane},
-    limits::{DATAGRAM_OVERHEAD, FULL_LANE_POLL, IN_FLIGHT_BYTES, MULTICAST_BURST_BYTES, SENT_BETWEEN_LOOKS, UNRESOLVED_PEER_BYTES},
+    limits::{
+        DATAGRAM_OVERHEAD, FULL_LANE_POLL, IN_FLIGHT_BYTES, LONGEST_CLOCK_STEP, MULTICAST_BURST_BYTES, SENT_BETWEEN_LOOKS,
+        UNRESOLVED_PEER_BYTES,
+    },
 };
 
 /// Of all lanes.
@@ -60,8 +63,8 @@ impl Congestion {
                 continue;
             }
             let bytes = in_flight(lane).saturating_sub(load.reserve);
-            // A late look says nothing about the link.
-            if waited < 3 * FULL_LANE_POLL {
+            // After a longer time the thread was idle or stopped, which says nothing about the link.
+            if waited < LONGEST_CLOCK_STEP {
                 let limit = if bytes < load.limit / 4 { 2 * load.limit } else { load.limit - load.limit / 16 };
                 load.limit = limit.clamp(*IN_FLIGHT_BYTES.start(), *IN_FLIGHT_BYTES.end());
             }

@@ -182,7 +182,7 @@ impl Datapath {
             let shared = Arc::clone(&self.shared);
             threads.start(&format!("transmit-{}", share.thread), &self.outcome, move |wake| Transmitter::new(shared, wake, share).run())?;
         }
-        for share in Share::all(self.senders.min(MAX_RECEIVERS)).filter(|_| !crate::trial::trial().single) {
+        for share in Share::all(self.senders.min(MAX_RECEIVERS)) {
             let shared = Arc::clone(&self.shared);
             threads.start(&format!("receive-{}", share.thread), &self.outcome, move |wake| Receiver::new(shared).run(&wake, share))?;
         }

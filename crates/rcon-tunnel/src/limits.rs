@@ -76,7 +76,7 @@ pub(crate) const RECEIVE_SLOT: usize = 64 << 10;
 /// Receives of one system call while they are small; when the kernel merges, fewer, so that a batch stays in the cache.
 pub(crate) const RECEIVE_SLOTS: usize = 64;
 /// Receives of one system call while they are large.
-pub(crate) const RECEIVE_SLOTS_MERGED: usize = 12;
+pub(crate) const RECEIVE_SLOTS_MERGED: usize = 4;
 /// What counts as large: bytes in each receive, on average.
 pub(crate) const MERGED_RECEIVE: usize = 16 << 10;
 
@@ -84,6 +84,8 @@ pub(crate) const MERGED_RECEIVE: usize = 16 << 10;
 pub(crate) const FRAMES_PER_TURN: usize = 64;
 /// Bytes taken from one queue, likewise.
 pub(crate) const BYTES_PER_TURN: usize = 512 << 10;
+/// Bytes of bulk data after which a thread looks for new frames, which may be those of a sparse flow.
+pub(crate) const BULK_BYTES_PER_TURN: usize = 96 << 10;
 /// Bytes from which a frame counts as bulk data: more than one packet at the usual MTU.
 pub(crate) const LARGE_FRAME: usize = 2 << 10;
 
@@ -93,6 +95,9 @@ pub(crate) const BACKLOG_BYTES: usize = 4 << 20;
 pub(crate) const BACKLOG_FRAMES: usize = 4096;
 /// Most time that counts for frames in a backlog between two readings of the clock.
 pub(crate) const LONGEST_CLOCK_STEP: Duration = Duration::from_millis(10);
+
+/// The time slice of the datapath's threads: the shortest that the kernel takes.
+pub(crate) const TIME_SLICE: Duration = Duration::from_micros(100);
 
 /// Most threads that send.
 pub(crate) const MAX_SENDERS: usize = 8;

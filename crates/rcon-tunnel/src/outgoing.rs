@@ -13,6 +13,7 @@ use rcon_packet::{
 use rcon_types::Mtu;
 
 use crate::{
+    backlog::Frame,
     congestion::Congestion,
     forwarding::{Forwarding, Network},
     lane::Lane,
@@ -42,16 +43,21 @@ impl Outgoing {
         }
     }
 
-    /// Counts a frame that was dropped before it had a peer.
-    pub(crate) fn count_drop(&self, reason: DropReason) {
-        self.shared.drops.count(reason);
+    /// Sends or drops one frame of a backlog, by the tables of now. Gives its lane, where it was sent to a single peer.
+    pub(crate) fn take(&mut self, forwarding: &Forwarding, frame: &Frame<'_>) -> Option<Lane> {
+        self.frame(forwarding, frame).inspect_err(|reason| self.shared.drops.count(*reason)).ok().flatten()
     }
 
-    /// Sends one frame of a TAP, still with its virtio header. Gives its lane, where it was for a single peer.
-    pub(crate) fn frame(&mut self, forwarding: &Forwarding, network: &Network, bytes: &[u8]) -> Result<Option<Lane>, DropReason> {
-        let (vnet, frame) = VnetHeader::parse(bytes).map_err(|_| DropReason::MalformedFrame)?;
+    fn frame(&mut self, forwarding: &Forwarding, queued: &Frame<'_>) -> Result<Option<Lane>, DropReason> {
+        let network = &forwarding.networks[forwarding.network(queued.vni).ok_or(DropReason::UnknownDestination)?];
+        let (vnet, frame) = VnetHeader::parse(queued.bytes).map_err(|_| DropReason::MalformedFrame)?;
         let (destination, _) = frame::addresses(frame).ok_or(DropReason::MalformedFrame)?;
         let segments = Segments::plan(&vnet, frame).map_err(|_| DropReason::MalformedFrame)?;
+        if queued.is_dropped {
+            let drops = network.station(destination).map_or(&self.shared.drops, |number| &forwarding.peers[number].drops);
+            drops.count_many(DropReason::Congested, segments.count() as u64);
+            return Ok(None);
+        }
         let outbound = Outbound { forwarding, network, frame, segments, source_port: flow::source_port(frame) };
         if !destination.is_multicast() {
             let number = network.station(destination).ok_or(DropReason::UnknownDestination)?;

@@ -121,7 +121,7 @@ impl Receiver {
     }
 
     /// Takes up to `slots` receives; gives how many to take the next time.
-    pub(crate) fn turn(&mut self, socket: &UdpSocket, slots: usize, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
+    fn turn(&mut self, socket: &UdpSocket, slots: usize, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
         let (arena, received) = match buffer.receive(socket, slots) {
             Err(error) if is_passing(&error) => return Ok(slots),
             batch => batch?,
@@ -130,7 +130,7 @@ impl Receiver {
             self.batch(&forwarding, arena, received);
         }
         let bytes: usize = received.iter().map(|r| r.len).sum();
-        Ok(if bytes >= MERGED_RECEIVE * received.len() { crate::trial::trial().slots } else { RECEIVE_SLOTS })
+        Ok(if bytes >= MERGED_RECEIVE * received.len() { RECEIVE_SLOTS_MERGED } else { RECEIVE_SLOTS })
     }
 
     pub(crate) fn batch(&mut self, forwarding: &Forwarding, arena: &mut [u8], received: &[Received]) {

@@ -16,7 +16,7 @@ use nix::{
     },
 };
 
-use crate::TunnelError;
+use crate::{TunnelError, scheduling};
 
 /// Told when the tunnel is over, and why.
 #[derive(Debug)]
@@ -66,6 +66,12 @@ impl Threads {
     {
         let wake = Arc::new(event()?);
         let (outcome, thread_wake, thread_name) = (Arc::clone(outcome), Arc::clone(&wake), name.to_owned());
+        let body = move |wake| {
+            if let Err(error) = scheduling::shorten_time_slice() {
+                tracing::debug!(%error, "the thread keeps the default time slice");
+            }
+            body(wake)
+        };
         let run = move || match catch_unwind(AssertUnwindSafe(|| body(thread_wake))) {
             Ok(Ok(())) => {}
             Ok(Err(error)) => outcome.end(Some(error)),
@@ -118,19 +124,6 @@ impl Share {
 
 /// Waits until something that is watched is ready, or for `timeout`, and gives what. An epoll names all that stays ready by turns (epoll_wait(2)).
 pub(crate) fn ready<'a>(epoll: &Epoll, events: &'a mut [EpollEvent], timeout: PollTimeout) -> nix::Result<&'a [EpollEvent]> {
-    let trial = crate::trial::trial();
-    if timeout == PollTimeout::ZERO && trial.yields == 1 {
-        thread::yield_now();
-    }
-    if timeout == PollTimeout::NONE && !trial.spin.is_zero() {
-        let begin = std::time::Instant::now();
-        while begin.elapsed() < trial.spin {
-            if let Ok(count @ 1..) = epoll.wait(events, PollTimeout::ZERO) {
-                return Ok(&events[..count]);
-            }
-            thread::yield_now();
-        }
-    }
     match epoll.wait(events, timeout) {
         Err(nix::Error::EINTR) => Ok(&[]),
         count => Ok(&events[..count?]),

@@ -14,19 +14,17 @@ use nix::{
         eventfd::EventFd,
     },
 };
-use rcon_packet::control::DropReason;
 
 use crate::{
     TunnelError,
-    backlog::{Backlog, Frame},
+    backlog::Backlog,
     forwarding::{Forwarding, Network},
     lane::{LANES, Lane},
-    limits::{BYTES_PER_TURN, FRAMES_PER_TURN, FULL_LANE_POLL, LARGE_FRAME, LONGEST_CLOCK_STEP},
+    limits::{BULK_BYTES_PER_TURN, BYTES_PER_TURN, FRAMES_PER_TURN, FULL_LANE_POLL, LARGE_FRAME, LONGEST_CLOCK_STEP},
     outgoing::Outgoing,
     port::Port,
     shared::Shared,
     threads::{Share, ready},
-    trial::trial,
 };
 
 /// One sending thread: it owns a queue of each lane of every TAP.
@@ -38,7 +36,6 @@ pub(crate) struct Transmitter {
     backlogs: [Option<Backlog>; LANES],
     clock: Clock,
     outgoing: Outgoing,
-    inbound: Option<(crate::receive::Receiver, crate::udp::ReceiveBuffer, [usize; LANES])>,
 }
 
 /// The time of the backlogs. It stands almost still while the thread gets no processor, since that is no congestion.
@@ -59,8 +56,6 @@ struct Watch<'a> {
 enum Ready {
     /// Frames wait; the network is an index into the tables.
     Queue { network: usize, queue: usize },
-    /// Datagrams wait.
-    Socket(Lane),
     /// There are other tables, or this is the end.
     Wake,
 }
@@ -69,9 +64,7 @@ impl Transmitter {
     /// `wake` is written to whenever the tables change, and at the end.
     pub(crate) fn new(shared: Arc<Shared>, wake: Arc<EventFd>, share: Share) -> Self {
         let clock = Clock { now: Duration::ZERO, read_at: Instant::now() };
-        let inbound =
-            trial().single.then(|| (crate::receive::Receiver::new(Arc::clone(&shared)), crate::udp::ReceiveBuffer::new(), [4; LANES]));
-        Self { outgoing: Outgoing::new(Arc::clone(&shared)), shared, wake, share, backlogs: Default::default(), clock, inbound }
+        Self { outgoing: Outgoing::new(Arc::clone(&shared)), shared, wake, share, backlogs: Default::default(), clock }
     }
 
     /// Sends until the tunnel stops.
@@ -99,9 +92,6 @@ impl Transmitter {
             let mut own = (0..network.tap.queues()).filter(|queue| self.share.has(*queue) && !is_held(*queue));
             own.try_for_each(|queue| watch.read(number, queue))?;
         }
-        if self.inbound.is_some() {
-            Lane::all().try_for_each(|lane| watch.epoll.add(port.socket(lane), Ready::Socket(lane).event()))?;
-        }
         Ok(watch)
     }
 
@@ -114,11 +104,6 @@ impl Transmitter {
             for event in events {
                 match Ready::of(*event) {
                     Ready::Queue { network, queue } => self.read(watch, network, queue)?,
-                    Ready::Socket(lane) => {
-                        if let Some((receiver, buffer, slots)) = &mut self.inbound {
-                            slots[lane.number()] = receiver.turn(watch.port.socket(lane), slots[lane.number()], buffer).unwrap_or(4);
-                        }
-                    }
                     // Frames that came after new tables must not go by the old ones; they stay ready.
                     Ready::Wake if self.wake.read().is_ok() => return Ok(()),
                     Ready::Wake => {}
@@ -161,7 +146,7 @@ impl Transmitter {
     /// Sends what was read already, so that a successor misses nothing. It stops at a socket that might block.
     fn finish(&mut self, forwarding: &Forwarding, port: &Port) {
         for backlog in self.backlogs.iter_mut().flatten() {
-            while let Some(lane) = backlog.pop(self.clock.now, |frame| send(&mut self.outgoing, forwarding, &frame)) {
+            while let Some(lane) = backlog.pop(self.clock.now, |frame| self.outgoing.take(forwarding, &frame)) {
                 if lane.is_some_and(|lane| !port.socket(lane).has_room()) {
                     break;
                 }
@@ -174,7 +159,7 @@ impl Transmitter {
 /// Reads the frames that wait in one queue, up to a turn's worth. `false` when the backlog is full.
 fn read_turn(network: &Network, queue: usize, backlog: &mut Backlog, now: Duration) -> io::Result<bool> {
     let (mut frames, mut bytes) = (0, 0);
-    while frames < FRAMES_PER_TURN && bytes < BYTES_PER_TURN.min(trial().read) {
+    while frames < FRAMES_PER_TURN && bytes < BYTES_PER_TURN {
         match backlog.push(network.vni, now, |room| network.tap.read(queue, room)) {
             Ok(Some(len)) => (frames, bytes) = (frames + 1, bytes + len),
             Ok(None) => return Ok(false),
@@ -182,9 +167,6 @@ fn read_turn(network: &Network, queue: usize, backlog: &mut Backlog, now: Durati
             // An interface that is down; its frames are gone.
             Err(error) if error.raw_os_error() == Some(libc::EIO) => break,
             Err(error) => return Err(error),
-        }
-        if trial().once && frames == 1 && bytes < 200 {
-            break;
         }
     }
     Ok(true)
@@ -196,7 +178,7 @@ fn read_turn(network: &Network, queue: usize, backlog: &mut Backlog, now: Durati
 fn send_turn(outgoing: &mut Outgoing, forwarding: &Forwarding, backlog: &mut Backlog, now: Duration) {
     let (mut frames, mut bulk) = (0, 0);
     backlog.waits_for.take_if(|lane| !outgoing.congestion.is_full(*lane));
-    while backlog.waits_for.is_none() && frames < FRAMES_PER_TURN && bulk < trial().round {
+    while backlog.waits_for.is_none() && frames < FRAMES_PER_TURN && bulk < BULK_BYTES_PER_TURN {
         let sent = backlog.pop(now, |frame| {
             if frame.bytes.len() >= LARGE_FRAME {
                 if bulk == 0 {
@@ -205,22 +187,12 @@ fn send_turn(outgoing: &mut Outgoing, forwarding: &Forwarding, backlog: &mut Bac
                 }
                 bulk += frame.bytes.len();
             }
-            send(outgoing, forwarding, &frame)
+            outgoing.take(forwarding, &frame)
         });
         let Some(lane) = sent else { break };
         backlog.waits_for = lane.filter(|lane| outgoing.congestion.is_full(*lane));
         frames += 1;
     }
-}
-
-/// Sends or drops one frame by the tables of now. Gives its lane, where it was sent to a single peer.
-fn send(outgoing: &mut Outgoing, forwarding: &Forwarding, frame: &Frame<'_>) -> Option<Lane> {
-    let sent = match forwarding.network(frame.vni) {
-        None => Err(DropReason::UnknownDestination),
-        Some(_) if frame.is_dropped => Err(DropReason::Congested),
-        Some(network) => outgoing.frame(forwarding, &forwarding.networks[network], frame.bytes),
-    };
-    sent.inspect_err(|reason| outgoing.count_drop(*reason)).ok().flatten()
 }
 
 impl Clock {
@@ -248,20 +220,16 @@ impl Watch<'_> {
 }
 
 impl Ready {
-    /// The upper half of its word counts networks from 1; the lower has the queue or the lane.
+    /// The upper half of its word counts networks from 1; the lower has the queue.
     fn event(self) -> EpollEvent {
         match self {
             Self::Queue { network, queue } => EpollEvent::new(EpollFlags::EPOLLIN, (network as u64 + 1) << 32 | queue as u64),
-            Self::Socket(lane) => EpollEvent::new(EpollFlags::EPOLLIN, lane.number() as u64),
-            Self::Wake => EpollEvent::new(EpollFlags::EPOLLIN, LANES as u64),
+            Self::Wake => EpollEvent::new(EpollFlags::EPOLLIN, 0),
         }
     }
 
     fn of(event: EpollEvent) -> Self {
         let (upper, lower) = ((event.data() >> 32) as usize, event.data() as u32 as usize);
-        match upper.checked_sub(1) {
-            Some(network) => Self::Queue { network, queue: lower },
-            None => Lane::all().nth(lower).map_or(Self::Wake, Self::Socket),
-        }
+        upper.checked_sub(1).map_or(Self::Wake, |network| Self::Queue { network, queue: lower })
     }
 }

@@ -284,7 +284,7 @@ pub(crate) struct ReceiveBuffer {
 impl ReceiveBuffer {
     pub(crate) fn new() -> Self {
         Self {
-            arena: vec![0; RECEIVE_SLOT * RECEIVE_SLOTS + 8192],
+            arena: vec![0; RECEIVE_SLOT * RECEIVE_SLOTS],
             // SAFETY: plain data, for which all zeros is a value.
             names: vec![unsafe { std::mem::zeroed() }; RECEIVE_SLOTS],
             controls: vec![Control([0; 32]); RECEIVE_SLOTS],
@@ -299,7 +299,7 @@ impl ReceiveBuffer {
         let slots = slots.min(RECEIVE_SLOTS);
         self.received.clear();
         for index in 0..slots {
-            let slot = &mut self.arena[index * RECEIVE_SLOT + crate::trial::trial().align + 4080..][..RECEIVE_SLOT];
+            let slot = &mut self.arena[index * RECEIVE_SLOT..][..RECEIVE_SLOT];
             self.iovs[index] = libc::iovec { iov_base: slot.as_mut_ptr().cast(), iov_len: slot.len() };
             let header = &mut self.messages[index].msg_hdr;
             header.msg_name = (&raw mut self.names[index]).cast();
@@ -333,7 +333,7 @@ impl ReceiveBuffer {
         let truncated = message.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
         let Some(from) = address(name).filter(|_| len > 0 && !truncated) else { return };
         let size = merged_size(&message.msg_hdr).filter(|size| *size > 0).unwrap_or(len);
-        self.received.push(Received { from, start: index * RECEIVE_SLOT + crate::trial::trial().align + 4080, len, size });
+        self.received.push(Received { from, start: index * RECEIVE_SLOT, len, size });
     }
 }
 

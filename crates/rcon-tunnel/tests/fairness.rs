@@ -209,6 +209,6 @@ fn before_a_slow_link_a_sparse_flow_passes_a_bulk_flow_which_keeps_its_order_and
     assert!(place < usize::from(BULK / 2), "{place} datagrams came before it");
     arrived.remove(place);
     assert!(arrived.is_sorted(), "{arrived:?}");
-    let dropped = a.status().unwrap().drops[&DropReason::Congested];
+    let dropped = a.status().unwrap().peers[0].drops[&DropReason::Congested];
     assert_eq!(arrived.len() as u64 + dropped, u64::from(BULK));
 }
