@@ -128,6 +128,8 @@ impl Cluster {
     /// Gives every participant a vote.
     pub async fn all_vote(&self) {
         let leader = &self.hosts[self.leader().await];
+        // A join returns when the new manager has applied the log, which can be before the leader has received its first response.
+        eventually("the leader hears all managers", || leader.consensus().membership().participants.iter().all(|p| p.reachable)).await;
         let raft_ids: BTreeSet<u64> = leader.consensus().membership().participants.iter().map(|p| p.raft_id).collect();
         leader.consensus().set_voters(raft_ids).await.unwrap();
     }
