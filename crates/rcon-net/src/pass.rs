@@ -199,7 +199,7 @@ impl Network {
         self.hands.redirected.remove(&container);
         self.hands.balancers.remove(&Namespace::Container(container));
         if let Some(belief) = &mut self.belief {
-            belief.wanted.state.namespaces.remove(&Namespace::Container(container));
+            belief.forget(container);
         }
     }
 

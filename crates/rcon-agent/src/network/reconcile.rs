@@ -103,6 +103,16 @@ struct Watches {
     reports: watch::Receiver<Report>,
 }
 
+/// What a pass is going to apply.
+struct Prepared {
+    wanted: Arc<HostNetwork>,
+    problems: Vec<Problem>,
+    /// Whether all ports of the routing mesh could be reserved.
+    has_mesh_ports: bool,
+    /// When the first network that lingers is due to go.
+    next: Option<Duration>,
+}
+
 /// Why the loop runs again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wake {
@@ -263,14 +273,8 @@ impl Reconciler {
         }
     }
 
-    /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
-    async fn pass(
-        &mut self,
-        set: &Arc<Assignments>,
-        table: &Table,
-        locals: &Arc<LocalTable>,
-        sent: &mut Option<SentTables>,
-    ) -> (bool, Option<Duration>) {
+    /// Computes the desired state, and reserves the ports of the routing mesh for it.
+    async fn prepare(&mut self, set: &Assignments, table: &Table, locals: &LocalTable) -> Prepared {
         let mut desired = desired(set, table, locals, self.capabilities.backend);
         // Reserved first: a port that a process of the host has must not be redirected.
         let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests).await;
@@ -288,21 +292,32 @@ impl Reconciler {
                 failure: Failure::from_error(FailureKind::Internal, &error).during(format!("assignment of `{name}`")),
             })
             .collect();
-        let revision = Revision(set.revision);
         if wanted.has_encrypted() || self.tunnel_wish.take() {
             self.tunnel_needed = Some(Instant::now());
         }
         // It listens for a while without encrypted networks: containers often come back, and a peer that begins a handshake before this host is
         // ready must not be told by ICMP that nobody is there.
         wanted.listens = self.tunnel_needed.is_some_and(|at| at.elapsed() < limits::TUNNEL_IDLE);
-        let wanted = Arc::new(wanted);
-        let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         self.obstacles(&wanted, &mut problems);
 
-        let mut whole = mesh_ports.refused.is_empty();
+        let has_mesh_ports = mesh_ports.refused.is_empty();
         problems.extend(mesh_ports.refused.into_values().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));
+        Prepared { wanted: Arc::new(wanted), problems, has_mesh_ports, next }
+    }
+
+    /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
+    async fn pass(
+        &mut self,
+        set: &Arc<Assignments>,
+        table: &Table,
+        locals: &Arc<LocalTable>,
+        sent: &mut Option<SentTables>,
+    ) -> (bool, Option<Duration>) {
+        let Prepared { wanted, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
+        let revision = Revision(set.revision);
+        let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         let mut kernel = true;
-        let mut incomplete: BTreeSet<NetworkId> = wanted.ids().collect();
+        let mut incomplete: BTreeSet<NetworkId>;
         let (mut unruly, mut tunnel_listens) = (BTreeSet::new(), false);
         match self.net.apply(Arc::clone(&wanted)).await {
             Ok(report) => {
@@ -312,22 +327,27 @@ impl Reconciler {
                 problems.extend(report.problems);
             }
             Err(error) => {
-                (whole, kernel) = (false, false);
+                (whole, kernel, incomplete) = (false, false, wanted.ids().collect());
                 problems.push(Problem { network: None, failure: error.failure() });
             }
         }
-        let tunnelled = wanted.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| *id);
-        let waiting: BTreeSet<NetworkId> = incomplete.iter().copied().chain(tunnelled).collect();
+        let tunnelled = || wanted.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| *id);
         let is_userspace = wanted.node.backend == EncryptedBackend::Userspace;
-        let early = is_userspace.then(|| self.in_kernel(&wanted, &waiting, &unruly));
+        let waits_for_tunnel = AtomicBool::new(is_userspace);
         // Neither waits for the other: a container that is reached by its address needs no name.
         let serve = async {
             let published = self.names.publish(set, table, locals, &self.net).await;
             let held = self.ports.hold().await;
-            early.into_iter().for_each(|there| self.publish_early(there));
+            if waits_for_tunnel.load(Ordering::Relaxed) {
+                self.publish_early(self.in_kernel(&wanted, &incomplete.iter().copied().chain(tunnelled()).collect(), &unruly));
+            }
             (published, held)
         };
-        let tell = async { if is_userspace { Some(self.tell_tunnel(tables, sent).await) } else { None } };
+        let tell = async {
+            let told = if is_userspace { Some(self.tell_tunnel(tables, sent).await) } else { None };
+            waits_for_tunnel.store(false, Ordering::Relaxed);
+            told
+        };
         let ((published, held), told) = tokio::join!(serve, tell);
         let names = match published {
             Ok(()) => Some(Arc::new(table.iter().map(|(id, held)| (*id, held.name.clone())).collect())),
@@ -341,9 +361,9 @@ impl Reconciler {
             None => {}
             Some(Ok(listens)) => tunnel_listens = listens,
             Some(Err(failure)) => {
-                (whole, kernel, incomplete) = (false, false, waiting);
-                let mut sufferers: Vec<Option<NetworkId>> =
-                    wanted.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| Some(*id)).collect();
+                (whole, kernel) = (false, false);
+                incomplete.extend(tunnelled());
+                let mut sufferers: Vec<Option<NetworkId>> = tunnelled().map(Some).collect();
                 if sufferers.is_empty() {
                     sufferers.push(None);
                 }

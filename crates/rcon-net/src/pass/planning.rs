@@ -16,10 +16,19 @@ pub(super) struct Belief {
     pub(super) desired: Arc<HostNetwork>,
     /// Without the namespaces of containers that have to be observed again.
     pub(super) wanted: Wanted,
-    /// Containers that had a MAC address of their own, which the neighbour entries in `wanted` follow.
-    followed: BTreeSet<ContainerId>,
+    /// Containers that the next pass plans even if they have not changed: those without their namespace in `wanted`, and those with a MAC
+    /// address of their own, which its neighbour entries follow.
+    replan: BTreeSet<ContainerId>,
     /// Something was heard of in the host's namespace, or in that of the overlays.
     pub(super) is_doubtful: bool,
+}
+
+impl Belief {
+    /// Drops what is known of a container's namespace.
+    pub(super) fn forget(&mut self, container: ContainerId) {
+        self.wanted.state.namespaces.remove(&Namespace::Container(container));
+        self.replan.insert(container);
+    }
 }
 
 /// What a pass is going to do.
@@ -29,17 +38,18 @@ pub(super) struct Plan {
     /// At least the containers that the steps concern.
     pub(super) observed: KernelState,
     pub(super) steps: Vec<Step>,
-    followed: BTreeSet<ContainerId>,
+    with_own_macs: BTreeSet<ContainerId>,
 }
 
 impl Plan {
     /// What may be taken for true after the steps were carried out. Where only something of containers themselves failed, that is looked at again.
-    pub(super) fn into_belief(mut self, outcome: &Outcome, facts: HostFacts, desired: Arc<HostNetwork>) -> Option<Belief> {
+    pub(super) fn into_belief(self, outcome: &Outcome, facts: HostFacts, desired: Arc<HostNetwork>) -> Option<Belief> {
+        let mut belief = Belief { facts, desired, wanted: self.wanted, replan: self.with_own_macs, is_doubtful: false };
         for (scope, _) in &outcome.failed {
             let Scope::Container(id) = scope else { return None };
-            self.wanted.state.namespaces.remove(&Namespace::Container(*id));
+            belief.forget(*id);
         }
-        Some(Belief { facts, desired, wanted: self.wanted, followed: self.followed, is_doubtful: false })
+        Some(belief)
     }
 }
 
@@ -54,7 +64,7 @@ impl Network {
         let mut wanted = Wanted::of(desired, facts);
         let observed = self.observe(&wanted, belief.map_or(Known::Nothing, |belief| Known::Doubtful(belief.wanted.state)))?;
         self.applied.follow_macs(&mut wanted);
-        Ok(Plan { steps: plan(&wanted, &observed), wanted, observed, followed: self.applied.with_own_macs().collect() })
+        Ok(Plan { steps: plan(&wanted, &observed), wanted, observed, with_own_macs: self.applied.with_own_macs().collect() })
     }
 
     /// Computes and plans only `changes`, and the containers of which the belief is not enough.
@@ -65,13 +75,11 @@ impl Network {
         belief: Belief,
         mut changes: Changes,
     ) -> Result<Plan, NetError> {
-        let Belief { mut wanted, desired: previous, followed: mut more, .. } = belief;
-        let known = previous.endpoints().map(|(_, _, endpoint)| endpoint.container).chain(self.hands.containers.keys().copied());
-        more.extend(known.filter(|id| !wanted.state.namespaces.contains_key(&Namespace::Container(*id))));
-        more.extend(self.applied.with_own_macs().chain(changes.containers.iter().copied()));
+        let Belief { mut wanted, desired: previous, mut replan, .. } = belief;
+        replan.extend(self.applied.with_own_macs().chain(changes.containers.iter().copied()));
         // A container whose namespace has gone is no longer on its networks in `desired`.
-        changes.add_containers(&more, &previous);
-        changes.add_containers(&more, desired);
+        changes.add_containers(&replan, &previous);
+        changes.add_containers(&replan, desired);
 
         let replaced = wanted.update(desired, facts, &changes);
         let mut part = wanted.split_off(&changes);
@@ -79,6 +87,6 @@ impl Network {
         self.applied.follow_macs(&mut part);
         let steps = plan(&part, &observed);
         wanted.merge(part);
-        Ok(Plan { wanted, observed, steps, followed: self.applied.with_own_macs().collect() })
+        Ok(Plan { wanted, observed, steps, with_own_macs: self.applied.with_own_macs().collect() })
     }
 }
