@@ -96,8 +96,10 @@ pub(crate) const BACKLOG_FRAMES: usize = 4096;
 /// Most time that counts for frames in a backlog between two readings of the clock.
 pub(crate) const LONGEST_CLOCK_STEP: Duration = Duration::from_millis(10);
 
-/// The time slice of the datapath's threads: the shortest that the kernel takes.
-pub(crate) const TIME_SLICE: Duration = Duration::from_micros(100);
+/// The time slice of the datapath's threads: about what one turn takes.
+pub(crate) const TIME_SLICE: Duration = Duration::from_micros(300);
+/// How much lower the nice value of a receiving thread is: three times the weight of a sending one.
+pub(crate) const RECEIVER_NICE_STEPS: i32 = 5;
 
 /// Most threads that send.
 pub(crate) const MAX_SENDERS: usize = 8;

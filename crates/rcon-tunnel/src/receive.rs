@@ -32,6 +32,7 @@ use crate::{
     path,
     peer::Messages,
     port::Port,
+    scheduling,
     sealed::send_messages,
     shared::Shared,
     threads::{Share, ready},
@@ -90,6 +91,7 @@ impl Receiver {
     /// # Errors
     /// When a socket is of no use any more.
     pub(crate) fn run(mut self, wake: &EventFd, share: Share) -> Result<(), TunnelError> {
+        scheduling::tune_receiver();
         let mut buffer = ReceiveBuffer::new();
         while !self.shared.is_stopping() {
             let port = self.shared.port.load_full().ok_or(TunnelError::Ending)?;

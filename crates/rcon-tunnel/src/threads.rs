@@ -16,7 +16,7 @@ use nix::{
     },
 };
 
-use crate::{TunnelError, scheduling};
+use crate::TunnelError;
 
 /// Told when the tunnel is over, and why.
 #[derive(Debug)]
@@ -66,12 +66,6 @@ impl Threads {
     {
         let wake = Arc::new(event()?);
         let (outcome, thread_wake, thread_name) = (Arc::clone(outcome), Arc::clone(&wake), name.to_owned());
-        let body = move |wake| {
-            if let Err(error) = scheduling::shorten_time_slice() {
-                tracing::debug!(%error, "the thread keeps the default time slice");
-            }
-            body(wake)
-        };
         let run = move || match catch_unwind(AssertUnwindSafe(|| body(thread_wake))) {
             Ok(Ok(())) => {}
             Ok(Err(error)) => outcome.end(Some(error)),

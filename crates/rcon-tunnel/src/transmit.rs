@@ -23,6 +23,7 @@ use crate::{
     limits::{BULK_BYTES_PER_TURN, BYTES_PER_TURN, FRAMES_PER_TURN, FULL_LANE_POLL, LARGE_FRAME, LONGEST_CLOCK_STEP},
     outgoing::Outgoing,
     port::Port,
+    scheduling,
     shared::Shared,
     threads::{Share, ready},
 };
@@ -72,6 +73,7 @@ impl Transmitter {
     /// # Errors
     /// When the kernel gives no epoll.
     pub(crate) fn run(mut self) -> Result<(), TunnelError> {
+        scheduling::tune_sender();
         loop {
             let (forwarding, port) = self.shared.forwarding.load_full().zip(self.shared.port.load_full()).ok_or(TunnelError::Ending)?;
             if self.shared.is_stopping() {
