@@ -84,8 +84,8 @@ pub(crate) const MERGED_RECEIVE: usize = 16 << 10;
 pub(crate) const FRAMES_PER_TURN: usize = 64;
 /// Bytes taken from one queue, likewise.
 pub(crate) const BYTES_PER_TURN: usize = 512 << 10;
-/// Bytes of bulk data after which a thread looks for new frames, which may be those of a sparse flow.
-pub(crate) const BULK_BYTES_PER_TURN: usize = 96 << 10;
+/// Bytes of bulk data after which a thread looks for new frames, which may be those of a sparse flow: one full frame of TCP.
+pub(crate) const BULK_BYTES_PER_TURN: usize = 48 << 10;
 /// Bytes from which a frame counts as bulk data: more than one packet at the usual MTU.
 pub(crate) const LARGE_FRAME: usize = 2 << 10;
 
