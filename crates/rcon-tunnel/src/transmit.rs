@@ -19,7 +19,7 @@ use crate::{
     TunnelError,
     backlog::Backlog,
     forwarding::{Forwarding, Network},
-    lane::{LANES, Lane},
+    lane::LANES,
     limits::{BULK_BYTES_PER_TURN, BYTES_PER_TURN, FRAMES_PER_TURN, FULL_LANE_POLL, LARGE_FRAME, LONGEST_CLOCK_STEP},
     outgoing::Outgoing,
     port::Port,
