@@ -11,15 +11,17 @@ use rcon_agent::{
 };
 use rcon_identity::{CertificateChain, Identity, JoinToken, Membership, NodeKey, RootBundle, WireGuardKey};
 use rcon_proto::{convert, v1};
-use rcon_rpc::{Channel, connect_joining, status_to_failure, tonic::Request, v1::certificate_authority_client::CertificateAuthorityClient};
-use rcon_types::{ContainerId, EndpointId, Mtu, Revision, TaskId};
-use tokio::{sync::watch, time::timeout};
+use rcon_rpc::{Channel, connect_joining, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient};
+use rcon_types::{ContainerId, EndpointId, FailureKind, Mtu, Revision, TaskId};
+use tokio::{sync::watch, time::{Instant, sleep, timeout}};
 use tokio_util::sync::CancellationToken;
 
 use crate::Outcome;
 
 /// Of joining, and of everything else that one agent waits for.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Before a join is repeated.
+const JOIN_PAUSE: Duration = Duration::from_millis(500);
 /// Where nodes listen; these do not.
 const PORT: u16 = 2377;
 
@@ -76,16 +78,22 @@ impl LocalManager for Worker {
 
 async fn join(cluster: &Cluster, description: v1::NodeDescription) -> Outcome<Arc<Identity>> {
     let key = NodeKey::generate()?;
-    let mut asked = Request::new(v1::JoinRequest {
+    let asked = v1::JoinRequest {
         token_secret: cluster.token.secret().as_bytes().to_vec().into(),
         csr: key.certificate_request()?.into(),
         description: Some(description),
         request_id: key.request_id().to_vec().into(),
         ..v1::JoinRequest::default()
-    });
-    asked.set_timeout(PATIENCE);
-    let channel = connect_joining(&cluster.manager.parse()?, &cluster.token)?;
-    let answer = CertificateAuthorityClient::new(channel).join(asked).await.map_err(status_to_failure)?.into_inner();
+    };
+    let deadline = Instant::now() + PATIENCE;
+    let answer = loop {
+        let channel = connect_joining(&cluster.manager.parse()?, &cluster.token)?;
+        match CertificateAuthorityClient::new(channel).join(asked.clone()).await.map_err(status_to_failure) {
+            // All nodes here share an address, and so its share of the manager's handshakes. A repeated join takes effect once.
+            Err(failure) if failure.kind == FailureKind::Unavailable && Instant::now() < deadline => sleep(JOIN_PAUSE).await,
+            answer => break answer?.into_inner(),
+        }
+    };
     let certificate = CertificateChain::from_pem(std::str::from_utf8(&answer.certificate_pem)?)?;
     let roots = RootBundle::from_pem(std::str::from_utf8(&answer.root_certificates_pem)?)?;
     Ok(Arc::new(Identity::new(Membership { key, certificate, roots })?))

@@ -96,7 +96,7 @@ impl Session {
                     }
                     None => next.head_start = limits::HEAD_START.0,
                 }
-                sleep(pacing::reconnect_pause(next.pause, self.link.interval(), getrandom::u32().unwrap_or(u32::MAX))).await;
+                sleep(pacing::reconnect_pause(next.pause, self.link.interval(), random())).await;
                 next.pause = (next.pause * 2).clamp(limits::RECONNECT.0, limits::SESSION_PAUSE);
             }
         };
@@ -185,7 +185,7 @@ impl Session {
     ) -> End {
         // The connection to a manager in this process has no keepalive.
         let opened_for = (self.link.own().as_ref() != Some(candidate)).then(|| self.link.interval());
-        let (mut heard, mut next_beat) = (Instant::now(), Instant::now());
+        let (mut heard, mut next_beat, mut has_heard_alive) = (Instant::now(), Instant::now(), false);
         self.translated = Bytes::new();
         let mut assembly = Assembly::new(limits::SET_BYTES);
         let mut outbox = Outbox::new(Instant::now());
@@ -237,7 +237,8 @@ impl Session {
                     if self.take_alive(alive.seen_at, interval) {
                         next_beat = heard;
                     }
-                    if opened_for.is_some_and(|opened_for| pacing::needs_new_connection(opened_for, interval)) {
+                    let is_first = !std::mem::replace(&mut has_heard_alive, true);
+                    if opened_for.is_some_and(|old| pacing::needs_new_connection(old, interval) && pacing::is_turn_to_reconnect(is_first, random())) {
                         return End::Outgrown;
                     }
                     Ok(())
@@ -297,6 +298,11 @@ impl Session {
             })),
         }
     }
+}
+
+/// For jitter, which can do without randomness.
+fn random() -> u32 {
+    getrandom::u32().unwrap_or(0)
 }
 
 /// Whether a manager was reached and will not serve this node as it is, unlike one that is down, busy or behind.

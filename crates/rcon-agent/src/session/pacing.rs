@@ -8,6 +8,9 @@ use rcon_rpc::Keepalive;
 /// How much each further second of the interval adds to the pauses between connection attempts, as a multiple of them.
 const BACKOFF_PER_SECOND: u32 = 15;
 
+/// When the interval grows, all sessions hear of it at once. At each heartbeat, one in this many of them connects again.
+const REPLACED_ONE_IN: u32 = 4;
+
 /// The keepalive of connections to managers. In a large cluster their heartbeats make pings unnecessary while all is well.
 pub(super) fn keepalive(interval: Interval) -> Keepalive {
     if interval == Interval::SHORTEST {
@@ -20,6 +23,11 @@ pub(super) fn keepalive(interval: Interval) -> Keepalive {
 /// Whether a connection that was opened for one interval would send pings between the heartbeats of another.
 pub(super) fn needs_new_connection(opened_for: Interval, interval: Interval) -> bool {
     interval > opened_for && interval.duration() >= keepalive(opened_for).idle
+}
+
+/// Whether a session that needs a new connection makes it now. One that has just opened need not wait for others.
+pub(super) const fn is_turn_to_reconnect(is_first_heartbeat: bool, random: u32) -> bool {
+    is_first_heartbeat || random.is_multiple_of(REPLACED_ONE_IN)
 }
 
 /// The pause before the next connection attempt, with jitter. `backoff` is the longest pause of a small cluster.
