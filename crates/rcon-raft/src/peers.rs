@@ -8,11 +8,14 @@ use std::{
 
 use rcon_identity::Identity;
 use rcon_proto::v1;
-use rcon_rpc::{Address, Channel, tonic::Status, v1::raft_client::RaftClient};
+use rcon_rpc::{Address, Channel, Keepalive, tonic::Status, v1::raft_client::RaftClient};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use crate::{applied::Applied, types::ManagerNode};
+
+/// After this silence the connection for entries is pinged. Heartbeats and votes, which decide a failover, use the other one.
+const BULK_KEEPALIVE: Duration = Duration::from_secs(1);
 
 /// Connections to the other managers, kept for as long as the process lives.
 pub(crate) struct Peers {
@@ -94,7 +97,7 @@ impl Peers {
 
     /// A connection of its own to a node that is no participant yet.
     pub(crate) fn dial(&self, address: &str, expected: Option<NodeId>) -> Result<RaftClient<Channel>, Failure> {
-        Ok(RaftClient::new(connect(&self.identity, address, expected)?))
+        Ok(RaftClient::new(connect(&self.identity, address, expected, Keepalive::default())?))
     }
 
     fn lines(&self, peer: &Peer) -> Result<Lines, Failure> {
@@ -104,8 +107,8 @@ impl Peers {
             return Ok(lines.clone());
         }
         let expected = Some(peer.node.node_id);
-        let prompt = connect(&self.identity, &address, expected)?;
-        let bulk = connect(&self.identity, &address, expected)?;
+        let prompt = connect(&self.identity, &address, expected, Keepalive::default())?;
+        let bulk = connect(&self.identity, &address, expected, Keepalive { idle: BULK_KEEPALIVE, ..Keepalive::default() })?;
         Ok(lines.insert(Lines { address, prompt, bulk }).clone())
     }
 
@@ -150,9 +153,9 @@ impl Peers {
     }
 }
 
-fn connect(identity: &Arc<Identity>, address: &str, expected: Option<NodeId>) -> Result<Channel, Failure> {
+fn connect(identity: &Arc<Identity>, address: &str, expected: Option<NodeId>, keepalive: Keepalive) -> Result<Channel, Failure> {
     let parsed: Address = address.parse().map_err(|e| Failure::from_error(FailureKind::InvalidArgument, &e))?;
-    rcon_rpc::connect(&parsed, identity, expected).map_err(Failure::from)
+    rcon_rpc::connect_with(&parsed, identity, expected, keepalive).map_err(Failure::from)
 }
 
 /// What a status means.

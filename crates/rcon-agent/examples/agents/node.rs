@@ -13,7 +13,10 @@ use rcon_identity::{CertificateChain, Identity, JoinToken, Membership, NodeKey, 
 use rcon_proto::{convert, v1};
 use rcon_rpc::{Channel, connect_joining, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient};
 use rcon_types::{ContainerId, EndpointId, FailureKind, Mtu, Revision, TaskId};
-use tokio::{sync::watch, time::{Instant, sleep, timeout}};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::Outcome;

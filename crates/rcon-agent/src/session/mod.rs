@@ -238,7 +238,9 @@ impl Session {
                         next_beat = heard;
                     }
                     let is_first = !std::mem::replace(&mut has_heard_alive, true);
-                    if opened_for.is_some_and(|old| pacing::needs_new_connection(old, interval) && pacing::is_turn_to_reconnect(is_first, random())) {
+                    if opened_for
+                        .is_some_and(|old| pacing::needs_new_connection(old, interval) && pacing::is_turn_to_reconnect(is_first, random()))
+                    {
                         return End::Outgrown;
                     }
                     Ok(())
