@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{assignments::sort, convert, levels::feature_level, v1};
 use rcon_state::State;
-use rcon_types::{Mtu, NodeId, TemplateId};
+use rcon_types::{Mtu, NetworkId, NodeId, TemplateId};
 
 use crate::{limits::UNDERLAY_MTU_DEFAULT, mesh::Mesh};
 
@@ -57,7 +57,7 @@ pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
         managers: managers(state),
         tasks: tasks(state, id).cloned().collect(),
         templates: templates(state, id).cloned().collect(),
-        service_addresses: service_addresses(state, id).cloned().collect(),
+        service_addresses: addresses_on(state, state.networks_of_node(id)).cloned().collect(),
         mesh_services: mesh.services,
         mesh_peers: mesh.peers,
         mesh_mtu: mesh.mtu,
@@ -121,9 +121,9 @@ pub(crate) fn templates(state: &State, node: NodeId) -> impl Iterator<Item = &v1
     ids.into_iter().filter_map(|id| state.template(id))
 }
 
-/// The addresses of the services on a node's networks.
-pub(crate) fn service_addresses(state: &State, node: NodeId) -> impl Iterator<Item = &v1::ServiceAddress> {
-    state.networks_of_node(node).flat_map(|network| {
+/// The addresses of the services on some networks.
+pub(crate) fn addresses_on(state: &State, networks: impl Iterator<Item = NetworkId>) -> impl Iterator<Item = &v1::ServiceAddress> {
+    networks.flat_map(|network| {
         let addresses = state.services_of_network(network).flat_map(|(_, service)| &service.addresses);
         addresses.filter(move |address| address.network_id[..] == network.to_bytes())
     })

@@ -10,7 +10,7 @@ use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 
 use crate::{
-    assignments::{Underlay, cluster_view, managers, peer, service_addresses, templates},
+    assignments::{Underlay, addresses_on, cluster_view, managers, peer, templates},
     mesh,
 };
 
@@ -36,7 +36,7 @@ pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectK
         let (old, new) = (managers(before), managers(after));
         out.managers = if old == new { Vec::new() } else { new };
     }
-    between.networks(&mut out);
+    between.networks(keys, &mut out);
     between.endpoints(&mut out);
     between.peers(keys, &mut out);
     between.services(keys, &mut out);
@@ -78,10 +78,13 @@ impl<'a> Between<'a> {
         Self { id, before, after, had, has, missed, endpoints }
     }
 
-    /// A node is on few networks: all of them are looked at.
-    fn networks(&self, out: &mut v1::AssignmentsDelta) {
+    /// The networks that the node came to or may have missed changes of, those that changed, and all of them if the underlay did.
+    fn networks(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
         let (old, new) = (Underlay::of(self.before), Underlay::of(self.after));
-        for (id, network) in self.has.iter().filter_map(|id| Some((id, self.after.network(*id)?))) {
+        let may_differ = |id: &&NetworkId| {
+            old != new || !self.had.contains(*id) || self.missed.contains(*id) || keys.contains(&ObjectKey::Network(**id))
+        };
+        for (id, network) in self.has.iter().filter(may_differ).filter_map(|id| Some((id, self.after.network(*id)?))) {
             let known = self.before.network(*id).filter(|_| self.had.contains(id));
             if known.is_none_or(|known| known.version != network.version) {
                 out.networks.push(network.clone());
@@ -154,10 +157,13 @@ impl<'a> Between<'a> {
             (out.templates, out.removed_templates) = difference(templates(before, id), templates(after, id));
         }
         let any_service = keys.iter().any(|key| matches!(key, ObjectKey::Service(_)));
-        if any_service || self.had != self.has || !self.missed.is_empty() {
-            (out.service_addresses, out.removed_service_addresses) =
-                difference(service_addresses(before, id), service_addresses(after, id));
-        }
+        let may_differ = |network: &&NetworkId| {
+            any_service || self.had.contains(*network) != self.has.contains(*network) || self.missed.contains(*network)
+        };
+        (out.service_addresses, out.removed_service_addresses) = difference(
+            addresses_on(before, self.had.iter().filter(may_differ).copied()),
+            addresses_on(after, self.has.iter().filter(may_differ).copied()),
+        );
         if any_service || keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Network(_))) {
             mesh::add_changes(id, [before, after], keys, out);
         }
