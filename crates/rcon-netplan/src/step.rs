@@ -255,7 +255,7 @@ impl fmt::Display for Action {
             Self::AddAddress { name, address } => write!(f, "add {address} to {name}"),
             Self::DeleteAddress { name, address } => write!(f, "remove {address} from {name}"),
             Self::SetNeighbour { name, address, mac } => write!(f, "add neighbour {address} at {mac} on {name}"),
-            Self::DeleteNeighbour { name, address } => write!(f, "delete neighbour {address} on {name}"),
+            Self::DeleteNeighbour { name, address } => write!(f, "remove neighbour {address} on {name}"),
             Self::AddStation { name, mac } => write!(f, "forward {mac} to {name}"),
             Self::DeleteStation { name, mac } => write!(f, "stop forwarding {mac} to {name}"),
             Self::AddTunnelStation { name, mac, host, via } => {

@@ -73,7 +73,7 @@ fn a_container_that_comes_or_goes_runs_no_program() {
     assert!(!steps(&with, &before).contains("lines of firewall"));
     assert_eq!(
         steps(&without, &applied(&with)),
-        "host: delete rcp04a1ykcf8nmw\nhost: delete neighbour 172.17.0.2 on rcon0\nhost: flush the conntrack entries of 172.17.0.2"
+        "host: delete rcp04a1ykcf8nmw\nhost: remove neighbour 172.17.0.2 on rcon0\nhost: flush the conntrack entries of 172.17.0.2"
     );
     // The kernel takes the port of a container whose namespace is gone, and is quicker at it.
     let mut ended = applied(&with);
@@ -174,7 +174,7 @@ fn a_network_that_is_removed_takes_its_bridge_and_the_rules_along() {
     empty.bridges.values_mut().for_each(|bridge| bridge.local.clear());
     assert_eq!(
         steps(&HostNetwork::default(), &applied(&empty)),
-        "host: delete rcon0\nhost: set net/ipv4/ip_forward to 0\nhost: load 2 lines of firewall"
+        "host: delete rcon0\nhost: set net/ipv4/ip_forward to 0\nhost: load 2 lines of firewall rules"
     );
     assert_eq!(applied(&empty).namespaces[&Namespace::Host].links["rcon0"].mac, Some(GATEWAY_MAC));
 }

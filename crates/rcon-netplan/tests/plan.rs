@@ -168,7 +168,7 @@ overlay: send 02:42:0a:00:00:04 from rcx4096 to 192.0.2.3",
         (
             "the last one of a host goes",
             edit(&|network| network.remote.clear()),
-            "overlay: delete neighbour 10.0.0.3 on rcb4096
+            "overlay: remove neighbour 10.0.0.3 on rcb4096
 overlay: stop sending 00:00:00:00:00:00 from rcx4096 to 192.0.2.2
 overlay: stop sending 02:42:0a:00:00:03 from rcx4096 to 192.0.2.2
 overlay: stop forwarding 02:42:0a:00:00:03 to rcx4096
@@ -186,7 +186,7 @@ overlay: send 02:42:0a:00:00:03 from rcx4096 to 192.0.2.3",
             "the local one goes",
             edit(&|network| network.local.clear()),
             "overlay: delete rcp04a1ykcf8nmw
-overlay: delete neighbour 10.0.0.2 on rcb4096
+overlay: remove neighbour 10.0.0.2 on rcb4096
 overlay: flush the conntrack entries of 10.0.0.2",
         ),
     ];
