@@ -19,17 +19,16 @@ use rcon_rpc::{
     Routes,
     v1::{
         containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
-        host_networks_server::HostNetworksServer, images_server::ImagesServer, networks_server::NetworksServer, swarm_server::SwarmServer,
-        system_server::SystemServer, volumes_server::VolumesServer,
+        host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
+        networks_server::NetworksServer, swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
     },
 };
 
-pub use monitoring::with_monitoring;
 pub use node_volumes::NodeVolumesService;
 pub use remote::NodeContainersService;
 
 use self::forwarding::Forwarding;
-use crate::{cluster::membership::Membership, operations::Operations, peers::client::Peers};
+use crate::{cluster::membership::Membership, observe::sample::Sampler, operations::Operations, peers::client::Peers};
 
 /// The services of the local socket.
 pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
@@ -43,4 +42,9 @@ pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers:
         .add_service(Forwarding::new(ContainersServer::new(containers::ContainersService(containers)), &peers))
         .add_service(HostNetworksServer::new(networks::NetworksService(networks.clone())))
         .add_service(NetworksServer::new(networks::NetworksService(networks)))
+}
+
+/// Adds `Monitoring` to the services of the local socket.
+pub fn with_monitoring(routes: Routes, sampler: Sampler, peers: &Peers) -> Routes {
+    routes.add_service(Forwarding::new(MonitoringServer::new(monitoring::MonitoringService(sampler)), peers))
 }

@@ -2,21 +2,13 @@
 
 use rcon_proto::v1;
 use rcon_rpc::{
-    Routes, batches,
+    batches,
     tonic::{self, Request},
-    v1::monitoring_server::{Monitoring, MonitoringServer},
+    v1::monitoring_server::Monitoring,
 };
 
-use super::{
-    forwarding::Forwarding,
-    wire::{Replies, Reply},
-};
-use crate::{observe::sample::Sampler, peers::client::Peers};
-
-/// Adds the service to the routes of the local socket.
-pub fn with_monitoring(routes: Routes, sampler: Sampler, peers: &Peers) -> Routes {
-    routes.add_service(Forwarding::new(MonitoringServer::new(MonitoringService(sampler)), peers))
-}
+use super::wire::{Replies, Reply};
+use crate::observe::sample::Sampler;
 
 /// The load and health of this host over gRPC.
 pub struct MonitoringService(pub Sampler);
