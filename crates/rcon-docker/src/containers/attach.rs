@@ -16,12 +16,12 @@ use tokio::time::timeout;
 use super::{
     logs::{has_log, origin},
     lookup::{Container, require_running, require_unpaused},
-    now_ns,
     session::{self, Input, Outputs, Session},
     transport,
 };
 use crate::{
     Api,
+    clock::now_ns,
     http::{ApiError, ApiResult, ApiVersion, Query, hijack_with},
     limits,
 };

@@ -8,9 +8,10 @@ use rcon_proto::v1;
 use rcon_types::Failure;
 use serde_json::{Value, json};
 
-use super::{lookup::Container, now_ns};
+use super::lookup::Container;
 use crate::{
     Api,
+    clock::now_ms,
     http::{ApiError, ApiResult, ApiVersion, Query, json},
 };
 
@@ -70,8 +71,8 @@ async fn select(api: &Api, request: &v1::StreamContainersRequest, with_sizes: bo
 }
 
 fn summaries(listed: &Listed, version: ApiVersion) -> Vec<Summary<'_>> {
-    let now_ms = now_ns() / 1_000_000;
-    listed.iter().map(|(view, size)| documents::summary(view, *size, version.0, now_ms)).collect()
+    let now = now_ms();
+    listed.iter().map(|(view, size)| documents::summary(view, *size, version.0, now)).collect()
 }
 
 /// The messages name a flag of the command line.

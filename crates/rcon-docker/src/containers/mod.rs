@@ -12,8 +12,6 @@ mod session;
 mod stats;
 mod transport;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use axum::{
     Router,
     routing::{delete, get, post},
@@ -55,8 +53,4 @@ pub fn routes() -> Router<Api> {
         .route("/exec/{id}/start", post(exec::start))
         .route("/exec/{id}/resize", post(exec::resize))
         .route("/exec/{id}/json", get(exec::inspect))
-}
-
-fn now_ns() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }

@@ -11,10 +11,10 @@ use tokio::time::sleep;
 
 use super::{
     lookup::{Container, find, require_running},
-    now_ns,
 };
 use crate::{
     Api,
+    clock::now_ns,
     http::{ApiError, ApiResult, Query, json, json_lines},
 };
 

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::{Call, find, find_for, parse_name};
 use crate::{
     http::{ApiError, ApiResult, json},
-    system::now_ms,
+    clock::now_ms,
 };
 
 pub(super) async fn list(call: &Call) -> ApiResult {

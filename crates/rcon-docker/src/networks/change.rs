@@ -16,7 +16,7 @@ use super::{Visible, find, not_found};
 use crate::{
     Api,
     http::{ApiError, ApiResult, ApiVersion, JsonBody, OrNotFound, Query, created, error_message, json, no_content},
-    system::now_ms,
+    clock::now_ms,
 };
 
 /// `create` and `prune` are also valid names of networks, so they share the route.

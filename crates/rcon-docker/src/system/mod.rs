@@ -2,10 +2,7 @@
 
 mod disk_usage;
 
-use std::{
-    future::ready,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::future::ready;
 
 use axum::{Router, extract::State, response::IntoResponse, routing::get};
 use futures::StreamExt;
@@ -24,11 +21,6 @@ pub fn routes() -> Router<Api> {
         .route("/info", get(info))
         .route("/events", get(events))
         .route("/system/df", get(disk_usage::measure))
-}
-
-/// The current time in ms since 1970.
-pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 async fn ping(State(api): State<Api>) -> ApiResult {
