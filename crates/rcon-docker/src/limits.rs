@@ -26,6 +26,12 @@ pub const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The most clients of a read-only socket.
 pub const MAX_READ_ONLY_CLIENTS: usize = 256;
 
+/// The longest key of a filter, in bytes. It is copied for each of its values.
+pub const MAX_FILTER_KEY_BYTES: usize = 64;
+
+/// The most filters in a request to a read-only socket. One that is a pattern can take 64 KiB when compiled.
+pub const MAX_READ_ONLY_FILTERS: usize = 256;
+
 /// How long requests in progress may go on when the daemon stops.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 

@@ -6,6 +6,7 @@ use axum::{extract::FromRequestParts, http::request::Parts};
 use serde::Deserialize;
 
 use super::{ApiError, ApiResult};
+use crate::limits;
 
 /// The parameters of a request, in order.
 #[derive(Debug, Clone, Default)]
@@ -63,7 +64,7 @@ impl Query {
             .map_err(|_| ApiError::bad_request("invalid filter: filters must be a JSON object that maps names to lists of strings"))?;
         let mut texts = Vec::new();
         for (key, values) in filters.unwrap_or_default() {
-            if key.contains('=') {
+            if key.contains('=') || key.len() > limits::MAX_FILTER_KEY_BYTES {
                 return Err(ApiError::bad_request(format!("invalid filter '{key}'")));
             }
             let values = match values {
@@ -103,6 +104,13 @@ mod tests {
         let query = Query::parse("a=1&b=True&c=yes&d=0&e=False&f=None&g=");
         let flags = ["a", "b", "c", "d", "e", "f", "g", "absent"].map(|name| query.flag_or(name, true));
         assert_eq!(flags, [true, true, true, false, false, false, false, true]);
+    }
+
+    #[test]
+    fn the_key_of_a_filter_has_a_limit() {
+        let filters = |bytes: usize| Query::parse(&format!(r#"filters={{"{}":["x"]}}"#, "k".repeat(bytes))).filters();
+        assert_eq!(filters(limits::MAX_FILTER_KEY_BYTES).unwrap().len(), 1);
+        assert_eq!(filters(limits::MAX_FILTER_KEY_BYTES + 1).unwrap_err().status, 400);
     }
 
     #[test]

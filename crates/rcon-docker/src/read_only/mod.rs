@@ -15,7 +15,10 @@ use axum::{
 use futures::StreamExt;
 use tower::ServiceExt;
 
-use crate::http::{ApiError, ApiResult};
+use crate::{
+    http::{ApiError, ApiResult, Query},
+    limits::MAX_READ_ONLY_FILTERS,
+};
 
 /// The paths that may be read; `*` is one segment. Any other path is refused, so a new route is closed until it is listed.
 const READABLE: [&str; 20] = [
@@ -47,6 +50,7 @@ pub async fn respond(router: Router, request: Request) -> ApiResult {
         let message = "this socket is read-only: it lists and inspects containers, networks, volumes, nodes, services and tasks";
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
+    limit_filters(request.uri().query().unwrap_or_default())?;
     let (mut head, body) = router.oneshot(request).await.into_response().into_parts();
     // Only the answer to a ping is not JSON.
     if head.headers.get(CONTENT_TYPE).is_none_or(|kind| kind != "application/json") {
@@ -56,6 +60,16 @@ pub async fn respond(router: Router, request: Request) -> ApiResult {
     // Handlers send one document a chunk. A chunk that is none ends the response.
     let documents = body.into_data_stream().map(|chunk| redact::document(&chunk?).map_err(axum::Error::new));
     Ok(Response::from_parts(head, Body::from_stream(documents)))
+}
+
+/// Malformed filters are left to the handler.
+fn limit_filters(query: &str) -> ApiResult<()> {
+    let count = Query::parse(query).filters().map_or(0, |filters| filters.len());
+    if count > MAX_READ_ONLY_FILTERS {
+        let message = format!("{count} filters are more than this socket's limit of {MAX_READ_ONLY_FILTERS}; split the request");
+        return Err(ApiError::bad_request(message));
+    }
+    Ok(())
 }
 
 fn is_allowed(method: &Method, path: &str) -> bool {
@@ -69,6 +83,13 @@ fn is_allowed(method: &Method, path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_has_a_limited_number_of_filters() {
+        let query = |count: usize| format!("filters={}", serde_json::json!({ "name": vec!["web"; count] }));
+        assert_eq!(limit_filters(&query(MAX_READ_ONLY_FILTERS)), Ok(()));
+        assert_eq!(limit_filters(&query(MAX_READ_ONLY_FILTERS + 1)).unwrap_err().status, 400);
+    }
 
     #[test]
     fn only_listed_paths_can_be_read_and_nothing_can_be_written() {
