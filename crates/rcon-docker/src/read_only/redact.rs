@@ -34,6 +34,8 @@ fn redact_fields(fields: &mut Map<String, Value>) {
             ("Action" | "status", Value::String(action)) if is_event && action.starts_with("exec_") => {
                 action.truncate(action.find(':').unwrap_or(action.len()));
             }
+            // These keys are the names of networks, not fields.
+            ("Networks", Value::Object(networks)) => networks.values_mut().for_each(redact),
             (name, value) if HIDDEN.contains(&name) => empty(value),
             (name, _) if VERBATIM.contains(&name) => {}
             (_, value) => redact(value),
@@ -67,6 +69,15 @@ mod tests {
         let spec = json!({"ContainerSpec": {"Env": ["A=secret"], "Args": ["--password"], "Image": "web"}, "Labels": {"Env": "prod"}});
         let left = json!({"ContainerSpec": {"Env": [], "Args": [], "Image": "web"}, "Labels": {"Env": "prod"}});
         assert_eq!(redacted(json!([{"PreviousSpec": spec, "Command": "login secret"}])), json!([{"PreviousSpec": left, "Command": ""}]));
+    }
+
+    #[test]
+    fn the_name_of_a_network_is_not_taken_for_a_field() {
+        let networks = |options: Value| {
+            let endpoint = json!({"IPAddress": "10.0.0.2", "DriverOpts": options});
+            json!({"Networks": {"Test": endpoint, "Labels": endpoint}})
+        };
+        assert_eq!(redacted(networks(json!({"token": "secret"}))), networks(json!({})));
     }
 
     #[test]
