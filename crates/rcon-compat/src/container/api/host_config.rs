@@ -206,6 +206,18 @@ impl HostConfig {
         Ok(false)
     }
 
+    /// Warnings about the limits that the body of an update can have, but that only creation sets.
+    pub fn unchanged_by_update(&self) -> Vec<String> {
+        let fields = [
+            ("Ulimits", !items(&self.ulimits).is_empty()),
+            ("Devices", !items(&self.devices).is_empty()),
+            ("DeviceCgroupRules", !items(&self.device_cgroup_rules).is_empty()),
+            ("CgroupParent", !self.cgroup_parent.is_empty()),
+        ];
+        let sent = fields.iter().filter(|(_, is_set)| *is_set);
+        sent.map(|(field, _)| format!("{field} is unchanged: it is set when a container is created")).collect()
+    }
+
     pub fn block_io(&self) -> Vec<v1::BlockIoLimit> {
         let limit = |kind: Kind, path: &str, value: u64| v1::BlockIoLimit { kind: kind.into(), path: path.to_owned(), value };
         let mut limits: Vec<_> =

@@ -90,5 +90,6 @@ pub fn update(container: String, body: Value) -> Result<(v1::UpdateContainerRequ
         warnings
             .push("MemorySwappiness and the limits of block devices are unchanged: they are set when a container is created".to_owned());
     }
+    warnings.extend(fixed.unchanged_by_update());
     Ok((v1::UpdateContainerRequest { container, restart: resources.restart()?, resources: Some(limits) }, warnings))
 }

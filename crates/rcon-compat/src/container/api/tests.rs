@@ -62,6 +62,13 @@ fn what_cannot_be_honoured_is_refused_or_named() {
 }
 
 #[test]
+fn an_update_names_the_limits_that_it_cannot_change() {
+    let body = json!({"Ulimits": [{"Name": "nofile", "Soft": 1, "Hard": 1}], "Devices": [], "CgroupParent": ""});
+    let (_, warnings) = update("web".into(), body).unwrap();
+    assert_eq!(warnings, ["Ulimits is unchanged: it is set when a container is created"]);
+}
+
+#[test]
 fn zero_values_set_no_limit() {
     let zeros = json!({"Memory": 0, "PidsLimit": 0, "MemorySwappiness": -1, "CpusetCpus": "", "OomKillDisable": null, "Devices": null});
     assert_eq!(create(json!({"HostConfig": zeros})).unwrap().request.resources, Some(v1::ResourceLimits::default()));
