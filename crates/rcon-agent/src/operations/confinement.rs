@@ -18,7 +18,7 @@ pub fn resources(wire: Option<v1::ResourceLimits>) -> Result<Resources, EngineEr
         memory_and_swap: ceiling("swap limit", wire.memory_swap_bytes)?,
         memory_reservation_bytes: wire.memory_reservation_bytes,
         oom_kill_disable: wire.oom_kill_disable,
-        pids: ceiling("ulimit", wire.pids)?,
+        pids: ceiling("PID limit", wire.pids)?,
         nano_cpus: wire.nano_cpus,
         cpu_quota_us: ceiling("CPU quota", wire.cpu_quota_us)?,
         cpu_period_us: wire.cpu_period_us,
