@@ -9,9 +9,7 @@ use rcon_proto::v1;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{
-    lookup::{Container, find, require_running},
-};
+use super::lookup::{Container, find, require_running};
 use crate::{
     Api,
     clock::now_ns,

@@ -16,8 +16,8 @@ use serde_json::json;
 
 use super::{Call, find, find_for, parse_name};
 use crate::{
-    http::{ApiError, ApiResult, json},
     clock::now_ms,
+    http::{ApiError, ApiResult, json},
 };
 
 pub(super) async fn list(call: &Call) -> ApiResult {

@@ -15,8 +15,8 @@ use serde_json::json;
 use super::{Visible, find, not_found};
 use crate::{
     Api,
-    http::{ApiError, ApiResult, ApiVersion, JsonBody, OrNotFound, Query, created, error_message, json, no_content},
     clock::now_ms,
+    http::{ApiError, ApiResult, ApiVersion, JsonBody, OrNotFound, Query, created, error_message, json, no_content},
 };
 
 /// `create` and `prune` are also valid names of networks, so they share the route.
