@@ -37,12 +37,13 @@ impl Default for Load {
 }
 
 impl Congestion {
-    /// Takes the lane of each peer. Peers that share a lane must not be held up by those of them that are down.
-    pub(crate) fn set_peers(&mut self, lanes: impl Iterator<Item = Lane>) {
+    /// Takes the lane of each peer. A peer that is down must not hold up others: those of its lane, and all where frames are not steered,
+    /// since they share a backlog then.
+    pub(crate) fn set_peers(&mut self, lanes: impl Iterator<Item = Lane>, is_steered: bool) {
         let mut peers = [0_usize; LANES];
         lanes.for_each(|lane| peers[lane.number()] += 1);
         for (load, peers) in self.0.iter_mut().zip(peers) {
-            load.reserve = (peers.saturating_sub(1) * UNRESOLVED_PEER_BYTES).min(*IN_FLIGHT_BYTES.end());
+            load.reserve = (peers.saturating_sub(usize::from(is_steered)) * UNRESOLVED_PEER_BYTES).min(*IN_FLIGHT_BYTES.end());
         }
     }
 
@@ -110,11 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn peers_that_are_down_do_not_fill_a_lane_that_they_share() {
-        let mut congestion = Congestion::default();
-        congestion.set_peers([SLOW; 3].into_iter());
-        congestion.note_sent(SLOW, 1, FRAME, || 2 * UNRESOLVED_PEER_BYTES + FRAME);
-        assert!(!congestion.is_full(SLOW));
+    fn peers_that_are_down_do_not_fill_a_lane_that_others_depend_on() {
+        for (peers, is_steered) in [(3, true), (2, false)] {
+            let mut congestion = Congestion::default();
+            congestion.set_peers(std::iter::repeat_n(SLOW, peers), is_steered);
+            congestion.note_sent(SLOW, 1, FRAME, || 2 * UNRESOLVED_PEER_BYTES + FRAME);
+            assert!(!congestion.is_full(SLOW));
+        }
     }
 
     #[test]

@@ -80,7 +80,8 @@ impl Transmitter {
                 self.finish(&forwarding, &port);
                 return Ok(());
             }
-            self.outgoing.congestion.set_peers(forwarding.peers.iter().map(|peer| peer.lane()));
+            let is_steered = forwarding.networks.iter().all(|network| network.tap.is_steered());
+            self.outgoing.congestion.set_peers(forwarding.peers.iter().map(|peer| peer.lane()), is_steered);
             let served = self.watch(&forwarding, &port).and_then(|watch| self.serve(&watch));
             served.map_err(|errno| TunnelError::Thread { operation: "wait for frames", source: errno.into() })?;
         }
