@@ -132,15 +132,16 @@ fn the_read_only_socket_lists_and_watches_but_shows_no_secrets_and_changes_nothi
         assert!(whole.body.contains("hunter2"), "{path}: {whole:?}");
         assert!(redacted.status == 200 && !redacted.body.contains("hunter2"), "{path}: {redacted:?}");
     }
-    for path in ["/version", "/info", "/nodes", "/networks", "/images/json", "/system/df", "/containers/web/stats?stream=0&one-shot=1"] {
+    for path in ["/version", "/info", "/nodes", "/networks", "/images/json", "/containers/web/stats?stream=0&one-shot=1"] {
         assert!(!reader.get(path).unwrap().to_string().contains("hunter2"), "{path}");
     }
     assert_eq!(reader.get("/containers/web/json").unwrap()["Config"]["Labels"]["route"], "/shop");
 
     let reads = ["/containers/web/logs?stdout=1", "/containers/web/archive?path=/", "/containers/web/export", "/configs", "/swarm"];
     let disguised = ["/v1.41//containers/web/export", "/networks/..%2Fswarm/x", "/images/busybox/get"];
+    let costly = ["/system/df", "/containers/json?size=1"];
     let writes = [("POST", "/containers/web/kill"), ("DELETE", "/services/shop"), ("POST", "/volumes/prune"), ("PUT", "/volumes/data")];
-    for (method, path) in reads.into_iter().chain(disguised).map(|path| ("GET", path)).chain(writes) {
+    for (method, path) in reads.into_iter().chain(disguised).chain(costly).map(|path| ("GET", path)).chain(writes) {
         assert_eq!(reader.request(method, path, &Value::Null).unwrap().status, 403, "{method} {path}");
     }
     assert_eq!(full.get("/containers/web/json").unwrap()["State"]["Running"], true);

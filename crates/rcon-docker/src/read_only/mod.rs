@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The paths that may be read; `*` is one segment. Any other path is refused, so a new route is closed until it is listed.
-const READABLE: [&str; 20] = [
+const READABLE: [&str; 19] = [
     "/_ping",
     "/version",
     "/info",
@@ -41,7 +41,6 @@ const READABLE: [&str; 20] = [
     "/tasks",
     "/tasks/*",
     "/plugins",
-    "/system/df",
 ];
 
 /// Answers a request if it only lists or watches.
@@ -50,7 +49,7 @@ pub async fn respond(router: Router, request: Request) -> ApiResult {
         let message = "this socket is read-only: it lists and inspects containers, networks, volumes, nodes, services and tasks";
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
-    limit_filters(request.uri().query().unwrap_or_default())?;
+    check_cost(request.uri().query().unwrap_or_default())?;
     let (mut head, body) = router.oneshot(request).await.into_response().into_parts();
     // Only the answer to a ping is not JSON.
     if head.headers.get(CONTENT_TYPE).is_none_or(|kind| kind != "application/json") {
@@ -62,9 +61,13 @@ pub async fn respond(router: Router, request: Request) -> ApiResult {
     Ok(Response::from_parts(head, Body::from_stream(documents)))
 }
 
-/// Malformed filters are left to the handler.
-fn limit_filters(query: &str) -> ApiResult<()> {
-    let count = Query::parse(query).filters().map_or(0, |filters| filters.len());
+/// Refuses what would let a client load the host. Malformed filters are left to the handler.
+fn check_cost(query: &str) -> ApiResult<()> {
+    let query = Query::parse(query);
+    if query.flag("size") {
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "this socket is read-only, and does not measure files; leave out `size`"));
+    }
+    let count = query.filters().map_or(0, |filters| filters.len());
     if count > MAX_READ_ONLY_FILTERS {
         let message = format!("{count} filters are more than this socket's limit of {MAX_READ_ONLY_FILTERS}; split the request");
         return Err(ApiError::bad_request(message));
@@ -87,8 +90,8 @@ mod tests {
     #[test]
     fn a_request_has_a_limited_number_of_filters() {
         let query = |count: usize| format!("filters={}", serde_json::json!({ "name": vec!["web"; count] }));
-        assert_eq!(limit_filters(&query(MAX_READ_ONLY_FILTERS)), Ok(()));
-        assert_eq!(limit_filters(&query(MAX_READ_ONLY_FILTERS + 1)).unwrap_err().status, 400);
+        assert_eq!(check_cost(&query(MAX_READ_ONLY_FILTERS)), Ok(()));
+        assert_eq!(check_cost(&query(MAX_READ_ONLY_FILTERS + 1)).unwrap_err().status, 400);
     }
 
     #[test]
