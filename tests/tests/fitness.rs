@@ -32,9 +32,9 @@ fn the_doctor_finds_what_is_wrong_with_a_host() {
     }
 
     let no_device = "mount -t tmpfs none /dev/net; rconctl doctor";
-    expect(&cluster, no_device, "kernel", &["error", "no tun", "modprobe tun"]);
+    expect(&cluster, no_device, "kernel", &["error", "no usable tun", "modprobe tun"]);
     let no_program = "mount -t tmpfs none /usr/sbin; rconctl doctor";
-    expect(&cluster, no_program, "kernel", &["error", "no nftables", "install the package `nftables`"]);
+    expect(&cluster, no_program, "kernel", &["error", "no usable nftables", "install the package `nftables`"]);
 
     let data = cluster.lab.status().unwrap().hosts[0].data_dir.display().to_string();
     let with_data_in = |name: &str, directory: &str| {

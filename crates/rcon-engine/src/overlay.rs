@@ -88,7 +88,7 @@ impl Overlay<'_> {
         let mounted = with_private_mounts(|| {
             shifted().map_err(EngineError::io("set up the idmapped mount for", self.merged))?;
             self.mount()?;
-            Tree::of(self.merged).map_err(EngineError::io("unmount the root file system from", self.merged))
+            Tree::of(self.merged).map_err(EngineError::io("clone the mount of", self.merged))
         })?;
         mounted.attach(self.merged).map_err(EngineError::io("mount the root file system on", self.merged))
     }
