@@ -32,11 +32,11 @@ use crate::{
 };
 
 /// The largest file of the log; one is removed when all its entries are in a snapshot.
-const CHUNK_BYTES: usize = 8 << 20;
-/// The most records in a file. The entries of the newest file always stay in memory.
-const CHUNK_RECORDS: usize = 4 << 10;
-/// Memory for entries that followers still need; older ones are read from their files.
-const CACHE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 32 << 20;
+/// The most records in a file.
+const CHUNK_RECORDS: usize = 64 << 10;
+/// Memory for entries that followers still need.
+const CACHE_BYTES: usize = 64 << 20;
 /// Buffer for reading a file when the log is opened.
 const READ_BUFFER: usize = 1 << 20;
 
@@ -80,7 +80,7 @@ impl LogStore {
         let mark = Mark::open(&directory.join("synced"))?;
         let scanned = scan::scan(&path, &sealer, mark.synced())?;
         if scanned.torn {
-            tracing::warn!(path = %path.display(), end = scanned.end, "the last record of the log is incomplete and was never acknowledged; truncating it");
+            tracing::warn!(path = %path.display(), end = scanned.end, "the last record of the log is incomplete and was never acknowledged; it is cut off");
         }
         let mut config = raft_log::Config::new(path.display());
         config.wal.chunk_max_size = Some(CHUNK_BYTES);
