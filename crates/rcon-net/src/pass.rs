@@ -221,7 +221,9 @@ impl Network {
         let mut problems = Vec::new();
         self.open_overlay()?;
         let changes = self.trusted().map(|belief| Changes::between(&belief.desired, desired));
-        let desired = self.open_containers(desired, changes.as_ref(), &mut problems);
+        // The same request again is a retry or a resync, which checks the namespaces of all containers.
+        let requested = changes.as_ref().filter(|changes| **changes != Changes::default());
+        let desired = self.open_containers(desired, requested, &mut problems);
         let known = self.trusted().map(|belief| belief.facts.clone());
         let trusting = known.is_some();
         let mut facts = match known {
