@@ -80,7 +80,7 @@ impl LogStore {
         let mark = Mark::open(&directory.join("synced"))?;
         let scanned = scan::scan(&path, &sealer, mark.synced())?;
         if scanned.torn {
-            tracing::warn!(path = %path.display(), end = scanned.end, "the last record of the log is incomplete and was never acknowledged; it is cut off");
+            tracing::warn!(path = %path.display(), end = scanned.end, "the last record of the log is incomplete and was never acknowledged; truncating it");
         }
         let mut config = raft_log::Config::new(path.display());
         config.wal.chunk_max_size = Some(CHUNK_BYTES);
