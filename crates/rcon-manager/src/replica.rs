@@ -125,11 +125,15 @@ impl Replica {
     ///
     /// # Errors
     /// The first failure; the transactions before it have taken effect.
-    pub async fn propose_in_batches(&self, ops: Vec<v1::op::Op>, state: &State) -> Result<u64, Failure> {
-        let (mut ops, mut index) = (ops.into_iter().peekable(), 0);
-        while ops.peek().is_some() {
+    pub async fn propose_in_batches(&self, ops: Vec<impl Into<v1::op::Op>>, state: &State) -> Result<u64, Failure> {
+        let (mut ops, mut index) = (ops.into_iter(), 0);
+        while ops.len() > 0 {
             let (mut batch, mut bytes) = (Vec::new(), 0);
-            while let Some(op) = ops.next_if(|_| batch.len() < OPS_PER_TXN && bytes < BYTES_PER_TXN) {
+            while batch.len() < OPS_PER_TXN
+                && bytes < BYTES_PER_TXN
+                && let Some(op) = ops.next()
+            {
+                let op: v1::op::Op = op.into();
                 bytes += op.encoded_len();
                 batch.push(op);
             }

@@ -13,7 +13,31 @@ pub(crate) struct Batch<'a> {
     pub state: &'a State,
     pub tables: &'a mut Tables,
     pub new_id: &'a mut dyn FnMut() -> TaskId,
-    pub ops: Vec<Op>,
+    pub ops: Vec<CompactOp>,
+}
+
+/// An operation of a plan. [`Op`] is as large as a service with two specifications, and a plan may have 200,000 operations.
+#[derive(Debug, Clone, PartialEq)]
+pub enum CompactOp {
+    /// [`Op::CreateTask`].
+    CreateTask(Box<v1::Task>),
+    /// [`Op::AssignTask`].
+    AssignTask(v1::AssignTask),
+    /// [`Op::SetDesiredState`].
+    SetDesiredState(v1::SetDesiredState),
+    /// Any other, of which a plan has few.
+    Other(Box<Op>),
+}
+
+impl From<CompactOp> for Op {
+    fn from(op: CompactOp) -> Self {
+        match op {
+            CompactOp::CreateTask(task) => Self::CreateTask(*task),
+            CompactOp::AssignTask(assign) => Self::AssignTask(assign),
+            CompactOp::SetDesiredState(set) => Self::SetDesiredState(set),
+            CompactOp::Other(op) => *op,
+        }
+    }
 }
 
 impl Batch<'_> {
@@ -22,7 +46,7 @@ impl Batch<'_> {
         let id = (self.new_id)();
         let task = v1::Task { id: id_bytes(id), service_id: service.id.clone(), spec_version: service.spec_version, ..task };
         self.tables.assume(self.state, id, &v1::Task { template_id: service.template_id.clone(), ..task.clone() });
-        self.ops.push(Op::CreateTask(task));
+        self.ops.push(CompactOp::CreateTask(Box::new(task)));
         id
     }
 
@@ -30,7 +54,7 @@ impl Batch<'_> {
         if let Some(task) = self.state.task(id) {
             self.tables.assume(self.state, id, &v1::Task { desired_state: desired.into(), ..task.clone() });
         }
-        self.ops.push(Op::SetDesiredState(v1::SetDesiredState { task_id: id_bytes(id), state: desired.into() }));
+        self.ops.push(CompactOp::SetDesiredState(v1::SetDesiredState { task_id: id_bytes(id), state: desired.into() }));
     }
 
     pub fn assign(&mut self, id: TaskId, node: NodeId) {
@@ -38,11 +62,16 @@ impl Batch<'_> {
             let status = Some(v1::TaskStatus { state: TaskState::Assigned.into(), ..v1::TaskStatus::default() });
             self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, ..task.clone() });
         }
-        self.ops.push(Op::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node) }));
+        self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node) }));
     }
 
     pub fn set_status(&mut self, service: &v1::Service, status: v1::ServiceStatus) {
         let set = v1::SetServiceStatus { service_id: service.id.clone(), spec_version: service.spec_version, status: Some(status) };
-        self.ops.push(Op::SetServiceStatus(set));
+        self.push(Op::SetServiceStatus(set));
+    }
+
+    /// Adds an operation that does not concern the scheduler.
+    pub fn push(&mut self, op: Op) {
+        self.ops.push(CompactOp::Other(Box::new(op)));
     }
 }

@@ -18,6 +18,7 @@ mod timers;
 mod validate;
 mod view;
 
+pub use batch::CompactOp;
 pub use cron::{Schedule, ScheduleError};
 pub use planner::{Plan, Planner};
 pub use scheduler::pending_reasons;

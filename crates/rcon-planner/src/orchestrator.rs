@@ -73,7 +73,7 @@ impl Orchestrator {
             // The slots' decisions assumed that the update goes on.
             *self = Self::default();
             batch.tables.rankings.forget(context.id);
-            batch.ops.push(op);
+            batch.push(op);
             return None;
         }
         if context.spec.mode() == v1::ServiceMode::Replicated {

@@ -7,7 +7,7 @@ use rcon_state::{ObjectKey, Slot, State};
 use rcon_types::{NodeId, ServiceId, TaskId};
 
 use crate::{
-    batch::Batch,
+    batch::{Batch, CompactOp},
     orchestrator::{Clock, Context, Orchestrator},
     scheduler::{self, Tables},
     timers::Timers,
@@ -17,12 +17,18 @@ use crate::{
 const ORPHAN_AFTER_MS: u64 = 24 * 3_600_000;
 
 /// What to propose, and when to plan again if nothing changes.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Plan {
+#[derive(Debug, Clone, PartialEq)]
+pub struct Plan<O = Op> {
     /// To be proposed in order. Any prefix is safe by itself.
-    pub ops: Vec<Op>,
+    pub ops: Vec<O>,
     /// Always later than the time of the plan.
     pub wake_at_ms: Option<u64>,
+}
+
+impl Default for Plan {
+    fn default() -> Self {
+        Self { ops: Vec::new(), wake_at_ms: None }
+    }
 }
 
 /// The leader's memory: the scheduler's tables and wake-up times. It is only a cache of the state.
@@ -44,6 +50,18 @@ impl Planner {
     /// `changed` holds the keys that were written since the last call. `None` recomputes everything; pass it also after a failed
     /// proposal. The operations must be applied, or skipped by the state machine, before the next call.
     pub fn plan(&mut self, state: &State, changed: Option<&BTreeSet<ObjectKey>>, now_ms: u64, new_id: &mut dyn FnMut() -> TaskId) -> Plan {
+        let Plan { ops, wake_at_ms } = self.plan_compact(state, changed, now_ms, new_id);
+        Plan { ops: ops.into_iter().map(Op::from).collect(), wake_at_ms }
+    }
+
+    /// [`Planner::plan`] in a tenth of the memory.
+    pub fn plan_compact(
+        &mut self,
+        state: &State,
+        changed: Option<&BTreeSet<ObjectKey>>,
+        now_ms: u64,
+        new_id: &mut dyn FnMut() -> TaskId,
+    ) -> Plan<CompactOp> {
         let clock = Clock { now_ms, leader_since_ms: self.leader_since_ms };
         let cache = match (self.cache.take(), changed) {
             (Some(mut cache), Some(changed)) => {
@@ -147,10 +165,10 @@ impl Cache {
         self.orphan_timers.set(id, down.map(|node| clock.after_grace(node.state_changed_ms.saturating_add(ORPHAN_AFTER_MS))));
     }
 
-    fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan {
+    fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan<CompactOp> {
         let mut batch = Batch { state, tables: &mut self.tables, new_id, ops: Vec::new() };
         while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
-            batch.ops.extend(state.tasks_of_node(node).filter(|(_, task)| task.is_active()).map(|(_, task)| orphan(task)));
+            state.tasks_of_node(node).filter(|(_, task)| task.is_active()).for_each(|(_, task)| batch.push(orphan(task)));
         }
         while let Some(service) = self.service_timers.pop_due(clock.now_ms) {
             self.dirty.insert(service);

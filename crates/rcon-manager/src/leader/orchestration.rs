@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rcon_planner::{Plan, Planner};
+use rcon_planner::{CompactOp, Plan, Planner};
 use rcon_raft::Mailbox;
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, TaskId};
@@ -80,14 +80,14 @@ struct Worker {
 
 impl Worker {
     /// On a thread of its own: placing thousands of tasks must not delay heartbeats.
-    async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>) -> Result<(Self, Plan), Failure> {
+    async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>) -> Result<(Self, Plan<CompactOp>), Failure> {
         let planned = tokio::task::spawn_blocking(move || {
             let mut new_id = || {
                 self.ids += 1;
                 let digest = Sha256::new().chain_update(self.seed.to_bytes()).chain_update(self.ids.to_be_bytes()).finalize();
                 TaskId::from_bytes(std::array::from_fn(|index| digest[index]))
             };
-            let plan = self.planner.plan(&state, changed.as_ref(), now_ms(), &mut new_id);
+            let plan = self.planner.plan_compact(&state, changed.as_ref(), now_ms(), &mut new_id);
             plan.ops.iter().for_each(|op| log(&state, op));
             (self, plan)
         });
@@ -95,15 +95,23 @@ impl Worker {
     }
 }
 
-fn log(state: &State, op: &rcon_proto::v1::op::Op) {
+fn log(state: &State, op: &CompactOp) {
     use rcon_proto::v1::op::Op;
     let name = |id: &[u8]| Some(state.service(rcon_types::ServiceId::from_slice(id).ok()?)?.spec.as_ref()?.name.as_str());
     let task = |id: &[u8]| TaskId::from_slice(id).map(|id| id.to_string()).unwrap_or_default();
     match op {
-        Op::CreateTask(new) => tracing::debug!(service = name(&new.service_id), slot = new.slot, task = task(&new.id), "creating a task"),
-        Op::SetDesiredState(set) => tracing::debug!(task = task(&set.task_id), desired = ?set.state(), "changing a task's desired state"),
-        Op::UpdateService(update) => tracing::warn!(service = name(&update.service_id), "an update has failed; rolling back"),
-        _ => {}
+        CompactOp::CreateTask(new) => {
+            tracing::debug!(service = name(&new.service_id), slot = new.slot, task = task(&new.id), "creating a task")
+        }
+        CompactOp::SetDesiredState(set) => {
+            tracing::debug!(task = task(&set.task_id), desired = ?set.state(), "changing a task's desired state")
+        }
+        CompactOp::Other(other) => {
+            if let Op::UpdateService(update) = &**other {
+                tracing::warn!(service = name(&update.service_id), "an update has failed; rolling back");
+            }
+        }
+        CompactOp::AssignTask(_) => {}
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             continue;
         }
         let due = releasable(&state, &applied_revisions(&shared), |id| seen.get(&id).is_some_and(|since| now >= *since + WITHDRAWAL));
-        let ops = due.into_iter().map(|id| v1::op::Op::ReleaseTask(convert::id_bytes(id))).collect();
+        let ops: Vec<v1::op::Op> = due.into_iter().map(|id| v1::op::Op::ReleaseTask(convert::id_bytes(id))).collect();
         match shared.replica.propose_in_batches(ops, &state).await {
             Ok(_) => sleep(FLUSH_INTERVAL.max(scan_pause(&state))).await,
             Err(failure) => {

@@ -3,21 +3,19 @@
 //! The scheduler goes round the nodes, so each transaction would bring each of 500 nodes one task. Sorted by node, a node gets all its
 //! tasks in one message and reports them in one.
 
-use rcon_proto::{
-    convert,
-    services::INGRESS_NETWORK,
-    v1::{self, op::Op},
-};
+use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_state::State;
 use rcon_types::NetworkId;
+
+use crate::batch::CompactOp;
 
 /// Up to this many assignments fit into one transaction, where their order does not matter to nodes.
 const ONE_TRANSACTION: usize = 500;
 
 /// Sorts the operations of one template by node, if all are assignments. The scheduler's order stays where addresses may run out: it
 /// gives them to replacements first, and spreads the tasks that get one.
-pub(super) fn group_by_node(state: &State, template: &v1::Template, ops: &mut [Op]) {
-    let node = |op: &Op| if let Op::AssignTask(assign) = op { Some(assign.node_id.clone()) } else { None };
+pub(super) fn group_by_node(state: &State, template: &v1::Template, ops: &mut [CompactOp]) {
+    let node = |op: &CompactOp| if let CompactOp::AssignTask(assign) = op { Some(assign.node_id.clone()) } else { None };
     let mut networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok());
     if ops.len() > ONE_TRANSACTION
         && ops.iter().all(|op| node(op).is_some())
