@@ -90,6 +90,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "raft", run: raft::run },
     Bench { name: "idle", run: idle::run },
     Bench { name: "scale.node", run: node_scale::run },
+    Bench { name: "scale.memory", run: node_scale::rss_growth },
     Bench { name: "scale.cluster", run: scale::run },
     Bench { name: "images", run: images::run },
     Bench { name: "hostnet", run: hostnet::run },

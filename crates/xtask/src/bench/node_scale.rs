@@ -1,4 +1,4 @@
-//! `scale.node`: whether the cost of a node follows the change or what exists: CPU time of one `run --rm`, of an idle leader, and memory.
+//! `scale.node` and `scale.memory`: whether the cost of a node follows the change or what exists: CPU time of one `run --rm`, of an idle leader, and memory.
 
 use std::fs;
 use std::ops::Range;
@@ -20,10 +20,9 @@ const SWARM: [&str; 3] = ["h4", "h5", "h6"];
 /// After the last change, until the work that follows from it is done.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// All rows, each on new hosts.
+/// The rows of CPU time, each on new hosts.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let mut rows = run_growth(effort)?;
-    rows.extend(rss_growth(effort)?);
     rows.push(idle_cpu(effort)?);
     Ok(rows)
 }
@@ -86,7 +85,7 @@ fn run_containers(site: &Site, count: usize) -> anyhow::Result<()> {
 }
 
 /// The resident memory of a manager that runs containers on an overlay.
-fn rss_growth(effort: Effort) -> anyhow::Result<Vec<Row>> {
+pub fn rss_growth(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let site = Site::managers(1)?;
     site.import_image("h1")?;
     add_overlays(&site, 0..1)?;
