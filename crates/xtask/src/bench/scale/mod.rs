@@ -2,7 +2,8 @@
 //!
 //! The nodes speak the real protocol over TLS to three real managers, and run no containers (`crates/rcon-agent/examples/agents.rs`). They
 //! share the machine with the managers; the CPU time and memory of each side are printed for every phase. `RCON_BENCH_NODES` and
-//! `RCON_BENCH_TASKS` choose another size.
+//! `RCON_BENCH_TASKS` choose another size. `RCON_BENCH_PUBLISHED` adds a last phase with a published service of that many replicas,
+//! which takes minutes.
 
 mod cluster;
 
@@ -26,8 +27,8 @@ const TASKS_PER_NODE: usize = 20;
 const CHURN: u32 = 100;
 /// The same for a published service, whose changes concern many nodes.
 const PUBLISHED_CHURN: u32 = 2;
-/// Writes a second whose latency is measured. With the churn they bring a snapshot in half a minute.
-const WRITES: u32 = 400;
+/// Writes a second whose latency is measured. With the churn they bring a snapshot within a minute.
+const WRITES: u32 = 100;
 /// The service with all tasks. It is on no network and publishes no port.
 const SERVICE: &str = "many";
 
@@ -41,8 +42,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     };
     let mut cluster = Cluster::start(SMALL_NODES)?;
     cluster.create_service("few", SMALL_NODES * TASKS_PER_NODE, &[])?;
-    let idle = idle_load(&cluster, window / 2)?;
-    let small = replacement_cost(&mut cluster, ("few", CHURN), idle, window)?;
+    let (small, _) = replacement_cost(&mut cluster, ("few", CHURN), window)?;
     cluster.site.run("h1", &["service", "rm", "few"])?;
     cluster.tasks = 0;
     cluster.wait_for_tasks(Instant::now())?;
@@ -50,9 +50,8 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     cluster.grow(nodes)?;
     let mut rows =
         vec![row("100k", "service create until all tasks are reported running", "s", cluster.create_service(SERVICE, tasks, &[])?)];
-    let idle = idle_load(&cluster, window)?;
+    let (large, idle) = replacement_cost(&mut cluster, (SERVICE, CHURN), window)?;
     rows.push(row("idle.cpu", "CPU of three idle managers together", "% of a core", idle * 100.0));
-    let large = replacement_cost(&mut cluster, (SERVICE, CHURN), idle, window)?;
     rows.push(row("change.cpu", "managers' CPU for replacing one task", "ms", large));
     rows.push(row("change.growth", &format!("that over the {small:.2} ms at {SMALL_NODES} nodes"), "times", large / small));
     let latencies = write_latencies(&mut cluster, effort)?;
@@ -64,17 +63,15 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let (write, back) = failover(&mut cluster, window)?;
     rows.push(row("failover", "leader killed until a write is accepted; no task moved", "s", write));
     rows.push(row("failover.nodes", "leader killed until all nodes have a session with another manager", "s", back));
-    cluster.create_service("published", nodes / 5, &["--publish", "8080:80"])?;
-    let idle = idle_load(&cluster, window / 2)?;
-    let published = replacement_cost(&mut cluster, ("published", PUBLISHED_CHURN), idle, window)?;
-    rows.push(row(
-        "change.published",
-        &format!("managers' CPU for replacing one of {} tasks of a published service", nodes / 5),
-        "ms",
-        published,
-    ));
     peaks.extend(cluster.megabytes("VmHWM")?);
     rows.push(row("rss", "highest resident memory of any manager during all of this", "MB", quantile(&peaks, 1.0)));
+    let published = size("RCON_BENCH_PUBLISHED", 0)?;
+    if published > 0 {
+        let seconds = cluster.create_service("published", published, &["--publish", "8080:80"])?;
+        rows.push(row("published.start", &format!("create until {published} tasks of a published service run"), "s", seconds));
+        let (cost, _) = replacement_cost(&mut cluster, ("published", PUBLISHED_CHURN), window)?;
+        rows.push(row("published.change.cpu", "managers' CPU for replacing one of them", "ms", cost));
+    }
     Ok(rows)
 }
 
@@ -85,21 +82,25 @@ fn size(variable: &str, default: usize) -> anyhow::Result<usize> {
 /// The cores that the managers use while nothing changes.
 fn idle_load(cluster: &Cluster, window: Duration) -> anyhow::Result<f64> {
     // What the last change has left to do, such as a digest.
-    wait(window / 6);
+    wait(window / 3);
     let begin = cluster.usage()?;
     wait(window);
     cluster.report("idle", begin).map(|(cpu, seconds)| cpu / seconds)
 }
 
-/// The managers' CPU time in milliseconds from a task's failure until its replacement runs, without their idle load.
-fn replacement_cost(cluster: &mut Cluster, (service, rate): (&str, u32), idle: f64, window: Duration) -> anyhow::Result<f64> {
+/// The managers' CPU time in milliseconds from a task's failure until its replacement runs, and the idle load that was subtracted.
+///
+/// That is the lower of those before and after: nodes of a cluster that has just grown are still replacing their connections.
+fn replacement_cost(cluster: &mut Cluster, (service, rate): (&str, u32), window: Duration) -> anyhow::Result<(f64, f64)> {
+    let idle = idle_load(cluster, window / 2)?;
     let begin = cluster.usage()?;
     let before = cluster.agents.ask(&format!("fail {rate} {service}"))?.failed;
     wait(window);
     let failed = cluster.agents.ask(&format!("fail 0 {service}"))?.failed - before;
     cluster.wait_for_tasks(Instant::now())?;
     let (cpu, seconds) = cluster.report(&format!("replacing {failed} tasks of `{service}`"), begin)?;
-    Ok((cpu - idle * seconds) * 1e3 / failed as f64)
+    let idle = idle.min(idle_load(cluster, window / 2)?);
+    Ok(((cpu - idle * seconds) * 1e3 / failed as f64, idle))
 }
 
 /// Milliseconds of each write, until the leader has written a snapshot and two seconds more.
