@@ -23,6 +23,8 @@ use super::{Effort, Row};
 /// The cluster that the large one is compared with.
 const SMALL_NODES: usize = 100;
 const TASKS_PER_NODE: usize = 20;
+/// The most that one service may have.
+const MAX_REPLICAS: usize = 100_000;
 /// Tasks that fail each second, and are replaced.
 const CHURN: u32 = 100;
 /// The same for a published service, whose changes concern many nodes.
@@ -35,7 +37,7 @@ const SERVICE: &str = "many";
 /// Runs the phases in order.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let nodes = size("RCON_BENCH_NODES", effort.of(5_000, 2 * SMALL_NODES))?.max(SMALL_NODES);
-    let tasks = size("RCON_BENCH_TASKS", nodes * TASKS_PER_NODE)?;
+    let tasks = size("RCON_BENCH_TASKS", MAX_REPLICAS.min(nodes * TASKS_PER_NODE))?;
     let window = Duration::from_secs(effort.of(12, 2) as u64);
     let row = |id: &str, what: &str, unit: &str, value: f64| {
         Row::new(&format!("scale.{id}"), &format!("{what}; {nodes} nodes, {tasks} tasks"), unit, vec![value])
