@@ -37,7 +37,7 @@ fn forward(table: &Table, link: &str) -> String {
         return format!("with Docker's rules: {once} at each boot");
     }
     let name = pattern.replace('+', "*");
-    format!("in that chain, accept traffic from and to {link}: `iifname \"{name}\" accept` and `oifname \"{name}\" accept`")
+    format!("accept traffic from and to {link} in that chain: `iifname \"{name}\" accept` and `oifname \"{name}\" accept`")
 }
 
 fn open(table: &Table, port: u16, protocol: &str) -> String {
@@ -47,5 +47,5 @@ fn open(table: &Table, port: u16, protocol: &str) -> String {
     if table.name.ends_with(" firewalld") {
         return format!("with firewalld: `firewall-cmd --permanent --add-port={port}/{protocol} && firewall-cmd --reload`");
     }
-    format!("in that chain, accept {} port {port} from the other nodes", protocol.to_uppercase())
+    format!("accept {} port {port} from the other nodes in that chain", protocol.to_uppercase())
 }
