@@ -23,6 +23,7 @@ fn containers_exchange_whatever_they_like() {
         assert!(a.container.is_answered_by(&format!("fd00::{}", host.number)));
         assert!(host.container.is_answered_by("10.0.0.1"));
     }
+    crate::lab::use_ecn(&lab);
     // Bulk in both directions at once, and over IPv6.
     let (there, back) = (noise(1, 40 << 20), noise(2, 40 << 20));
     thread::scope(|scope| {

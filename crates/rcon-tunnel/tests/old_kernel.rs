@@ -5,7 +5,7 @@ mod lab;
 
 use std::{net::UdpSocket, path::Path};
 
-use lab::{CHILD, DEADLINE, Lab, noise, possible, transfer};
+use lab::{CHILD, DEADLINE, Lab, noise, possible, transfer, use_ecn};
 use libc::{c_int, c_uint, c_ulong, c_void};
 use nix::errno::Errno;
 
@@ -54,6 +54,7 @@ fn streams_and_datagrams_arrive_where_the_kernel_neither_cuts_nor_merges_udp() {
     }
     let lab = Lab::with_tunnels(2);
     let [a, b] = &lab.hosts[..] else { unreachable!() };
+    use_ecn(&lab);
     transfer(&a.container, &b.container, "10.0.0.2".parse().unwrap(), &noise(1, 8 << 20));
     let far = b.container.inside(|| UdpSocket::bind("10.0.0.2:7000").unwrap());
     far.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -67,5 +68,6 @@ fn streams_and_datagrams_arrive_where_the_kernel_neither_cuts_nor_merges_udp() {
     for offload in ["UDP_GRO", "TUN_F_USO4", "UDP_SEGMENT", "TUNSETSTEERINGEBPF"] {
         assert!(a.directory.path().join(offload).exists(), "{offload} was never asked for");
     }
-    assert_eq!(a.status().unwrap().peers[0].drops.values().sum::<u64>(), 0);
+    let drops = &a.status().unwrap().peers[0].drops;
+    assert_eq!(drops.values().sum::<u64>(), 0, "{drops:?}");
 }

@@ -406,6 +406,11 @@ pub fn noise(seed: u64, len: usize) -> Vec<u8> {
     bytes
 }
 
+/// Lets the containers' TCP use ECN. A tunnel that is slower than a stream then marks its packets, and has no reason to drop any.
+pub fn use_ecn(lab: &Lab) {
+    lab.hosts.iter().for_each(|host| host.container.sysctl("ipv4/tcp_ecn", "1"));
+}
+
 /// Sends `bytes` over TCP from one namespace to an address in another and compares what arrives.
 pub fn transfer(from: &Namespace, to: &Namespace, address: IpAddr, bytes: &[u8]) {
     let listener = to.inside(|| std::net::TcpListener::bind((address, 0)).unwrap());
