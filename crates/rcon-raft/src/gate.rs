@@ -29,6 +29,7 @@ use crate::{
     machine::Image,
     manager::Manager,
     membership::{LeaderAnswer, LeaderRequest},
+    new_members,
     propose::{self, Refusal},
     types::{Raft, TypeConfig},
     wire,
@@ -140,13 +141,15 @@ impl Line {
     /// Whether a Raft id is that of the caller's node.
     fn belongs(&self, raft_id: u64) -> bool {
         let node = self.caller.node_id;
-        let (participants, _) = self.manager.participants();
         // A joining manager replays the log from its start, and may pass a point at which the leader had not joined yet. Until it has
         // applied its own reservation, it cannot check a Raft id from a later entry.
         let own_id = self.manager.context.me.raft_id;
         let is_ahead_of_join = |state: &State| state.revision().0 < own_id.min(raft_id) && !state.is_tombstoned(node);
         let in_state = |state: &State| state.cluster().is_none() || state.node_by_raft_id(raft_id) == Some(node) || is_ahead_of_join(state);
-        participants.get(&raft_id).map_or_else(|| self.manager.context.applied.with(in_state), |known| known.node_id == node)
+        match self.manager.participant(|id, _| id == raft_id) {
+            Some(known) => known == node,
+            None => self.manager.context.applied.with(in_state) || self.manager.is_new_member(raft_id, &self.caller),
+        }
     }
 
     /// Whether the caller may be a manager that joined after the snapshot that this manager's disk was restored from. A Raft id is the
@@ -170,7 +173,7 @@ impl Line {
     /// Whether the caller is a manager that takes part, and not one that only has the certificate.
     fn check_takes_part(&self) -> Result<(), Status> {
         let node = self.caller.node_id;
-        let known = self.manager.participants().0.values().any(|known| known.node_id == node);
+        let known = self.manager.participant(|_, known| known.node_id == node).is_some();
         if known { Ok(()) } else { Err(refused(format!("node {node} is not a Raft member"))) }
     }
 
@@ -300,6 +303,12 @@ impl RaftService for RaftGate {
         let node_id = convert::id("node_id", &request.get_ref().node_id).map_err(|e| malformed(&e))?;
         line.lead(LeaderRequest::HandOver { node_id }).await?;
         Ok(Response::new(v1::HandOverResponse {}))
+    }
+
+    async fn identify_member(&self, request: Request<v1::IdentifyMemberRequest>) -> Result<Response<v1::IdentifyMemberResponse>, Status> {
+        let line = self.open(&request)?;
+        line.check_takes_part()?;
+        Ok(Response::new(line.manager.context.applied.with(|state| new_members::identify(state, request.get_ref().raft_id))))
     }
 }
 

@@ -21,6 +21,7 @@ mod manager;
 mod manager_file;
 mod membership;
 mod network;
+mod new_members;
 mod options;
 mod pacemaker;
 mod peers;

@@ -9,7 +9,12 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use openraft::{ServerState, SnapshotPolicy, async_runtime::watch::WatchReceiver as _, metrics::RaftMetrics};
+use openraft::{
+    ServerState, SnapshotPolicy,
+    async_runtime::watch::WatchReceiver as _,
+    metrics::{RaftMetrics, RaftServerMetrics},
+};
+use rcon_types::NodeId;
 use tokio::sync::{Mutex, watch};
 
 use crate::{
@@ -18,11 +23,12 @@ use crate::{
     log::LogStore,
     machine::StateMachine,
     network::Links,
+    new_members::NewMembers,
     options::Timing,
     pacemaker::Pacemaker,
     peers,
     seal::{Sealer, key_file},
-    types::{ManagerNode, Raft, TypeConfig},
+    types::{LogId, ManagerNode, Raft, TypeConfig},
 };
 
 /// Waits between attempts to start a core again.
@@ -51,6 +57,7 @@ pub(crate) struct Manager {
     pub(crate) changing: Mutex<()>,
     /// Held while a leader whose disk is full looks for another one.
     pub(crate) making_way: Mutex<()>,
+    pub(crate) new_members: NewMembers,
     /// Why there is no core, while there is none.
     down: ArcSwap<String>,
 }
@@ -64,6 +71,7 @@ impl Manager {
             closing: watch::Sender::new(false),
             changing: Mutex::new(()),
             making_way: Mutex::new(()),
+            new_members: NewMembers::default(),
             down: ArcSwap::from_pointee("it is starting".to_owned()),
         })
     }
@@ -103,6 +111,13 @@ impl Manager {
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         (membership.nodes().map(|(id, node)| (*id, node.clone())).collect(), membership.voter_ids().collect())
+    }
+
+    /// The node of a participant, without a copy of them all.
+    pub(crate) fn participant(&self, is_wanted: impl Fn(u64, &ManagerNode) -> bool) -> Option<NodeId> {
+        let metrics = self.raft()?.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().nodes().find(|(id, node)| is_wanted(**id, node)).map(|(_, node)| node.node_id)
     }
 
     /// The names of the voters that do not answer, if too few answer for a quorum.
@@ -177,43 +192,63 @@ impl Manager {
     /// Returns with the reason when the core has failed.
     async fn follow_core(&self) -> String {
         let Some(raft) = self.raft() else { return "it did not start".to_owned() };
-        let mut watched = raft.metrics();
+        // The full metrics change several times with every write and heartbeat, so they wake this only while they matter.
+        let (mut server, mut full) = (raft.server_metrics(), raft.metrics());
         let mut pacemaker = Pacemaker::new(&raft, Duration::from_millis(self.context.options.timing.heartbeat_ms));
+        let mut is_gone = false;
         loop {
-            let (failed, leads, participants, voters) = {
-                let metrics = watched.borrow_watched();
-                pacemaker.set_leading(metrics.state == ServerState::Leader);
-                let membership = metrics.membership_config.membership();
-                let participants: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
-                let voters: BTreeSet<u64> = membership.voter_ids().collect();
-                if let (1, Some(only), Some(applied)) = (voters.len(), voters.first(), &metrics.last_applied) {
-                    // Nothing is committed before the only voter has it on its disk.
-                    self.context.peers.note_durable(*only, applied.index);
+            // First: openraft sends these before the full ones.
+            let role = server.borrow_watched().clone();
+            let applied = {
+                let metrics = full.borrow_watched();
+                if let Err(why) = &metrics.running_state {
+                    return why.to_string();
                 }
-                (metrics.running_state.as_ref().err().map(ToString::to_string), leads(&metrics), participants, voters)
+                self.note_durable_of_single_voter(&metrics);
+                metrics.last_applied
             };
-            if let Some(why) = failed {
-                return why;
+            if is_gone {
+                return "it is gone".to_owned();
             }
-            self.context.believes_to_lead.store(leads, Ordering::Relaxed);
-            let changed = self.leads.send_if_modified(|known| std::mem::replace(known, leads) != leads);
-            if changed {
-                tracing::info!(leads, raft_id = self.context.me.raft_id, "leadership changed");
-            }
-            if **self.context.voters.load() != voters {
-                self.context.voters.store(Arc::new(voters));
-            }
-            if !participants.is_empty() {
-                self.context.peers.keep(|id| participants.contains(&id));
-            }
-            tokio::select! {
+            pacemaker.set_leading(role.state == ServerState::Leader);
+            let follows_log = self.note_role(&role, applied);
+            is_gone = tokio::select! {
                 biased;
-                () = pacemaker.send_heartbeat() => {}
-                changed = watched.changed() => if changed.is_err() {
-                    return "it is gone".to_owned();
-                },
-            }
+                () = pacemaker.run() => false,
+                changed = server.changed() => changed.is_err(),
+                changed = full.changed(), if follows_log => changed.is_err(),
+            };
         }
+    }
+
+    /// Nothing is committed before the only voter has it on its disk. Membership and index must be of one moment.
+    fn note_durable_of_single_voter(&self, metrics: &RaftMetrics<TypeConfig>) {
+        let mut voters = metrics.membership_config.membership().voter_ids();
+        if let (Some(only), None, Some(applied)) = (voters.next(), voters.next(), &metrics.last_applied) {
+            self.context.peers.note_durable(only, applied.index);
+        }
+    }
+
+    /// Publishes the core's role and membership. Returns whether applied entries have to be followed.
+    fn note_role(&self, role: &RaftServerMetrics<TypeConfig>, applied: Option<LogId>) -> bool {
+        let membership = role.membership_config.membership();
+        let participants: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let has_single_voter = voters.len() == 1;
+        // A leader serves once it has applied what was committed before its term.
+        let is_elected = role.state == ServerState::Leader;
+        let leads = is_elected && applied.is_some_and(|id| id.leader_id == role.vote.leader_id);
+        self.context.believes_to_lead.store(leads, Ordering::Relaxed);
+        if self.leads.send_if_modified(|known| std::mem::replace(known, leads) != leads) {
+            tracing::info!(leads, raft_id = self.context.me.raft_id, "leadership changed");
+        }
+        if **self.context.voters.load() != voters {
+            self.context.voters.store(Arc::new(voters));
+        }
+        if !participants.is_empty() {
+            self.context.peers.keep(|id| participants.contains(&id));
+        }
+        has_single_voter || is_elected != leads
     }
 
     async fn restart_core(&self, closing: &mut watch::Receiver<bool>) -> bool {
@@ -278,11 +313,6 @@ pub(crate) fn open_log(directory: &Path, sealer: &Sealer, acknowledge_early: boo
             opened => return opened,
         }
     }
-}
-
-/// Whether the core leads and has applied what was committed before its term.
-fn leads(metrics: &RaftMetrics<TypeConfig>) -> bool {
-    metrics.state == ServerState::Leader && metrics.last_applied.as_ref().is_some_and(|id| id.leader_id == metrics.vote.leader_id)
 }
 
 fn config(timing: &Timing) -> Result<openraft::Config, RaftError> {

@@ -44,7 +44,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// How long a stream of heartbeats is used. Each new one shows our current certificate, which the follower checks again.
-const HEARTBEAT_STREAM_LIFE: Duration = Duration::from_secs(1);
+const HEARTBEAT_STREAM_LIFE: Duration = Duration::from_secs(3);
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type TransferResult = openraft::raft::TransferLeaderResponse<TypeConfig>;

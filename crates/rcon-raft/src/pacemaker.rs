@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::{Instant, sleep_until};
 
 use crate::types::Raft;
@@ -30,13 +31,15 @@ impl<'a> Pacemaker<'a> {
         }
     }
 
-    /// Sends the next heartbeat when it is due. Never returns unless the core leads. Safe to cancel.
-    pub(crate) async fn send_heartbeat(&mut self) {
-        let Some(due) = self.due else { return std::future::pending().await };
-        sleep_until(due).await;
-        // A core that has stopped says so in its metrics.
-        drop(self.raft.trigger().heartbeat().await);
-        self.due = Some(Instant::now() + self.interval);
+    /// Sends each heartbeat when it is due, if the core leads. Returns when it has failed as the leader. Safe to cancel.
+    pub(crate) async fn run(&mut self) {
+        while self.raft.metrics().borrow_watched().running_state.is_ok() {
+            let Some(due) = self.due else { return std::future::pending().await };
+            sleep_until(due).await;
+            // A core that has stopped says so in its metrics.
+            drop(self.raft.trigger().heartbeat().await);
+            self.due = Some(Instant::now() + self.interval);
+        }
     }
 }
 

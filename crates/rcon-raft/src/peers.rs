@@ -42,12 +42,13 @@ pub(crate) struct Peer {
     lines: Mutex<Option<Lines>>,
 }
 
-/// Two connections, so that a bulk of entries or a snapshot never delays a heartbeat.
+/// Separate connections, so that a bulk of entries or a snapshot never delays a heartbeat.
 #[derive(Clone)]
 struct Lines {
     address: String,
     prompt: Channel,
     bulk: Channel,
+    requests: Channel,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -85,9 +86,14 @@ impl Peers {
         Arc::clone(peer)
     }
 
-    /// For votes, heartbeats, proposals: what must not wait behind entries.
+    /// For votes and heartbeats: what must not wait behind entries.
     pub(crate) fn prompt(&self, peer: &Peer) -> Result<RaftClient<Channel>, Failure> {
         self.lines(peer).map(|lines| RaftClient::new(lines.prompt))
+    }
+
+    /// For proposals, reads and other requests. Their senders repeat them if the connection turns out to be broken.
+    pub(crate) fn requests(&self, peer: &Peer) -> Result<RaftClient<Channel>, Failure> {
+        self.lines(peer).map(|lines| RaftClient::new(lines.requests))
     }
 
     /// For entries and snapshots.
@@ -109,7 +115,9 @@ impl Peers {
         let expected = Some(peer.node.node_id);
         let prompt = connect(&self.identity, &address, expected, Keepalive::default())?;
         let bulk = connect(&self.identity, &address, expected, Keepalive { idle: BULK_KEEPALIVE, ..Keepalive::default() })?;
-        Ok(lines.insert(Lines { address, prompt, bulk }).clone())
+        // Every follower has one to the leader, which would answer three pings a second on each.
+        let requests = connect(&self.identity, &address, expected, Keepalive { while_unused: false, ..Keepalive::default() })?;
+        Ok(lines.insert(Lines { address, prompt, bulk, requests }).clone())
     }
 
     /// Notes that a manager lives.

@@ -222,7 +222,7 @@ impl Manager {
         let (participants, _) = self.participants();
         let node = participants.get(&raft_id).ok_or(Refusal::NotLeader)?;
         let peer = self.context.peers.peer(raft_id, node);
-        self.context.peers.prompt(&peer).map_err(|_| Refusal::NotLeader)
+        self.context.peers.requests(&peer).map_err(|_| Refusal::NotLeader)
     }
 
     /// Asks the leader, for as long as it is the leader and answers others.

@@ -72,11 +72,13 @@ pub struct Keepalive {
     pub idle: Duration,
     /// It closes the connection if the answer takes longer than this.
     pub timeout: Duration,
+    /// Whether it also pings while no request is open.
+    pub while_unused: bool,
 }
 
 impl Default for Keepalive {
     fn default() -> Self {
-        Self { idle: limits::CLIENT_KEEPALIVE, timeout: limits::CLIENT_KEEPALIVE_TIMEOUT }
+        Self { idle: limits::CLIENT_KEEPALIVE, timeout: limits::CLIENT_KEEPALIVE_TIMEOUT, while_unused: true }
     }
 }
 
@@ -172,7 +174,10 @@ pub(crate) fn across_hosts() -> Endpoint {
 }
 
 fn pinging(keepalive: Keepalive) -> Endpoint {
-    within_host().http2_keep_alive_interval(keepalive.idle).keep_alive_timeout(keepalive.timeout).keep_alive_while_idle(true)
+    within_host()
+        .http2_keep_alive_interval(keepalive.idle)
+        .keep_alive_timeout(keepalive.timeout)
+        .keep_alive_while_idle(keepalive.while_unused)
 }
 
 /// HTTP/2 over whatever `connect` gives.

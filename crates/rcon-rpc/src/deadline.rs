@@ -28,7 +28,7 @@ const VOLUME: Duration = Duration::from_secs(24 * 3600);
 pub fn of(path: &str) -> Option<Duration> {
     match path.strip_prefix("/rcon.v1.").unwrap_or(path) {
         "Containers/Wait" | "Containers/Stop" | "Containers/Restart" => None,
-        "Raft/Append" | "Raft/Vote" | "Raft/TransferLeader" | "Raft/ReadIndex" => Some(RAFT),
+        "Raft/Append" | "Raft/Vote" | "Raft/TransferLeader" | "Raft/ReadIndex" | "Raft/IdentifyMember" => Some(RAFT),
         "Raft/Snapshot" | "Images/Import" | "Images/Load" => Some(BULK),
         "Files/Write" | "Files/Diff" | "Files/Commit" | "DiskUsage/Measure" => Some(BULK),
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),

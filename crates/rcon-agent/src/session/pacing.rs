@@ -16,7 +16,7 @@ pub(super) fn keepalive(interval: Interval) -> Keepalive {
     if interval == Interval::SHORTEST {
         Keepalive::default()
     } else {
-        Keepalive { idle: interval.duration() * 2, timeout: interval.duration() }
+        Keepalive { idle: interval.duration() * 2, timeout: interval.duration(), ..Keepalive::default() }
     }
 }
 

@@ -230,6 +230,7 @@ pub const TABLE: &[Rule] = &[
     rule("Raft", "ReadIndex", CONSENSUS),
     rule("Raft", "JoinMembership", MANAGERS),
     rule("Raft", "HandOver", MANAGERS),
+    rule("Raft", "IdentifyMember", CONSENSUS),
 ];
 
 /// The row of a procedure, by the names of its service and method.

@@ -72,6 +72,7 @@ const EXPECTED: &str = "
     Raft.ReadIndex                  - x x - - - - - - -
     Raft.JoinMembership             - x - - - - - - - -
     Raft.HandOver                   - x - - - - - - - -
+    Raft.IdentifyMember             - x x - - - - - - -
 ";
 
 /// A caller of each class, against one state.
