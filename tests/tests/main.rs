@@ -36,6 +36,7 @@ mod lists;
 mod live_restore;
 mod locking;
 mod lost_records;
+mod manager_connections;
 mod manual;
 mod mesh;
 mod names;

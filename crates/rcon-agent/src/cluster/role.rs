@@ -49,12 +49,32 @@ pub struct Follower {
     pub renewed: Arc<Notify>,
 }
 
+/// The part of the assignments that role and certificate depend on. A manager's step dials another manager and reads with a quorum, so
+/// other changes must not cause one.
+struct RoleInputs {
+    epoch: u64,
+    node: Option<v1::Node>,
+    cluster: Option<v1::ClusterView>,
+    managers: Vec<v1::ManagerAddress>,
+}
+
+impl RoleInputs {
+    fn of(set: &v1::Assignments) -> Self {
+        Self { epoch: set.epoch, node: set.node.clone(), cluster: set.cluster.clone(), managers: set.managers.clone() }
+    }
+
+    fn are_those_of(&self, set: &v1::Assignments) -> bool {
+        (self.epoch, &self.node, &self.cluster, &self.managers) == (set.epoch, &set.node, &set.cluster, &set.managers)
+    }
+}
+
 impl Follower {
     /// Runs for as long as the node is a member.
     pub async fn run(mut self) {
         let mut sets = self.ledger.watch();
         let random = getrandom::u32().unwrap_or(u32::MAX / 2);
         loop {
+            let seen = RoleInputs::of(&sets.borrow_and_update());
             let pause = match self.step(random).await {
                 Ok(pause) => pause,
                 Err(failure) => {
@@ -65,7 +85,7 @@ impl Follower {
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.side.manager_lost() => {}
-                changed = sets.changed(), if pause == LOOK => if changed.is_err() { return },
+                changed = sets.wait_for(|set| !seen.are_those_of(set)), if pause == LOOK => if changed.is_err() { return },
             }
         }
     }
