@@ -14,8 +14,10 @@ pub const TAKEOVER_GRACE: Duration = Duration::from_secs(6);
 /// A manager that cannot report to a leader for so long gives its sessions up, so that the nodes find a manager that can.
 pub const ISOLATION: Duration = Duration::from_secs(5);
 
-/// A session is flushed at most once in this time, but at once after idleness.
+/// A session is flushed at most once in this time on average, but at once after idleness.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
+/// Further flushes that need not wait after idleness: a container that is replaced is two changes in quick succession.
+pub const FLUSH_BURST: u32 = 2;
 /// Messages that wait for a slow receiver; further changes coalesce in the session, which holds one set alone.
 pub const SESSION_QUEUE: usize = 2;
 /// The first message of a session must come within this time.
@@ -108,7 +110,7 @@ pub const STATUS_SWEEP: Duration = Duration::from_secs(10);
 /// How long a list of tasks waits for the statuses in other managers' memory.
 pub const STATUS_COLLECTION: Duration = Duration::from_millis(300);
 /// The most nodes that an entry of the routing mesh sends one service's clients to.
-pub const MESH_BACKENDS: usize = 32;
+pub const MESH_BACKENDS: usize = rcon_state::limits::MESH_BACKENDS;
 /// The longest that a withdrawn task waits for nodes to confirm that they send it no new connections.
 pub const WITHDRAWAL: Duration = Duration::from_secs(2);
 /// The pause after the leader could not propose for services.

@@ -1,16 +1,11 @@
-//! What one node must know of the routing mesh. Pure.
-//!
-//! An entry node sends a service's clients to at most [`MESH_BACKENDS`] other nodes: those with the lowest rendezvous hash of entry, service
-//! and backend. A backend needs a tunnel to each entry that chose it, and ranking all backends for every entry would cost it
-//! O(entries × backends). So entries choose only among the hashes below a cutoff that depends on the number of backends alone, and a backend
-//! accepts every entry whose hash is below it. Both sides then take O(nodes).
+//! What one node must know of the routing mesh: its backends and its entries, as [`MeshFilter`] admits them. Pure.
 
 mod change;
 
 use std::collections::BTreeSet;
 
 use rcon_proto::{convert, v1};
-use rcon_state::State;
+use rcon_state::{MeshBackend, MeshFilter, State};
 use rcon_types::{NetworkId, NodeId, ServiceId, TemplateId};
 
 pub use self::change::add_changes;
@@ -57,7 +52,7 @@ fn named_nodes(service: &v1::MeshService) -> impl Iterator<Item = NodeId> {
 
 fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service) -> v1::MeshService {
     let selection = Selection::of(state, own, id);
-    let candidates = selection.is_backend.then(|| state.nodes().map(|(entry, _)| entry));
+    let candidates = selection.as_backend.map(|_| state.nodes().map(|(entry, _)| entry));
     let entries = candidates.into_iter().flatten().filter(|entry| selection.accepts(*entry));
     let backends = selection.backends(state).into_iter();
     let network = default_network(state, service);
@@ -76,45 +71,35 @@ fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service
 struct Selection {
     own: NodeId,
     service: ServiceId,
-    cutoff: u64,
-    /// Whether a node that is not down has a task that gets traffic.
-    has_live: bool,
-    /// Whether this node has an active task of the service.
-    is_backend: bool,
+    filter: MeshFilter,
+    /// This node, if it has an active task of the service.
+    as_backend: Option<MeshBackend>,
 }
 
 impl Selection {
     fn of(state: &State, own: NodeId, service: ServiceId) -> Self {
-        let serving = state.serving_node_count(service);
-        let down = state.down_nodes().filter(|node| state.task_counts(service, *node).is_some_and(|counts| counts.serving > 0)).count();
-        let has_live = serving > down;
-        let cutoff = cutoff(if has_live { serving - down } else { serving });
-        Self { own, service, cutoff, has_live, is_backend: state.task_counts(service, own).is_some() }
-    }
-
-    /// Whether a node may be one of this node's backends, if it has tasks.
-    fn may_choose(&self, backend: NodeId) -> bool {
-        backend != self.own && hash(self.own, self.service, backend) <= self.cutoff
+        let filter = MeshFilter::of(state, service);
+        Self { own, service, filter, as_backend: filter.backend(state, own) }
     }
 
     /// Whether a node is one of this node's entries.
     fn accepts(&self, entry: NodeId) -> bool {
-        self.is_backend && entry != self.own && hash(entry, self.service, self.own) <= self.cutoff
+        self.as_backend.is_some_and(|own| own.rank(entry).is_some())
     }
 
-    /// How many tasks of a node get traffic: none if it is down, unless no others are left. `None` if it has no active task.
-    fn serving(&self, state: &State, node: NodeId) -> Option<u32> {
-        let counts = state.task_counts(self.service, node)?;
-        let is_down = state.node(node).is_none_or(|node| node.state() == v1::NodeState::Down);
-        Some(if is_down && self.has_live { 0 } else { counts.serving })
+    /// The rank and the serving tasks of a node that this node may choose.
+    fn candidate(&self, state: &State, node: NodeId) -> Option<(u64, u32)> {
+        // The hash alone rules out most nodes, and costs less than the lookups.
+        let backend = self.filter.may_choose(self.own, node).then(|| self.filter.backend(state, node))??;
+        Some((backend.rank(self.own)?, backend.serving))
     }
 
     /// The chosen backends with their serving tasks, in order of their ids.
     fn backends(&self, state: &State) -> Vec<(NodeId, u32)> {
-        let candidates = state.nodes_of_service(self.service).filter(|(node, _)| self.may_choose(*node));
-        let mut chosen: Vec<(NodeId, u32)> = candidates.filter_map(|(node, _)| Some((node, self.serving(state, node)?))).collect();
-        chosen.sort_by_cached_key(|(node, serving)| (*serving == 0, hash(self.own, self.service, *node), *node));
-        chosen.truncate(MESH_BACKENDS);
+        let candidates = state.nodes_of_service(self.service).filter_map(|(node, _)| Some((node, self.candidate(state, node)?)));
+        let mut ranked: Vec<(NodeId, (u64, u32))> = candidates.collect();
+        ranked.sort_unstable_by_key(|(node, (rank, serving))| (*serving == 0, *rank, *node));
+        let mut chosen: Vec<(NodeId, u32)> = ranked.into_iter().take(MESH_BACKENDS).map(|(node, (_, serving))| (node, serving)).collect();
         chosen.sort_unstable();
         chosen
     }
@@ -125,22 +110,6 @@ fn default_network<'a>(state: &'a State, service: &v1::Service) -> Option<&'a v1
     let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
     let mut networks = template.network_ids.iter().filter_map(|id| state.network(NetworkId::from_slice(id).ok()?));
     networks.find(|network| network.spec.as_ref().is_some_and(|spec| !spec.internal))
-}
-
-/// Admits all of up to 64 backends, and 48 to 96 of more on average. It moves only when their number doubles or halves.
-fn cutoff(backends: usize) -> u64 {
-    (u64::MAX / backends.next_power_of_two() as u64).saturating_mul(3 * MESH_BACKENDS as u64)
-}
-
-/// The same on every manager and in every version. Each round is the finaliser of SplitMix64.
-fn hash(entry: NodeId, service: ServiceId, backend: NodeId) -> u64 {
-    let ids = [entry.to_bytes(), service.to_bytes(), backend.to_bytes()];
-    ids.as_flattened().as_chunks::<8>().0.iter().fold(0, |hash, word| {
-        let mixed = (hash ^ u64::from_be_bytes(*word)).wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    })
 }
 
 #[cfg(test)]
@@ -176,6 +145,25 @@ mod tests {
             }
         }
         assert_eq!(chosen.len(), nodes.len(), "every backend gets traffic");
+    }
+
+    #[test]
+    fn while_a_large_service_starts_only_its_running_nodes_know_all_entries() {
+        let mut fixture = Fixture::new();
+        let nodes: Vec<NodeId> = (2..=250).map(|number| fixture.add_node(number, Role::Worker)).collect();
+        let service = fixture.add_service("web", &[], Some(8080));
+        let first = fixture.run_task(service, 1, nodes[0]);
+        for (slot, node) in (2..).zip(&nodes[1..]) {
+            fixture.assign_task(service, slot, *node);
+        }
+        let entries = |node: NodeId| Mesh::of(&fixture.state, node).services[0].entries.len();
+        assert_eq!(entries(nodes[0]), nodes.len());
+        for node in &nodes[1..] {
+            assert!(backends(&fixture.state, *node).contains(&(nodes[0], 1)));
+            assert!(entries(*node) < nodes.len() * 2 / 3, "{} entries", entries(*node));
+        }
+        fixture.stop_task(first);
+        assert_eq!(Mesh::of(&fixture.state, nodes[0]).services[0].entries.len(), nodes.len(), "it keeps them while it drains");
     }
 
     #[test]

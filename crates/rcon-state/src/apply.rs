@@ -11,13 +11,16 @@ mod service;
 mod task;
 mod token;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use rcon_proto::{Message, services::INGRESS_NETWORK, v1};
-use rcon_types::{NetworkId, NodeId};
+use rcon_types::{NetworkId, NodeId, ServiceId};
 
 use crate::{
-    ApplyError, Audience, Dirty, ObjectKey, State, TxnId,
+    ApplyError, Audience, Dirty, MeshFilter, ObjectKey, State, TxnId,
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_OPERATIONS, MAX_TXN_BYTES},
@@ -62,18 +65,16 @@ impl State {
             self.last_index = index;
             return Ok(Outcome::rejected(Refusal::invalid("a transaction id must have 16 bytes").at(-1)));
         };
-        if let Some(recorded) = self.recent.get(id).map(Arc::clone) {
+        if let Some(recorded) = self.recent.get(id) {
             self.last_index = index;
-            return Ok(Outcome::recorded(&recorded));
+            return Ok(Outcome { result: result_of(recorded), dirty: Dirty::default(), repeated: true });
         }
-        let outcome = self.attempt(index, txn)?;
+        let Outcome { result, dirty, repeated } = self.attempt(index, txn)?;
         self.last_index = index;
-        let recorded = match &outcome.result {
-            Ok(applied) => v1::txn_outcome::Outcome::Applied(applied.clone()),
-            Err(rejected) => v1::txn_outcome::Outcome::Rejected(rejected.clone()),
-        };
-        self.recent.push(id, Arc::new(v1::TxnOutcome { outcome: Some(recorded) }));
-        Ok(outcome)
+        let outcome = result.map_or_else(v1::txn_outcome::Outcome::Rejected, v1::txn_outcome::Outcome::Applied);
+        let recorded = v1::TxnOutcome { outcome: Some(outcome) };
+        self.recent.push(id, &recorded);
+        Ok(Outcome { result: result_of(recorded), dirty, repeated })
     }
 
     /// Notes an entry that has no transaction (a new leader's blank one, a change of membership).
@@ -89,7 +90,7 @@ impl State {
     /// What a transaction of this id came to, while it is remembered.
     #[must_use]
     pub fn recorded(&self, id: TxnId) -> Option<Arc<v1::TxnOutcome>> {
-        self.recent.get(id).map(Arc::clone)
+        self.recent.get(id).map(Arc::new)
     }
 
     fn check_order(&self, index: u64) -> Result<(), ApplyError> {
@@ -112,16 +113,22 @@ impl State {
             initialised: false,
             dirty: Dirty::default(),
             networks: BTreeSet::new(),
+            backends: BTreeMap::new(),
         };
-        let mut written = Vec::with_capacity(txn.ops.len());
+        let mut written = Vec::new();
         for (position, op) in txn.ops.iter().enumerate() {
             match transition.operation(op, position) {
                 Ok(None) => {}
-                Ok(object) => written.push(v1::Written { object }),
+                Ok(object) => {
+                    // Only now: tasks come in large batches, and record nothing.
+                    written.reserve_exact(txn.ops.len() - position);
+                    written.push(v1::Written { object });
+                }
                 Err(Halt::Stop(error)) => return Err(error),
                 Err(Halt::Refused(refusal)) => return Ok(Outcome::rejected(refusal.at(i32::try_from(position).unwrap_or(i32::MAX)))),
             }
         }
+        transition.tell_mesh(self);
         *self = transition.state;
         transition.dirty.nodes.extend(transition.networks.iter().flat_map(|network| self.nodes_of_network(*network)));
         Ok(Outcome { result: Ok(v1::Applied { index, written }), dirty: transition.dirty, repeated: false })
@@ -158,14 +165,13 @@ impl Outcome {
     fn rejected(rejected: v1::Rejected) -> Self {
         Self { result: Err(rejected), dirty: Dirty::default(), repeated: false }
     }
+}
 
-    fn recorded(outcome: &v1::TxnOutcome) -> Self {
-        let result = match &outcome.outcome {
-            Some(v1::txn_outcome::Outcome::Applied(applied)) => Ok(applied.clone()),
-            Some(v1::txn_outcome::Outcome::Rejected(rejected)) => Err(rejected.clone()),
-            None => Err(Refusal::invalid("the transaction's recorded outcome is empty").at(-1)),
-        };
-        Self { result, dirty: Dirty::default(), repeated: true }
+fn result_of(recorded: v1::TxnOutcome) -> Result<v1::Applied, v1::Rejected> {
+    match recorded.outcome {
+        Some(v1::txn_outcome::Outcome::Applied(applied)) => Ok(applied),
+        Some(v1::txn_outcome::Outcome::Rejected(rejected)) => Err(rejected),
+        None => Err(Refusal::invalid("the transaction's recorded outcome is empty").at(-1)),
     }
 }
 
@@ -179,6 +185,8 @@ struct Transition {
     dirty: Dirty,
     /// Networks whose nodes are interested. They are listed once, at the end, however many operations name a network.
     networks: BTreeSet<NetworkId>,
+    /// The nodes on which a published service has more or fewer tasks.
+    backends: BTreeMap<ServiceId, BTreeSet<NodeId>>,
 }
 
 type Done = Result<v1::written::Object, Halt>;
@@ -247,6 +255,20 @@ impl Transition {
         self.networks.extend(self.state.shared_networks_of_node(node));
         if self.state.mesh_services().next().is_some() {
             self.dirty.address(ObjectKey::Node(node), Audience::Everyone);
+        }
+    }
+
+    /// Notes the entries of the routing mesh that the changed backends concern.
+    fn tell_mesh(&mut self, before: &State) {
+        for (service, backends) in &self.backends {
+            let key = ObjectKey::Service(*service);
+            match MeshFilter::audience([before, &self.state], *service, backends) {
+                Some(nodes) => {
+                    self.dirty.keys.insert(key);
+                    self.dirty.nodes.extend(nodes);
+                }
+                None => self.dirty.address(key, Audience::Everyone),
+            }
         }
     }
 

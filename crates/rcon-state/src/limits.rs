@@ -75,6 +75,8 @@ pub const MAX_RESERVED: usize = 256;
 
 /// The ports of the routing mesh that are given to services that name none.
 pub const AUTOMATIC_PORTS: std::ops::RangeInclusive<u32> = 30_000..=32_767;
+/// The most nodes that an entry of the routing mesh sends one service's clients to.
+pub const MESH_BACKENDS: usize = 32;
 /// The most ports of a service.
 pub const MAX_SERVICE_PORTS: usize = 1_024;
 /// The longest error or hint in a task's status, in bytes.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
-use rcon_proto::v1;
+use rcon_proto::{Message, v1};
 
 use crate::{TxnId, limits::RECENT_TXNS};
 
@@ -11,17 +11,19 @@ use crate::{TxnId, limits::RECENT_TXNS};
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Recent {
     order: Vector<TxnId>,
-    outcomes: OrdMap<TxnId, Arc<v1::TxnOutcome>>,
+    /// Encoded: a decoded one takes as much memory as the largest kind of object, for each object in it.
+    outcomes: OrdMap<TxnId, Arc<[u8]>>,
 }
 
 impl Recent {
-    pub(crate) fn get(&self, id: TxnId) -> Option<&Arc<v1::TxnOutcome>> {
-        self.outcomes.get(&id)
+    pub(crate) fn get(&self, id: TxnId) -> Option<v1::TxnOutcome> {
+        // They are bytes that `push` has encoded.
+        self.outcomes.get(&id).map(|encoded| v1::TxnOutcome::decode(&encoded[..]).unwrap_or_default())
     }
 
     /// Remembers an outcome and forgets the oldest one when there are too many.
-    pub(crate) fn push(&mut self, id: TxnId, outcome: Arc<v1::TxnOutcome>) {
-        if self.outcomes.insert(id, outcome).is_none() {
+    pub(crate) fn push(&mut self, id: TxnId, outcome: &v1::TxnOutcome) {
+        if self.outcomes.insert(id, outcome.encode_to_vec().into()).is_none() {
             self.order.push_back(id);
         }
         while self.order.len() > RECENT_TXNS {
@@ -32,7 +34,7 @@ impl Recent {
     }
 
     /// The outcomes, oldest first.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (TxnId, &Arc<v1::TxnOutcome>)> {
-        self.order.iter().filter_map(|id| self.outcomes.get(id).map(|outcome| (*id, outcome)))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (TxnId, v1::TxnOutcome)> {
+        self.order.iter().filter_map(|id| self.get(*id).map(|outcome| (*id, outcome)))
     }
 }

@@ -1,6 +1,6 @@
 //! The state as one message, and back.
 
-use std::{mem::take, sync::Arc};
+use std::{borrow::Borrow, mem::take, sync::Arc};
 
 use rcon_proto::{
     Message, convert,
@@ -18,6 +18,7 @@ use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, lim
 /// Field numbers of `StateSnapshot`. Each is below 16, so that its key is one byte.
 const NODES_FIELD: u8 = 3;
 const ENDPOINTS_FIELD: u8 = 5;
+const RECENT_FIELD: u8 = 8;
 const TASKS_FIELD: u8 = 14;
 /// Protobuf's wire type of a nested message.
 const LENGTH_DELIMITED: u8 = 2;
@@ -31,14 +32,15 @@ impl State {
         v1::StateSnapshot {
             nodes: self.nodes.values().map(|o| o.as_ref().clone()).collect(),
             endpoints: self.endpoints.values().map(|o| o.as_ref().clone()).collect(),
+            recent: self.recent_txns().collect(),
             tasks: self.tasks().map(|(_, task)| task.clone()).collect(),
             ..self.snapshot_without_long_lists()
         }
     }
 
-    /// Appends the encoded [`State::snapshot`] to `bytes`, without a copy of the nodes, endpoints and tasks.
+    /// Appends the encoded [`State::snapshot`] to `bytes`, without a copy of the nodes, endpoints, outcomes and tasks.
     pub fn encode_snapshot(&self, bytes: &mut Vec<u8>) {
-        self.encode_pieces(self.snapshot_without_long_lists(), |piece| bytes.extend_from_slice(&piece));
+        self.encode_pieces(self.recent_txns(), |piece| bytes.extend_from_slice(&piece));
     }
 
     /// How many nodes, endpoints and tasks there are: a measure of what a snapshot or a digest costs.
@@ -47,18 +49,17 @@ impl State {
         self.nodes.len() + self.endpoints.len() + self.workloads.tasks.len()
     }
 
-    /// Encodes `rest` with the long lists in their places. Each piece has whole fields, and the fields are in the order of their numbers,
+    /// Encodes the snapshot with `recent` for its outcomes. Each piece has whole fields, and the fields are in the order of their numbers,
     /// so the pieces together are the bytes of the whole message.
-    fn encode_pieces(&self, mut rest: v1::StateSnapshot, mut emit: impl FnMut(Vec<u8>)) {
-        let empty = v1::StateSnapshot::default;
+    fn encode_pieces(&self, recent: impl Iterator<Item = v1::RecentTxn>, mut emit: impl FnMut(Vec<u8>)) {
+        let (mut rest, empty) = (self.snapshot_without_long_lists(), v1::StateSnapshot::default);
         emit(v1::StateSnapshot { last_index: take(&mut rest.last_index), cluster: rest.cluster.take(), ..empty() }.encode_to_vec());
-        encode_list(NODES_FIELD, self.nodes.values(), &mut emit);
+        encode_list::<v1::Node>(NODES_FIELD, self.nodes.values().map(Arc::as_ref), &mut emit);
         emit(v1::StateSnapshot { networks: take(&mut rest.networks), ..empty() }.encode_to_vec());
-        encode_list(ENDPOINTS_FIELD, self.endpoints.values(), &mut emit);
+        encode_list::<v1::Endpoint>(ENDPOINTS_FIELD, self.endpoints.values().map(Arc::as_ref), &mut emit);
+        emit(v1::StateSnapshot { tokens: take(&mut rest.tokens), tombstones: take(&mut rest.tombstones), ..empty() }.encode_to_vec());
+        encode_list::<v1::RecentTxn>(RECENT_FIELD, recent, &mut emit);
         let before_tasks = v1::StateSnapshot {
-            tokens: take(&mut rest.tokens),
-            tombstones: take(&mut rest.tombstones),
-            recent: take(&mut rest.recent),
             next_vni: take(&mut rest.next_vni),
             last_vtep: take(&mut rest.last_vtep),
             cursors: take(&mut rest.cursors),
@@ -67,13 +68,15 @@ impl State {
             ..empty()
         };
         emit(before_tasks.encode_to_vec());
-        encode_list(TASKS_FIELD, self.workloads.tasks.values(), &mut emit);
+        encode_list::<v1::Task>(TASKS_FIELD, self.workloads.tasks.values().map(Arc::as_ref), &mut emit);
         emit(rest.encode_to_vec());
     }
 
+    fn recent_txns(&self) -> impl Iterator<Item = v1::RecentTxn> {
+        self.recent.iter().map(|(id, outcome)| v1::RecentTxn { id: convert::id_bytes(id), outcome: Some(outcome) })
+    }
+
     fn snapshot_without_long_lists(&self) -> v1::StateSnapshot {
-        let recent =
-            self.recent.iter().map(|(id, outcome)| v1::RecentTxn { id: convert::id_bytes(id), outcome: Some(outcome.as_ref().clone()) });
         let address = |address: Option<std::net::IpAddr>| address.map(convert::ip_bytes).unwrap_or_default();
         let pins = self.workloads.pins.iter().map(|((service, slot), node)| v1::SlotPin {
             service_id: convert::id_bytes(*service),
@@ -92,7 +95,7 @@ impl State {
                 .iter()
                 .map(|(id, until)| v1::Tombstone { node_id: convert::id_bytes(*id), until_ms: *until })
                 .collect(),
-            recent: recent.collect(),
+            recent: Vec::new(),
             next_vni: self.next_vni.get(),
             last_vtep: address(self.last_vtep.map(Into::into)),
             cursors: self
@@ -119,17 +122,17 @@ impl State {
     /// The wording of recorded rejections is left out: it may differ between versions that otherwise agree.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        let mut snapshot = self.snapshot_without_long_lists();
-        for recent in &mut snapshot.recent {
+        let recent = self.recent_txns().map(|mut recent| {
             if let Some(v1::TxnOutcome { outcome: Some(v1::txn_outcome::Outcome::Rejected(rejected)) }) = &mut recent.outcome {
                 rejected.message.clear();
                 rejected.hint.clear();
             }
-        }
+            recent
+        });
         // What managers of an older version do not know is no difference. A snapshot has no operations that this could refuse.
         let level = self.cluster.as_ref().map_or_else(feature_level, |cluster| cluster.feature_level);
         let mut hasher = Sha256::new();
-        self.encode_pieces(snapshot, |piece| hasher.update(without_newer(Replicated::Snapshot, piece.into(), level).unwrap_or_default()));
+        self.encode_pieces(recent, |piece| hasher.update(without_newer(Replicated::Snapshot, piece.into(), level).unwrap_or_default()));
         hasher.finalize().into()
     }
 
@@ -173,7 +176,7 @@ impl State {
         state.tombstones = tombstones.into_iter().map(|(id, t)| (id, t.until_ms)).collect();
         for (position, recent) in snapshot.recent.into_iter().enumerate() {
             let id = Id::from_slice(&recent.id).map_err(|e| malformed("recent", position, e))?;
-            state.recent.push(id, Arc::new(recent.outcome.unwrap_or_default()));
+            state.recent.push(id, &recent.outcome.unwrap_or_default());
         }
         for (position, (id, wire)) in keyed("cursors", snapshot.cursors, |c: &v1::AddressCursor| &c.network_id)?.into_iter().enumerate() {
             let cursor = cursor(&wire).map_err(|e| malformed("cursors", position, e))?;
@@ -205,12 +208,12 @@ impl State {
 }
 
 /// Encodes objects as a repeated field.
-fn encode_list<'a, T: Message + 'a>(field: u8, objects: impl Iterator<Item = &'a Arc<T>>, emit: &mut impl FnMut(Vec<u8>)) {
+fn encode_list<T: Message>(field: u8, objects: impl Iterator<Item = impl Borrow<T>>, emit: &mut impl FnMut(Vec<u8>)) {
     let mut piece = Vec::new();
     for object in objects {
         piece.push(field << 3 | LENGTH_DELIMITED);
         // A vector always has room.
-        let _ = object.encode_length_delimited(&mut piece);
+        let _ = object.borrow().encode_length_delimited(&mut piece);
         if piece.len() >= PIECE_BYTES {
             emit(std::mem::replace(&mut piece, Vec::with_capacity(2 * PIECE_BYTES)));
         }

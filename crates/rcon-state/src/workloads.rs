@@ -35,8 +35,21 @@ impl Slot {
 pub struct TaskCounts {
     /// Assigned and not finished.
     pub active: u32,
+    /// Those of them that run.
+    pub running: u32,
     /// Those of them that get traffic.
     pub serving: u32,
+}
+
+impl TaskCounts {
+    /// What one task adds.
+    pub(crate) fn of(task: &v1::Task) -> Self {
+        Self {
+            active: task.is_active().into(),
+            running: (task.state() == v1::TaskState::Running).into(),
+            serving: task.is_serving().into(),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -70,8 +83,8 @@ pub(crate) struct WorkloadIndex {
     pub(crate) withdrawn: OrdSet<TaskId>,
     /// Without entries for nodes that have no active task.
     pub(crate) counts: OrdMap<(ServiceId, NodeId), TaskCounts>,
-    /// How many nodes have a task of the service that gets traffic; never 0.
-    pub(crate) serving_nodes: OrdMap<ServiceId, usize>,
+    /// How many nodes have such tasks of a service. Without services that have none.
+    pub(crate) backend_counts: OrdMap<ServiceId, TaskCounts>,
 }
 
 /// The parsed ids of a task.
@@ -111,7 +124,7 @@ impl TaskFacts {
             pending: task.state() == v1::TaskState::Pending,
             withdrawn: task.withdrawn_revision != 0,
             node: assigned_node(task),
-            counts: TaskCounts { active: task.is_active().into(), serving: (task.is_active() && task.is_serving()).into() },
+            counts: TaskCounts::of(task),
         }
     }
 }
@@ -216,21 +229,29 @@ impl WorkloadIndex {
     /// Replaces one task's share of a node's counts.
     fn recount(&mut self, service: ServiceId, node: Option<NodeId>, old: TaskCounts, new: TaskCounts) {
         let Some(node) = node.filter(|_| old != new) else { return };
-        let before = self.counts.get(&(service, node)).copied().unwrap_or_default();
-        let active = (before.active + new.active).saturating_sub(old.active);
-        let serving = (before.serving + new.serving).saturating_sub(old.serving);
-        if active == 0 {
-            self.counts.remove(&(service, node));
-        } else {
-            self.counts.insert((service, node), TaskCounts { active, serving });
-        }
-        if (before.serving > 0) != (serving > 0) {
-            let nodes = self.serving_nodes.get(&service).copied().unwrap_or(0).saturating_add_signed(if serving > 0 { 1 } else { -1 });
-            if nodes == 0 {
-                self.serving_nodes.remove(&service);
-            } else {
-                self.serving_nodes.insert(service, nodes);
-            }
+        let [before, after] = replace_share(&mut self.counts, (service, node), old, new).map(|tasks| TaskCounts {
+            active: tasks.active.min(1),
+            running: tasks.running.min(1),
+            serving: tasks.serving.min(1),
+        });
+        if before != after {
+            replace_share(&mut self.backend_counts, service, before, after);
         }
     }
+}
+
+/// Replaces one share of a sum, and returns the sum before and after.
+fn replace_share<Key: Ord + Clone>(sums: &mut OrdMap<Key, TaskCounts>, key: Key, old: TaskCounts, new: TaskCounts) -> [TaskCounts; 2] {
+    let before = sums.get(&key).copied().unwrap_or_default();
+    let after = TaskCounts {
+        active: (before.active + new.active).saturating_sub(old.active),
+        running: (before.running + new.running).saturating_sub(old.running),
+        serving: (before.serving + new.serving).saturating_sub(old.serving),
+    };
+    if after.active == 0 {
+        sums.remove(&key);
+    } else {
+        sums.insert(key, after);
+    }
+    [before, after]
 }

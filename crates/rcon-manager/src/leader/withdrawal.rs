@@ -5,8 +5,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
-use rcon_state::State;
-use rcon_types::{NetworkId, NodeId, TaskId, TemplateId};
+use rcon_state::{MeshFilter, State};
+use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 use tokio::time::{Instant, sleep};
 
 use super::loops::scan_pause;
@@ -48,22 +48,46 @@ fn applied_revisions(shared: &Shared) -> BTreeMap<NodeId, u64> {
 }
 
 fn releasable(state: &State, applied: &BTreeMap<NodeId, u64>, is_overdue: impl Fn(TaskId) -> bool) -> Vec<TaskId> {
-    let mut confirmed: BTreeMap<TemplateId, u64> = BTreeMap::new();
+    let mut audiences: BTreeMap<TemplateId, Balancers> = BTreeMap::new();
     let mut is_confirmed = |task: &v1::Task| {
         let Some((id, template)) = TemplateId::from_slice(&task.template_id).ok().zip(state.template_of(task)) else { return true };
-        *confirmed.entry(id).or_insert_with(|| confirmed_revision(state, template, applied)) >= task.withdrawn_revision
+        audiences.entry(id).or_insert_with(|| Balancers::of(state, task, template, applied)).have_withdrawn(task)
     };
     state.withdrawn_tasks().filter(|(id, task)| is_overdue(*id) || is_confirmed(task)).map(|(id, _)| id).collect()
 }
 
-/// The revision that all live nodes have applied which balance over the tasks of a template.
-fn confirmed_revision(state: &State, template: &v1::Template, applied: &BTreeMap<NodeId, u64>) -> u64 {
-    let in_mesh = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.mode() == v1::PublishMode::Ingress);
-    let networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok()).filter(|id| *id != INGRESS_NETWORK);
-    let nodes: Vec<NodeId> =
-        if in_mesh { state.nodes().map(|(id, _)| id).collect() } else { networks.flat_map(|id| state.nodes_of_network(id)).collect() };
-    let live = nodes.into_iter().filter(|id| state.node(*id).is_some_and(|node| node.state() == v1::NodeState::Ready));
-    live.map(|id| applied.get(&id).copied().unwrap_or(0)).min().unwrap_or(u64::MAX)
+/// How far the live nodes are that balance over the tasks of a template.
+struct Balancers {
+    /// The revision that all nodes on its overlays have applied.
+    on_overlays: u64,
+    /// For a published service, all nodes with their applied revisions, lowest first.
+    mesh: Option<(MeshFilter, Vec<(u64, NodeId)>)>,
+}
+
+impl Balancers {
+    fn of(state: &State, task: &v1::Task, template: &v1::Template, applied: &BTreeMap<NodeId, u64>) -> Self {
+        let live = |id: NodeId| {
+            state.node(id).filter(|node| node.state() == v1::NodeState::Ready).map(|_| (applied.get(&id).copied().unwrap_or(0), id))
+        };
+        let networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok()).filter(|id| *id != INGRESS_NETWORK);
+        let on_overlays = networks.flat_map(|id| state.nodes_of_network(id)).filter_map(live).min().map_or(u64::MAX, |(lowest, _)| lowest);
+        let in_mesh = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.mode() == v1::PublishMode::Ingress);
+        let mesh = ServiceId::from_slice(&task.service_id).ok().filter(|_| in_mesh).map(|service| {
+            let mut nodes: Vec<(u64, NodeId)> = state.nodes().filter_map(|(id, _)| live(id)).collect();
+            nodes.sort_unstable();
+            (MeshFilter::of(state, service), nodes)
+        });
+        Self { on_overlays, mesh }
+    }
+
+    /// Of the mesh's entries only those count that may have chosen the task's node; the others are not told of the task.
+    fn have_withdrawn(&self, task: &v1::Task) -> bool {
+        let lags_in_mesh = |(filter, nodes): &(MeshFilter, Vec<(u64, NodeId)>)| {
+            let mut lagging = nodes.iter().take_while(|(applied, _)| *applied < task.withdrawn_revision);
+            task.node().is_some_and(|backend| lagging.any(|(_, entry)| *entry == backend || filter.may_choose(*entry, backend)))
+        };
+        self.on_overlays >= task.withdrawn_revision && !self.mesh.as_ref().is_some_and(lags_in_mesh)
+    }
 }
 
 #[cfg(test)]
@@ -95,5 +119,20 @@ mod tests {
         assert_eq!(due(&[holder, client], false), [internal]);
         assert_eq!(due(&[holder, client, stranger], false).len(), 2);
         assert_eq!(due(&[], true).len(), 2);
+    }
+
+    #[test]
+    fn a_task_of_a_large_published_service_waits_exactly_for_the_nodes_that_were_told() {
+        let mut fixture = Fixture::new();
+        let nodes: Vec<NodeId> = (2..=200).map(|number| fixture.add_node(number, Role::Worker)).collect();
+        let service = fixture.add_service("web", &[], Some(8080));
+        let tasks: Vec<TaskId> = (1..).zip(&nodes).map(|(slot, node)| fixture.run_task(service, slot, *node)).collect();
+        fixture.stop_task(tasks[0]);
+        let told = fixture.state.nodes().map(|(id, _)| id).filter(|node| fixture.told.last().unwrap().interests(*node));
+        let mut applied: BTreeMap<NodeId, u64> = told.map(|node| (node, fixture.state.revision().0)).collect();
+        assert!(applied.len() < nodes.len() * 2 / 3);
+        assert_eq!(releasable(&fixture.state, &applied, |_| false), [tasks[0]]);
+        applied.pop_last();
+        assert_eq!(releasable(&fixture.state, &applied, |_| false), []);
     }
 }

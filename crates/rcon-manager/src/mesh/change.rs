@@ -1,7 +1,7 @@
 //! What changed of a node's part of the routing mesh between two states. Pure.
 //!
-//! Every session hears of every change of a published service, and most are not affected by it. So a service is computed again only if
-//! one of the nodes that changed passes this node's hash filter.
+//! Sessions hear of many changes that do not affect them, such as those of any node. So a service is computed again only if one of the
+//! nodes that changed passes this node's hash filter.
 
 use std::collections::BTreeSet;
 
@@ -57,8 +57,7 @@ impl Changes<'_> {
             return true;
         }
         let counted = self.counts.iter().filter(|(service, _)| *service == id).map(|(_, node)| node);
-        let is_other_backend =
-            |node: &NodeId| selection.may_choose(*node) && selection.serving(before, *node) != selection.serving(after, *node);
+        let is_other_backend = |node: &NodeId| selection.candidate(before, *node) != selection.candidate(after, *node);
         let is_other_entry = |node: &NodeId| selection.accepts(*node) && before.node(*node).is_some() != after.node(*node).is_some();
         counted.chain(&self.nodes).any(is_other_backend) || self.nodes.iter().any(is_other_entry)
     }
@@ -88,7 +87,7 @@ impl Changes<'_> {
         for (id, _) in self.after.mesh_services().filter(|(id, _)| !recomputed.contains(id)) {
             let selection = Selection::of(self.after, self.own, id);
             named.extend(candidates.iter().filter(|node| selection.accepts(**node)));
-            if candidates.iter().any(|node| selection.may_choose(*node) && self.after.task_counts(id, *node).is_some()) {
+            if candidates.iter().any(|node| selection.candidate(self.after, *node).is_some()) {
                 named.extend(selection.backends(self.after).into_iter().map(|(node, _)| node));
             }
         }
@@ -107,8 +106,9 @@ mod tests {
     fn check(fixture: &mut Fixture, nodes: &[NodeId], step: impl FnOnce(&mut Fixture)) -> usize {
         let (before, told) = (fixture.state.clone(), fixture.told.len());
         step(fixture);
-        let keys = fixture.told[told..].iter().flat_map(|dirty| dirty.keys.iter().copied()).collect();
         let is_changed = |node: &&NodeId| {
+            let heard = fixture.told[told..].iter().filter(|dirty| dirty.interests(**node));
+            let keys = heard.flat_map(|dirty| dirty.keys.iter().copied()).collect();
             let (old, new) = (Mesh::of(&before, **node), Mesh::of(&fixture.state, **node));
             let (mut expected, mut found) = (v1::AssignmentsDelta::default(), v1::AssignmentsDelta::default());
             (expected.mesh_services, expected.removed_mesh_services) = difference(&old.services, &new.services);
@@ -138,6 +138,8 @@ mod tests {
         // The 129th backend moves the cutoff.
         assert!(check(&mut fixture, &nodes, |fixture| _ = fixture.run_task(web, 129, nodes[150])) > 20);
         assert!((1..20).contains(&check(&mut fixture, &nodes, |fixture| _ = fixture.run_task(web, 130, nodes[155]))));
+        let told = nodes.iter().filter(|node| fixture.told.last().unwrap().interests(**node)).count();
+        assert!((nodes.len() / 4..nodes.len() / 2).contains(&told), "{told} nodes heard that one more backend serves");
         check(&mut fixture, &nodes, |fixture| fixture.stop_task(tasks[70]));
         check(&mut fixture, &nodes, |fixture| fixture.report_task(tasks[70], v1::TaskState::Shutdown));
         for state in [v1::NodeState::Down, v1::NodeState::Ready] {

@@ -28,7 +28,7 @@ use super::{flush::Outbox, removed};
 use crate::{
     admission::admit,
     assignments::assignments,
-    limits::{BEAT, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
+    limits::{BEAT, FLUSH_BURST, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
     replica::{Change, heartbeat_interval},
     sessions::Registration,
     shared::{Shared, refused},
@@ -128,6 +128,7 @@ struct Session<'a> {
     applied: u64,
     /// The revision up to which it is known to follow the state.
     confirmed: u64,
+    /// When the last flush would have been, had all been [`FLUSH_INTERVAL`] apart.
     last_flush: Option<Instant>,
     last_beat: Instant,
     next_tick: Instant,
@@ -140,7 +141,8 @@ impl Session<'_> {
     async fn serve(&mut self, up: &mut Streaming<v1::SessionUp>, down: &Sender<Message>) -> Result<(), Failure> {
         self.describe();
         loop {
-            let flush_at = self.last_flush.filter(|_| self.pieces.is_empty()).map_or_else(Instant::now, |last| last + FLUSH_INTERVAL);
+            let paced = self.last_flush.filter(|_| self.pieces.is_empty()).map(|last| last + FLUSH_INTERVAL);
+            let flush_at = paced.and_then(|at| at.checked_sub(FLUSH_BURST * FLUSH_INTERVAL)).unwrap_or_else(Instant::now);
             let silence = SILENCE * self.told_interval.max(self.used_interval).seconds();
             tokio::select! {
                 message = up.message() => match message {
@@ -211,7 +213,7 @@ impl Session<'_> {
             _ => (self.shared.replica.state(), None),
         };
         self.dirty = false;
-        self.last_flush = Some(Instant::now());
+        self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
         if state.node(self.node).is_some() {
             self.pieces = self.outbox.next(state, changed.as_ref()).map(pieces::cut).unwrap_or_default();
             if let Some(first) = self.pieces.pop_front() {

@@ -11,7 +11,7 @@ use rcon_types::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::{Halt, Transition};
 use crate::{
-    Audience, ObjectKey, Slot,
+    Audience, ObjectKey, Slot, TaskCounts,
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_SERVICE_PORTS, MAX_STATUS_TEXT},
@@ -125,15 +125,15 @@ impl Transition {
     /// The only way in which a task changes. Its endpoints and its slot's history follow.
     pub(super) fn write_task(&mut self, mut task: v1::Task) -> Result<(), Halt> {
         let (ids, slot, finished) = (TaskIds::of(&task)?, Slot::of(&task), task.state().is_finished());
-        let old = self.state.task(ids.task).map(|old| (old.is_active(), old.is_serving()));
+        let old = self.state.task(ids.task).map(TaskCounts::of);
         task.version = self.index;
         if finished {
             task.withdrawn_revision = 0;
         }
-        if old.unwrap_or_default() != (task.is_active(), task.is_serving()) {
+        if old.unwrap_or_default() != TaskCounts::of(&task) {
             self.update_endpoints(ids.task, &task);
             if self.state.workloads.index.in_mesh.contains(&ids.service) {
-                self.dirty.address(ObjectKey::Service(ids.service), Audience::Everyone);
+                self.backends.entry(ids.service).or_default().extend(task.node());
             }
         }
         if finished && task.desired_state() == TaskState::Remove {

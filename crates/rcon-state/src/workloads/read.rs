@@ -59,12 +59,6 @@ impl State {
         self.workloads.index.counts.get(&(service, node)).copied()
     }
 
-    /// How many nodes have a task of a service that gets traffic.
-    #[must_use]
-    pub fn serving_node_count(&self, service: ServiceId) -> usize {
-        self.workloads.index.serving_nodes.get(&service).copied().unwrap_or(0)
-    }
-
     /// Where [`State::task_counts`] differs from an earlier state, in order. What the two states share is not visited.
     pub fn changed_task_counts<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = (ServiceId, NodeId)> + 'a {
         earlier.workloads.index.counts.diff(&self.workloads.index.counts).map(|item| match item {
