@@ -338,6 +338,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         applied: watch::Sender::new(Revision(0)),
         tunnel_wish,
         tunnel_needed: None,
+        desired: Default::default(),
         lingering: Lingering::default(),
         mended: 0,
     };

@@ -70,7 +70,7 @@ pub fn network_plugin(created: &[u8], joined: &[u8]) {
 
 /// As if a container held each endpoint of this node.
 fn holding_everything(set: &Assignments) -> Table {
-    let mut table = Table::new();
+    let mut table = std::collections::BTreeMap::new();
     let endpoints = set.networks.iter().flat_map(|network| &network.endpoints);
     for (number, endpoint) in (0_u8..4).cycle().zip(endpoints) {
         let (Ok(endpoint_id), Ok(network_id)) = (EndpointId::from_slice(&endpoint.id), NetworkId::from_slice(&endpoint.network_id)) else {
@@ -89,5 +89,5 @@ fn holding_everything(set: &Assignments) -> Table {
         let interface = u8::try_from(networks.attached.len()).unwrap_or(u8::MAX);
         networks.attached.push(Attached { network_id, network_name: String::new(), endpoint_id, interface, request, lease: None });
     }
-    table
+    table.into_iter().map(|(id, networks)| (id, networks.into())).collect()
 }

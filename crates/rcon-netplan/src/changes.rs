@@ -92,7 +92,16 @@ impl Changes {
 /// The keys that only one map has, or whose values differ.
 #[must_use]
 pub fn differing_keys<Key: Ord + Copy, Value: PartialEq>(old: &BTreeMap<Key, Value>, new: &BTreeMap<Key, Value>) -> BTreeSet<Key> {
-    let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
+    differing_entries(old.iter().map(|(key, value)| (*key, value)), new.iter().map(|(key, value)| (*key, value)))
+}
+
+/// The same of two lists in the order of their keys. Of other lists it may name keys that do not differ.
+#[must_use]
+pub fn differing_entries<Key: Ord + Copy, Value: PartialEq>(
+    old: impl Iterator<Item = (Key, Value)>,
+    new: impl Iterator<Item = (Key, Value)>,
+) -> BTreeSet<Key> {
+    let (mut old, mut new) = (old.peekable(), new.peekable());
     let mut keys = BTreeSet::new();
     loop {
         let order = match (old.peek(), new.peek()) {
@@ -106,7 +115,7 @@ pub fn differing_keys<Key: Ord + Copy, Value: PartialEq>(old: &BTreeMap<Key, Val
             Ordering::Greater => new.next(),
             Ordering::Equal => old.next().zip(new.next()).filter(|(before, after)| before.1 != after.1).map(|(before, _)| before),
         };
-        keys.extend(differing.map(|(key, _)| *key));
+        keys.extend(differing.map(|(key, _)| key));
     }
 }
 

@@ -113,26 +113,31 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
     set.peers.retain(|p| !replaced.contains(&p.node_id));
     set.peers.extend(delta.peers);
 
+    // In place: most deltas leave all networks but one as they are.
+    set.networks.sort_by(|a, b| network_id(a).cmp(network_id(b)));
+    let find = |networks: &[v1::NetworkAssignment], id: &Bytes| networks.binary_search_by(|network| network_id(network).cmp(id));
     let removed: BTreeSet<Bytes> = delta.removed_networks.into_iter().collect();
-    let mut networks: BTreeMap<Bytes, v1::NetworkAssignment> =
-        set.networks.into_iter().map(|n| (network_id(&n).clone(), n)).filter(|(id, _)| !removed.contains(id)).collect();
+    set.networks.retain(|network| !removed.contains(network_id(network)));
     for network in delta.networks {
-        let slot = networks.entry(network.id.clone()).or_default();
-        slot.network = Some(network);
+        match find(&set.networks, &network.id) {
+            Ok(position) => set.networks[position].network = Some(network),
+            Err(position) => set.networks.insert(position, v1::NetworkAssignment { network: Some(network), ..Default::default() }),
+        }
     }
     let replaced: BTreeSet<Bytes> = delta.removed_endpoints.into_iter().chain(delta.endpoints.iter().map(|e| e.id.clone())).collect();
     if !replaced.is_empty() {
-        for network in networks.values_mut() {
+        for network in &mut set.networks {
             network.endpoints.retain(|e| !replaced.contains(&e.id));
         }
     }
     for endpoint in delta.endpoints {
-        networks.get_mut(&endpoint.network_id).ok_or(Refused::UnknownNetwork)?.endpoints.push(endpoint);
+        let position = find(&set.networks, &endpoint.network_id).map_err(|_| Refused::UnknownNetwork)?;
+        set.networks[position].endpoints.push(endpoint);
     }
     for mtu in delta.mtus {
-        networks.get_mut(&mtu.network_id).ok_or(Refused::UnknownNetwork)?.mtu = mtu.mtu;
+        let position = find(&set.networks, &mtu.network_id).map_err(|_| Refused::UnknownNetwork)?;
+        set.networks[position].mtu = mtu.mtu;
     }
-    set.networks = networks.into_values().collect();
     list::apply(&mut set.tasks, delta.tasks, delta.removed_tasks);
     list::apply(&mut set.templates, delta.templates, delta.removed_templates);
     list::apply(&mut set.service_addresses, delta.service_addresses, delta.removed_service_addresses);

@@ -197,8 +197,27 @@ pub type TemplateId = Id<TemplateKind>;
 pub type TaskId = Id<TaskKind>;
 
 /// A container's id: 256 random bits, 64 hexadecimal digits, as Docker's.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ContainerId([u8; 32]);
+
+/// The order of the bytes, without the call of `memcmp` that a derived one makes for each key of a map.
+impl Ord for ContainerId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let halves = |id: &Self| {
+            let halves = id.0.as_chunks::<16>().0;
+            (u128::from_be_bytes(halves[0]), u128::from_be_bytes(halves[1]))
+        };
+        halves(self).cmp(&halves(other))
+    }
+}
+
+impl PartialOrd for ContainerId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl ContainerId {
     /// An id from 32 random bytes; the caller owns the randomness.

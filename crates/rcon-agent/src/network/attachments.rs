@@ -10,7 +10,7 @@ use std::{
     fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     path::PathBuf,
-    sync::Mutex,
+    sync::{Arc, Mutex},
 };
 
 use ipnet::IpNet;
@@ -231,18 +231,8 @@ impl ContainerNetworks {
     }
 }
 
-/// All containers' networks.
-pub type Table = BTreeMap<ContainerId, ContainerNetworks>;
-
-/// Makes the entries of `containers` in `copy` those of `table`.
-pub fn copy_entries(copy: &mut Table, table: &Table, containers: &BTreeSet<ContainerId>) {
-    for container in containers {
-        match table.get(container) {
-            Some(networks) => copy.insert(*container, networks.clone()),
-            None => copy.remove(container),
-        };
-    }
-}
+/// All containers' networks. Copies share their entries, so comparing two reads only those that were replaced.
+pub type Table = BTreeMap<ContainerId, Arc<ContainerNetworks>>;
 
 /// The table, in memory and in its directory.
 pub struct Attachments {
@@ -270,7 +260,7 @@ impl Attachments {
             }
             match serde_json::from_slice(&fs::read(&path)?) {
                 Ok(networks) => {
-                    table.insert(id, networks);
+                    table.insert(id, Arc::new(networks));
                 }
                 Err(error) => warn!(path = %path.display(), %error, "a container's network file is malformed; ignoring it"),
             }
@@ -287,7 +277,7 @@ impl Attachments {
     /// The networks of one container.
     #[must_use]
     pub fn get(&self, container: &ContainerId) -> Option<ContainerNetworks> {
-        self.table.borrow().get(container).cloned()
+        self.table.borrow().get(container).map(|networks| ContainerNetworks::clone(networks))
     }
 
     /// Sees every later table.
@@ -328,7 +318,7 @@ impl Attachments {
         let silent = before.is_none() && after.as_ref().is_some_and(|networks| networks.attached.is_empty());
         self.table.send_if_modified(|table| {
             match after {
-                Some(networks) => table.insert(container, networks),
+                Some(networks) => table.insert(container, Arc::new(networks)),
                 None => table.remove(&container),
             };
             !silent
@@ -376,7 +366,7 @@ mod tests {
         attachments.change(id, |entry| *entry = Some(networks.clone())).unwrap();
         fs::write(directory.path().join(format!("{}.json", ContainerId::from_bytes([8; 32]))), "{").unwrap();
         let again = Attachments::open(directory.path().to_owned()).unwrap();
-        assert_eq!(again.table(), Table::from([(id, networks)]));
+        assert_eq!(again.table(), Table::from([(id, networks.into())]));
         again.change(id, |entry| *entry = None).unwrap();
         assert!(Attachments::open(directory.path().to_owned()).unwrap().table().is_empty());
     }

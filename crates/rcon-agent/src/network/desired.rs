@@ -3,6 +3,7 @@
 //! Nothing here trusts the other side of the wire: a part of the assignments that makes no sense is left out and reported, and the
 //! rest stands.
 
+mod cache;
 mod mesh;
 #[cfg(test)]
 mod service_tests;
@@ -20,8 +21,10 @@ use rcon_proto::{
 };
 use rcon_types::{ClusterId, ContainerId, EndpointId, Mtu, NetworkId, NodeId, Vni};
 
+pub use self::cache::DesiredCache;
 use crate::network::{
-    attachments::{Attached, Lease, Table},
+    attachments::{Attached, ContainerNetworks, Lease, Table},
+    changes::overlay_id,
     local::{Driver, LocalTable},
     ports::MeshRequest,
 };
@@ -50,26 +53,46 @@ impl Desired {
 /// Computes the host's network.
 #[must_use]
 pub fn desired(set: &v1::Assignments, attachments: &Table, locals: &LocalTable, backend: EncryptedBackend) -> Desired {
-    let mut out = of_cluster(set, attachments, backend);
-    let of = |driver| locals.iter().filter(move |(_, network)| network.driver == driver);
-    out.network.bridges = of(Driver::Bridge).map(|(id, network)| (*id, network.bridge(attachments))).collect();
-    out.network.macvlans = of(Driver::Macvlan).map(|(id, network)| (*id, network.macvlan(attachments))).collect();
-    out.network.plugged = of(Driver::Cni).chain(of(Driver::Plugin)).map(|(id, network)| (*id, network.local(attachments))).collect();
-    let here = out.network.containers();
-    out.network.askers = attachments.iter().filter(|(container, held)| held.asks && here.contains(container)).map(|(id, _)| *id).collect();
-    default_routes(&mut out.network, attachments);
+    complete(HostNetwork::default(), attachments, Sources { set, attachments, locals, backend })
+}
+
+/// What the host's network is computed from.
+#[derive(Clone, Copy)]
+struct Sources<'a> {
+    set: &'a v1::Assignments,
+    attachments: &'a Table,
+    locals: &'a LocalTable,
+    backend: EncryptedBackend,
+}
+
+/// Takes the networks and askers of `kept` as they are, and computes the rest. `affected` has all containers on the networks that `kept` lacks.
+fn complete(kept: HostNetwork, affected: &Table, Sources { set, attachments, locals, backend }: Sources<'_>) -> Desired {
+    let HostNetwork { networks, bridges, macvlans, plugged, askers, .. } = kept;
+    let mut out =
+        Desired { network: HostNetwork { networks, bridges, macvlans, plugged, askers, ..Default::default() }, ..Default::default() };
+    add_cluster(&mut out, set, affected, backend);
+    let host = &mut out.network;
+    for (id, network) in locals {
+        match network.driver {
+            Driver::Bridge => _ = host.bridges.entry(*id).or_insert_with(|| network.bridge(affected)),
+            Driver::Macvlan => _ = host.macvlans.entry(*id).or_insert_with(|| network.macvlan(affected)),
+            Driver::Cni | Driver::Plugin => _ = host.plugged.entry(*id).or_insert_with(|| network.local(affected)),
+        }
+    }
+    for (container, held) in affected {
+        add_container(host, *container, held);
+    }
     let publishing = attachments.iter().filter(|(_, held)| !held.ports.is_empty());
-    out.network.ports = publishing.map(|(container, held)| (*container, held.ports.clone())).collect();
+    host.ports = publishing.map(|(container, held)| (*container, held.ports.clone())).collect();
     vips::add(&mut out, set);
     mesh::add(&mut out, set);
     out
 }
 
 /// The part that the cluster wants.
-fn of_cluster(set: &v1::Assignments, attachments: &Table, backend: EncryptedBackend) -> Desired {
-    let mut out = Desired::default();
-    let Some(node) = &set.node else { return out };
-    let Ok(own) = convert::id(" node", &node.id) else { return out };
+fn add_cluster(out: &mut Desired, set: &v1::Assignments, attachments: &Table, backend: EncryptedBackend) {
+    let Some(node) = &set.node else { return };
+    let Ok(own) = convert::id(" node", &node.id) else { return };
     match settings(set, node, backend) {
         Ok(settings) => out.network.node = settings,
         Err(error) => out.malformed.push(("this node".to_owned(), error)),
@@ -85,6 +108,9 @@ fn of_cluster(set: &v1::Assignments, attachments: &Table, backend: EncryptedBack
     }
     let held = held(attachments);
     for assignment in &set.networks {
+        if overlay_id(assignment).is_some_and(|id| out.network.networks.contains_key(&id)) {
+            continue;
+        }
         let name = || assignment.network.as_ref().and_then(|n| n.spec.as_ref()).map(|s| s.name.clone()).unwrap_or_default();
         match network(assignment, own, &held, &out.network.hosts) {
             Ok((id, network)) => {
@@ -93,7 +119,6 @@ fn of_cluster(set: &v1::Assignments, attachments: &Table, backend: EncryptedBack
             Err(error) => out.malformed.push((name(), error)),
         }
     }
-    out
 }
 
 /// Who holds which endpoint on this host.
@@ -190,12 +215,15 @@ fn overlay_subnet(wire: &v1::Subnet, internal: bool) -> Result<OverlaySubnet, Ma
     Ok(OverlaySubnet { prefix: convert::prefix("prefix", prefix)?, gateway })
 }
 
-/// A container's default route leads into the first of its networks, in the order of joining, that has a way out.
-fn default_routes(host: &mut HostNetwork, attachments: &Table) {
-    for networks in attachments.values() {
-        if let Some(attached) = networks.attached.iter().find(|attached| way_out(host, attached).is_some()) {
-            host.endpoint_on_mut(attached.network_id, attached.endpoint_id).into_iter().for_each(|endpoint| endpoint.default_route = true);
-        }
+/// Notes whether a container asks our name server, and gives it its default route. That leads into the first of its networks, in the order of
+/// joining, that has a way out.
+fn add_container(host: &mut HostNetwork, container: ContainerId, held: &ContainerNetworks) {
+    let default = held.attached.iter().find_map(|attached| way_out(host, attached));
+    host.askers.remove(&container);
+    for attached in &held.attached {
+        let Some(endpoint) = host.endpoint_on_mut(attached.network_id, attached.endpoint_id) else { continue };
+        endpoint.default_route = default == Some(attached.endpoint_id);
+        host.askers.extend(held.asks.then_some(container));
     }
 }
 
@@ -239,7 +267,7 @@ mod tests {
     use rcon_types::MacAddr;
 
     use super::*;
-    use crate::network::attachments::{ContainerNetworks, Requested};
+    use crate::network::attachments::Requested;
 
     const OWN: [u8; 16] = [1; 16];
     const OTHER: [u8; 16] = [2; 16];
@@ -299,7 +327,7 @@ mod tests {
             ports: Vec::new(),
             shared: false,
         };
-        Table::from([(ContainerId::from_bytes([5; 32]), networks)])
+        Table::from([(ContainerId::from_bytes([5; 32]), networks.into())])
     }
 
     #[test]

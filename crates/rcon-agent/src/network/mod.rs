@@ -1,6 +1,7 @@
 //! The networks of this host's containers: desired state, the reconcile loop, local networks, CNI, DNS and published ports.
 
 pub mod attachments;
+mod changes;
 pub mod cni;
 pub mod desired;
 pub mod dns_settings;
@@ -19,6 +20,8 @@ pub mod reconcile;
 pub mod requests;
 mod service_names;
 mod shared_names;
+#[cfg(test)]
+mod test_worlds;
 pub mod tunnel_watch;
 mod turns;
 pub mod underlay;

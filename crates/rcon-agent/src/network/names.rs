@@ -186,14 +186,8 @@ fn host(endpoint: &v1::Endpoint) -> DnsHost {
 
 #[cfg(test)]
 mod tests {
-    use rcon_types::EndpointId;
-
     use super::*;
-    use crate::network::{
-        attachments::{Lease, Requested},
-        local::LocalNetwork,
-        name_settings::NameSettings,
-    };
+    use crate::network::test_worlds::{attached, local, on};
 
     fn set(internal: bool) -> v1::Assignments {
         let network = |id: u8, name: &str| v1::NetworkAssignment {
@@ -214,61 +208,13 @@ mod tests {
         v1::Assignments { networks: vec![network(1, "backend"), network(2, "other")], ..Default::default() }
     }
 
-    pub(super) fn attached(network: u8, lease: Option<&str>) -> Attached {
-        let lease = lease.map(|address| Lease {
-            addresses: vec![address.parse().unwrap()],
-            mac: "02:42:ac:11:00:02".parse().unwrap(),
-            plugged: Vec::new(),
-        });
-        Attached {
-            network_id: NetworkId::from_bytes([network; 16]),
-            network_name: "backend".into(),
-            endpoint_id: EndpointId::from_bytes([1; 16]),
-            interface: 0,
-            request: Requested { network: "backend".into(), aliases: vec!["db".into()], ..Requested::default() },
-            lease,
-        }
-    }
-
-    pub(super) fn on(name: &str, attached: Attached) -> ContainerNetworks {
-        ContainerNetworks {
-            name: name.parse().unwrap(),
-            attached: vec![attached],
-            names: NameSettings::default(),
-            asks: true,
-            ports: Vec::new(),
-            shared: false,
-        }
-    }
-
     fn table() -> Table {
-        Table::from([(ContainerId::from_bytes([5; 32]), on("client", attached(1, None)))])
+        Table::from([(ContainerId::from_bytes([5; 32]), on("client", attached(1, None)).into())])
     }
 
     /// With a resolver, and domains.
     pub(super) fn host_file() -> Resolvers {
         Resolvers::parse("nameserver 192.0.2.1\nsearch lan\n", |_| None)
-    }
-
-    pub(super) fn local(id: u8, name: &str) -> LocalTable {
-        let id = NetworkId::from_bytes([id; 16]);
-        let network = LocalNetwork {
-            id,
-            name: name.parse().unwrap(),
-            driver: Driver::Bridge,
-            created_ms: 0,
-            internal: false,
-            attachable: false,
-            labels: Default::default(),
-            options: Default::default(),
-            pools: Vec::new(),
-            makes_parent: false,
-            plugins: None,
-            dns: Default::default(),
-            default_mtu: None,
-            remote: Default::default(),
-        };
-        LocalTable::from([(id, network)])
     }
 
     #[test]
@@ -298,7 +244,7 @@ mod tests {
         let mut set = set(false);
         set.networks[0].network.as_mut().unwrap().id = convert::id_bytes(INGRESS_NETWORK);
         let task = on("task", Attached { network_id: INGRESS_NETWORK, ..attached(1, None) });
-        let table = Table::from([(ContainerId::from_bytes([5; 32]), task)]);
+        let table = Table::from([(ContainerId::from_bytes([5; 32]), task.into())]);
         let snapshot = snapshot(&set, &table, &LocalTable::new(), &host_file(), |_| PathBuf::new());
         assert_eq!(snapshot.networks[&INGRESS_NETWORK.to_string()].hosts, []);
         assert_eq!(snapshot.upstreams_of(snapshot.containers.values().next().unwrap()).len(), 1);
@@ -323,14 +269,17 @@ mod tests {
         with_dns.networks[0].network.as_mut().unwrap().spec.as_mut().unwrap().dns_servers = vec![vec![10, 0, 0, 53].into()];
         assert_eq!(served(&with_dns, &table()), (1, vec!["10.0.0.53".to_owned()]));
         let mut own = table();
-        own.values_mut().for_each(|held| held.names.servers = vec![[127, 0, 0, 1].into(), DNS_ADDRESS.into()]);
+        own.values_mut().for_each(|held| std::sync::Arc::make_mut(held).names.servers = vec![[127, 0, 0, 1].into(), DNS_ADDRESS.into()]);
         assert_eq!(served(&with_dns, &own), (1, vec!["127.0.0.1".to_owned()]));
     }
 
     #[test]
     fn containers_find_each_other_on_networks_of_this_host_but_not_on_the_default_one() {
         let [one, other] = [5, 6].map(|id| ContainerId::from_bytes([id; 32]));
-        let table = Table::from([(one, on("one", attached(3, Some("172.18.0.2")))), (other, on("other", attached(3, Some("172.18.0.3"))))]);
+        let table = Table::from([
+            (one, on("one", attached(3, Some("172.18.0.2"))).into()),
+            (other, on("other", attached(3, Some("172.18.0.3"))).into()),
+        ]);
         let served = |name| snapshot(&v1::Assignments::default(), &table, &local(3, name), &host_file(), |_| PathBuf::new());
         let named = served("front");
         let hosts = &named.networks.values().next().unwrap().hosts;
@@ -344,7 +293,7 @@ mod tests {
         let mut linked = on("one", Attached { network_name: BRIDGE.into(), ..attached(3, Some("172.17.0.2")) });
         linked.names.links = vec![Link { container: Some(other), ..Link::parse("other:db2").unwrap() }];
         let silent = ContainerNetworks { asks: false, ..on("other", attached(3, Some("172.17.0.3"))) };
-        let table = Table::from([(one, linked), (other, silent)]);
+        let table = Table::from([(one, linked.into()), (other, silent.into())]);
         let snapshot = snapshot(&v1::Assignments::default(), &table, &local(3, "bridge"), &host_file(), |_| PathBuf::new());
         assert_eq!(snapshot.containers.keys().collect::<Vec<_>>(), [&one]);
         let host = &snapshot.networks[&snapshot.containers[&one].networks[0]].hosts[0];

@@ -359,7 +359,7 @@ impl Networking {
         if timeout(limits::FORGOTTEN / 8, withdrawn).await.is_ok() {
             return;
         }
-        let (set, table, locals) = (self.ledger.current(), self.attachments.table(), self.locals.current());
+        let (set, table, locals) = (self.ledger.current(), Arc::new(self.attachments.table()), self.locals.current());
         if let Err(failure) = self.names.publish(&set, &table, &locals, &self.net).await {
             warn!(%container, %failure, "a container that has exited may still be in DNS");
         }
@@ -420,7 +420,7 @@ impl Networking {
     /// The names of containers that hold an endpoint of the cluster, but for those of tasks.
     #[must_use]
     pub fn attached_containers(&self) -> Vec<String> {
-        let of_cluster = |networks: &&ContainerNetworks| networks.attached.iter().any(|attached| attached.lease.is_none());
+        let of_cluster = |networks: &&Arc<ContainerNetworks>| networks.attached.iter().any(|attached| attached.lease.is_none());
         self.attachments.read(|table| {
             table
                 .iter()

@@ -7,7 +7,7 @@ mod released;
 mod tunnel;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     path::PathBuf,
     sync::{
         Arc,
@@ -17,9 +17,9 @@ use std::{
 };
 
 use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
-use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK, changes::differing_keys};
+use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK};
 use rcon_proto::v1::Assignments;
-use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Revision};
+use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
@@ -31,8 +31,8 @@ use self::{released::only_leases_were_released, tunnel::SentTables};
 use crate::{
     limits,
     network::{
-        attachments::{Attachments, Table, arrivals::is_half_known, copy_entries},
-        desired::{Desired, desired},
+        attachments::{Attachments, Table, arrivals::is_half_known},
+        desired::{Desired, DesiredCache},
         helpers::Helper,
         lingering::Lingering,
         local::{LocalNetworks, LocalTable},
@@ -61,7 +61,7 @@ pub struct Pass {
     pub tunnel_listens: bool,
     /// By which names containers find each other on networks of this host alone.
     /// Nothing until this process has told the name server.
-    pub names: Option<Arc<BTreeMap<ContainerId, ContainerName>>>,
+    pub names: Option<Arc<Table>>,
 }
 
 /// A way to say that the tunnel will be needed in a moment.
@@ -165,6 +165,8 @@ pub struct Reconciler {
     pub tunnel_wish: Arc<TunnelWish>,
     /// When the tunnel was last needed.
     pub tunnel_needed: Option<Instant>,
+    /// The desired states of the last passes.
+    pub desired: DesiredCache,
     /// Networks that were left a moment ago.
     pub lingering: Lingering,
     /// What the hands had mended by themselves when they were last told something.
@@ -177,15 +179,11 @@ impl Reconciler {
         let mut watches =
             Watches { sets: self.ledger.watch(), locals: self.locals.watch(), tables: self.attachments.watch(), reports: self.net.watch() };
         let mut pause = limits::PASS_RETRY.0;
-        let (mut table, mut sent) = (Table::new(), None);
+        let mut sent = None;
         loop {
             self.let_arrive(&mut watches).await;
             let set = watches.sets.borrow_and_update().clone();
-            {
-                let current = watches.tables.borrow_and_update();
-                let changed = differing_keys(&table, &current);
-                copy_entries(&mut table, &current, &changed);
-            }
+            let table = Arc::new(watches.tables.borrow_and_update().clone());
             // After the containers': whoever is on a network of this host finds it here.
             let locals = watches.locals.borrow_and_update().clone();
             let (whole, next) = self.pass(&set, &table, &locals, &mut sent).await;
@@ -198,9 +196,9 @@ impl Reconciler {
                 pause = (pause * 2).min(limits::PASS_RETRY.1);
                 pause
             };
-            match self.woken(&mut watches, whole.then_some((&*set, &table)), wait, &stop).await {
+            match self.woken(&mut watches, whole.then_some((&*set, &*table)), wait, &stop).await {
                 Some(Wake::Changed) => {}
-                Some(Wake::Recheck) => sent = None,
+                Some(Wake::Recheck) => (sent, self.desired) = Default::default(),
                 None => return,
             }
         }
@@ -274,8 +272,8 @@ impl Reconciler {
     }
 
     /// Computes the desired state, and reserves the ports of the routing mesh for it.
-    async fn prepare(&mut self, set: &Assignments, table: &Table, locals: &LocalTable) -> Prepared {
-        let mut desired = desired(set, table, locals, self.capabilities.backend);
+    async fn prepare(&mut self, set: &Arc<Assignments>, table: &Arc<Table>, locals: &Arc<LocalTable>) -> Prepared {
+        let mut desired = self.desired.compute(set, table, locals, self.capabilities.backend);
         // Reserved first: a port that a process of the host has must not be redirected.
         let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests).await;
         desired.grant(&mesh_ports.granted);
@@ -302,14 +300,16 @@ impl Reconciler {
 
         let has_mesh_ports = mesh_ports.refused.is_empty();
         problems.extend(mesh_ports.refused.into_values().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));
-        Prepared { wanted: Arc::new(wanted), problems, has_mesh_ports, next }
+        let wanted = Arc::new(wanted);
+        self.desired.keep(Arc::clone(&wanted));
+        Prepared { wanted, problems, has_mesh_ports, next }
     }
 
     /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
     async fn pass(
         &mut self,
         set: &Arc<Assignments>,
-        table: &Table,
+        table: &Arc<Table>,
         locals: &Arc<LocalTable>,
         sent: &mut Option<SentTables>,
     ) -> (bool, Option<Duration>) {
@@ -350,7 +350,7 @@ impl Reconciler {
         };
         let ((published, held), told) = tokio::join!(serve, tell);
         let names = match published {
-            Ok(()) => Some(Arc::new(table.iter().map(|(id, held)| (*id, held.name.clone())).collect())),
+            Ok(()) => Some(Arc::clone(table)),
             Err(_) => self.passes.borrow().names.clone(),
         };
         for failure in [published, held].into_iter().filter_map(Result::err) {

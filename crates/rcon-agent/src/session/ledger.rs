@@ -6,6 +6,7 @@
 //! Deltas are appended to a journal. The whole set is written for a full set, and a second after the journal's first delta.
 
 mod journal;
+mod spares;
 
 use std::{
     fs, io,
@@ -28,7 +29,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use self::journal::Journal;
+use self::{journal::Journal, spares::Spares};
 use crate::{
     file::{self, Durability},
     limits,
@@ -103,8 +104,7 @@ struct Files {
 struct Recent {
     /// The journal records that lead from `stored` to it; `None` where the whole set has to be written.
     unwritten: Option<Vec<u8>>,
-    /// The set before it, and the delta between them. Once its readers have moved on, that set is reused instead of a copy.
-    previous: Option<(Arc<Assignments>, AssignmentsDelta)>,
+    spares: Spares,
 }
 
 /// What a write does with deltas.
@@ -207,14 +207,13 @@ impl Ledger {
     /// When it does not start from the set at hand; the session then asks for a full set.
     pub fn take_delta(&self, delta: AssignmentsDelta) -> Result<(), LedgerError> {
         let mut recent = self.recent();
-        let reused = recent.previous.take().and_then(|(set, delta)| assignments::apply_delta(Arc::into_inner(set)?, delta).ok());
-        let base = reused.unwrap_or_else(|| (*self.current()).clone());
+        let base = recent.spares.take().unwrap_or_else(|| (*self.current()).clone());
         let set = assignments::apply_delta(base, delta.clone()).map_err(LedgerError::Delta)?;
         recent.unwritten.take_if(|records| records.len() > UNWRITTEN_BYTES);
         if let Some(records) = &mut recent.unwritten {
             records.extend(delta.encode_length_delimited_to_vec());
         }
-        recent.previous = Some((self.current.send_replace(Arc::new(set)), delta));
+        recent.spares.push(self.current.send_replace(Arc::new(set)), delta);
         Ok(())
     }
 

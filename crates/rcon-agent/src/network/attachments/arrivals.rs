@@ -90,7 +90,7 @@ mod tests {
             shared: false,
             asks: true,
         };
-        Table::from([(ContainerId::from_bytes([5; 32]), networks)])
+        Table::from([(ContainerId::from_bytes([5; 32]), networks.into())])
     }
 
     #[test]

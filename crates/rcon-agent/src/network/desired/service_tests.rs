@@ -7,7 +7,7 @@ use rcon_proto::{Bytes, services::MESH_SUBNET, v1::TaskState};
 use rcon_types::MacAddr;
 
 use super::*;
-use crate::network::attachments::{ContainerNetworks, Requested};
+use crate::network::attachments::Requested;
 
 const OWN: u8 = 1;
 const NETWORK: u8 = 90;
@@ -77,7 +77,7 @@ impl Cluster {
         });
         if node == OWN {
             self.set.tasks.push(task);
-            self.table.insert(ContainerId::from_bytes([number; 32]), container(number));
+            self.table.insert(ContainerId::from_bytes([number; 32]), container(number).into());
         }
         self
     }

@@ -268,7 +268,7 @@ mod tests {
             ports: Vec::new(),
             shared: false,
         };
-        Table::from([(ContainerId::from_bytes([1; 32]), held)])
+        Table::from([(ContainerId::from_bytes([1; 32]), held.into())])
     }
 
     #[test]

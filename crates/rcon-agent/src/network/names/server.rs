@@ -27,7 +27,7 @@ use crate::{
     file::{self, Durability},
     limits,
     network::{
-        attachments::{Attachments, Table, copy_entries},
+        attachments::{Attachments, Table},
         helpers::Helper,
         local::LocalTable,
         name_settings::Resolvers,
@@ -60,7 +60,7 @@ struct Served {
 /// What a snapshot was computed from.
 struct Inputs {
     set: Arc<Assignments>,
-    table: Table,
+    table: Arc<Table>,
     locals: Arc<LocalTable>,
     resolvers: Resolvers,
 }
@@ -89,32 +89,37 @@ impl NameServer {
     ///
     /// # Errors
     /// When the snapshot cannot be written, or the server does not take it.
-    pub async fn publish(&self, set: &Arc<Assignments>, table: &Table, locals: &Arc<LocalTable>, net: &HostNet) -> Result<(), Failure> {
+    pub async fn publish(
+        &self,
+        set: &Arc<Assignments>,
+        table: &Arc<Table>,
+        locals: &Arc<LocalTable>,
+        net: &HostNet,
+    ) -> Result<(), Failure> {
         let mut served = self.served.lock().await;
         // A slow pass must not bring back a name that was withdrawn since it read the table.
-        let remaining: Option<Table> = self.attachments.read(|now| {
-            let remains = |id: &ContainerId| now.contains_key(id);
-            (!table.keys().all(remains)).then(|| table.iter().filter(|(id, _)| remains(id)).map(|(id, held)| (*id, held.clone())).collect())
-        });
+        let ended: Vec<ContainerId> = self
+            .attachments
+            .read(|now| differing_keys(table, now).into_iter().filter(|id| table.contains_key(id) && !now.contains_key(id)).collect());
+        let remaining: Option<Arc<Table>> = (!ended.is_empty())
+            .then(|| Arc::new(table.iter().filter(|(id, _)| !ended.contains(id)).map(|(id, held)| (*id, Arc::clone(held))).collect()));
         let (table, resolvers) = (remaining.as_ref().unwrap_or(table), Resolvers::of_host());
         let namespace = |id| net.container_namespace(id);
         let is_recent = served.file_lags_since.is_none_or(|since| since.elapsed() < limits::RESYNC);
-        let incremental = served.inputs.take().filter(|_| is_recent).and_then(|mut inputs| {
+        let incremental = served.inputs.take().filter(|_| is_recent).and_then(|inputs| {
             let old = Sources { set: &inputs.set, table: &inputs.table, locals: &inputs.locals, resolvers: &inputs.resolvers };
-            let changed = differing_keys(old.table, table);
-            let update = update(&served.snapshot, [old, Sources { set, table, locals, resolvers: &resolvers }], &changed, namespace)?;
-            copy_entries(&mut inputs.table, table, &changed);
-            Some((update, inputs.table))
+            let new = Sources { set, table, locals, resolvers: &resolvers };
+            update(&served.snapshot, [old, new], &differing_keys(old.table, table), namespace)
         });
         let updated = match incremental {
-            Some((update, copy)) => self.send_update(&mut served, update).await.map(|reply| (reply, copy)),
+            Some(update) => self.send_update(&mut served, update).await,
             None => None,
         };
-        let (reply, table) = match updated {
-            Some(updated) => updated,
-            None => (self.send_snapshot(&mut served, snapshot(set, table, locals, &resolvers, namespace)).await?, table.clone()),
+        let reply = match updated {
+            Some(reply) => reply,
+            None => self.send_snapshot(&mut served, snapshot(set, table, locals, &resolvers, namespace)).await?,
         };
-        served.inputs = Some(Inputs { set: Arc::clone(set), table, locals: Arc::clone(locals), resolvers });
+        served.inputs = Some(Inputs { set: Arc::clone(set), table: Arc::clone(table), locals: Arc::clone(locals), resolvers });
         // A container that has ended since the table was read has no namespace to be served in.
         match reply.failed.into_iter().find(|(container, _)| net.container_namespace(*container).exists()) {
             Some((container, why)) => {

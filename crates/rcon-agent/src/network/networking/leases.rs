@@ -56,7 +56,11 @@ fn requests(endpoints: &[EndpointId]) -> impl Iterator<Item = v1::DetachRequest>
 impl Networking {
     /// Gives back what a run of the container had that ended with its host's power: its name is to be free at once. The caller has its turn.
     pub(super) async fn release_earlier(&self, container: ContainerId) {
-        let unheld = self.attachments.read(|table| unheld_leases(&self.ledger.current(), table));
+        let (set, id) = (self.ledger.current(), container.to_string());
+        if !set.networks.iter().flat_map(|network| &network.endpoints).any(|endpoint| endpoint.container_id == id) {
+            return;
+        }
+        let unheld = self.attachments.read(|table| unheld_leases(&set, table));
         let left: Vec<EndpointId> = unheld.into_iter().filter(|lease| lease.container == container).map(|lease| lease.endpoint).collect();
         if !left.is_empty() {
             self.release(left).await;

@@ -40,8 +40,9 @@ impl Networking {
         });
         changed.map_err(|error| Failure::new(FailureKind::Internal, error.to_string()).during("could not record the container's name"))?;
         let mut passes = self.passes.clone();
-        let told = passes
-            .wait_for(|pass| pass.revision.0 >= revision && pass.names.as_ref().and_then(|names| names.get(&container)) == Some(name));
+        let told = passes.wait_for(|pass| {
+            pass.revision.0 >= revision && pass.names.as_ref().and_then(|names| Some(&names.get(&container)?.name)) == Some(name)
+        });
         if timeout(limits::APPLY, told).await.is_err() {
             warnings
                 .push(format!("the new name of `{name}` is not in DNS yet: `rconctl info` shows what is wrong with this host's networks"));

@@ -131,7 +131,8 @@ mod tests {
                     asks: false,
                     ports,
                     shared: false,
-                },
+                }
+                .into(),
             );
         }
         table

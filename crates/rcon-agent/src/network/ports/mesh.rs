@@ -120,7 +120,7 @@ mod tests {
         let ports = vec![PublishedPort { protocol: Protocol::Tcp, address, port: 8080, container_port: 80, own_number: 8080 }];
         let name = "web".parse().unwrap();
         let container = ContainerNetworks { name, attached: Vec::new(), names: Default::default(), asks: false, ports, shared: false };
-        Table::from([(ContainerId::from_bytes([1; 32]), container)])
+        Table::from([(ContainerId::from_bytes([1; 32]), container.into())])
     }
 
     #[test]

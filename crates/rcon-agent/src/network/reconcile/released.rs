@@ -60,7 +60,7 @@ mod tests {
         let name = "web".parse().unwrap();
         let held =
             ContainerNetworks { name, attached: vec![attached], ports: Vec::new(), names: Default::default(), shared: false, asks: true };
-        let table = Table::from([(ContainerId::from_bytes([5; 32]), held)]);
+        let table = Table::from([(ContainerId::from_bytes([5; 32]), held.into())]);
         let from_all = |new: &Assignments| only_leases_were_released(&set(&[HELD, UNHELD, REMOTE, TASK]), new, &table);
         let released = set(&[HELD, REMOTE, TASK]);
         assert!(from_all(&released));
