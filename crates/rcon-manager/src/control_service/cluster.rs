@@ -48,7 +48,7 @@ pub(super) async fn join_token(shared: &Shared, request: v1::GetJoinTokenRequest
             secret
         }
     };
-    tracing::info!(?wish, "a join token was issued");
+    tracing::info!(request = ?wish, "a join token was issued");
     Ok(answer(&authority, secret, &state, shared.identity.node_id()))
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+use super::node_scale::wait;
 use super::site::{Another, IMAGE, Site};
 use super::{Effort, Row};
 
@@ -34,7 +35,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
         site.import_image(host)?;
         site.run(host, &["run", "-d", "--network", NETWORK, IMAGE, "sleep", "100000"])?;
     }
-    pass(SETTLED);
+    wait(SETTLED);
     let leader = site.wait_until_whole()?;
     let follower = if leader == "h1" { "h2" } else { "h1" };
     let hosts = [("leader", leader.as_str()), ("follower", follower), ("worker", "h4")];
@@ -44,7 +45,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
 
     let time = Duration::from_secs(effort.of(60, 5) as u64);
     let before = usage()?;
-    pass(time);
+    wait(time);
     let after = usage()?;
     let mut rows = Vec::new();
     for ((role, daemon), (before, after)) in daemons.iter().zip(before.into_iter().zip(after)) {
@@ -60,12 +61,6 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
         rows.push(row("memory", "private memory", "MB", private_memory(*daemon)?));
     }
     Ok(rows)
-}
-
-/// Nothing is waited for: time passes.
-fn pass(time: Duration) {
-    #[allow(clippy::disallowed_methods)]
-    std::thread::sleep(time);
 }
 
 fn usage(process: i32) -> anyhow::Result<Threads> {
