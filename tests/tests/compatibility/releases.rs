@@ -18,3 +18,10 @@ pub fn releases() -> Vec<PathBuf> {
     releases.sort();
     releases
 }
+
+/// The releases that have services, contexts and the Docker API: all but 4c19c85.
+pub fn releases_with_services() -> Vec<PathBuf> {
+    let releases: Vec<PathBuf> = releases().into_iter().filter(|release| !release.ends_with("4c19c85")).collect();
+    assert!(!releases.is_empty(), "no release with services is recorded in {}", fixtures().display());
+    releases
+}

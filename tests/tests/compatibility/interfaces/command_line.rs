@@ -12,12 +12,13 @@ use super::facts::Facts;
 
 /// Verbs and aliases that work although no help lists them.
 const HIDDEN_VERBS: &[&str] = &[
-    "rcond clear",
-    "rcond doctor",
-    "rcond manual",
+    "rconctl config list",
+    "rconctl config remove",
     "rconctl container list",
     "rconctl container ls",
     "rconctl container remove",
+    "rconctl context list",
+    "rconctl context remove",
     "rconctl image list",
     "rconctl image remove",
     "rconctl list",
@@ -26,17 +27,52 @@ const HIDDEN_VERBS: &[&str] = &[
     "rconctl network list",
     "rconctl network remove",
     "rconctl remove",
+    "rconctl secret list",
+    "rconctl secret remove",
+    "rconctl service list",
+    "rconctl service remove",
+    "rconctl stack down",
+    "rconctl stack list",
+    "rconctl stack remove",
+    "rconctl stack up",
+    "rconctl system dial-stdio",
     "rconctl volume list",
     "rconctl volume remove",
+    "rconctl volume update",
+    "rcond clear",
+    "rcond doctor",
+    "rcond manual",
 ];
 
-/// Flags that work although no help lists them, by the last word of their verb.
+/// Flags that no help lists, by the last words of their verb. Many are Docker's, and are parsed only to be refused with a reason.
 const HIDDEN_FLAGS: &[(&str, &[&str])] = &[
-    ("create", &["--dns-opt", "--gpus", "--name", "--net", "--quiet-pull"]),
+    ("config create", &["--driver"]),
+    ("container create", HIDDEN_CONTAINER_FLAGS),
+    ("container rm", &["--link"]),
+    ("container update", &["--cpu-rt-period", "--cpu-rt-runtime"]),
+    ("image ls", &["--tree"]),
+    ("images", &["--tree"]),
+    ("network create", &["--config-from", "--config-only", "--dns-opt", "--ingress", "--ipv4"]),
+    ("rconctl", &["-c", "--tls", "--tlscacert", "--tlscert", "--tlskey", "--tlsverify"]),
+    ("rconctl create", HIDDEN_CONTAINER_FLAGS),
+    ("rconctl rm", &["--link"]),
+    ("rconctl update", &["--cpu-rt-period", "--cpu-rt-runtime"]),
     ("restart", &["--time"]),
-    ("run", &["--dns-opt", "--gpus", "--net", "--quiet-pull"]),
+    ("run", HIDDEN_CONTAINER_FLAGS),
+    ("secret create", &["--driver"]),
+    ("service create", &["--credential-spec", "--isolation"]),
+    ("service update", &["--credential-spec", "--isolation"]),
+    ("start", &["--checkpoint", "--checkpoint-dir"]),
     ("stop", &["--time"]),
+    ("swarm ca", &["--external-ca"]),
+    ("swarm init", HIDDEN_SWARM_FLAGS),
+    ("swarm update", HIDDEN_SWARM_FLAGS),
+    ("volume create", &["--availability", "--group", "--limit-bytes", "--name", "--required-bytes", "--scope", "--secret", "--sharing"]),
+    ("volume create", &["--topology-preferred", "--topology-required", "--type"]),
 ];
+const HIDDEN_CONTAINER_FLAGS: &[&str] =
+    &["--cpu-rt-period", "--cpu-rt-runtime", "--dns-opt", "--gpus", "--kernel-memory", "--net", "--net-alias", "--quiet-pull"];
+const HIDDEN_SWARM_FLAGS: &[&str] = &["--dispatcher-heartbeat", "--external-ca", "--max-snapshots", "--snapshot-interval"];
 
 /// A verb that takes any number of arguments is recorded with up to this many.
 const MAX_ARGUMENTS: usize = 4;
@@ -58,7 +94,7 @@ pub fn observe() -> Facts {
             continue;
         }
         verbs.extend(describe(&verb, &String::from_utf8_lossy(&help.stdout), &mut facts));
-        let hidden = HIDDEN_FLAGS.iter().filter(|(word, _)| verb.rsplit(' ').next() == Some(word)).flat_map(|(_, flags)| *flags);
+        let hidden = HIDDEN_FLAGS.iter().filter(|(words, _)| verb.ends_with(words)).flat_map(|(_, flags)| *flags);
         for flag in hidden {
             // Asked without `--help`, which a flag may take as its value, as in Docker.
             if String::from_utf8_lossy(&run(&format!("{verb} {flag}")).stderr).contains("a value is required") {

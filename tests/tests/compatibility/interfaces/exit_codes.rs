@@ -1,4 +1,4 @@
-//! The exit codes of the usual successes and failures, on a host that is in no cluster.
+//! The exit codes of the usual successes and failures, on a host that is in no cluster at first and then a manager.
 
 use rcon_tests::Cluster;
 
@@ -67,7 +67,70 @@ const COMMANDS: &[&str] = &[
     "rcond --no-such-flag",
     "rcond --config /etc/passwd --data-dir /dev/null/rcond",
     "rcond --config /dev/null --data-dir /dev/null/rcond",
+    "rconctl -v",
+    "rconctl help run",
+    "rconctl build .",
+    "rconctl --log-level warning ps",
+    "rconctl --tls ps",
+    "rconctl context create here --host unix:///run/rcond/rcond.sock",
+    "rconctl context create here --host unix:///run/rcond/other.sock",
+    "rconctl context create tcp --host tcp://127.0.0.1:2375",
+    "rconctl -c here ps",
+    "rconctl --context missing ps",
+    "rconctl context use missing",
+    "rconctl context inspect missing",
+    "rconctl context rm missing",
+    "rconctl context rm here",
+    "rconctl service ls",
+    "rconctl secret ls",
+    "rconctl stack ls",
+    "rconctl swarm init --advertise-addr 10.99.0.11",
+    "rconctl ps --cluster",
+    "rconctl ps --node missing",
+    "rconctl exec h1/running sh -c 'exit 7'",
+    "echo data | rconctl secret create key -",
+    "echo again | rconctl secret create key -",
+    "echo data | rconctl secret update missing -",
+    "rconctl secret inspect missing",
+    "rconctl secret rm missing",
+    "rconctl config inspect missing",
+    "rconctl config rm missing",
+    "rconctl service create $QUICK --name web --secret key --update-monitor 100ms --rollback-monitor 100ms busybox sleep 1000",
+    "rconctl service create $QUICK --name web busybox true",
+    "rconctl service create $QUICK --replicas many busybox true",
+    "rconctl service create $QUICK --network missing busybox true",
+    "rconctl service create $QUICK --secret missing busybox true",
+    "rconctl service create $QUICK --mode replicated-job busybox true",
+    "rconctl service create $QUICK --mode replicated-job --restart-condition none busybox false",
+    "rconctl service create $QUICK --mode replicated-job --schedule never busybox true",
+    "rconctl service create $QUICK --detach --name pending --constraint node.hostname==missing busybox true",
+    "timeout --preserve-status --signal INT 2 rconctl service scale pending=2",
+    "rconctl service exec web.1 sh -c 'exit 7'",
+    "rconctl service exec missing true",
+    "rconctl service logs web",
+    "rconctl service logs missing",
+    "rconctl service ps missing",
+    "rconctl service inspect missing",
+    "rconctl service scale web=many",
+    "rconctl service scale missing=1",
+    "rconctl service rollback web",
+    "rconctl service update missing",
+    "rconctl service update --quiet --entrypoint false --update-monitor 1m --update-failure-action rollback web",
+    "rconctl service update --quiet --entrypoint false --update-monitor 1m --update-failure-action pause web",
+    "rconctl secret rm key",
+    "rconctl service rm web",
+    "rconctl service rm missing",
+    "echo 'services:' '{web:' '{image:' 'busybox}}' | rconctl stack config -c -",
+    "echo 'services:' '{web:' '{image:' 'busybox}}' | rconctl stack deploy --dry-run --resolve-image never -c - shop",
+    "echo 'services:' '{web:' '{imag:' 'busybox}}' | rconctl stack deploy -c - shop",
+    "rconctl stack deploy -c /missing shop",
+    "rconctl stack ps missing",
+    "rconctl stack services missing",
+    "rconctl stack rm missing",
 ];
+
+/// Precedes each command. A lab host has its own /run.
+const SETUP: &str = "export RCON_CONFIG=/run/client QUICK='--quiet --no-resolve-image --init --restart-delay 100ms'";
 
 /// Runs the commands on h1.
 pub fn observe(cluster: &Cluster) -> Facts {
@@ -75,7 +138,7 @@ pub fn observe(cluster: &Cluster) -> Facts {
     let mut facts = Facts::default();
     for command in COMMANDS {
         // The shell turns death by a signal into a code.
-        let status = cluster.lab.run("h1", &["sh", "-c", &format!("{command}; exit $?")]).unwrap().status;
+        let status = cluster.lab.run("h1", &["sh", "-c", &format!("{SETUP}; {command}; exit $?")]).unwrap().status;
         facts.add(*command, status.code().unwrap().to_string());
     }
     facts

@@ -3,21 +3,34 @@
 use rcon_tests::{Cluster, eventually};
 use serde_json::{Deserializer, Value, json};
 
-use super::{facts::Facts, sample_cluster::METRICS_ADDRESS};
+use super::{
+    facts::Facts,
+    sample_cluster::{CLIENT_CONFIG, METRICS_ADDRESS},
+};
 
 /// Arguments of `rconctl` on the manager. `--format json` is added.
 const ON_MANAGER: &[&str] = &[
+    "config inspect settings",
+    "config ls",
     "container inspect --size rich",
     "container inspect plain",
+    "context inspect prod",
+    "context ls",
     "doctor",
+    "events --since 1h --until 0s --filter type=config",
     "events --since 1h --until 0s --filter type=container",
     "events --since 1h --until 0s --filter type=image",
     "events --since 1h --until 0s --filter type=network",
+    "events --since 1h --until 0s --filter type=node",
+    "events --since 1h --until 0s --filter type=secret",
+    "events --since 1h --until 0s --filter type=service",
     "events --since 1h --until 0s --filter type=volume",
     "image history rich:1",
     "image inspect rich:1",
     "image ls",
     "info",
+    "inspect app.1",
+    "inspect pending.1",
     "network doctor rich peer",
     "network inspect host",
     "network inspect local",
@@ -29,6 +42,18 @@ const ON_MANAGER: &[&str] = &[
     "node ls",
     "node ps h1",
     "ps --all --size",
+    "ps --cluster",
+    "secret inspect password",
+    "secret ls",
+    "service inspect app",
+    "service inspect job",
+    "service inspect nightly",
+    "service inspect shop_agent",
+    "service ls",
+    "service ps app",
+    "stack ls",
+    "stack ps shop",
+    "stack services shop",
     "stats --no-stream",
     "system df",
     "version",
@@ -47,9 +72,10 @@ pub fn observe(cluster: &Cluster) -> Facts {
     let mut facts = Facts::default();
     for (host, suffix, commands) in [("h1", "", ON_MANAGER), ("h2", " (worker)", ON_WORKER)] {
         for command in commands {
-            let arguments: Vec<&str> = command.split(' ').chain(["--format", "json"]).collect();
+            let arguments: Vec<&str> =
+                ["env", CLIENT_CONFIG, "rconctl"].into_iter().chain(command.split(' ')).chain(["--format", "json"]).collect();
             // The exit code of a doctor is its verdict on the machine. A command that fails otherwise shows as missing fields.
-            let finished = cluster.rconctl(host).finish(&arguments).unwrap();
+            let finished = cluster.lab.run(host, &arguments).unwrap();
             eprint!("{}", finished.stderr);
             describe_output(&format!("{command}{suffix}"), &finished.stdout, &mut facts);
         }
@@ -64,13 +90,13 @@ pub fn observe(cluster: &Cluster) -> Facts {
 }
 
 /// `output` is one JSON document, or one a line.
-fn describe_output(source: &str, output: &str, facts: &mut Facts) {
+pub fn describe_output(source: &str, output: &str, facts: &mut Facts) {
     for document in Deserializer::from_str(output).into_iter::<Value>() {
         describe(source, "", &document.unwrap_or_else(|error| panic!("`{source}` prints no JSON: {error}")), facts);
     }
 }
 
-/// Paths are written as in jq; `*` stands for a key that is a container's id.
+/// Paths are written as in jq; `*` stands for a key that is an id.
 fn describe(source: &str, path: &str, value: &Value, facts: &mut Facts) {
     let kind = match value {
         Value::Null => "null",
@@ -84,7 +110,7 @@ fn describe(source: &str, path: &str, value: &Value, facts: &mut Facts) {
         }
         Value::Object(fields) => {
             for (key, field) in fields {
-                let is_id = key.len() == 64 && key.bytes().all(|byte| byte.is_ascii_hexdigit());
+                let is_id = matches!(key.len(), 25 | 64) && key.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
                 describe(source, &format!("{path}.{}", if is_id { "*" } else { key }), field, facts);
             }
             "object"

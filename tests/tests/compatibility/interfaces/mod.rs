@@ -1,6 +1,7 @@
 //! Each interface of the current build is described as a list of facts, which must contain the list of every release.
 
 mod command_line;
+mod docker_api;
 mod exit_codes;
 mod facts;
 mod json;
@@ -13,7 +14,7 @@ mod settings;
 
 use rcon_tests::{Cluster, machine_can};
 
-use recording::{check, check_except, proto_directory};
+use recording::{check, check_except, check_since_services, proto_directory};
 
 #[test]
 fn released_verbs_and_flags_are_accepted() {
@@ -47,7 +48,7 @@ fn released_exit_codes_are_unchanged() {
 }
 
 #[test]
-fn released_json_fields_and_metrics_keep_their_names_and_types() {
+fn released_json_fields_metrics_and_docker_routes_keep_their_names_and_types() {
     if !machine_can() {
         return;
     }
@@ -55,4 +56,6 @@ fn released_json_fields_and_metrics_keep_their_names_and_types() {
     check("json", &json::observe(&cluster));
     let unavailable: &[&str] = if sample_cluster::has_userspace_tunnel(&cluster) { &[] } else { &metrics::OF_USERSPACE_TUNNEL };
     check_except("metrics", &metrics::observe(&cluster), unavailable);
+    // Last, because its requests change the cluster.
+    check_since_services("docker-api", &docker_api::observe(&cluster));
 }

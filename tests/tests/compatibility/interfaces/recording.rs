@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::facts::Facts;
-use crate::compatibility::releases::releases;
+use crate::compatibility::releases::{releases, releases_with_services};
 
 /// The directory to write the lists to, instead of comparing them.
 const RECORD_TO: &str = "RCON_RECORD_TO";
@@ -25,6 +25,15 @@ pub fn check(name: &str, current: &Facts) {
 
 /// The same without the subjects that start with one of `unavailable`, which this machine cannot show.
 pub fn check_except(name: &str, current: &Facts, unavailable: &[&str]) {
+    record_or_compare(name, current, unavailable, releases);
+}
+
+/// Like [`check`], for a list that only the releases with services have.
+pub fn check_since_services(name: &str, current: &Facts) {
+    record_or_compare(name, current, &[], releases_with_services);
+}
+
+fn record_or_compare(name: &str, current: &Facts, unavailable: &[&str], releases: fn() -> Vec<PathBuf>) {
     if let Some(directory) = env::var_os(RECORD_TO) {
         assert!(unavailable.is_empty(), "record on another machine: this one cannot show {unavailable:?}");
         assert!(!current.is_empty(), "nothing was observed for {name}");

@@ -7,7 +7,7 @@ use rcon_lab::Binaries;
 use super::facts::Facts;
 
 /// Types with a value of each. A setting has the first type whose value it accepts.
-const TYPES: [(&str, &str); 7] = [
+const TYPES: [(&str, &str); 10] = [
     ("string", r#""/srv/example""#),
     ("integer", "500"),
     ("boolean", "true"),
@@ -15,6 +15,9 @@ const TYPES: [(&str, &str); 7] = [
     ("IP address and port", r#""192.0.2.1:9000""#),
     ("list of URLs", r#"["https://registry.example"]"#),
     ("list of hosts", r#"["registry.example:5000"]"#),
+    ("MTU", "1400"),
+    ("list of KEY=VALUE", r#"["zone=east"]"#),
+    ("list of NAME=COUNT", r#"["gpu=2"]"#),
 ];
 
 /// `rcond` cannot create this directory. It gets that far only after it has accepted its configuration.

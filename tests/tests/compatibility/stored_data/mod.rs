@@ -3,6 +3,7 @@
 //! `tests/fixtures/record-data.sh` created them, and defines the objects that are named here.
 
 mod expected;
+mod services;
 
 use std::{
     fs,
