@@ -22,7 +22,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-manager", &["rcon-types", "rcon-state", "rcon-planner", "rcon-raft", "rcon-identity", "rcon-proto", "rcon-compat", "rcon-rpc"]),
     ("rcon-image", &["rcon-types"]),
     ("rcon-oci", &["rcon-types"]),
-    ("rcon-shim", &["rcon-types", "rcon-oci"]),
+    ("rcon-shim", &["rcon-types", "rcon-oci", "rcon-version"]),
     ("rcon-engine", &["rcon-types", "rcon-image", "rcon-oci"]),
     ("rcon-netplan", &["rcon-types"]),
     ("rcon-net", &["rcon-types", "rcon-netplan", "rcon-packet"]),
@@ -32,6 +32,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-packet", &["rcon-types"]),
     ("rcon-tunnel", &["rcon-types", "rcon-packet", "rcon-aead"]),
     ("rcon-aead", &[]),
+    ("rcon-version", &[]),
     (
         "rcon-agent",
         &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rpc", "rcon-identity", "rcon-engine", "rcon-image", "rcon-net", "rcon-netplan"],
@@ -39,7 +40,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-docker", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rpc", "rcon-agent"]),
     ("rcon-dashboard", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-rpc"]),
     ("rcond", &["*"]),
-    ("rconctl", &["rcon-types", "rcon-proto", "rcon-compat", "rcon-compose", "rcon-dashboard", "rcon-rpc", "rcon-identity"]),
+    (
+        "rconctl",
+        &["rcon-types", "rcon-proto", "rcon-compat", "rcon-compose", "rcon-dashboard", "rcon-rpc", "rcon-identity", "rcon-version"],
+    ),
     ("rcon-lab", &["rcon-types", "rcon-rpc"]),
     ("xtask", &["rcon-lab", "rcon-aead"]),
     ("rcon-tests", &["*"]),
@@ -73,6 +77,8 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["tracing-subscriber"], &["rcond"]),
     (&["granit-parser"], &["rcon-compose"]),
     (&["indicatif"], &["rconctl"]),
+    // Its users are compiled again after every commit.
+    (&["rcon-version"], &["rcond", "rconctl", "rcon-shim"]),
 ];
 
 /// Crates below which no tokio is, however deep: what must be right is pure.

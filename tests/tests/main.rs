@@ -78,6 +78,7 @@ mod trouble;
 mod upgrade;
 mod usage;
 mod users;
+mod version;
 mod vm;
 mod vm_snapshots;
 mod volume_drivers;

@@ -35,11 +35,11 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
     let run = |line: &str| debian.run("h1", line).unwrap();
     let before = run(LEFT);
     let shared = debian.shared("h1");
-    for version in ["0.1.0", "0.1.1"] {
+    for version in ["0.2.0+99.gfffffff", "0.2.0+100.g0000000"] {
         package(version, &shared);
     }
 
-    run("apt-get install -y /shared/rcon_0.1.0_amd64.deb");
+    run("apt-get install -y /shared/rcon_0.2.0+99.gfffffff_amd64.deb");
     // What is built on Debian 12 runs wherever glibc is of 2021 or newer.
     let needed = run("dpkg-query --show --showformat='${Depends}' rcon");
     assert!(needed.contains("libc6 (>= 2.34)") || run(". /etc/os-release && echo $VERSION_ID") != "12", "{needed}");
@@ -59,9 +59,9 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
 
     // What was set by hand is kept, and the new agent finds what the old one has left.
     run(
-        "echo 'heartbeat_ms = 120' >>/etc/rcond/rcond.toml && apt-get install -y /shared/rcon_0.1.1_amd64.deb && grep -q 120 /etc/rcond/rcond.toml",
+        "echo 'heartbeat_ms = 120' >>/etc/rcond/rcond.toml && apt-get install -y /shared/rcon_0.2.0+100.g0000000_amd64.deb && grep -q 120 /etc/rcond/rcond.toml",
     );
-    assert_eq!(run("dpkg-query -W -f '${Version}' rcon"), "0.1.1");
+    assert_eq!(run("dpkg-query -W -f '${Version}' rcon"), "0.2.0+100.g0000000");
     assert_ne!(agent(), first);
     assert_eq!(container(), web);
     page();
@@ -99,7 +99,7 @@ fn a_package_is_upgraded_below_its_containers_and_leaves_no_trace_when_it_goes()
     let page = fs::read_to_string(Path::new(REPOSITORY).join("deploy/README.md")).unwrap();
     let page: Vec<String> = commands(&page).into_iter().filter(|(host, _)| host == "tarball").map(|(_, command)| command).collect();
     let [install, remove @ ..] = &page[..] else { panic!("no tarball in the page") };
-    debian::tarball(&Binaries::find().unwrap(), "0.1.0", &shared).unwrap();
+    debian::tarball(&Binaries::find().unwrap(), env!("CARGO_PKG_VERSION"), &shared).unwrap();
     run(&format!("cd /shared && {install}"));
     assert_eq!(run("systemctl is-active rcond"), "active");
     run("rconctl run --rm busybox true");
@@ -121,7 +121,7 @@ fn the_first_ten_minutes_work_with_packages_on_three_hosts() {
     }
     let Some(debian) = Debian::boot(3) else { return };
     let hosts = ["h1", "h2", "h3"];
-    let made = package("0.1.0", &debian.shared("h1"));
+    let made = package(env!("CARGO_PKG_VERSION"), &debian.shared("h1"));
     for host in &hosts[1..] {
         fs::copy(&made, debian.shared(host).join(made.file_name().unwrap())).unwrap();
     }

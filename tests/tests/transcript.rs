@@ -15,6 +15,7 @@ use regex::Regex;
 /// What differs from run to run, and what stands for it; in this order.
 static VARIABLE: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let patterns = [
+        (concat!(r"\b", env!("CARGO_PKG_VERSION"), r"(\+\d+\.g[0-9a-f]{7})?(?m:$)"), "<version>"),
         (r"RC(TKN|KEY)-1-[0-9a-z-]+", "<secret>"),
         (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|\+00:00)|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d( \+0000 UTC)?", "<time>"),
         (r"(Less than a|About a|About an|\d+) (second|minute|hour)s?( ago)?", "<a while>"),

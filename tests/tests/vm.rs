@@ -158,7 +158,7 @@ fn a_port_of_sctp_leads_to_its_container_and_is_not_taken_from_anybody() {
 fn under_systemd_containers_are_confined_by_apparmor_and_stopped_before_a_shutdown() {
     let Some(_turn) = turn() else { return };
     let directory = tempfile::tempdir().unwrap();
-    let file = debian::package(&Binaries::find().unwrap(), "0.1.0", directory.path()).unwrap();
+    let file = debian::package(&Binaries::find().unwrap(), env!("CARGO_PKG_VERSION"), directory.path()).unwrap();
     let (daemon, machine) = (Daemon::Package { file, settings: String::new() }, Machine::Virtual(VirtualMachine::default()));
     let cluster = Cluster::hosts_with(vec![HostOptions { daemon, machine, ..HostOptions::default() }]);
     cluster.import_image("h1");

@@ -60,6 +60,8 @@ use crate::{
 
 /// What an agent is made of.
 pub struct AgentOptions {
+    /// The version of `rcond`, with its commit.
+    pub version: &'static str,
     /// What survives a reboot.
     pub data_dir: PathBuf,
     /// What does not.
@@ -129,6 +131,7 @@ impl Agent {
         let markers = markers.map_err(|e| internal("could not read which tasks were started", &e))?;
         let statuses = watch::Sender::<Statuses>::default();
         let membership = Membership::new(Parts {
+            version: options.version,
             data_dir: options.data_dir.clone(),
             store: options.store.clone(),
             ledger: ledger.clone(),
@@ -232,6 +235,7 @@ impl Wiring {
             volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone()),
             networks: Networks::new(host_networks, control),
             system: System {
+                version: options.version,
                 facts: self.facts.clone(),
                 data_dir: options.data_dir.clone(),
                 engine: engine.clone(),
@@ -289,8 +293,8 @@ impl Wiring {
     }
 
     fn figures(&self) -> Figures {
-        let AgentOptions { net, engine, side, .. } = &self.options;
-        Figures { net: net.clone(), networking: self.networking.clone(), engine: engine.clone(), side: side.clone() }
+        let AgentOptions { net, engine, side, version, .. } = &self.options;
+        Figures { version, net: net.clone(), networking: self.networking.clone(), engine: engine.clone(), side: side.clone() }
     }
 }
 

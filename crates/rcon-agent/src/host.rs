@@ -55,7 +55,6 @@ impl Facts {
             hostname: self.hostname.clone(),
             architecture: self.architecture.clone(),
             kernel: self.kernel.clone(),
-            engine_version: env!("CARGO_PKG_VERSION").to_owned(),
             feature_level: feature_level(),
             data_address: convert::ip_bytes(data),
             underlay_mtu: underlay.0,

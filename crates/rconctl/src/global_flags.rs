@@ -51,7 +51,7 @@ impl GlobalFlags {
             client_config::set_directory(directory.clone());
         }
         LEVEL.get_or_init(|| if self.debug { LogLevel::Debug } else { self.log_level });
-        debug(&format!("rconctl {}, configuration in `{}`", env!("CARGO_PKG_VERSION"), client_config::directory().display()));
+        debug(&format!("rconctl {}, configuration in `{}`", rcon_version::VERSION, client_config::directory().display()));
         Ok(())
     }
 }

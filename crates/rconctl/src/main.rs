@@ -34,8 +34,8 @@ const DEFAULT_HOST: &str = "/run/rcond/rcond.sock";
 
 /// Manage the containers of a host and of its cluster
 #[derive(Debug, Parser)]
-#[command(name = "rconctl", version, about, propagate_version = true, arg_required_else_help = true, disable_help_subcommand = true)]
-#[command(args_override_self = true)]
+#[command(name = "rconctl", version = rcon_version::VERSION, about, propagate_version = true)]
+#[command(arg_required_else_help = true, disable_help_subcommand = true, args_override_self = true)]
 struct Cli {
     #[command(flatten)]
     endpoint: endpoint::EndpointFlags,

@@ -21,7 +21,7 @@ const DEFAULT_FILE: &str = "/etc/rcond/rcond.toml";
 
 /// The rcon daemon, which runs on every node
 #[derive(Debug, Parser)]
-#[command(name = "rcond", version, about, args_override_self = true)]
+#[command(name = "rcond", version = rcon_version::VERSION, about, args_override_self = true)]
 pub struct Flags {
     /// Configuration file
     #[arg(long, default_value = DEFAULT_FILE)]

@@ -77,6 +77,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     };
     let node = Arc::new(Node::new(config.clone(), store.clone(), for_members));
     let agent = Agent::start(AgentOptions {
+        version: rcon_version::VERSION,
         data_dir: config.data_dir.clone(),
         run_dir: config.run_dir.clone(),
         engine: engine.clone(),
@@ -110,7 +111,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let local = tokio::spawn(rcon_rpc::serve_listener(listener, group, routes, stop.clone().cancelled_owned()));
     let docker = docker_sockets.serve(&agent.operations(), &socket.path, &stop);
     engine.refresh_socket_mounts().await;
-    info!(version = env!("CARGO_PKG_VERSION"), data_dir = %config.data_dir.display(), "rcond is up");
+    info!(version = rcon_version::VERSION, data_dir = %config.data_dir.display(), "rcond is up");
     let ending = shutdown::requested().await?;
     if ending == Ending::Daemon {
         info!("stopping; containers, networks and DNS keep running");

@@ -13,7 +13,7 @@ use crate::{
 
 /// `rcond tunnel`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
-#[command(name = "rcond tunnel", version, about = "The encrypted datapath of an rcon node; started by rcond")]
+#[command(name = "rcond tunnel", version = rcon_version::VERSION, about = "The encrypted datapath of an rcon node; started by rcond")]
 struct TunnelFlags {
     /// Control socket to listen on
     #[arg(long)]
@@ -58,7 +58,7 @@ pub fn tunnel(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond dns`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
-#[command(name = "rcond dns", version, about = "The DNS server for an rcon node's containers; started by rcond")]
+#[command(name = "rcond dns", version = rcon_version::VERSION, about = "The DNS server for an rcon node's containers; started by rcond")]
 struct DnsFlags {
     /// File with the DNS records
     #[arg(long)]
@@ -85,7 +85,7 @@ pub fn dns(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond relay`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
-#[command(name = "rcond relay", version, about = "Holds and proxies an rcon node's published ports; started by rcond")]
+#[command(name = "rcond relay", version = rcon_version::VERSION, about = "Holds and proxies an rcon node's published ports; started by rcond")]
 struct RelayFlags {
     /// Control socket to listen on
     #[arg(long)]
@@ -123,7 +123,7 @@ pub fn unpack(arguments: Vec<OsString>) -> ExitCode {
 
 /// `rcond clear`: for the end of a package.
 #[derive(Debug, Parser)]
-#[command(name = "rcond clear", version, about = "Remove the networks of a stopped rcond from this host's kernel")]
+#[command(name = "rcond clear", version = rcon_version::VERSION, about = "Remove the networks of a stopped rcond from this host's kernel")]
 struct ClearFlags {
     /// The daemon's configuration file
     #[arg(long, default_value = "/etc/rcond/rcond.toml")]

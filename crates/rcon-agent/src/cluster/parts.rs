@@ -16,6 +16,8 @@ use crate::{
 
 /// What a membership is made with.
 pub struct Parts {
+    /// The version of `rcond`, with its commit.
+    pub version: &'static str,
     /// Where identity and settings are kept.
     pub data_dir: PathBuf,
     /// The node's keys and certificate.

@@ -25,6 +25,7 @@ pub struct Presence {
     ledger: Arc<Ledger>,
     net: HostNet,
     attributes: Attributes,
+    version: &'static str,
 }
 
 /// What a host says of itself.
@@ -62,6 +63,7 @@ impl Presence {
             ledger: parts.ledger.clone(),
             net: parts.net.clone(),
             attributes: parts.attributes.clone(),
+            version: parts.version,
         }
     }
 
@@ -155,6 +157,7 @@ impl Presence {
             let subnets = host_routes::routed_subnets(&host, &Resolvers::of_host().servers);
             says.routed_subnets = subnets.into_iter().map(convert::prefix_to_wire).collect();
         }
+        says.engine_version = self.version.to_owned();
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
         (says.volume_drivers, says.log_drivers) = (rcon_engine::volume_drivers(), rcon_engine::log_drivers());

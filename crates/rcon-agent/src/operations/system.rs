@@ -23,6 +23,8 @@ pub type SetLogFilter = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 /// The agent as people see it.
 #[derive(Clone)]
 pub struct System {
+    /// The version of `rcond`, with its commit.
+    pub(crate) version: &'static str,
     /// What the host says of itself.
     pub(crate) facts: Facts,
     /// Where everything is kept.
@@ -58,7 +60,7 @@ impl System {
         let ipv4_forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() != "0");
         let pass = self.passes.borrow().clone();
         let mut info = v1::InfoResponse {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: self.version.to_owned(),
             hostname: self.facts.hostname.clone(),
             data_dir: self.data_dir.display().to_string(),
             pid: std::process::id(),

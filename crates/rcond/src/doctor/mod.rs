@@ -29,7 +29,7 @@ const DEFAULT_DATA_DIR: &str = "/var/lib/rcond";
 
 /// Check this host for problems, and show how to fix them
 #[derive(Debug, Parser)]
-#[command(name = "rconctl doctor", version)]
+#[command(name = "rconctl doctor", version = rcon_version::VERSION)]
 pub struct DoctorFlags {
     /// The daemon's configuration file
     #[arg(long, default_value = DEFAULT_CONFIG)]

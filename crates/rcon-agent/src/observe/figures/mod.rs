@@ -32,6 +32,8 @@ const MOST_ASKED: usize = 256;
 /// Where the figures come from.
 #[derive(Clone)]
 pub struct Figures {
+    /// The version of `rcond`, with its commit.
+    pub version: &'static str,
     /// The hands.
     pub net: HostNet,
     /// The containers' networks.
@@ -107,7 +109,7 @@ impl Figures {
         let applied = self.networking.passes.borrow().revision.0;
         let containers = self.engine.list(ListFilter::All);
         let running = containers.iter().filter(|record| record.is_alive()).count();
-        let host = page::Host { revision: set.revision, applied, containers: containers.len(), running };
+        let host = page::Host { version: self.version, revision: set.revision, applied, containers: containers.len(), running };
         Ok(page::text(&host, &traffic) + &self.side.manager_metrics())
     }
 }

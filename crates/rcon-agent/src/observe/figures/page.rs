@@ -7,6 +7,8 @@ use rcon_proto::v1::{Counters, HostTraffic, NetworkTraffic, PeerTraffic};
 /// What is said of the host as a whole.
 #[derive(Debug, Clone, Copy)]
 pub struct Host {
+    /// The version of `rcond`, with its commit.
+    pub version: &'static str,
     /// That of its assignments.
     pub revision: u64,
     /// That its kernel follows.
@@ -57,7 +59,7 @@ pub fn text(host: &Host, traffic: &HostTraffic) -> String {
         "gauge",
         "build_info",
         "Version of rcond, as a label; the value is always 1.",
-        [(labels(&[("version", env!("CARGO_PKG_VERSION"))]), 1.0)],
+        [(labels(&[("version", host.version)]), 1.0)],
     );
     page.metric("gauge", "revision", "Latest revision of the cluster state that this node has received.", alone(host.revision));
     page.metric(
@@ -95,7 +97,7 @@ pub fn sample_metrics() -> String {
     };
     let tunnel_dropped = [(String::new(), 0)].into();
     let traffic = HostTraffic { networks: vec![network], peers: vec![peer], tunnel_dropped, ..Default::default() };
-    text(&Host { revision: 0, applied: 0, containers: 0, running: 0 }, &traffic)
+    text(&Host { version: "", revision: 0, applied: 0, containers: 0, running: 0 }, &traffic)
 }
 
 fn networks(page: &mut Page, traffic: &HostTraffic) {
@@ -166,7 +168,7 @@ mod tests {
         };
         let tunnel_dropped = [("handshake_refused".to_owned(), 4)].into();
         let traffic = HostTraffic { networks: vec![network], peers: vec![peer], strangers: 1, tunnel_dropped, ..Default::default() };
-        let text = text(&Host { revision: 9, applied: 8, containers: 3, running: 2 }, &traffic);
+        let text = text(&Host { version: "0.2.0", revision: 9, applied: 8, containers: 3, running: 2 }, &traffic);
         for line in [
             "# TYPE rcon_network_receive_bytes_total counter",
             "rcon_network_receive_bytes_total{network=\"a\\\"b\",driver=\"overlay\"} 5",

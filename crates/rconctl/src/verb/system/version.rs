@@ -19,7 +19,7 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let client = env!("CARGO_PKG_VERSION");
+    let client = rcon_version::VERSION;
     let server = answer(agent.system().info(v1::InfoRequest {})).await;
     if args.format.given().is_some() {
         return inspect(&args.format, vec![version_object(client, server.as_ref().ok())]);
