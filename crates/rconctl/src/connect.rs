@@ -46,7 +46,7 @@ impl Agent {
     pub async fn on(&self, node: &str) -> Result<Self, Report> {
         let channel = self.channel.forwarded_to(node).filter(|_| !node.is_empty());
         let channel = channel.ok_or_else(|| invalid(format!("`{node}` is not the name or id of a node")))?;
-        // A daemon of release 0.1.0 would ignore the node and act on its own containers. It is known by its lack of this service.
+        // A daemon of release 4c19c85 would ignore the node and act on its own containers. It is known by its lack of this service.
         let probe = async || match self.networks().list(v1::StreamNetworksRequest { filters: vec!["probe".to_owned()] }).await {
             Err(status) if is_unknown_method(&status) => {
                 let failure = Failure::new(FailureKind::Unimplemented, "this daemon cannot reach the containers of other nodes");

@@ -1,4 +1,4 @@
-//! Fallbacks for a daemon of release 0.1.0, which still runs between an upgrade of the programs and its restart.
+//! Fallbacks for a daemon of release 4c19c85, which still runs between an upgrade of the programs and its restart.
 //!
 //! It has no filters on lists, no container prune and no `Networks` service. These functions do that work on this side, with its unary
 //! calls and the same rules from `rcon-compat`.

@@ -21,7 +21,7 @@ use crate::{
     verb::service::{client, ps::indent_history},
 };
 
-/// The first five are those of release 0.1.0; the table has the others only if there is a task.
+/// The first five are those of release 4c19c85; the table has the others only if there is a task.
 const COLUMNS: [Column; 10] = [
     Column("ID", "ID"),
     Column("NAME", "Name"),
