@@ -22,6 +22,7 @@ mod files;
 mod firewalls;
 mod fitness;
 mod forwarding;
+mod full_disk;
 mod garbage;
 mod history;
 mod host_networks;

@@ -16,8 +16,12 @@ pub enum Durability {
     Cached,
 }
 
-/// Replaces `path` with `bytes`, readable by its owner alone.
+/// Replaces `path` with `bytes`, readable by its owner alone. On a full disk it uses the data directory's reserve.
 pub fn replace(path: &Path, bytes: &[u8], durability: Durability) -> io::Result<()> {
+    rcon_disk::replace_if_full(write_and_rename(path, bytes, durability), path, bytes, rcon_disk::Priority::Background)
+}
+
+fn write_and_rename(path: &Path, bytes: &[u8], durability: Durability) -> io::Result<()> {
     let directory = path.parent().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path has no parent directory"))?;
     fs::create_dir_all(directory)?;
     let mut name = path.file_name().unwrap_or_default().to_owned();

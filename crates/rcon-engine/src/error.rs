@@ -224,7 +224,7 @@ impl EngineError {
         match self {
             Self::Io { source, .. } => matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded),
             Self::Image(image) => image.is_disk_full(),
-            Self::Store { source, .. } => source.to_string().contains(DISK_FULL),
+            Self::Store { source, .. } => [DISK_FULL, OVER_QUOTA].iter().any(|text| source.to_string().contains(text)),
             _ => false,
         }
     }
@@ -356,6 +356,8 @@ fn describe(options: &BTreeMap<String, String>) -> String {
 
 /// How the C library says ENOSPC; the store's errors come as text.
 const DISK_FULL: &str = "No space left on device";
+/// The same for EDQUOT.
+const OVER_QUOTA: &str = "Disk quota exceeded";
 
 impl From<EngineError> for Failure {
     fn from(error: EngineError) -> Self {

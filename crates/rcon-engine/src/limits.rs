@@ -69,3 +69,7 @@ pub const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 pub const TREE_DEPTH: usize = 400;
 /// How long the store remembers a removed container; file systems write a rename to disk within 30 s.
 pub(crate) const REMOVAL_RETENTION: Duration = Duration::from_secs(120);
+/// What is preallocated for the store beyond twice its length, in bytes.
+pub(crate) const STORE_HEADROOM_BYTES: u64 = 512 << 10;
+/// How often reserved disk space that was used is replenished.
+pub(crate) const RESERVE_INTERVAL: Duration = Duration::from_secs(5);

@@ -38,7 +38,7 @@ impl DirectoryLock {
         let written = file.set_len(0).and_then(|()| file.rewind()).and_then(|()| writeln!(file, "{}", std::process::id()));
         match written {
             // The lock holds without its note.
-            Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {}
+            Err(error) if rcon_disk::is_full(&error) => {}
             other => other.map_err(EngineError::io("write", &path))?,
         }
         Ok(Self(file))

@@ -4,6 +4,8 @@
 //! opening; afterwards memory is the truth. After an I/O error (a full disk) the file is opened again before the next
 //! write, and holds what it held before.
 
+mod file;
+
 use std::{
     collections::BTreeSet,
     fs::{File, Permissions},
@@ -12,10 +14,13 @@ use std::{
     sync::mpsc::{Receiver, SyncSender, sync_channel},
 };
 
+use rcon_disk::{Priority, Reserve};
 use rcon_types::{ContainerId, VolumeName};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle};
 use tokio::sync::oneshot;
 
+pub(crate) use self::file::reserve_headroom;
+use self::file::{StoreFile, open_copy};
 use crate::{error::EngineError, limits::STORE_QUEUE, record::ContainerRecord, removals, volume::VolumeRecord};
 
 /// Id in hexadecimal → record as JSON.
@@ -85,9 +90,16 @@ impl Store {
     /// Opens or makes the file, and returns all records. Blocks.
     pub(crate) fn open(path: &Path) -> Result<(Self, Records), EngineError> {
         let failed = |source: AnyError| EngineError::Store { action: "open", source };
-        let database = open_database(path).map_err(failed)?;
+        let (database, is_copy) = match with_reserve(path, Priority::Essential, || open_database(path)) {
+            Err(error) if is_full(&error) => {
+                tracing::warn!(%error, "the disk is full; containers and volumes cannot be changed until it has room");
+                (open_copy(path).map_err(AnyError::from).and_then(prepared).map_err(|_| failed(error))?, true)
+            }
+            opened => (opened.map_err(failed)?, false),
+        };
         let records = load(&database).map_err(failed)?;
         let removals = removals::load(&database).map_err(|error| failed(error.into()))?;
+        let database = Some(database).filter(|_| !is_copy);
         let (queue, writes) = sync_channel(STORE_QUEUE);
         let path = path.to_owned();
         let thread = std::thread::Builder::new().name("engine-store".into()).spawn(move || write_all(&path, database, &writes));
@@ -128,9 +140,13 @@ impl Drop for Store {
 
 fn open_database(path: &Path) -> Result<Database, AnyError> {
     // Variables of containers are in it, which may be secrets.
-    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
     file.set_permissions(Permissions::from_mode(0o600))?;
-    let database = Database::create(path)?;
+    prepared(Database::builder().create_with_backend(StoreFile::new(file)?)?)
+}
+
+/// Checks the format, and creates the tables that are missing.
+fn prepared(database: Database) -> Result<Database, AnyError> {
     let transaction = database.begin_write()?;
     {
         let mut meta = transaction.open_table(META)?;
@@ -170,22 +186,34 @@ fn read_all<T: serde::de::DeserializeOwned>(
     Ok(records)
 }
 
-fn write_all(path: &Path, database: Database, writes: &Receiver<Write>) {
-    let mut database = Some(database);
+fn write_all(path: &Path, mut database: Option<Database>, writes: &Receiver<Write>) {
     while let Ok(first) = writes.recv() {
         let mut batch = vec![first];
         batch.extend(writes.try_iter().take(BATCH - 1));
-        let outcome = reopened(path, &mut database).and_then(|open| commit(open, &batch));
-        if outcome.is_err() {
-            // redb refuses everything after an I/O error until the file is opened again.
-            database = None;
-        }
+        let removes = batch.iter().flat_map(|write| &write.changes).any(|change| change.record.is_none());
+        let outcome = with_reserve(path, if removes { Priority::Essential } else { Priority::Background }, || {
+            let outcome = reopened(path, &mut database).and_then(|open| commit(open, &batch));
+            if outcome.is_err() {
+                // redb refuses everything after an I/O error until the file is opened again.
+                database = None;
+            }
+            outcome
+        });
         let outcome = outcome.map_err(|error| chain(&*error));
         for write in batch {
             // Whoever asked may have gone.
             let _ = write.done.send(outcome.clone());
         }
     }
+}
+
+/// Repeats a write with reserved space. The file's own headroom is not enough on a copy-on-write file system.
+fn with_reserve<T>(path: &Path, priority: Priority, write: impl FnMut() -> Result<T, AnyError>) -> Result<T, AnyError> {
+    Reserve::of(path.parent().unwrap_or(path)).retry(priority, is_full, write)
+}
+
+fn is_full(error: &AnyError) -> bool {
+    EngineError::Store { action: "write to", source: chain(&**error).into() }.is_disk_full()
 }
 
 fn reopened<'open>(path: &Path, database: &'open mut Option<Database>) -> Result<&'open Database, AnyError> {

@@ -27,6 +27,17 @@ pub(crate) fn write(directory: &Path, name: &str, contents: &[u8]) -> Result<(),
     sync_directory(directory)
 }
 
+/// As [`write`], with the data directory's reserve if the disk is full. Not for keys: the previous version stays in the reserve.
+pub(crate) fn write_public(directory: &Path, name: &str, contents: &[u8]) -> Result<(), IdentityError> {
+    match write(directory, name, contents) {
+        Err(IdentityError::File { action: "write", path, source }) => {
+            let replaced = rcon_disk::replace_if_full(Err(source), &path, contents, rcon_disk::Priority::Essential);
+            replaced.map_err(|source| IdentityError::File { action: "write", path, source })
+        }
+        other => other,
+    }
+}
+
 /// The contents of `directory/name`, or nothing where there is no such file.
 pub(crate) fn read(directory: &Path, name: &str) -> Result<Option<String>, IdentityError> {
     let path = directory.join(name);

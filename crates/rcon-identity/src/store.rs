@@ -146,7 +146,7 @@ impl IdentityStore {
     /// # Errors
     /// When the file system refuses.
     pub fn follow_wireguard_generation(&self, generation: u64) -> Result<(), IdentityError> {
-        atomic_file::write(&self.directory, WIREGUARD_GENERATION, generation.to_string().as_bytes())
+        atomic_file::write_public(&self.directory, WIREGUARD_GENERATION, generation.to_string().as_bytes())
     }
 
     /// Which of the cluster's changes of keys the present one follows; nothing where that was never noted.
@@ -182,8 +182,8 @@ impl IdentityStore {
         if digest != key.public_key_digest() {
             return Err(IdentityError::Mismatch { why: "it does not match this node's key".to_owned() });
         }
-        atomic_file::write(&self.directory, ROOTS, roots.to_pem().as_bytes())?;
-        atomic_file::write(&self.directory, CERTIFICATE, certificate.to_pem().as_bytes())
+        atomic_file::write_public(&self.directory, ROOTS, roots.to_pem().as_bytes())?;
+        atomic_file::write_public(&self.directory, CERTIFICATE, certificate.to_pem().as_bytes())
     }
 
     /// Forgets the membership and every key of it. Durable when it returns.

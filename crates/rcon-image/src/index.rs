@@ -81,6 +81,7 @@ impl IndexFile {
         let document = Document { version: VERSION, images };
         let bytes =
             serde_json::to_vec_pretty(&document).map_err(|source| ImageError::Damaged { what: self.0.display().to_string(), source })?;
-        replace_file(&self.0, &bytes).map_err(ImageError::io("write", &self.0))
+        let replaced = replace_file(&self.0, &bytes);
+        rcon_disk::replace_if_full(replaced, &self.0, &bytes, rcon_disk::Priority::Essential).map_err(ImageError::io("write", &self.0))
     }
 }

@@ -5,8 +5,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -36,7 +35,7 @@ impl DiscardIntents {
 
     /// Marks manifests, durably.
     pub(crate) fn record<'a>(&self, manifests: impl IntoIterator<Item = &'a Digest>) -> Result<(), ImageError> {
-        self.change(manifests, |path| make_private_dir(&self.0).and_then(|()| File::create(path).map(drop)))
+        self.change(manifests, |path| make_private_dir(&self.0).and_then(|()| rcon_disk::create_empty(path)))
     }
 
     /// Removes the marks of the manifests that `is_obsolete` selects, durably.

@@ -121,7 +121,9 @@ impl LayerStore {
     pub(crate) fn remove(&self, chain_id: &Digest) -> Result<(), ImageError> {
         let source = self.root.join(chain_id.hex());
         let doomed = self.temporary.join(format!("gone-{}", self.next.fetch_add(1, Ordering::Relaxed)));
-        match fs::rename(&source, &doomed) {
+        // The directory may need another block for the new name.
+        let reserve = rcon_disk::Reserve::of(self.root.parent().unwrap_or(&self.root));
+        match reserve.retry(rcon_disk::Priority::Essential, |error| rcon_disk::is_full(error), || fs::rename(&source, &doomed)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other.map_err(ImageError::io("remove", &source))?,
         }

@@ -7,17 +7,19 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use nix::fcntl::{FallocateFlags, fallocate};
 
-use crate::{DiskLimits, RaftError};
+use crate::{DiskLimits, RaftError, admission::Purpose, log::last_chunk};
 
 /// How old an observation of the free space may be.
 const OBSERVED_FOR: Duration = Duration::from_millis(250);
+/// The space that is preallocated beyond the end of the log is `ballast_bytes` divided by this.
+const HEADROOM_DIVISOR: u64 = 4;
 
 /// The file system of the Raft directory.
 #[derive(Debug)]
@@ -26,12 +28,20 @@ pub(crate) struct Disk {
     limits: DiskLimits,
     free: AtomicU64,
     observed: Mutex<Option<Instant>>,
+    /// Whether a failure to reserve space was logged.
+    has_warned: AtomicBool,
 }
 
 impl Disk {
     /// Lays the ballast where there is room for it.
     pub(crate) fn open(directory: &Path, limits: DiskLimits) -> Self {
-        let disk = Self { directory: directory.to_owned(), limits, free: AtomicU64::new(u64::MAX), observed: Mutex::new(None) };
+        let disk = Self {
+            directory: directory.to_owned(),
+            limits,
+            free: AtomicU64::new(u64::MAX),
+            observed: Mutex::new(None),
+            has_warned: false.into(),
+        };
         disk.restore_ballast();
         disk
     }
@@ -41,6 +51,33 @@ impl Disk {
         self.observe();
         let free = self.free.load(Ordering::Relaxed);
         (free < self.limits.refuse_below_bytes).then_some(free)
+    }
+
+    /// Whether a transaction is written even though [`Self::refuses`].
+    pub(crate) fn admits(&self, purpose: Purpose) -> bool {
+        match purpose {
+            Purpose::Growth => false,
+            Purpose::Maintenance => {
+                let log = last_chunk(&self.directory).and_then(|path| fs::metadata(path).ok());
+                let headroom = log.map_or(0, |log| rcon_disk::allocated_bytes(&log).saturating_sub(log.len()));
+                headroom.saturating_add(self.free.load(Ordering::Relaxed)) > self.limits.ballast_bytes / HEADROOM_DIVISOR / 2
+            }
+            Purpose::Recovery => true,
+        }
+    }
+
+    /// Preallocates space beyond the end of the log. Unlike space that is released, no other process can take it.
+    pub(crate) fn reserve_headroom(&self) {
+        let Some(path) = last_chunk(&self.directory) else { return };
+        let headroom = self.limits.ballast_bytes / HEADROOM_DIVISOR;
+        let reserved = OpenOptions::new().write(true).open(&path).and_then(|log| {
+            // In steps, so that most calls allocate nothing.
+            let end = log.metadata()?.len().next_multiple_of((headroom / 4).max(1));
+            if headroom == 0 { Ok(()) } else { rcon_disk::preallocate(&log, end + headroom) }
+        });
+        if let Err(error) = reserved {
+            tracing::debug!(path = %path.display(), %error, "could not preallocate the Raft log");
+        }
     }
 
     /// Gives the ballast up, so that the log can be closed and opened again.
@@ -57,6 +94,7 @@ impl Disk {
 
     /// Lays the ballast again when there is room for it and for what proposals need.
     pub(crate) fn restore_ballast(&self) {
+        self.reserve_headroom();
         let path = self.ballast();
         let size = self.limits.ballast_bytes;
         let laid = fs::metadata(&path).is_ok_and(|meta| meta.len() == size);
@@ -66,7 +104,9 @@ impl Disk {
         let result =
             OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path).and_then(|file| allocate(&file, size));
         if let Err(error) = result {
-            tracing::warn!(path = %path.display(), %error, "could not reserve disk space for the Raft log");
+            if !self.has_warned.swap(true, Ordering::Relaxed) {
+                tracing::warn!(path = %path.display(), %error, "could not reserve disk space for the Raft log");
+            }
             drop(fs::remove_file(&path));
         }
     }
@@ -83,6 +123,9 @@ impl Disk {
         *observed = Some(Instant::now());
         if let Some(free) = free_bytes(&self.directory) {
             self.free.store(free, Ordering::Relaxed);
+            if free < self.limits.refuse_below_bytes {
+                self.reserve_headroom();
+            }
         }
     }
 
@@ -99,8 +142,7 @@ fn allocate(file: &File, size: u64) -> io::Result<()> {
 }
 
 fn free_bytes(directory: &Path) -> Option<u64> {
-    let stat = nix::sys::statvfs::statvfs(directory).ok()?;
-    Some(stat.blocks_available().saturating_mul(stat.fragment_size()))
+    rcon_disk::available_bytes(directory).ok()
 }
 
 /// Makes the entry of `path` in its directory durable.

@@ -5,6 +5,7 @@
 //! sealed on disk and never mended silently. What a transaction means is decided in `rcon-state`; which managers vote is
 //! decided by the leader's loop in `rcon-manager`.
 
+mod admission;
 mod applied;
 mod consensus;
 mod context;

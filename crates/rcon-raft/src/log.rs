@@ -10,4 +10,5 @@ mod suite_tests;
 #[cfg(test)]
 mod sweep_tests;
 
+pub(crate) use scan::last_chunk;
 pub(crate) use store::LogStore;

@@ -30,6 +30,8 @@ const BATCH: usize = 256;
 const OBJECTS_PER_DIGEST: usize = 16_384;
 /// The most digests that are computed at once; a further one is skipped.
 const CONCURRENT_DIGESTS: usize = 2;
+/// A snapshot is postponed unless the disk has this many bytes free, plus twice the size of the last one.
+const SNAPSHOT_MARGIN_BYTES: u64 = 4 << 20;
 
 /// A snapshot in memory: a clone of the state, which costs nothing.
 #[derive(Debug, Clone)]
@@ -161,6 +163,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
         }
         Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        // A snapshot that cannot be written stops Raft, whereas the log has space of its own.
+        let needed = std::fs::metadata(&self.files.path).map_or(0, |last| last.len()) * 2 + SNAPSHOT_MARGIN_BYTES;
+        let available = self.files.path.parent().and_then(|directory| rcon_disk::available_bytes(directory).ok());
+        if !force && available.is_some_and(|available| available < needed) {
+            tracing::warn!("the disk is nearly full; postponing the Raft snapshot");
+            return None;
+        }
+        Some(self.get_snapshot_builder().await)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {

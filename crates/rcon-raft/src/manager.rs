@@ -39,7 +39,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// How long the log of a core that was stopped may stay locked.
 const RELEASED_WITHIN: Duration = Duration::from_secs(3);
 /// How often it is looked whether the ballast is there.
-const BALLAST_LOOK: Duration = Duration::from_secs(60);
+const BALLAST_LOOK: Duration = Duration::from_secs(5);
 /// The most entries in one message.
 const ENTRIES_A_MESSAGE: u64 = 512;
 /// How long a follower may take for a snapshot, in milliseconds.
@@ -78,7 +78,15 @@ impl Manager {
 
     /// Opens log and state, and takes part. Returns when the log is replayed up to what was known as committed.
     pub(crate) async fn start(self: &Arc<Self>) -> Result<(), RaftError> {
-        self.start_core().await?;
+        match self.start_core().await {
+            // After an incomplete last record the log continues in a new file.
+            Err(error) if rcon_disk::is_full(&error) => {
+                self.context.disk.drop_ballast();
+                self.start_core().await?;
+            }
+            started => started?,
+        }
+        self.context.disk.reserve_headroom();
         tokio::spawn(Arc::clone(self).supervise());
         Ok(())
     }
@@ -168,11 +176,7 @@ impl Manager {
                 biased;
                 _ = closing.wait_for(|closing| *closing) => break,
                 _ = halted.wait_for(Option::is_some) => break,
-                () = tokio::time::sleep(BALLAST_LOOK) => {
-                    // Once given up, it is laid again when there is room: for the next full disk.
-                    self.context.disk.restore_ballast();
-                    continue;
-                }
+                () = self.keep_reserve() => {}
                 why = self.follow_core() => {
                     tracing::error!(%why, "Raft failed on this manager; restarting it");
                     self.down.store(Arc::new(why));
@@ -187,6 +191,14 @@ impl Manager {
             self.context.disk.restore_ballast();
         }
         self.stop_core().await;
+    }
+
+    /// Reserves disk space again once it was used and there is room. Never returns.
+    async fn keep_reserve(&self) {
+        loop {
+            tokio::time::sleep(BALLAST_LOOK).await;
+            self.context.disk.restore_ballast();
+        }
     }
 
     /// Returns with the reason when the core has failed.

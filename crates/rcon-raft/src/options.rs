@@ -85,7 +85,7 @@ impl Timing {
 pub struct DiskLimits {
     /// Size in bytes of a file that is given up when a write fails for want of space, so that the log can go on.
     pub ballast_bytes: u64,
-    /// Proposals are refused while the file system has less than this left, in bytes.
+    /// Proposals that add objects are refused while the file system has less than this left, in bytes.
     pub refuse_below_bytes: u64,
 }
 

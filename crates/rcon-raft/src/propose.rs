@@ -16,7 +16,7 @@ use rcon_rpc::tonic::{Code, Status};
 use rcon_state::limits::{MAX_OPERATIONS, MAX_TXN_BYTES};
 use rcon_types::{Failure, FailureKind};
 
-use crate::{ProposeError, RaftError, manager::Manager, peers, types::Proposal};
+use crate::{ProposeError, RaftError, admission::Purpose, manager::Manager, peers, types::Proposal};
 
 /// How long a proposal or a read goes on looking for a leader.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
@@ -106,7 +106,11 @@ impl Manager {
     /// As the leader: writes the entry and waits until it is applied.
     pub(crate) async fn write(&self, bytes: Bytes, since: Instant) -> Result<Outcome, Refusal> {
         if let Some(free_bytes) = self.context.disk.refuses() {
-            return Err(self.make_way(free_bytes).await);
+            let refusal = self.make_way(free_bytes).await;
+            let is_admitted = || v1::Txn::decode(bytes.clone()).is_ok_and(|txn| self.context.disk.admits(Purpose::of(&txn)));
+            if !matches!(refusal, Refusal::Full { .. }) || !is_admitted() {
+                return Err(refusal);
+            }
         }
         let raft = self.raft().ok_or(Refusal::NotLeader)?;
         let level = self.context.applied.with(|state| state.cluster().map_or(u32::MAX, |cluster| cluster.feature_level));

@@ -28,7 +28,7 @@ pub(crate) fn save(path: &Path, tables: &Tables) -> Result<(), TunnelError> {
         fs::rename(&temporary, path)?;
         File::open(directory)?.sync_all()
     };
-    write().map_err(failed("write"))
+    rcon_disk::replace_if_full(write(), path, &body, rcon_disk::Priority::Background).map_err(failed("write"))
 }
 
 /// The tables in the file, or `None` where there is no file.

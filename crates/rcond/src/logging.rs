@@ -25,7 +25,9 @@ const DEFAULT_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off
 /// Starts logging; `RCON_LOG` holds a filter such as `debug` or `rcon_agent=debug,info`. What is returned sets another one.
 pub fn start(format: LogFormat) -> SetLogFilter {
     let filter = EnvFilter::try_from_env("RCON_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
-    let builder = fmt().with_writer(LimitedStderr::new(format == LogFormat::Json)).with_ansi(false).with_env_filter(filter);
+    // A failed write would be reported with `eprintln!`, which panics when the log is a file on a full disk.
+    let builder = fmt().log_internal_errors(false);
+    let builder = builder.with_writer(LimitedStderr::new(format == LogFormat::Json)).with_ansi(false).with_env_filter(filter);
     match format {
         LogFormat::Text => {
             let builder = builder.with_filter_reloading();

@@ -245,9 +245,9 @@ impl Inner {
         // One rename takes all of it away at once; whoever starts after us finds the rest by its name.
         let (dir, doomed) = (self.paths(id).dir().to_owned(), trash(&self.options.data_dir, id));
         let (from, to) = (dir.clone(), doomed.clone());
-        blocking(move || match fs::rename(&from, &to) {
+        self.with_reserve(move || match fs::rename(&from, &to) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.map_err(EngineError::io("remove", from)),
+            other => other.map_err(EngineError::io("remove", &from)),
         })
         .await?;
         let mounts = container.record().mounts.clone();

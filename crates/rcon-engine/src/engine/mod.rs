@@ -19,6 +19,7 @@ mod open;
 mod pause;
 mod probe;
 mod rename;
+mod reserve;
 mod set_aside;
 mod sockets;
 mod start;

@@ -52,6 +52,7 @@ impl Engine {
             }
         }
         inner.clear_volume_mounts().await;
+        inner.keep_reserve().await;
         let stop = Arc::new(inner.stopping.clone().drop_guard());
         Ok(Self { inner, _stop: stop })
     }
@@ -207,7 +208,12 @@ fn check_remap(options: &EngineOptions, remap: &Remap) -> Result<(), EngineError
         let runtime = runtime.display();
         return Err(refused(format!("`{runtime}` does not support user namespaces; remove `runtime` or `userns_remap` from rcond.toml")));
     }
-    try_remap(&options.data_dir, options.storage, remap).map_err(|error| {
+    let tried = try_remap(&options.data_dir, options.storage, remap);
+    if tried.as_ref().is_err_and(EngineError::is_disk_full) {
+        tracing::warn!("the disk is full; starting without checking that it supports idmapped mounts");
+        return Ok(());
+    }
+    tried.map_err(|error| {
         let why = std::error::Error::source(&error).map_or_else(|| error.to_string(), |source| format!("{error}: {source}"));
         let data_dir = options.data_dir.display();
         refused(format!("`{data_dir}` does not support idmapped mounts ({why}): they need Linux 5.19 and ext4, XFS or btrfs"))

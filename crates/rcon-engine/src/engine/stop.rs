@@ -209,12 +209,22 @@ impl Inner {
         Ok(())
     }
 
-    /// Somebody wants a container not to run: its restart policy has no say any more. On disk when this returns.
+    /// Somebody wants a container not to run: its restart policy has no say any more. On disk when this returns, unless the disk is full.
     pub(super) async fn give_up(&self, container: &Container) -> Result<(), EngineError> {
         let before = container.record().restarts;
         container.change(|record| Ok(ContainerRecord { restarts: record.restarts.stopped_by_user(), ..record.clone() }))?;
         // Without a policy it matters only for one that it may get later: what follows its end writes it down.
-        if before.policy == RestartPolicy::No && !before.again { Ok(()) } else { self.note(container).await }
+        if before.policy == RestartPolicy::No && !before.again {
+            return Ok(());
+        }
+        match self.note(container).await {
+            // It may be the container that fills the disk.
+            Err(error) if error.is_disk_full() => {
+                tracing::warn!(container = %container.name(), %error, "could not record that a container is being stopped");
+                Ok(())
+            }
+            noted => noted,
+        }
     }
 
     /// Waits for the effect of SIGKILL.

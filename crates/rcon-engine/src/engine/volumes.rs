@@ -258,7 +258,7 @@ impl Inner {
             Err(holders) => return Ok(Err(self.names_of(holders))),
         };
         let (volumes, taken) = (self.volumes.clone(), name.clone());
-        match blocking(move || volumes.paths.doom(&taken)).await {
+        match self.with_reserve(move || volumes.paths.doom(&taken)).await {
             Ok(dir) => Ok(Ok(Doomed { volume, dir })),
             Err(error) => {
                 self.volumes.table.insert(volume);

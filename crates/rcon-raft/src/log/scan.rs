@@ -105,6 +105,11 @@ fn complete_chunks(directory: &Path, scanned: &mut Scanned) -> Result<Vec<(u64, 
     Ok(chunks)
 }
 
+/// The file that the log of a Raft directory is appended to.
+pub(crate) fn last_chunk(directory: &Path) -> Option<PathBuf> {
+    chunks(&directory.join("log")).ok()?.pop().map(|(_, path)| path)
+}
+
 /// The chunk files with the positions of their first bytes, in order.
 fn chunks(directory: &Path) -> Result<Vec<(u64, PathBuf)>, RaftError> {
     let failed = |source| RaftError::Io { what: "list", path: directory.to_owned(), source };
