@@ -21,7 +21,10 @@ use tracing::error;
 
 use crate::{
     api::{self, NodeContainersService, NodeVolumesService},
-    cluster::{cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService},
+    cluster::{
+        cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService,
+        volume_inventory::VolumeInventory,
+    },
     events::{EventLog, follow_cluster, follow_containers, follow_volumes},
     file,
     host::{Attributes, Facts},
@@ -144,7 +147,8 @@ impl Agent {
         });
         let peers = Peers::new(Members::new(membership.clone()));
         let starter = Starter::new(options.engine.clone(), networking.clone());
-        let wiring = Wiring { options, facts, ledger, events, networking, membership, peers, starter };
+        let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
+        let wiring = Wiring { options, facts, ledger, events, networking, membership, peers, starter, inventory };
 
         let stop = CancellationToken::new();
         let mut tasks = wiring.spawn_loops(reconciler, &stop);
@@ -203,6 +207,7 @@ struct Wiring {
     membership: Arc<Membership>,
     peers: Peers,
     starter: Starter,
+    inventory: VolumeInventory,
 }
 
 impl Wiring {
@@ -218,6 +223,7 @@ impl Wiring {
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
             until(stop, recall),
+            until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
             until(stop, self.peers.clone().close_idle()),
         ]
@@ -230,9 +236,9 @@ impl Wiring {
         let control = Control::new(self.membership.clone(), options.side.clone());
         let cluster_volumes = ClusterVolumes::new(self.peers.clone(), control.clone());
         Operations {
-            containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone()),
+            containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone(), self.inventory.clone()),
             images: Images::new(engine.clone(), options.transfers.clone(), events.clone()),
-            volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone()),
+            volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone(), self.inventory.clone()),
             networks: Networks::new(host_networks, control),
             system: System {
                 version: options.version,
@@ -279,6 +285,7 @@ impl Wiring {
     fn local_routes(&self, operations: &Operations) -> Routes {
         let doctor = DoctorService::new(self.peers.clone(), self.options.run_dir.join("rcond.sock"), self.figures());
         let routes = api::local_routes(operations, self.membership.clone(), self.peers.clone());
+        let routes = api::with_node_volumes(routes, &self.options.volumes, &self.peers);
         api::with_monitoring(routes, self.sampler(operations), &self.peers)
             .add_service(DoctorServer::new(doctor))
             .add_service(DiagnosisServer::new(self.options.diagnosis.clone()))

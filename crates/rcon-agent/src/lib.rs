@@ -18,7 +18,7 @@ mod observe;
 pub mod operations;
 mod peers;
 pub mod session;
-mod tasks;
+pub mod tasks;
 
 pub use agent::{Agent, AgentOptions};
 pub use api::{NodeContainersService, NodeVolumesService};

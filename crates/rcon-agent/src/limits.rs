@@ -121,3 +121,18 @@ pub const TASK_LISTEN: Duration = Duration::from_secs(3);
 pub const SOCKET_POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 /// The pause after a task's container could not be stopped or removed.
 pub const TASK_RETRY: Duration = Duration::from_secs(2);
+/// How often a task that waits for another container of its slot looks whether that has ended.
+pub const SLOT_POLL: Duration = Duration::from_millis(50);
+
+/// How often the volumes are looked at without a reason, for files that were put into them on the host.
+pub const VOLUME_SCAN: Duration = Duration::from_secs(10);
+/// The least time between two scans that containers cause.
+pub const VOLUME_SCAN_PAUSE: Duration = Duration::from_millis(100);
+/// After this time the volumes are reported again, even if they are unchanged.
+pub const VOLUME_REPORT_RESYNC: Duration = Duration::from_secs(300);
+/// The shortest and the longest pause after a report of the volumes has failed.
+pub const VOLUME_REPORT_RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// How long a command that changes a volume waits for the managers to know that.
+pub const VOLUME_REPORT_WAIT: Duration = Duration::from_secs(2);
+/// How long a node measures its volumes for a list.
+pub const VOLUME_MEASUREMENT: Duration = Duration::from_secs(3);

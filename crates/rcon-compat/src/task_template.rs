@@ -92,12 +92,15 @@ pub fn expand(container: &v1::CreateContainerRequest, context: &TaskContext) -> 
 /// The names of the local volumes that a task mounts on a node. Where its placeholders cannot be expanded, they stay.
 #[must_use]
 pub fn local_volumes(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> Vec<String> {
-    let values = TaskContext::new(template, task, node).to_value();
-    let expanded = |name: &str| {
-        let mut text = name.to_owned();
-        expand_text(&mut text, &values, "--mount source").map_or_else(|_| name.to_owned(), |()| text)
-    };
-    template.task.iter().flat_map(v1::TaskSpec::local_volumes).map(expanded).collect()
+    let context = TaskContext::new(template, task, node);
+    template.task.iter().flat_map(v1::TaskSpec::local_volumes).map(|source| volume_name(source, &context)).collect()
+}
+
+/// The source of a mount with its placeholders replaced. Where they cannot be expanded, they stay.
+#[must_use]
+pub fn volume_name(source: &str, context: &TaskContext) -> String {
+    let mut text = source.to_owned();
+    expand_text(&mut text, &context.to_value(), "--mount source").map_or_else(|_| source.to_owned(), |()| text)
 }
 
 /// Expands `container` with sample values, to find mistakes before any task runs.

@@ -3,6 +3,7 @@
 pub mod api;
 
 use rcon_proto::v1;
+use rcon_types::ByteSize;
 use serde_json::{Value, json};
 
 use crate::{
@@ -22,7 +23,9 @@ pub fn row(volume: &v1::VolumeView) -> Value {
         "Node": volume.node,
         "Availability": "N/A",
         "Group": "N/A",
-        "Size": "N/A",
+        "Size": volume.size_bytes.map_or_else(|| "N/A".to_owned(), |bytes| ByteSize(bytes).decimal().to_string()),
+        "Slots": volume.slots.join(","),
+        "Condition": volume.condition,
         "Status": "N/A",
     })
 }

@@ -7,7 +7,7 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::{NodeId, TaskId};
 
-use crate::scheduler::Tables;
+use crate::{scheduler::Tables, volumes};
 
 pub(crate) struct Batch<'a> {
     pub state: &'a State,
@@ -58,11 +58,13 @@ impl Batch<'_> {
     }
 
     pub fn assign(&mut self, id: TaskId, node: NodeId) {
+        let mut volumes = None;
         if let Some(task) = self.tables.pending(id) {
+            volumes = volumes::planned(self.state, task, node);
             let status = Some(v1::TaskStatus { state: TaskState::Assigned.into(), ..v1::TaskStatus::default() });
             self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, ..task.clone() });
         }
-        self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node) }));
+        self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node), volumes }));
     }
 
     pub fn set_status(&mut self, service: &v1::Service, status: v1::ServiceStatus) {

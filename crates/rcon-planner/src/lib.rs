@@ -17,6 +17,7 @@ mod status;
 mod timers;
 mod validate;
 mod view;
+pub mod volumes;
 
 pub use batch::CompactOp;
 pub use cron::{Schedule, ScheduleError};

@@ -11,6 +11,7 @@ use crate::{
     orchestrator::{Clock, Context, Orchestrator},
     scheduler::{self, Tables},
     timers::Timers,
+    volumes,
 };
 
 /// How long a node is down before its tasks are given up, which frees their addresses.
@@ -108,6 +109,8 @@ impl Cache {
                 ObjectKey::Node(id) => self.node_changed(state, id, clock),
                 ObjectKey::Service(id) => self.service_changed(state, id),
                 ObjectKey::Endpoint(id) if state.endpoint(id).is_none() => self.tables.queue.addresses_freed(),
+                // The cluster has the feature level, and the epoch that inventories belong to.
+                ObjectKey::Volumes | ObjectKey::Cluster => self.volumes_changed(state),
                 _ => {}
             }
         }
@@ -160,6 +163,18 @@ impl Cache {
         self.tables.queue.wake_all();
     }
 
+    /// The services whose claims an operator has changed have a new version, so only global jobs are decided again here.
+    fn volumes_changed(&mut self, state: &State) {
+        let follows_volumes = |spec: &v1::ServiceSpec| {
+            spec.mode() == v1::ServiceMode::GlobalJob && spec.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some()
+        };
+        for (id, _) in state.services().filter(|(_, service)| service.spec.as_ref().is_some_and(follows_volumes)) {
+            self.versions.remove(&id);
+            self.service_changed(state, id);
+        }
+        self.tables.queue.wake_all();
+    }
+
     fn set_orphan_timer(&mut self, state: &State, id: NodeId, clock: Clock) {
         let down = state.node(id).filter(|node| node.state() == v1::NodeState::Down);
         self.orphan_timers.set(id, down.map(|node| clock.after_grace(node.state_changed_ms.saturating_add(ORPHAN_AFTER_MS))));
@@ -167,6 +182,7 @@ impl Cache {
 
     fn plan(&mut self, state: &State, clock: Clock, new_id: &mut dyn FnMut() -> TaskId) -> Plan<CompactOp> {
         let mut batch = Batch { state, tables: &mut self.tables, new_id, ops: Vec::new() };
+        volumes::migrate_pins(state).into_iter().for_each(|edit| batch.push(Op::EditVolumes(edit)));
         while let Some(node) = self.orphan_timers.pop_due(clock.now_ms) {
             state.tasks_of_node(node).filter(|(_, task)| task.is_active()).for_each(|(_, task)| batch.push(orphan(task)));
         }

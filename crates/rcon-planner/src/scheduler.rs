@@ -16,7 +16,7 @@ mod usage;
 
 use binding::Binding;
 pub use explain::pending_reasons;
-pub(crate) use filter::takes_tasks;
+pub(crate) use filter::{check_node, takes_tasks};
 pub(crate) use placer::Placer;
 use queue::Class;
 pub(crate) use queue::lacks_address;
@@ -26,13 +26,15 @@ pub(crate) use tables::Tables;
 
 use crate::{
     batch::Batch,
-    spec::{Rollout, has_local_volumes},
+    spec::Rollout,
+    volumes::{self, Needs, NewClaims, Resolver},
 };
 
 /// Places what can be placed. `tasks_on` says how many tasks of a service a node has, or will have when its replacements are done.
 pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_on: impl Fn(ServiceId, NodeId) -> u64) {
     let state = batch.state;
     let retry_addresses = batch.tables.queue.start_address_retry(now_ms);
+    let mut new_claims = NewClaims::default();
     for id in batch.tables.queue.take_awake() {
         let Some(template) = state.template(id) else { continue };
         let Ok(service) = ServiceId::from_slice(&template.service_id) else { continue };
@@ -42,7 +44,7 @@ pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_on: impl Fn(Ser
         }
         let group = Group { id, template, now_ms, retry_addresses };
         let first = batch.ops.len();
-        group.place(batch, &|node| tasks_on(service, node));
+        group.place(batch, &|node| tasks_on(service, node), &mut new_claims);
         order::group_by_node(state, template, &mut batch.ops[first..]);
     }
 }
@@ -56,15 +58,31 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    fn place(&self, batch: &mut Batch<'_>, tasks_on: &dyn Fn(NodeId) -> u64) {
-        let may_be_bound = self.template.mode().is_global() || has_local_volumes(self.template);
+    fn place(&self, batch: &mut Batch<'_>, tasks_on: &dyn Fn(NodeId) -> u64, new_claims: &mut NewClaims) {
+        let may_be_bound = self.template.mode().is_global() || volumes::has_named_volumes(self.template);
+        let mut resolver = Resolver::new(batch.state, self.template);
         let mut placer: Option<Placer<'_>> = None;
         let mut cursor = batch.tables.queue.cursor(self.id, self.retry_addresses);
         while let Some((class, id)) = batch.tables.queue.next(&mut cursor) {
             let Some(task) = batch.tables.pending(id).cloned() else { continue };
-            let node = match binding::of(batch.state, self.template, &task) {
-                Binding::Blocked { .. } => None,
-                Binding::Node(node) | Binding::Volume(node) => self.place_in_slot(batch, &task, Some(node)),
+            let node = match binding::of(&mut resolver, &task) {
+                Binding::Blocked(_) => None,
+                Binding::Node(node) => self.place_in_slot(batch, &task, Some(node), &Needs::default()),
+                Binding::Volumes(needs) if new_claims.outdate(&self.template.service_name, &needs) => {
+                    batch.tables.queue.wake(self.id);
+                    None
+                }
+                Binding::Volumes(needs) => {
+                    let node = if let Some(node) = needs.only_node() {
+                        self.place_in_slot(batch, &task, Some(node), &needs)
+                    } else {
+                        let placer = placer.get_or_insert_with(|| Placer::resume(batch, self.template, tasks_on, self.now_ms));
+                        let preferred = needs.has_preference().then(|| placer.best_where(batch.tables, &|node| needs.prefers(node)));
+                        let best = preferred.flatten().or_else(|| placer.best_where(batch.tables, &|node| needs.allows(node)));
+                        best.or_else(|| self.place_in_slot(batch, &task, None, &needs))
+                    };
+                    node.inspect(|_| new_claims.add(&self.template.service_name, &needs))
+                }
                 Binding::Free => {
                     let placer = placer.get_or_insert_with(|| Placer::resume(batch, self.template, tasks_on, self.now_ms));
                     let best = placer.best(batch.tables);
@@ -72,7 +90,7 @@ impl Group<'_> {
                     if best.is_none() && class == Class::New && !may_be_bound {
                         cursor.skip_rest();
                     }
-                    best.or_else(|| self.place_in_slot(batch, &task, None))
+                    best.or_else(|| self.place_in_slot(batch, &task, None, &Needs::default()))
                 }
             };
             if let Some(node) = node {
@@ -96,19 +114,19 @@ impl Group<'_> {
     ///
     /// They do not count towards the replicas per node, and a task that is held at READY does not need their ports yet. If their
     /// reservations are all that is in the way, they are stopped first.
-    fn place_in_slot(&self, batch: &mut Batch<'_>, task: &v1::Task, required: Option<NodeId>) -> Option<NodeId> {
+    fn place_in_slot(&self, batch: &mut Batch<'_>, task: &v1::Task, required: Option<NodeId>, needs: &Needs) -> Option<NodeId> {
         let state = batch.state;
         let predecessors: Vec<(TaskId, &v1::Task)> = binding::predecessors(state, task).collect();
         let id = required.or_else(|| predecessors.last()?.1.node())?;
         let here: Vec<TaskId> = predecessors.iter().filter(|(_, old)| old.node() == Some(id)).map(|(old, _)| *old).collect();
-        let is_suitable = state.node(id).is_some_and(|node| filter::check_node(self.template, node).is_ok());
+        let is_suitable = needs.allows(id) && state.node(id).is_some_and(|node| filter::check_node(self.template, node).is_ok());
         let alone = batch.tables.load_without(id, self.template, &here);
         let fits =
             |load: &usage::Load| is_suitable && state.node(id).is_some_and(|node| filter::check_load(self.template, node, load).is_ok());
         if fits(&batch.tables.load_beside(id, self.template, task, &here)) {
             return Some(id);
         }
-        if fits(&alone) || self.drain_stops_first(batch, task) {
+        if fits(&alone) || self.drain_stops_first(batch, task, needs) {
             for (old, _) in predecessors {
                 if batch.tables.is_meant_to_run(old) {
                     batch.set_desired_state(old, TaskState::Shutdown);
@@ -118,10 +136,11 @@ impl Group<'_> {
         None
     }
 
-    /// A drained task whose replacement has nowhere to go stops all the same, unless its service asks for start-first.
-    fn drain_stops_first(&self, batch: &Batch<'_>, task: &v1::Task) -> bool {
+    /// A drained task whose replacement has nowhere to go stops all the same, unless its service asks for start-first and no
+    /// volume binds it to the node.
+    fn drain_stops_first(&self, batch: &Batch<'_>, task: &v1::Task, needs: &Needs) -> bool {
         let service = ServiceId::from_slice(&task.service_id).ok().and_then(|id| batch.state.service(id));
         task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Drain)
-            && (has_local_volumes(self.template) || service.is_some_and(|service| !Rollout::of(service).start_first))
+            && (needs.is_bound() || service.is_some_and(|service| !Rollout::of(service).start_first))
     }
 }

@@ -64,7 +64,3 @@ pub(crate) fn supports_platform(task: Option<&v1::TaskSpec>, node: &v1::Node) ->
     let architecture = node.description.as_ref().map_or("", |description| &description.architecture);
     task.and_then(|task| task.placement.as_ref()).is_none_or(|placement| platform::supports(&placement.platforms, architecture))
 }
-
-pub(crate) fn has_local_volumes(template: &v1::Template) -> bool {
-    template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some()
-}

@@ -17,6 +17,7 @@ pub mod ports;
 mod redacted;
 pub mod secrets;
 pub mod services;
+pub mod volumes;
 
 /// The generated messages.
 #[allow(missing_docs, clippy::all)]

@@ -116,14 +116,7 @@ impl v1::TaskSpec {
     /// The names of its named local volumes, before templates are expanded. Volumes with another driver or with driver options are left
     /// out: their data need not be on the node.
     pub fn local_volumes(&self) -> impl Iterator<Item = &str> {
-        self.container.iter().flat_map(|container| &container.mounts).filter_map(|mount| match &mount.source {
-            Some(v1::mount::Source::Volume(volume))
-                if !volume.name.is_empty() && matches!(volume.driver.as_str(), "" | "local") && volume.options.is_empty() =>
-            {
-                Some(volume.name.as_str())
-            }
-            _ => None,
-        })
+        self.named_volumes().filter(|(_, volume)| !volume.is_external()).map(|(_, volume)| volume.name.as_str())
     }
 }
 

@@ -1,6 +1,7 @@
 //! How a transaction becomes a new state.
 
 mod assign;
+mod claim;
 mod cluster;
 mod endpoint;
 mod network;
@@ -10,6 +11,7 @@ mod secret;
 mod service;
 mod task;
 mod token;
+mod volume;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -227,6 +229,8 @@ impl Transition {
             Some(Op::PutRegistryLogin(login)) => return unrecorded(self.put_registry_login(login)),
             Some(Op::PutSecret(put)) => return unrecorded(self.put_secret(put)),
             Some(Op::RemoveSecret(id)) => return unrecorded(self.remove_secret(id)),
+            Some(Op::UpdateVolumeInventory(update)) => return unrecorded(self.update_volume_inventory(update)),
+            Some(Op::EditVolumes(edit)) => return unrecorded(self.edit_volumes(edit)),
         };
         written.map(Some)
     }

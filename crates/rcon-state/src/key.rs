@@ -45,6 +45,8 @@ pub enum ObjectKey {
     Task(TaskId),
     /// A secret or config.
     Secret(SecretId),
+    /// The copies and claims of all volumes. Changes of inventories have this key too, but leave its version alone.
+    Volumes,
 }
 
 impl ObjectKey {
@@ -64,6 +66,7 @@ impl ObjectKey {
             Some(Key::Template(id)) => convert::id("key.template", id).map(Self::Template),
             Some(Key::Task(id)) => convert::id("key.task", id).map(Self::Task),
             Some(Key::Secret(id)) => convert::id("key.secret", id).map(Self::Secret),
+            Some(Key::Volumes(_)) => Ok(Self::Volumes),
             None => Err(convert::Malformed { field: "key", why: "it names no object".to_owned() }),
         }
     }
@@ -82,6 +85,7 @@ impl ObjectKey {
             Self::Template(id) => Key::Template(convert::id_bytes(id)),
             Self::Task(id) => Key::Task(convert::id_bytes(id)),
             Self::Secret(id) => Key::Secret(convert::id_bytes(id)),
+            Self::Volumes => Key::Volumes(true),
         };
         v1::Key { key: Some(key) }
     }
@@ -99,6 +103,7 @@ impl fmt::Display for ObjectKey {
             Self::Template(id) => write!(f, "template {id}"),
             Self::Task(id) => write!(f, "task {id}"),
             Self::Secret(id) => write!(f, "secret or config {id}"),
+            Self::Volumes => f.write_str("the record of volumes"),
         }
     }
 }

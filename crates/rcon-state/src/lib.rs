@@ -22,6 +22,7 @@ mod secrets;
 mod snapshot;
 mod state;
 mod validate;
+mod volumes;
 mod workloads;
 
 pub use apply::Outcome;
@@ -30,4 +31,5 @@ pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};
 pub use mesh::{MeshBackend, MeshFilter};
 pub use state::State;
+pub use volumes::Inventory;
 pub use workloads::{Slot, TaskCounts};

@@ -91,3 +91,5 @@ pub const MAX_SECRETS: usize = 10_000;
 pub const MAX_SECRET_BYTES: usize = 256 << 20;
 /// From this feature level on, an assignment is also skipped for a taken host port or too many replicas on the node.
 pub(crate) const PLACEMENT_CHECK_LEVEL: u32 = 4;
+/// The most volumes that one operation adds to, changes in or removes from a node's inventory.
+pub const MAX_INVENTORY_CHANGES: usize = 2_048;

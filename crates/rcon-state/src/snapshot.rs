@@ -13,7 +13,7 @@ use rcon_types::{
 };
 use sha2::{Digest, Sha256};
 
-use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, limits::feature_level, workloads::TaskIds};
+use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, limits::feature_level, volumes::Volumes, workloads::TaskIds};
 
 /// Field numbers of `StateSnapshot`. Each is below 16, so that its key is one byte.
 const NODES_FIELD: u8 = 3;
@@ -114,6 +114,7 @@ impl State {
             logins: self.workloads.logins.values().map(|login| login.as_ref().clone()).collect(),
             secrets: self.secrets().map(|(_, secret)| secret.clone()).collect(),
             secret_data: self.workloads.secrets.all_versions().cloned().collect(),
+            volumes: self.workloads.volumes.snapshot(),
         }
     }
 
@@ -143,6 +144,7 @@ impl State {
             again.index == self.index
                 && again.workloads.index == self.workloads.index
                 && again.workloads.secrets.index == self.workloads.secrets.index
+                && again.workloads.volumes.index == self.workloads.volumes.index
         })
     }
 
@@ -203,6 +205,7 @@ impl State {
             let id = Id::from_slice(&data.secret_id).map_err(|e| malformed("secret_data", position, e))?;
             workloads.secrets.write_version(id, data.data_version, Some(data));
         }
+        workloads.volumes = Volumes::from_snapshot(snapshot.volumes.unwrap_or_default()).map_err(|e| malformed("volumes", 0, e))?;
         Ok(state)
     }
 }

@@ -260,6 +260,7 @@ impl State {
             ObjectKey::Template(id) => self.template(id).map_or(0, |o| o.version),
             ObjectKey::Task(id) => self.task(id).map_or(0, |o| o.version),
             ObjectKey::Secret(id) => self.secret(id).map_or(0, |o| o.version),
+            ObjectKey::Volumes => self.workloads.volumes.version,
         }
     }
 }

@@ -8,7 +8,10 @@ use imbl::{OrdMap, OrdSet};
 use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 
-use crate::secrets::{Secrets, references};
+use crate::{
+    secrets::{Secrets, references},
+    volumes::Volumes,
+};
 
 /// The place of a task in its service. A replacement takes the slot of the task before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +63,7 @@ pub(crate) struct Workloads {
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: OrdMap<String, Arc<v1::RegistryLogin>>,
     pub(crate) secrets: Secrets,
+    pub(crate) volumes: Volumes,
     pub(crate) index: WorkloadIndex,
 }
 

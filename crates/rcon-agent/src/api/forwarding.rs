@@ -23,10 +23,13 @@ use rcon_rpc::{
 use rcon_types::{Failure, FailureKind};
 
 use super::remote::PRIVILEGE;
-use crate::{cluster::members, peers::client::Peers};
+use crate::{
+    cluster::members,
+    peers::{client::Peers, volumes},
+};
 
 /// Methods whose streams may stall for long. Each gets a connection of its own, so that it blocks no other call.
-const LONG_STREAMS: [&str; 6] = ["Attach", "Exec", "Logs", "Read", "Write", "Export"];
+const LONG_STREAMS: [&str; 7] = ["Attach", "Exec", "Logs", "Read", "Write", "Export", "Import"];
 
 /// A service of the local socket: serves a call here unless it names another node.
 #[derive(Clone)]
@@ -45,7 +48,8 @@ impl<S> Forwarding<S> {
 impl<S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>> Forwarding<S> {
     async fn forward(mut self, node: HeaderValue, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let name = String::from_utf8_lossy(node.as_bytes());
-        let (own, all) = self.peers.members().for_manager(PRIVILEGE).await?;
+        let is_for_volumes = request.uri().path().starts_with("/rcon.v1.NodeVolumes/");
+        let (own, all) = self.peers.members().for_manager(if is_for_volumes { volumes::PRIVILEGE } else { PRIVILEGE }).await?;
         let member = match members::find(&all, &name) {
             // It may have joined a moment ago.
             Err(failure) if failure.kind == FailureKind::NotFound => members::find(&self.peers.members().refreshed().await, &name)?.clone(),

@@ -20,7 +20,8 @@ use rcon_rpc::{
     v1::{
         containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
         host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
-        networks_server::NetworksServer, swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
+        networks_server::NetworksServer, node_volumes_server::NodeVolumesServer, swarm_server::SwarmServer, system_server::SystemServer,
+        volumes_server::VolumesServer,
     },
 };
 
@@ -47,4 +48,9 @@ pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers:
 /// Adds `Monitoring` to the services of the local socket.
 pub fn with_monitoring(routes: Routes, sampler: Sampler, peers: &Peers) -> Routes {
     routes.add_service(Forwarding::new(MonitoringServer::new(monitoring::MonitoringService(sampler)), peers))
+}
+
+/// Adds `NodeVolumes` to the services of the local socket.
+pub fn with_node_volumes(routes: Routes, volumes: &NodeVolumesService, peers: &Peers) -> Routes {
+    routes.add_service(Forwarding::new(NodeVolumesServer::new(volumes.on_local_socket()), peers))
 }

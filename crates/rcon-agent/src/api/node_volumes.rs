@@ -15,7 +15,11 @@ use crate::{cluster::members::Members, operations, peers::volumes::PRIVILEGE, se
 
 /// This node's volumes for managers. It answers once the agent has given it the parts.
 #[derive(Clone, Default)]
-pub struct NodeVolumesService(Arc<OnceLock<Parts>>);
+pub struct NodeVolumesService {
+    parts: Arc<OnceLock<Parts>>,
+    /// On the local socket, whose callers may use all volumes of this host anyway.
+    is_local: bool,
+}
 
 struct Parts {
     volumes: VolumesService,
@@ -28,24 +32,34 @@ impl NodeVolumesService {
     pub fn fill(&self, volumes: operations::Volumes, members: Members, ledger: Arc<Ledger>) {
         let volumes = volumes.ignoring_finished_tasks(ledger.clone());
         // There is one agent a process.
-        let _ = self.0.set(Parts { volumes: VolumesService(volumes), members, ledger });
+        let _ = self.parts.set(Parts { volumes: VolumesService(volumes), members, ledger });
+    }
+
+    /// The same service for the local socket.
+    pub(super) fn on_local_socket(&self) -> Self {
+        Self { parts: self.parts.clone(), is_local: true }
     }
 
     /// The volumes, for a caller who is a manager by its certificate and by what the cluster says.
     async fn admit<T>(&self, request: &Request<T>) -> Result<&VolumesService, Status> {
         let refused = |kind, why: &str| failure_to_status(Failure::new(kind, why));
-        let parts = self.0.get().ok_or_else(|| refused(FailureKind::Unavailable, "this node is starting"))?;
-        parts.members.admit_manager(request, &parts.ledger, PRIVILEGE).await?;
+        let parts = self.parts.get().ok_or_else(|| refused(FailureKind::Unavailable, "this node is starting"))?;
+        if !self.is_local {
+            parts.members.admit_manager(request, &parts.ledger, PRIVILEGE).await?;
+        }
         Ok(&parts.volumes)
     }
 }
 
 #[tonic::async_trait]
 impl NodeVolumes for NodeVolumesService {
+    async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Result<Response<v1::VolumeView>, Status> {
+        self.admit(&request).await?.create(request).await
+    }
+
     async fn list(&self, request: Request<v1::ListVolumesRequest>) -> Result<Response<v1::ListVolumesResponse>, Status> {
         let volumes = self.admit(&request).await?;
-        let filters = request.into_inner().filters;
-        volumes.list(Request::new(v1::ListVolumesRequest { filters, cluster: false })).await
+        volumes.list(Request::new(v1::ListVolumesRequest { cluster: false, ..request.into_inner() })).await
     }
 
     type StreamListStream = <VolumesService as Volumes>::StreamListStream;

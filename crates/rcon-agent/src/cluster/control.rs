@@ -74,6 +74,24 @@ impl Control {
         }
     }
 
+    /// The copies of volumes that the cluster has recorded.
+    pub async fn recorded_volumes(&self) -> Result<Vec<v1::VolumeView>, Failure> {
+        let mut client = ServicesClient::new(self.channel()?);
+        Ok(collect(client.list_volumes(v1::ListRecordedVolumesRequest {})).await.map_err(status_to_failure)?.volumes)
+    }
+
+    /// Stops the slots of a volume that is to be moved, or with `dry_run` only says how that would go.
+    pub async fn begin_volume_move(&self, asked: &v1::MoveVolumeRequest, dry_run: bool) -> Result<v1::VolumeMove, Failure> {
+        let request = v1::BeginVolumeMoveRequest { r#move: Some(asked.clone()), dry_run };
+        Ok(ServicesClient::new(self.channel()?).begin_volume_move(request).await.map_err(status_to_failure)?.into_inner())
+    }
+
+    /// Binds the slots of a move to its destination, or lets them run on its source again.
+    pub async fn end_volume_move(&self, moved: &v1::VolumeMove, commit: bool) -> Result<(), Failure> {
+        let request = v1::EndVolumeMoveRequest { r#move: Some(moved.clone()), commit };
+        ServicesClient::new(self.channel()?).end_volume_move(request).await.map(drop).map_err(status_to_failure)
+    }
+
     fn client(&self) -> Result<ControlClient<Channel>, Failure> {
         self.channel().map(ControlClient::new)
     }

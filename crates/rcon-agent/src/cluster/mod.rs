@@ -15,3 +15,4 @@ pub mod recall;
 mod role;
 pub mod settings;
 pub mod view;
+pub mod volume_inventory;

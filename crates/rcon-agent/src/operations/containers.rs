@@ -23,6 +23,7 @@ use super::{
     starter::{Cause, Starter},
 };
 use crate::{
+    cluster::volume_inventory::VolumeInventory,
     events::EventLog,
     network::{attachments::NetworkMode, networking::Networking},
 };
@@ -35,11 +36,18 @@ pub struct Containers {
     starter: Starter,
     events: Arc<EventLog>,
     execs: Arc<Mutex<ExecTable>>,
+    inventory: VolumeInventory,
 }
 
 impl Containers {
-    pub(crate) fn new(engine: Engine, networking: Arc<Networking>, starter: Starter, events: Arc<EventLog>) -> Self {
-        Self { engine, networking, starter, events, execs: Arc::default() }
+    pub(crate) fn new(
+        engine: Engine,
+        networking: Arc<Networking>,
+        starter: Starter,
+        events: Arc<EventLog>,
+        inventory: VolumeInventory,
+    ) -> Self {
+        Self { engine, networking, starter, events, execs: Arc::default(), inventory }
     }
 
     /// The id of the container that a name or the start of an id refers to.
@@ -58,7 +66,13 @@ impl Containers {
         asked: v1::CreateContainerRequest,
         options: CreateOptions,
     ) -> Result<v1::CreateContainerResponse, Failure> {
-        Box::pin(self.create_for(None, asked, options)).await
+        let names_volume = |mount: &v1::Mount| matches!(&mount.source, Some(v1::mount::Source::Volume(volume)) if !volume.name.is_empty());
+        let has_named_volumes = asked.mounts.iter().any(names_volume);
+        let created = Box::pin(self.create_for(None, asked, options)).await?;
+        if has_named_volumes {
+            self.inventory.publish().await;
+        }
+        Ok(created)
     }
 
     async fn create_for(

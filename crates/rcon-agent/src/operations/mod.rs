@@ -30,7 +30,8 @@ use futures::stream::BoxStream;
 use rcon_types::Failure;
 
 pub use archive::Upload;
-pub(crate) use containers::tasks::{SERVICE_NAME_LABEL, TaskContainer, TaskRun};
+pub(crate) use containers::tasks::SERVICE_NAME_LABEL;
+pub use containers::tasks::{TaskContainer, TaskRun};
 pub use containers::{Containers, origin::Origin};
 pub use host_networks::HostNetworks;
 pub use images::Images;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rcon_engine::{Engine, EngineError, PrunedVolumes, VolumeInfo, VolumeRequest};
+use rcon_engine::{Engine, EngineError, PrunedVolumes, VolumeContent, VolumeInfo, VolumeRequest};
 use rcon_image::Packing;
 use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind, VolumeName};
@@ -11,7 +11,10 @@ use super::{
     Messages,
     archive::{self, Upload, pieces},
 };
-use crate::{events::EventLog, peers::volumes::ClusterVolumes, session::ledger::Ledger};
+use crate::{
+    cluster::volume_inventory::VolumeInventory, events::EventLog, limits::VOLUME_MEASUREMENT, peers::volumes::ClusterVolumes,
+    session::ledger::Ledger,
+};
 
 /// Volumes of this host, and for its users those of its cluster.
 #[derive(Clone)]
@@ -20,13 +23,20 @@ pub struct Volumes {
     events: Arc<EventLog>,
     cluster: ClusterVolumes,
     hostname: String,
+    inventory: VolumeInventory,
     /// Present where the containers of finished tasks do not count as users.
     ledger: Option<Arc<Ledger>>,
 }
 
 impl Volumes {
-    pub(crate) fn new(engine: Engine, events: Arc<EventLog>, cluster: ClusterVolumes, hostname: String) -> Self {
-        Self { engine, events, cluster, hostname, ledger: None }
+    pub(crate) fn new(
+        engine: Engine,
+        events: Arc<EventLog>,
+        cluster: ClusterVolumes,
+        hostname: String,
+        inventory: VolumeInventory,
+    ) -> Self {
+        Self { engine, events, cluster, hostname, inventory, ledger: None }
     }
 
     /// The volumes as managers see them when they move one: the containers of finished tasks are not listed as users, and are removed
@@ -45,17 +55,19 @@ impl Volumes {
 
     /// Creates a volume. One that exists with the same driver and options is not an error.
     pub async fn create(&self, asked: v1::CreateVolumeRequest) -> Result<v1::VolumeView, Failure> {
-        Ok(view(self.engine.create_volume(parse(asked)?).await?))
+        Ok(self.published(view(self.engine.create_volume(parse(asked)?).await?)).await)
     }
 
     /// The volumes that match the filters, of this host or of all nodes.
     pub async fn list(&self, asked: v1::ListVolumesRequest) -> Result<v1::ListVolumesResponse, Failure> {
         if asked.cluster {
-            return self.cluster.list(&asked.filters).await;
+            return self.cluster.list(&asked).await;
         }
         let mut volumes = self.engine.volumes(&asked.filters)?;
         volumes.iter_mut().for_each(|volume| volume.users.retain(|user| self.finished_task(user).is_none()));
-        let volumes = volumes.into_iter().map(|volume| v1::VolumeView { node: self.hostname.clone(), ..view(volume) }).collect();
+        let sizes = if asked.sizes { self.engine.measure_volumes(&volumes, VOLUME_MEASUREMENT).await? } else { vec![None; volumes.len()] };
+        let listed = |(volume, size_bytes)| v1::VolumeView { node: self.hostname.clone(), size_bytes, ..view(volume) };
+        let volumes = volumes.into_iter().zip(sizes).map(listed).collect();
         Ok(v1::ListVolumesResponse { volumes, warnings: Vec::new() })
     }
 
@@ -78,17 +90,34 @@ impl Volumes {
             Err(EngineError::UnknownVolume(_)) if asked.force => {}
             other => other?,
         }
+        self.inventory.publish().await;
         Ok(())
+    }
+
+    /// Whether this host has the files of a volume, or can mount them.
+    pub(crate) async fn exists(&self, name: &str) -> Result<bool, Failure> {
+        Ok(self.engine.volume_content(name).await?.is_some_and(|content| content != VolumeContent::Lost))
+    }
+
+    /// Whether a volume of this host has a plugin or driver options.
+    pub(crate) fn is_external(&self, name: &str) -> bool {
+        self.engine.volume(name).is_ok_and(|volume| rcon_proto::volumes::is_external(&volume.record.driver, &volume.record.options))
+    }
+
+    /// Returns the answer to a change when the managers know of it, so that the next command can rely on that.
+    async fn published<T>(&self, answer: T) -> T {
+        self.inventory.publish().await;
+        answer
     }
 
     /// Removes unused volumes.
     pub async fn prune(&self, asked: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Failure> {
-        Ok(self.report_prune(&self.engine.prune_volumes(asked.all, &asked.filters).await?))
+        Ok(self.published(self.report_prune(&self.engine.prune_volumes(asked.all, &asked.filters).await?)).await)
     }
 
     /// The same by Docker's rule, which keeps the volumes of plugins and local ones with options.
     pub async fn prune_plain(&self, asked: v1::PruneVolumesRequest) -> Result<v1::PruneVolumesResponse, Failure> {
-        Ok(self.report_prune(&self.engine.prune_plain_volumes(asked.all, &asked.filters).await?))
+        Ok(self.published(self.report_prune(&self.engine.prune_plain_volumes(asked.all, &asked.filters).await?)).await)
     }
 
     fn report_prune(&self, pruned: &PrunedVolumes) -> v1::PruneVolumesResponse {
@@ -110,14 +139,15 @@ impl Volumes {
     /// Creates a volume from an archive. Nothing is kept of an incomplete upload.
     pub async fn import(&self, head: v1::CreateVolumeRequest, upload: Upload) -> Result<v1::VolumeView, Failure> {
         let asked = parse(head)?;
-        archive::with_queue(upload, |queue| self.engine.import_volume(asked, queue)).await.map(view)
+        let imported = archive::with_queue(upload, |queue| self.engine.import_volume(asked, queue)).await?;
+        Ok(self.published(view(imported)).await)
     }
 
     /// Copies a volume on this host.
     pub async fn copy(&self, asked: v1::CopyVolumeRequest) -> Result<v1::VolumeView, Failure> {
         let v1::CopyVolumeRequest { source, target, pause } = asked;
         let target = parse(target.unwrap_or_default())?;
-        Ok(view(self.engine.clone_volume(&source, target, pause).await?))
+        Ok(self.published(view(self.engine.clone_volume(&source, target, pause).await?)).await)
     }
 
     /// Moves a volume to another node. Only a manager can.
@@ -133,8 +163,8 @@ fn optional_name(text: &str) -> Result<Option<VolumeName>, Failure> {
 }
 
 fn parse(request: v1::CreateVolumeRequest) -> Result<VolumeRequest, Failure> {
-    let v1::CreateVolumeRequest { name, driver, options, labels } = request;
-    Ok(VolumeRequest { name: optional_name(&name)?, driver, options, labels })
+    let v1::CreateVolumeRequest { name, driver, options, labels, created_ms } = request;
+    Ok(VolumeRequest { name: optional_name(&name)?, driver, options, labels, created_ms: Some(created_ms).filter(|time_ms| *time_ms != 0) })
 }
 
 /// A volume as the API shows it.
@@ -149,8 +179,7 @@ pub(super) fn view(volume: VolumeInfo) -> v1::VolumeView {
         options: record.options,
         anonymous: record.anonymous,
         users,
-        status: Default::default(),
-        node: String::new(),
         generation,
+        ..Default::default()
     }
 }

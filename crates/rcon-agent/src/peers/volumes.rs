@@ -1,8 +1,14 @@
 //! Asking the nodes for their volumes, and moving one.
 
+mod listing;
+mod slot_move;
+
 use std::time::Duration;
 
-use rcon_proto::v1::{self, import_volume_request::Part};
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, import_volume_request::Part},
+};
 use rcon_rpc::{
     Channel,
     batches::collect_or,
@@ -25,7 +31,7 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// Pieces of an archive on their way from one node to the other.
 const PIECES: usize = 4;
 /// What only managers may do, for error messages.
-pub const PRIVILEGE: &str = "list and move the volumes";
+pub const PRIVILEGE: &str = "access the volumes";
 /// The only driver whose files are where the volume is.
 const LOCAL: &str = "local";
 
@@ -47,48 +53,51 @@ impl ClusterVolumes {
     ///
     /// # Errors
     /// When this host is no manager, or a filter is none.
-    pub async fn list(&self, filters: &[String]) -> Result<v1::ListVolumesResponse, Failure> {
+    pub async fn list(&self, asked: &v1::ListVolumesRequest) -> Result<v1::ListVolumesResponse, Failure> {
         let (_, members) = self.peers.members().for_manager(PRIVILEGE).await?;
+        let (answers, recorded) = tokio::join!(self.volumes_on(members, asked), self.control.recorded_volumes());
         let mut all = v1::ListVolumesResponse::default();
-        for (member, answer) in self.volumes_on(members, filters).await {
+        for (member, answer) in answers {
             match answer {
                 Ok(found) => all.volumes.extend(found),
                 Err(failure) if failure.kind == FailureKind::InvalidArgument => return Err(failure),
                 Err(failure) => all.warnings.push(format!("could not list the volumes of node `{}`: {}", member.hostname, failure.message)),
             }
         }
+        match recorded {
+            Ok(recorded) => listing::add_records(&mut all.volumes, recorded, &asked.filters),
+            Err(failure) => all.warnings.push(format!("could not read which slots use the volumes: {}", failure.message)),
+        }
         all.volumes.sort_by(|one, other| (&one.name, &one.node).cmp(&(&other.name, &other.node)));
         Ok(all)
     }
 
-    /// Moves a volume that no container has: it is whole on the one node before it goes from the other.
+    /// Moves a volume to another node, with the slots that use it and their other volumes.
     ///
     /// # Errors
-    /// When it is not where it should be, is in use or gets used meanwhile, or cannot be written there: it stays where it was then.
+    /// When it is not where it should be, another container uses it, or it cannot be written there: it stays where it was then.
     pub async fn relocate(&self, asked: &v1::MoveVolumeRequest) -> Result<v1::VolumeView, Failure> {
-        let (_, members) = self.peers.members().for_manager(PRIVILEGE).await?;
+        self.peers.members().for_manager(PRIVILEGE).await?;
+        let members = self.peers.members().refreshed().await;
+        let plan = self.control.begin_volume_move(asked, true).await?;
+        match plan.phase() {
+            v1::VolumeMovePhase::Unrecorded => self.relocate_unused(asked, members.to_vec()).await,
+            _ => Box::pin(slot_move::run(self, asked, &plan, &members)).await,
+        }
+    }
+
+    /// Moves a volume that no container has: it is whole on the one node before it goes from the other.
+    async fn relocate_unused(&self, asked: &v1::MoveVolumeRequest, members: Vec<Member>) -> Result<v1::VolumeView, Failure> {
         let to = find(&members, &asked.to)?;
         let candidates = if asked.from.is_empty() { members.clone() } else { vec![find(&members, &asked.from)?.clone()] };
         let (from, volume) = self.holder(candidates, &asked.volume).await?;
         check(&volume, to)?;
         // An import fills an empty volume that is there, and that may be one in memory.
-        if self.peers.call(to, ANSWER, |channel| volumes_of(channel, &[])).await?.iter().any(|there| there.name == volume.name) {
+        if self.volume_on(to, &volume.name).await?.is_some() {
             return Err(name_taken(&volume, to));
         }
-        let (mut source, mut target) =
-            (NodeVolumesClient::new(self.peers.connect(&from)?), NodeVolumesClient::new(self.peers.connect(to)?));
-        let export = v1::ExportVolumeRequest { volume: volume.name.clone(), compression: v1::Compression::Zstd.into(), pause: false };
-        let archive = source.export(export).await.map_err(status_to_failure)?.into_inner();
-        let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), ..Default::default() };
-        let (sender, messages) = mpsc::channel(PIECES);
-        let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
-        // Where both failed, the sender's end is the reason.
-        fed.map_err(|failure| failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname)))?;
-        let during = format!("could not write volume `{}` on node `{}`", volume.name, to.hostname);
-        let moved = imported.map_err(|status| status_to_failure(status).during(during))?.into_inner();
-        if !has_its_files(&moved) {
-            return Err(name_taken(&volume, to));
-        }
+        let moved = self.copy(&volume, &from, to, 0).await?;
+        let (mut source, mut target) = (self.client(&from)?, self.client(to)?);
         let Err(failure) = source.remove(removal(&volume)).await.map_err(status_to_failure) else {
             self.move_slots(&volume.name, &from, to).await?;
             return Ok(v1::VolumeView { node: to.hostname.clone(), ..moved });
@@ -101,6 +110,34 @@ impl ClusterVolumes {
         Err(failure.during(during).hint("remove neither until `rconctl volume ls --cluster` shows both"))
     }
 
+    /// Streams a volume from one node to another. The copy has `created_ms` as the time of its creation, unless that is 0.
+    async fn copy(&self, volume: &v1::VolumeView, from: &Member, to: &Member, created_ms: u64) -> Result<v1::VolumeView, Failure> {
+        let (mut source, mut target) = (self.client(from)?, self.client(to)?);
+        let export = v1::ExportVolumeRequest { volume: volume.name.clone(), compression: v1::Compression::Zstd.into(), pause: false };
+        let archive = source.export(export).await.map_err(status_to_failure)?.into_inner();
+        let head = v1::CreateVolumeRequest { name: volume.name.clone(), labels: volume.labels.clone(), created_ms, ..Default::default() };
+        let (sender, messages) = mpsc::channel(PIECES);
+        let (fed, imported) = tokio::join!(feed(archive, head, sender), target.import(Request::new(ReceiverStream::new(messages))));
+        // Where both failed, the sender's end is the reason.
+        fed.map_err(|failure| failure.during(format!("could not read volume `{}` on node `{}`", volume.name, from.hostname)))?;
+        let during = format!("could not write volume `{}` on node `{}`", volume.name, to.hostname);
+        let moved = imported.map_err(|status| status_to_failure(status).during(during))?.into_inner();
+        if has_its_files(&moved) { Ok(moved) } else { Err(name_taken(volume, to)) }
+    }
+
+    /// A connection of its own to a node's volumes.
+    fn client(&self, member: &Member) -> Result<NodeVolumesClient<Channel>, Failure> {
+        self.peers.connect(member).map(NodeVolumesClient::new)
+    }
+
+    /// One node's volume of this name.
+    async fn volume_on(&self, member: &Member, name: &str) -> Result<Option<v1::VolumeView>, Failure> {
+        let asked = &named(name);
+        let listed = self.peers.call(member, ANSWER, |channel| volumes_of(channel, asked)).await;
+        let listed = listed.map_err(|failure| failure.during(format!("could not list the volumes of node `{}`", member.hostname)))?;
+        Ok(listed.into_iter().find(|volume| volume.name == name))
+    }
+
     async fn move_slots(&self, volume: &str, from: &Member, to: &Member) -> Result<(), Failure> {
         let moved = v1::VolumeMovedRequest { volume: volume.to_owned(), from_node: from.id.to_string(), to_node: to.id.to_string() };
         self.control.volume_moved(moved).await.map_err(|failure| {
@@ -111,21 +148,24 @@ impl ClusterVolumes {
     }
 
     /// The volumes of each member, with its name in them, sorted by host name.
-    async fn volumes_on(&self, members: Vec<Member>, filters: &[String]) -> Vec<(Member, Result<Vec<v1::VolumeView>, Failure>)> {
-        let mut answers = self.peers.call_all(members, ANSWER, |channel| volumes_of(channel, filters)).await;
+    async fn volumes_on(
+        &self,
+        members: Vec<Member>,
+        asked: &v1::ListVolumesRequest,
+    ) -> Vec<(Member, Result<Vec<v1::VolumeView>, Failure>)> {
+        let mut answers = self.peers.call_all(members, ANSWER, |channel| volumes_of(channel, asked)).await;
         answers.sort_by(|(one, _), (other, _)| one.hostname.cmp(&other.hostname));
         for (member, answer) in &mut answers {
-            answer.iter_mut().flatten().for_each(|volume| volume.node.clone_from(&member.hostname));
+            answer.iter_mut().flatten().for_each(|volume| (volume.node, volume.node_id) = (member.hostname.clone(), id_bytes(member.id)));
         }
         answers
     }
 
     /// The one node that has a volume of this name.
     async fn holder(&self, candidates: Vec<Member>, name: &str) -> Result<(Member, v1::VolumeView), Failure> {
-        let filters = &[format!("name={name}")];
         let mut holders = Vec::new();
         let mut silent = Vec::new();
-        for (member, answer) in self.volumes_on(candidates, filters).await {
+        for (member, answer) in self.volumes_on(candidates, &named(name)).await {
             match answer {
                 Ok(found) => holders.extend(found.into_iter().find(|volume| volume.name == name).map(|volume| (member, volume))),
                 Err(_) => silent.push(member.hostname),
@@ -141,13 +181,18 @@ impl ClusterVolumes {
     }
 }
 
+/// Asks for the volumes whose names contain this one.
+fn named(name: &str) -> v1::ListVolumesRequest {
+    v1::ListVolumesRequest { filters: vec![format!("name={name}")], ..Default::default() }
+}
+
 fn removal(volume: &v1::VolumeView) -> v1::RemoveVolumeRequest {
     v1::RemoveVolumeRequest { volume: volume.name.clone(), force: false, generation: Some(volume.generation) }
 }
 
 fn name_taken(volume: &v1::VolumeView, to: &Member) -> Failure {
     Failure::new(FailureKind::AlreadyExists, format!("node `{}` already has a volume `{}`", to.hostname, volume.name))
-        .hint("remove that one first, if its files are not needed")
+        .hint(format!("if its files are not needed, remove it first: `rconctl volume rm --node {} {}`", to.hostname, volume.name))
 }
 
 fn has_its_files(volume: &v1::VolumeView) -> bool {
@@ -172,8 +217,8 @@ fn check(volume: &v1::VolumeView, to: &Member) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn volumes_of(channel: Channel, filters: &[String]) -> Result<Vec<v1::VolumeView>, Status> {
-    let asked = v1::ListVolumesRequest { filters: filters.to_vec(), cluster: false };
+async fn volumes_of(channel: Channel, asked: &v1::ListVolumesRequest) -> Result<Vec<v1::VolumeView>, Status> {
+    let asked = v1::ListVolumesRequest { cluster: false, ..asked.clone() };
     let (mut streamed, mut unary) = (NodeVolumesClient::new(channel.clone()), NodeVolumesClient::new(channel));
     Ok(collect_or(streamed.stream_list(asked.clone()), unary.list(asked)).await?.volumes)
 }

@@ -11,7 +11,7 @@ use rcon_types::{Failure, FailureKind, TaskId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tracing::warn;
 
-use super::{markers::StartMarkers, secret_files::SecretFiles};
+use super::{markers::StartMarkers, occupancy::Occupancy, secret_files::SecretFiles};
 use crate::{cluster::membership::Membership, limits, operations::Operations, session::ledger::Ledger};
 
 /// What the node keeps of tasks beside their containers.
@@ -34,6 +34,8 @@ pub struct Executor {
     pub secret_files: SecretFiles,
     /// The way to the managers.
     pub membership: Arc<Membership>,
+    /// Which containers of tasks run.
+    pub occupancy: Occupancy,
     container_permits: Semaphore,
     pull_permits: Semaphore,
     /// One lock for each image that is being fetched, so that its replicas take one permit between them.
@@ -45,7 +47,17 @@ impl Executor {
     pub fn new(operations: Operations, membership: Arc<Membership>, ledger: Arc<Ledger>, files: TaskFiles) -> Self {
         let TaskFiles { markers, secrets: secret_files } = files;
         let (container_permits, pull_permits) = (Semaphore::new(limits::TASK_OPERATIONS), Semaphore::new(limits::TASK_PULLS));
-        Self { operations, ledger, markers, secret_files, membership, container_permits, pull_permits, image_locks: Mutex::default() }
+        Self {
+            operations,
+            ledger,
+            markers,
+            secret_files,
+            membership,
+            occupancy: Occupancy::default(),
+            container_permits,
+            pull_permits,
+            image_locks: Mutex::default(),
+        }
     }
 
     /// Fetches the image unless this host has it, and returns the reference to create the container from. May be cancelled.
@@ -64,6 +76,17 @@ impl Executor {
     pub async fn create(&self, task: TaskId, request: v1::CreateContainerRequest) -> Result<(), Failure> {
         let _permit = self.container_permits.acquire().await;
         self.operations.containers.create_task(task, request).await
+    }
+
+    /// Refuses a task whose slot has data in a volume that this host lacks, as the engine would create that empty.
+    pub async fn require_volumes(&self, task: &v1::Task) -> Result<(), Failure> {
+        for volume in task.volumes.iter().filter(|volume| volume.must_exist) {
+            if !self.operations.volumes.exists(&volume.name).await? {
+                let failure = Failure::new(FailureKind::NotFound, format!("volume `{}` is missing on this node", volume.name));
+                return Err(failure.hint("`rconctl service ps --no-trunc` on a manager says how to restore it"));
+            }
+        }
+        Ok(())
     }
 
     /// Has on disk that the task is started, and the assignment that its networks need after a restart of the daemon.

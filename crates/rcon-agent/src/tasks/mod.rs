@@ -9,17 +9,23 @@
 
 mod executor;
 mod markers;
+mod occupancy;
 mod request;
 mod restart;
 mod runner;
 mod secret_files;
 mod secrets;
+mod slots;
 mod sockets;
 mod status;
 mod step;
 mod worker;
 
 pub use executor::TaskFiles;
-pub use markers::StartMarkers;
+pub use markers::{StartMarkers, Started};
 pub use runner::Runner;
 pub use secret_files::SecretFiles;
+pub use slots::{Footprint, Occupant};
+pub use sockets::Sockets;
+pub use status::{never_started, of_failure};
+pub use step::{Action, Assigned, Assignment, Observed, Step, step};

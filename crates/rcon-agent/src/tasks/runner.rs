@@ -12,7 +12,7 @@ use tokio::{
     sync::watch,
     task::{self, JoinError, JoinSet},
 };
-use tracing::{Instrument, error, info_span};
+use tracing::{Instrument, Span, error, info_span};
 
 use super::{
     executor::{Executor, TaskFiles},
@@ -78,18 +78,20 @@ impl Runner {
         for id in self.assignments.keys().copied().chain(leftovers) {
             next.entry(id).or_insert_with(|| absent.clone());
         }
-        for (id, assignment) in next {
-            let Some(sender) = self.assignments.get(&id) else {
-                self.spawn(id, assignment);
-                continue;
-            };
-            if *sender.borrow() != assignment {
+        let (known, new): (Vec<_>, Vec<_>) = next.into_iter().partition(|(id, _)| self.assignments.contains_key(id));
+        // A worker notes its container when it is made, so none runs before all are: it could miss a container of its slot.
+        let workers: Vec<_> = new.into_iter().map(|(id, assignment)| self.new_worker(id, assignment)).collect();
+        for (id, assignment) in known {
+            if let Some(sender) = self.assignments.get(&id).filter(|sender| *sender.borrow() != assignment) {
                 sender.send_replace(assignment);
             }
         }
+        for (id, worker, span) in workers {
+            self.worker_tasks.insert(self.workers.spawn(worker.run().instrument(span)).id(), id);
+        }
     }
 
-    fn spawn(&mut self, id: TaskId, assignment: Assignment) {
+    fn new_worker(&mut self, id: TaskId, assignment: Assignment) -> (TaskId, Worker, Span) {
         let service = match &assignment {
             Assignment::Assigned(assigned) => ServiceId::from_slice(&assigned.task.service_id).ok(),
             Assignment::Unknown | Assignment::Removed => None,
@@ -97,8 +99,8 @@ impl Runner {
         let span = info_span!("task", service = service.map(tracing::field::display), task = %id);
         let (sender, receiver) = watch::channel(assignment);
         let worker = Worker::new(id, self.executor.clone(), receiver, self.statuses.clone());
-        self.worker_tasks.insert(self.workers.spawn(worker.run().instrument(span)).id(), id);
         self.assignments.insert(id, sender);
+        (id, worker, span)
     }
 
     /// Has the worker of a task, or every worker, look at its container.

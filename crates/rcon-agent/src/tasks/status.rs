@@ -45,6 +45,17 @@ pub fn of_failure(state: TaskState, failure: &Failure) -> TaskStatus {
     TaskStatus { state: state.into(), exit_code: failure.exit_code.map(i32::from), ..status }
 }
 
+/// The final status of a task of which no process ever ran. Such a task binds its slot to no volume.
+pub fn never_started(status: TaskStatus) -> TaskStatus {
+    TaskStatus { never_started: true, ..status }
+}
+
+/// The status of a task that may start, but for this container.
+pub fn waiting_for(container: &str) -> TaskStatus {
+    let error = one_line(&format!("waiting for container {container} to stop"));
+    TaskStatus { error, ..plain(TaskState::Starting) }
+}
+
 /// FAILED, with texts that are safe to print and fit into the log.
 pub fn failed(error: &str, hint: &str) -> TaskStatus {
     TaskStatus { error: one_line(error), hint: one_line(hint), ..plain(TaskState::Failed) }

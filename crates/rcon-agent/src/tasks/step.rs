@@ -15,7 +15,7 @@ use super::{
     status,
 };
 use crate::{
-    limits::{SOCKET_POLL, TASK_LISTEN},
+    limits::{SLOT_POLL, SOCKET_POLL, TASK_LISTEN},
     operations::{TaskContainer, TaskRun},
 };
 
@@ -62,6 +62,8 @@ pub struct Observed {
     pub secrets_withdrawn: bool,
     /// A final status that the container does not show: preparing or starting has failed, or the container was removed after its exit.
     pub outcome: Option<TaskStatus>,
+    /// The name of a container that has to end before this one may start ([`Footprint::rival`](super::Footprint::rival)).
+    pub rival: Option<String>,
     /// Its sockets, where [`Action::ReadSockets`] has read them.
     pub sockets: Option<Sockets>,
     /// How long ago it was first seen running.
@@ -197,6 +199,7 @@ fn exited(assigned: &Assigned, container: &TaskContainer, ended: Ended<'_>, obse
     let run = EndedRun { failed: status.state() == TaskState::Failed, duration: ended.duration, restarts: status.local_restarts };
     let action = match local_restart_delay(&assigned.template, run) {
         None => Action::Wait,
+        Some(delay) if delay <= observed.since_exit && observed.rival.is_some() => Action::WaitFor(SLOT_POLL),
         Some(delay) if delay <= observed.since_exit => Action::Restart,
         Some(delay) => Action::WaitFor(delay - observed.since_exit),
     };
@@ -211,13 +214,21 @@ fn without_run(assigned: &Assigned, observed: &Observed) -> (TaskStatus, Action)
     let status = match (run, observed.started) {
         (Some(TaskRun::Exited { exit, .. }), _) => TaskStatus { exit_code: Some(exit.code), ..status::failed(&exit.error, "") },
         (_, Started::EarlierBoot) => status::failed("the host went down", ""),
+        (_, Started::Never) if task.is_meant_to_stop() && !has_run => status::never_started(status::plain(TaskState::Shutdown)),
         _ if task.is_meant_to_stop() => status::plain(TaskState::Shutdown),
         // With a marker, the daemon ended between writing it and the start.
         (Some(TaskRun::Created), _) if !has_run && task.desired_state() == TaskState::Ready => status::plain(TaskState::Ready),
-        (Some(TaskRun::Created), _) if !has_run && assigned.confirmed => return (status::plain(TaskState::Starting), Action::Start),
+        (Some(TaskRun::Created), _) if !has_run && assigned.confirmed => return first_start(observed),
         (None, Started::Never) if !has_run && assigned.confirmed => return (status::plain(TaskState::Preparing), Action::Prepare),
         (Some(TaskRun::Created), _) | (_, Started::Never) if !has_run => status::plain(TaskState::Accepted),
         _ => status::failed("its container was removed", "use `rconctl service scale` or `rconctl service rm` to stop tasks"),
     };
     (status, Action::Wait)
+}
+
+fn first_start(observed: &Observed) -> (TaskStatus, Action) {
+    match &observed.rival {
+        Some(container) => (status::waiting_for(container), Action::WaitFor(SLOT_POLL)),
+        None => (status::plain(TaskState::Starting), Action::Start),
+    }
 }

@@ -14,6 +14,7 @@ use super::{
     executor::Executor,
     markers::Started,
     request::container_request,
+    slots::{Footprint, Occupant},
     sockets::Sockets,
     status,
     step::{Action, Assigned, Assignment, Observed, Step, step},
@@ -28,6 +29,8 @@ pub struct Worker {
     assignment: watch::Receiver<Assignment>,
     statuses: watch::Sender<Statuses>,
     observed: Observed,
+    /// Made when it is first needed.
+    footprint: Option<Arc<Footprint>>,
     start_noticed: Option<Instant>,
     release_noticed: Option<Instant>,
     exit_noticed: Option<Instant>,
@@ -42,12 +45,18 @@ impl Worker {
             started,
             secrets_withdrawn: false,
             outcome: None,
+            rival: None,
             sockets: None,
             since_start: Duration::ZERO,
             since_release: Duration::ZERO,
             since_exit: Duration::ZERO,
         };
-        Self { id, executor, assignment, statuses, observed, start_noticed: None, release_noticed: None, exit_noticed: None }
+        let first = assignment.borrow().clone();
+        let (start_noticed, release_noticed, exit_noticed) = (None, None, None);
+        let mut worker =
+            Self { id, executor, assignment, statuses, observed, footprint: None, start_noticed, release_noticed, exit_noticed };
+        worker.observe(&first);
+        worker
     }
 
     /// Returns when nothing of the task is left on this host.
@@ -81,6 +90,37 @@ impl Worker {
         observed.since_start = held_for(&mut self.start_noticed, is_running);
         observed.since_release = held_for(&mut self.release_noticed, is_released);
         observed.since_exit = held_for(&mut self.exit_noticed, matches!(run, Some(TaskRun::Exited { .. })));
+        let has_process = is_running || matches!(run, Some(TaskRun::Unrecorded));
+        let may_start = matches!(run, Some(TaskRun::Created | TaskRun::Exited { .. })) && is_wanted(assignment);
+        let footprint = (has_process || may_start).then(|| self.footprint(assignment)).flatten();
+        let occupancy = &self.executor.occupancy;
+        occupancy.set(self.id, footprint.clone().filter(|_| has_process).map(|footprint| Occupant::new(footprint, assignment)));
+        self.observed.rival =
+            footprint.filter(|_| may_start).and_then(|footprint| occupancy.rival(&footprint, &self.executor.operations.volumes));
+    }
+
+    /// From the assignment, or for a container that has outlived its task, from the engine's record.
+    fn footprint(&mut self, assignment: &Assignment) -> Option<Arc<Footprint>> {
+        if self.footprint.is_none() {
+            let Assignment::Assigned(assigned) = assignment else {
+                return self
+                    .executor
+                    .operations
+                    .containers
+                    .task_request(self.id)
+                    .map(|request| Arc::new(Footprint::of_container(&request)));
+            };
+            let node = self.executor.ledger.current().node.clone().unwrap_or_default();
+            self.footprint = Footprint::of_task(&assigned.template, &assigned.task, &node).map(Arc::new);
+        }
+        self.footprint.clone()
+    }
+
+    /// Counts the container as running from now on, unless another worker has begun to start a rival since the last observation.
+    fn occupy(&mut self) -> bool {
+        let assignment = self.assignment.borrow().clone();
+        let occupant = self.footprint(&assignment).map(|footprint| Occupant::new(footprint, &assignment));
+        occupant.is_none_or(|occupant| self.executor.occupancy.enter(self.id, occupant, &self.executor.operations.volumes))
     }
 
     fn publish(&mut self, status: Option<TaskStatus>) {
@@ -102,11 +142,13 @@ impl Worker {
             Action::Wait => self.changed().await,
             Action::WaitFor(limit) => timeout(limit, self.changed()).await.unwrap_or(()),
             Action::Prepare => {
-                self.observed.outcome =
-                    Box::pin(self.prepare()).await.err().map(|failure| status::of_failure(TaskState::Rejected, &failure));
+                let failure = Box::pin(self.prepare()).await.err();
+                self.observed.outcome = failure.map(|failure| status::never_started(status::of_failure(TaskState::Rejected, &failure)));
             }
+            Action::Start | Action::Restart if !self.occupy() => {}
             Action::Start => {
-                self.observed.outcome = self.start().await.err().map(|failure| status::of_failure(TaskState::Failed, &failure));
+                let failure = self.start().await.err();
+                self.observed.outcome = failure.map(|failure| status::never_started(status::of_failure(TaskState::Failed, &failure)));
             }
             Action::Restart => {
                 info!("no manager has recorded the task's exit; restarting it in place");
@@ -161,6 +203,7 @@ impl Worker {
             _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
         };
         request.mounts.extend(self.executor.secret_mounts(self.id, assigned.template.secrets()).await?);
+        self.executor.require_volumes(&assigned.task).await?;
         self.executor.create(self.id, request).await?;
         self.deliver_secrets().await.map(drop)
     }
@@ -185,6 +228,9 @@ impl Worker {
         if !self.deliver_secrets().await? {
             return Ok(());
         }
+        if let Some(assigned) = self.assigned() {
+            self.executor.require_volumes(&assigned.task).await?;
+        }
         self.executor.record_start(self.id).await?;
         self.observed.started = Started::ThisBoot;
         if !is_wanted(&self.assignment.borrow()) {
@@ -202,4 +248,10 @@ fn is_wanted(assignment: &Assignment) -> bool {
 fn held_for(since: &mut Option<Instant>, holds: bool) -> Duration {
     *since = holds.then(|| since.unwrap_or_else(Instant::now));
     since.map_or(Duration::ZERO, |since| since.elapsed())
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.executor.occupancy.set(self.id, None);
+    }
 }

@@ -118,7 +118,10 @@ impl Plan {
                 (failure.causes, failure.hint) = (detail.causes.clone(), detail.hint.clone());
                 service.position_of(&failure.message).refusal(&failure)
             }
-            (_, None) => return self.services.push(step),
+            (_, None) => {
+                diagnostics.warnings.extend(step.validated.warnings.iter().map(|warning| service.position.problem(warning, "")));
+                return self.services.push(step);
+            }
         };
         diagnostics.errors.insert(problem);
     }

@@ -47,7 +47,7 @@ pub async fn create(
 ) -> ApiResult {
     require_create(&segment)?;
     let name = sent.name.clone();
-    let Converted { spec, warnings } = sent.create(&api.cluster.networks().await?)?;
+    let Converted { spec, mut warnings } = sent.create(&api.cluster.networks().await?)?;
     let request = v1::CreateServiceRequest { login: login(&headers, &spec), spec: Some(spec) };
     let view = match api.cluster.services_client()?.create(request).await.map_err(refused) {
         Ok(view) => view.into_inner(),
@@ -58,6 +58,7 @@ pub async fn create(
         }
         Err(error) => return Err(error),
     };
+    warnings.extend(view.warnings);
     let mut answer = json!({"ID": id_text::<ServiceKind>(&view.service.unwrap_or_default().id)});
     if !warnings.is_empty() {
         answer["Warnings"] = warnings.into();
@@ -90,7 +91,7 @@ pub async fn update(
         }
         Some(other) => return Err(ApiError::bad_request(format!("unrecognized rollback option {other}"))),
     }
-    let Converted { spec, warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
+    let Converted { spec, mut warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
     if spec.name != current.name {
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "renaming services is not supported"));
     }
@@ -105,7 +106,7 @@ pub async fn update(
         spec: Some(spec),
         skip_unchanged: false,
     };
-    api.cluster.services_client()?.update(request).await.map_err(refused)?;
+    warnings.extend(api.cluster.services_client()?.update(request).await.map_err(refused)?.into_inner().warnings);
     Ok(json(&json!({"Warnings": (!warnings.is_empty()).then_some(warnings)})))
 }
 

@@ -32,7 +32,7 @@ async fn act(State(api): State<Api>, Path(action): Path<String>, version: ApiVer
 
 async fn list(State(api): State<Api>, version: ApiVersion, query: Query) -> ApiResult {
     let filters = query.filters_of(&["dangling", "driver", "label", "name"])?;
-    let listed = Box::pin(api.operations.volumes.list(v1::ListVolumesRequest { filters, cluster: false })).await?;
+    let listed = Box::pin(api.operations.volumes.list(v1::ListVolumesRequest { filters, cluster: false, sizes: false })).await?;
     let volumes: Vec<Value> = listed.volumes.iter().map(|volume| docker::document(volume, version.0)).collect();
     Ok(json(&json!({"Volumes": volumes, "Warnings": Some(listed.warnings).filter(|warnings| !warnings.is_empty())})))
 }

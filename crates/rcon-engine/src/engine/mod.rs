@@ -30,6 +30,7 @@ mod table;
 mod update;
 mod usage;
 mod view;
+mod volume_inventory;
 mod volumes;
 mod wait;
 

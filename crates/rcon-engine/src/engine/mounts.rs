@@ -41,6 +41,8 @@ pub(super) struct Claimed {
     fresh: Vec<Arc<Volume>>,
     /// Targets whose volume takes the image's content if it is empty.
     fill: Vec<String>,
+    /// The named volumes of a task that were empty.
+    unused: Vec<VolumeName>,
 }
 
 impl Claimed {
@@ -125,7 +127,12 @@ impl Inner {
                 return Err(EngineError::UnknownVolume(name.to_string()));
             }
         }
-        Ok(())
+        if id.task().is_some() {
+            claimed.unused = self.empty_volumes(&claimed.points).await?;
+            return Ok(());
+        }
+        // Files may be copied into a container that never starts.
+        self.mark_volumes_used(&claimed.points).await
     }
 
     /// Takes back what [`Inner::claim_mounts`] did; volumes with a name that it made stay, as Docker's do.
@@ -138,6 +145,7 @@ impl Inner {
 
     /// The container is on disk: its anonymous volumes appear.
     pub(super) async fn publish_mounts(&self, id: ContainerId, claimed: Claimed) {
+        self.mark_volumes_unused(claimed.unused).await;
         for volume in claimed.fresh {
             let name = volume.record.name.clone();
             if let Err(error) = self.publish_volume(volume).await {

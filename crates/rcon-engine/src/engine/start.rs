@@ -125,6 +125,9 @@ impl Inner {
         match self.launch(container, preparation).await {
             Ok(pid) => {
                 let record = container.change(|record| record.running(pid, now_ms()))?;
+                if let Err(error) = self.mark_volumes_used(&record.mounts).await {
+                    tracing::warn!(container = %record.name, error = %error.failure(), "could not record that a volume is used");
+                }
                 self.tell(container, EventKind::Started);
                 self.watch(container.clone());
                 self.watch_health(container);

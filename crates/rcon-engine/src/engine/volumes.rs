@@ -20,7 +20,7 @@ pub(super) struct Volumes {
     pub(super) paths: VolumePaths,
     pub(super) table: VolumeTable,
     /// Held while a volume comes or goes, so that directories, store and table agree.
-    changing: tokio::sync::Mutex<()>,
+    pub(super) changing: tokio::sync::Mutex<()>,
 }
 
 /// A volume that has lost its name, and waits for its record to go.
@@ -187,7 +187,14 @@ impl Inner {
         let driver = Some(request.driver).filter(|driver| !driver.is_empty()).unwrap_or_else(|| LOCAL.to_owned());
         let keeper = Driver::new(&driver, &request.options)?;
         let name = request.name.map_or_else(random_name, Ok)?;
-        let record = VolumeRecord { name, driver, options: request.options, labels: request.labels, anonymous, created_ms: now_ms() };
+        let record = VolumeRecord {
+            name,
+            driver,
+            options: request.options,
+            labels: request.labels,
+            anonymous,
+            created_ms: request.created_ms.unwrap_or_else(now_ms),
+        };
         let volume = Volume::new(record);
         keeper.create(&volume.record).await?;
         let (volumes, name) = (self.volumes.clone(), volume.record.name.clone());

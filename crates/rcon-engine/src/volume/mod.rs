@@ -8,6 +8,7 @@ mod copy;
 mod driver;
 mod filter;
 mod layered;
+mod marks;
 mod paths;
 mod record;
 mod size;
@@ -18,10 +19,11 @@ pub(crate) use driver::Driver;
 pub use driver::volume_drivers;
 pub(crate) use filter::Filters;
 pub(crate) use layered::{changed_bytes, copy_changes, copy_layer};
+pub(crate) use marks::Marks;
 pub(crate) use paths::{VolumePaths, is_empty, remove as remove_files};
 pub(crate) use record::LOCAL;
-pub use record::{VolumeInfo, VolumeRecord, VolumeRequest};
-pub(crate) use size::size_of;
+pub use record::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary};
+pub(crate) use size::{size_of, size_until};
 pub(crate) use table::{Volume, VolumeTable};
 
 #[cfg(test)]

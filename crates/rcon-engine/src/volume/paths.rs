@@ -15,7 +15,12 @@ use std::{
 
 use rcon_types::VolumeName;
 
-use crate::{error::EngineError, overlay::unmount, remove_tree::remove_tree, volume::VolumeRecord};
+use crate::{
+    error::EngineError,
+    overlay::unmount,
+    remove_tree::remove_tree,
+    volume::{Marks, VolumeRecord},
+};
 
 const NEW: &str = ".new-";
 const GONE: &str = ".gone-";
@@ -43,6 +48,16 @@ impl VolumePaths {
     /// What containers see.
     pub(crate) fn data(&self, name: &VolumeName) -> PathBuf {
         self.dir(name).join("_data")
+    }
+
+    /// What is noted beside a volume's files.
+    pub(crate) fn marks(&self, name: &VolumeName) -> Marks {
+        Marks::new(self.dir(name))
+    }
+
+    /// The directory of all volumes.
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
     }
 
     /// Where a volume comes to be before it has its name.
@@ -132,6 +147,7 @@ impl VolumePaths {
             if fs::symlink_metadata(dir.join("_data")).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
                 tracing::error!(volume = %record.name, "the files of a volume are missing; it is empty now");
                 make_data(&dir)?;
+                self.marks(&record.name).set_lost();
             }
         }
         Ok(())

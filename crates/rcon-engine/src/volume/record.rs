@@ -36,6 +36,36 @@ pub struct VolumeRequest {
     pub options: BTreeMap<String, String>,
     /// Free text by key.
     pub labels: BTreeMap<String, String>,
+    /// What a new volume records as the time of its creation, in ms since 1970. None: now.
+    pub created_ms: Option<u64>,
+}
+
+/// What is in a volume, as far as the placement of tasks depends on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VolumeContent {
+    /// No files.
+    Empty,
+    /// Files.
+    Data,
+    /// No files, but a container may write some at any moment.
+    InUse,
+    /// It was prepared for a task that has not started, and has at most the image's files.
+    Unused,
+    /// Its files are with a plugin, or on a file system that is mounted for it.
+    External,
+    /// No files, because its directory had disappeared when the engine was opened.
+    Lost,
+}
+
+/// A named volume in the inventory of a host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeSummary {
+    /// Its name.
+    pub name: VolumeName,
+    /// None for a directory that is set aside.
+    pub record: Option<VolumeRecord>,
+    /// What is in it.
+    pub content: VolumeContent,
 }
 
 /// A volume as it is now.

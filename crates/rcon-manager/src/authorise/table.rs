@@ -127,6 +127,16 @@ pub const LIST_SERVICES: Rule = rule("Services", "List", ADMINISTRATORS);
 pub const LIST_TASKS: Rule = rule("Services", "ListTasks", ADMINISTRATORS);
 /// Has pinned slots follow a volume.
 pub const VOLUME_MOVED: Rule = rule("Services", "VolumeMoved", ADMINISTRATORS);
+/// Lists the recorded copies of volumes in batches.
+pub const LIST_VOLUMES: Rule = rule("Services", "ListVolumes", ADMINISTRATORS);
+/// Binds the slots of a volume to one node's copy.
+pub const ADOPT_VOLUME: Rule = rule("Services", "AdoptVolume", ADMINISTRATORS);
+/// Lets the slots of a volume start on an empty one.
+pub const FORGET_VOLUME: Rule = rule("Services", "ForgetVolume", ADMINISTRATORS);
+/// Stops the slots of a volume that is to be moved.
+pub const BEGIN_VOLUME_MOVE: Rule = rule("Services", "BeginVolumeMove", ADMINISTRATORS);
+/// Commits or cancels that move.
+pub const END_VOLUME_MOVE: Rule = rule("Services", "EndVolumeMove", ADMINISTRATORS);
 /// Checks specifications of services without storing them.
 pub const VALIDATE_SERVICES: Rule = rule("Services", "Validate", ADMINISTRATORS);
 /// Creates or changes a secret or config.
@@ -157,6 +167,8 @@ pub const GET_REGISTRY_LOGIN: Rule = rule("NodeSession", "GetRegistryLogin", MEM
 pub const GET_SECRET: Rule = rule("NodeSession", "GetSecret", MEMBERS);
 /// A redacted [`READ_CLUSTER`], for a node with a task that binds the read-only API socket.
 pub const READ_CLUSTER_AS_NODE: Rule = rule("NodeSession", "ReadCluster", MEMBERS);
+/// Stores which volumes the calling node has.
+pub const REPORT_VOLUMES: Rule = rule("NodeSession", "ReportVolumes", MEMBERS);
 /// What a manager hears, to the leader.
 pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 /// What all managers hear, from the leader.
@@ -201,6 +213,11 @@ pub const TABLE: &[Rule] = &[
     LIST_SERVICES,
     LIST_TASKS,
     VOLUME_MOVED,
+    LIST_VOLUMES,
+    ADOPT_VOLUME,
+    FORGET_VOLUME,
+    BEGIN_VOLUME_MOVE,
+    END_VOLUME_MOVE,
     VALIDATE_SERVICES,
     PUT_SECRET,
     INSPECT_SECRET,
@@ -216,6 +233,7 @@ pub const TABLE: &[Rule] = &[
     GET_REGISTRY_LOGIN,
     GET_SECRET,
     READ_CLUSTER_AS_NODE,
+    REPORT_VOLUMES,
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
     COLLECT_TASKS,

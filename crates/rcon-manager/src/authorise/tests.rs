@@ -43,6 +43,11 @@ const EXPECTED: &str = "
     Services.List                   x x - - - - - - - -
     Services.ListTasks              x x - - - - - - - -
     Services.VolumeMoved            x x - - - - - - - -
+    Services.ListVolumes            x x - - - - - - - -
+    Services.AdoptVolume            x x - - - - - - - -
+    Services.ForgetVolume           x x - - - - - - - -
+    Services.BeginVolumeMove        x x - - - - - - - -
+    Services.EndVolumeMove          x x - - - - - - - -
     Services.Validate               x x - - - - - - - -
     Secrets.Put                     x x - - - - - - - -
     Secrets.Inspect                 x x - - - - - - - -
@@ -58,6 +63,7 @@ const EXPECTED: &str = "
     NodeSession.GetRegistryLogin    - x x x - - - - - -
     NodeSession.GetSecret           - x x x - - - - - -
     NodeSession.ReadCluster         - x x x - - - - - -
+    NodeSession.ReportVolumes       - x x x - - - - - -
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
     SessionReports.CollectTasks     - x - - - - - - - -

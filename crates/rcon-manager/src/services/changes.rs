@@ -38,7 +38,7 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
     };
     shared.replica.change(decide).await?;
     tracing::info!(service = %id, name = asked.name, "a service was created");
-    views::of(&shared.replica.state(), &id.to_string())
+    with_warnings(&shared.replica.state(), None, id)
 }
 
 pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -> Result<v1::ServiceView, Failure> {
@@ -106,11 +106,18 @@ async fn change(
         Ok(Some(Change { ops: login.into_iter().chain([Op::UpdateService(update)]).collect(), relies_on }))
     };
     let changed = shared.replica.change(decide).await?;
-    let (id, _) = changed.before.service_by_reference(reference)?;
+    let (id, before) = changed.before.service_by_reference(reference)?;
     if changed.applied.is_some() {
         tracing::info!(service = %id, change = ?kind, "a service was updated");
     }
-    views::of(&shared.replica.state(), &id.to_string())
+    with_warnings(&shared.replica.state(), before.spec.as_ref(), id)
+}
+
+/// A service after a change from `before`.
+fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId) -> Result<v1::ServiceView, Failure> {
+    let spec = state.service(id).and_then(|service| service.spec.as_ref());
+    let warnings = spec.map(|spec| rcon_planner::volumes::warnings(state, before, spec)).unwrap_or_default();
+    Ok(v1::ServiceView { warnings, ..views::of(state, &id.to_string())? })
 }
 
 /// The operation that stores a login, unless it is stored already.

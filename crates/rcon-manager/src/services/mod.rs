@@ -85,4 +85,31 @@ impl Services for ServicesApi {
         let at = self.gate.admit(&table::VOLUME_MOVED, &request).await?;
         reply(volumes::moved(&at.shared, &request.into_inner()).await)
     }
+
+    type ListVolumesStream = Batches<v1::ListVolumesResponse>;
+
+    async fn list_volumes(&self, request: Request<v1::ListRecordedVolumesRequest>) -> Result<Response<Self::ListVolumesStream>, Status> {
+        let at = self.gate.admit(&table::LIST_VOLUMES, &request).await?;
+        batches::respond(volumes::list(&at.shared).await)
+    }
+
+    async fn adopt_volume(&self, request: Request<v1::AdoptVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {
+        let at = self.gate.admit(&table::ADOPT_VOLUME, &request).await?;
+        reply(volumes::adopt(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn forget_volume(&self, request: Request<v1::ForgetVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {
+        let at = self.gate.admit(&table::FORGET_VOLUME, &request).await?;
+        reply(volumes::forget(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn begin_volume_move(&self, request: Request<v1::BeginVolumeMoveRequest>) -> Result<Response<v1::VolumeMove>, Status> {
+        let at = self.gate.admit(&table::BEGIN_VOLUME_MOVE, &request).await?;
+        reply(volumes::begin_move(&at.shared, request.into_inner()).await)
+    }
+
+    async fn end_volume_move(&self, request: Request<v1::EndVolumeMoveRequest>) -> Result<Response<v1::VolumeChange>, Status> {
+        let at = self.gate.admit(&table::END_VOLUME_MOVE, &request).await?;
+        reply(volumes::end_move(&at.shared, request.into_inner()).await)
+    }
 }

@@ -62,6 +62,7 @@ fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) ->
     match store(preview, asked) {
         Ok(mut spec) => {
             validated.changed = current.and_then(|service| service.spec.as_ref()) != Some(&spec);
+            validated.warnings = rcon_planner::volumes::warnings(state, current.and_then(|service| service.spec.as_ref()), &spec);
             forget_planned_ids(state, &preview.state, &mut spec);
             validated.network_names = views::network_names(state, [&spec]);
             validated.spec = Some(spec);

@@ -1,19 +1,83 @@
-//! Slots that are pinned to a node by a local volume follow it when it moves.
+//! The commands that change which copy of a volume slots use. `rcon_planner::volumes` decides; this reads the state and proposes.
+
+use std::time::SystemTime;
 
 use rcon_compat::task_template::local_volumes;
-use rcon_proto::{convert, v1};
-use rcon_state::State;
+use rcon_planner::volumes::{self, Decision};
+use rcon_proto::{convert, v1, volumes::VOLUMES_LEVEL};
+use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, NodeId, TemplateId};
 
-use crate::{control_service::find_node, shared::Shared};
+use super::require_level;
+use crate::{control_service::find_node, replica::Change, shared::Shared, transaction::milliseconds};
 
+pub(super) async fn list(shared: &Shared) -> Result<v1::ListVolumesResponse, Failure> {
+    Ok(v1::ListVolumesResponse { volumes: volumes::recorded_copies(&shared.replica.read().await?), warnings: Vec::new() })
+}
+
+pub(super) async fn adopt(shared: &Shared, request: &v1::AdoptVolumeRequest) -> Result<v1::VolumeChange, Failure> {
+    let change = run(shared, false, |state| {
+        require_level(state, VOLUMES_LEVEL, "adopt volumes")?;
+        volumes::adopt(state, &request.volume, find_node(shared, state, &request.node)?, &request.from_node)
+    });
+    change.await.inspect(|_| tracing::info!(volume = request.volume, node = ?request.node, "a volume was adopted"))
+}
+
+pub(super) async fn forget(shared: &Shared, request: &v1::ForgetVolumeRequest) -> Result<v1::VolumeChange, Failure> {
+    let change = run(shared, request.dry_run, |state| {
+        require_level(state, VOLUMES_LEVEL, "forget volumes")?;
+        volumes::forget(state, request)
+    });
+    let change = change.await?;
+    if !request.dry_run {
+        tracing::info!(volume = request.volume, "a volume was forgotten");
+    }
+    Ok(change)
+}
+
+pub(super) async fn begin_move(shared: &Shared, request: v1::BeginVolumeMoveRequest) -> Result<v1::VolumeMove, Failure> {
+    let asked = request.r#move.unwrap_or_default();
+    run(shared, request.dry_run, |state| {
+        if state.feature_level() < VOLUMES_LEVEL {
+            return Ok(Decision::default());
+        }
+        volumes::begin_move(state, &asked.volume, &asked.from, find_node(shared, state, &asked.to)?, milliseconds(SystemTime::now()))
+    })
+    .await
+}
+
+pub(super) async fn end_move(shared: &Shared, request: v1::EndVolumeMoveRequest) -> Result<v1::VolumeChange, Failure> {
+    let moved = request.r#move.unwrap_or_default();
+    let answer = v1::VolumeChange { slots: moved.slots.clone(), ..v1::VolumeChange::default() };
+    run(shared, false, |state| Ok(Decision { edit: volumes::end_move(state, &moved, request.commit)?, answer: answer.clone() })).await
+}
+
+/// For a volume that the caller has moved by itself.
 pub(super) async fn moved(shared: &Shared, request: &v1::VolumeMovedRequest) -> Result<v1::VolumeMovedResponse, Failure> {
     let state = shared.replica.read().await?;
     let (from, to) = (find_node(shared, &state, &request.from_node)?, find_node(shared, &state, &request.to_node)?);
     shared.replica.propose_in_batches(repin(&state, &request.volume, from, to), &state).await?;
+    if state.volume_copy(&request.volume, from).is_some_and(v1::VolumeCopy::is_current) {
+        adopt(shared, &v1::AdoptVolumeRequest { volume: request.volume.clone(), node: to.to_string(), from_node: from.to_string() })
+            .await?;
+    }
     Ok(v1::VolumeMovedResponse {})
 }
 
+/// Proposes a decision, and decides again if copies or claims have changed in between.
+async fn run<A: Default>(shared: &Shared, dry_run: bool, decide: impl Fn(&State) -> Result<Decision<A>, Failure>) -> Result<A, Failure> {
+    let mut answer = A::default();
+    let change = |state: &State| {
+        let decision = decide(state)?;
+        answer = decision.answer;
+        let edit = Some(decision.edit).filter(|edit| !dry_run && *edit != v1::EditVolumes::default());
+        Ok(edit.map(|edit| Change::new(vec![v1::op::Op::EditVolumes(edit)]).relying_on(ObjectKey::Volumes)))
+    };
+    shared.replica.change(change).await?;
+    Ok(answer)
+}
+
+/// Has the pins of a cluster below feature level 6 follow a volume.
 fn repin(state: &State, volume: &str, from: NodeId, to: NodeId) -> Vec<v1::op::Op> {
     let mut ops = Vec::new();
     for (id, service) in state.services() {
@@ -42,6 +106,9 @@ mod tests {
     #[test]
     fn only_the_slot_that_mounts_the_volume_follows_it() {
         let mut fixture = Fixture::new();
+        let mut snapshot = fixture.state.snapshot();
+        snapshot.cluster.as_mut().unwrap().feature_level = VOLUMES_LEVEL - 1;
+        fixture.state = State::from_snapshot(snapshot).unwrap();
         let [from, to] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
         let mut spec = service_spec("db", &[], None);
         let source = Some(v1::mount::Source::Volume(v1::VolumeMount { name: "data-{{.Task.Slot}}".to_owned(), ..Default::default() }));

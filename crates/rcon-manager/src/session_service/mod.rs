@@ -5,6 +5,7 @@ mod flush;
 mod logins;
 mod secrets;
 mod stream;
+mod volumes;
 
 use std::pin::Pin;
 
@@ -116,6 +117,12 @@ impl NodeSession for SessionService {
         let at = self.gate.admit(&table::READ_CLUSTER_AS_NODE, &request).await?;
         let node = at.caller.node().map_err(refused)?;
         batches::respond(cluster_read::read_as_node(&at.shared, node, request.into_inner()).await)
+    }
+
+    async fn report_volumes(&self, request: Request<v1::ReportVolumesRequest>) -> Result<Response<v1::ReportVolumesResponse>, Status> {
+        let at = self.gate.admit(&table::REPORT_VOLUMES, &request).await?;
+        let node = at.caller.node().map_err(refused)?;
+        reply(volumes::report(&at.shared, node, request.into_inner()).await)
     }
 
     type StreamMembersStream = Batches<v1::ListMembersResponse>;

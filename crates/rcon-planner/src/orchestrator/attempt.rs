@@ -95,5 +95,5 @@ impl SlotPlanner<'_> {
 }
 
 fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
-    context.rollout.deadline_ms.map(|deadline| task.created_ms.saturating_add(deadline))
+    context.rollout.deadline_ms.map(|deadline| task.created_ms.saturating_add(deadline).saturating_add(origin(task).stop_wait_ms))
 }

@@ -12,6 +12,7 @@ use rcon_types::{ServiceId, TemplateId};
 use crate::{
     constraint,
     spec::{self, Rollout},
+    volumes,
 };
 
 /// How long a node was silent before it was marked down.
@@ -124,5 +125,6 @@ impl<'a> Context<'a> {
         node.availability() != Availability::Drain
             && node.description.as_ref().is_some_and(|description| description.feature_level >= SERVICES_LEVEL)
             && constraint::satisfied(self.spec.task.as_ref(), node)
+            && (!self.spec.mode().is_job() || volumes::has_recorded_volumes(self.state, self.template, node))
     }
 }

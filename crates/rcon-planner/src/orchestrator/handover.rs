@@ -1,6 +1,7 @@
 //! How a slot passes from one task to the next: which of the two stops or starts first.
 //!
-//! Stop-first: the new task is held at READY until it is prepared; the old one stops; the new one starts when the old has ended.
+//! Stop-first: the new task is held at READY until it is prepared; the old one stops; the new one starts when the old has ended,
+//! however long that takes, or when its node is down.
 //! Start-first: the new task starts; the old one stops when the new is running. Tasks that cannot coexist always go stop-first.
 
 use rcon_proto::v1::{self, TaskCause, TaskState};
@@ -11,11 +12,9 @@ use super::{
 };
 use crate::{
     scheduler::lacks_address,
-    spec::{has_local_volumes, host_ports, ports_conflict},
+    spec::{host_ports, ports_conflict},
+    volumes,
 };
-
-/// How long a new task waits for one that was told to stop, unless the two cannot coexist.
-const STOP_TIMEOUT_MS: u64 = 60_000;
 
 impl<'a> SlotPlanner<'a> {
     /// Advances a replacement while the slot has more than one live task.
@@ -34,7 +33,7 @@ impl<'a> SlotPlanner<'a> {
         } else if self.is_overdue(new) {
             // An update keeps the task that works. A drain has to end.
             self.stop(if task::origin(new).cause() == TaskCause::Drain { old_id } else { new_id });
-        } else if context.rollout.start_first && !self.cannot_coexist(Some(new), old) {
+        } else if self.starts_first(Some(new)) && !self.cannot_coexist(Some(new), old) {
             self.start_when_clear((new_id, new));
         } else if new_state == TaskState::Ready && new.desired_state() == TaskState::Ready {
             self.stop(old_id);
@@ -50,31 +49,40 @@ impl<'a> SlotPlanner<'a> {
     }
 
     /// Whether the slot's other tasks let this one start. `None` stands for a task that is about to be created.
-    pub fn is_clear_to_start(&mut self, new: Option<&v1::Task>) -> bool {
+    pub fn is_clear_to_start(&self, new: Option<&v1::Task>) -> bool {
         let context = self.context;
         let is_other = |task: &v1::Task| task.is_active() && new.is_none_or(|new| new.id != task.id);
-        let others: Vec<TaskRef<'a>> = self.tasks.iter().copied().filter(|(_, task)| is_other(task)).collect();
-        others.into_iter().all(|(id, other)| {
-            if self.cannot_coexist(new, other) {
-                false
-            } else if context.rollout.start_first {
-                true
-            } else if self.live.iter().any(|(live, _)| *live == id) {
-                false
-            } else {
-                context.is_down(other) || (other.is_meant_to_stop() && self.reached(other.desired_ms.saturating_add(STOP_TIMEOUT_MS)))
-            }
+        self.tasks.iter().filter(|(_, task)| is_other(task)).all(|(id, other)| {
+            let is_given_up = context.is_down(other) && !self.live.iter().any(|(live, _)| live == id);
+            !self.cannot_coexist(new, other) && (self.starts_first(new) || is_given_up)
         })
     }
 
-    /// Whether both tasks use local volumes, or may need the same port of one node.
+    /// How long the tasks that a new one has to wait for may take to stop, as far as their specifications set that.
+    pub fn longest_stop_ms(&self) -> u64 {
+        let context = self.context;
+        let awaited =
+            self.tasks.iter().filter(|(_, old)| old.is_active() && (!context.rollout.start_first || self.cannot_coexist(None, old)));
+        let stop_ms = |spec: &v1::TaskSpec| {
+            let grace_s = spec.container.as_ref().and_then(|container| container.stop_timeout_s).unwrap_or(0);
+            spec.stop_drain_ms.saturating_add(u64::from(grace_s) * 1_000)
+        };
+        awaited.filter_map(|(_, old)| context.state.template_of(old)?.task.as_ref()).map(stop_ms).max().unwrap_or(0)
+    }
+
+    /// A task that was created to stop first keeps that order, because its node enforces it.
+    fn starts_first(&self, new: Option<&v1::Task>) -> bool {
+        self.context.rollout.start_first && new.is_none_or(|new| !task::origin(new).stop_first)
+    }
+
+    /// Whether one of the tasks writes to a local volume of the other, or they may need the same port of one node.
     fn cannot_coexist(&self, new: Option<&v1::Task>, old: &v1::Task) -> bool {
         let context = self.context;
         let new_template = new.and_then(|new| context.state.template_of(new)).unwrap_or(context.template);
         let Some(old_template) = context.state.template_of(old) else { return false };
         let may_share_node = new.and_then(v1::Task::node).map_or(!context.is_down(old), |node| Some(node) == old.node());
         let share_port = || host_ports(new_template).any(|new| host_ports(old_template).any(|old| ports_conflict(new, old)));
-        (has_local_volumes(new_template) && has_local_volumes(old_template)) || (may_share_node && share_port())
+        volumes::excludes(context.state, old, new_template) || (may_share_node && share_port())
     }
 
     /// Whether the new task found no free address, and the old one holds an address on each of its networks.

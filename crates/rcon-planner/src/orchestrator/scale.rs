@@ -6,6 +6,7 @@ use rcon_proto::v1::{NodeState, TaskCause};
 use rcon_state::Slot;
 
 use super::{Context, Orchestrator, decide, slot::SlotPlanner};
+use crate::volumes;
 
 impl Orchestrator {
     pub(super) fn scale(&mut self, context: &Context<'_>) {
@@ -27,8 +28,13 @@ impl Orchestrator {
 
     /// Slots without a node that is up come first. The others come from the fullest nodes; among equals, tasks that are not running
     /// go first, then high slots.
+    ///
+    /// Slots that write to local volumes go from the highest down, so that the same number of replicas always has the same data.
     fn removal_order(&self, context: &Context<'_>) -> Vec<Slot> {
         let mut slots: Vec<_> = self.census.slots.iter().filter(|(_, summary)| summary.occupied).collect();
+        if volumes::writes_local_volumes(context.template) {
+            return slots.into_iter().rev().map(|(slot, _)| *slot).collect();
+        }
         slots.sort_by_key(|(slot, summary)| (!summary.running, **slot));
         let mut per_node = BTreeMap::new();
         let mut ranked = Vec::with_capacity(slots.len());

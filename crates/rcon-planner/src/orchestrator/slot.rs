@@ -8,7 +8,7 @@ use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 
 use super::{Context, Summary, task};
-use crate::{batch::Batch, constraint, scheduler::takes_tasks, spec::has_local_volumes};
+use crate::{batch::Batch, constraint, scheduler::takes_tasks, volumes};
 
 /// A stored task with its id.
 pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);
@@ -93,7 +93,9 @@ impl<'a> SlotPlanner<'a> {
     }
 
     /// Creates a task, held at READY if it has to wait for its restart delay or for another task.
-    pub fn create(&mut self, origin: v1::TaskOrigin) {
+    pub fn create(&mut self, mut origin: v1::TaskOrigin) {
+        origin.stop_first = !self.context.rollout.start_first;
+        origin.stop_wait_ms = self.longest_stop_ms();
         let may_start = origin.start_after_ms <= self.context.clock.now_ms && self.is_clear_to_start(None);
         let desired = if may_start { self.goal() } else { TaskState::Ready };
         let sequence = self.tasks.last().map_or(0, |(_, task)| task.sequence) + 1;
@@ -132,8 +134,8 @@ impl<'a> SlotPlanner<'a> {
     /// The node that the slot's local volumes are on.
     pub fn pin(&self) -> Option<NodeId> {
         match self.slot {
-            Slot::Number(number) if has_local_volumes(self.context.template) => self.context.state.pin(self.context.id, number),
-            _ => None,
+            Slot::Number(number) => volumes::bound_node(self.context.state, self.context.template, number),
+            Slot::Node(_) => None,
         }
     }
 
@@ -171,7 +173,7 @@ impl<'a> SlotPlanner<'a> {
         // A node that satisfies only the task's own constraints loses it to the rolling update instead.
         let is_excluded = !constraint::satisfied(context.spec.task.as_ref(), node)
             && !constraint::satisfied(template.and_then(|template| template.task.as_ref()), node);
-        let volume_moved = template.is_some_and(has_local_volumes) && self.pin().is_some_and(|pin| Some(pin) != task.node());
+        let volume_moved = volumes::must_stop(context.state, task);
         let serves_traffic = task.state() == TaskState::Running && !context.spec.mode().is_job();
         is_excluded || volume_moved || (context.is_draining(task) && !serves_traffic)
     }

@@ -1,32 +1,30 @@
-//! Whether a pending task is tied to one node.
+//! Which nodes a pending task may go to.
 
 use rcon_proto::v1;
 use rcon_state::{Slot, State};
 use rcon_types::{NodeId, ServiceId, TaskId};
 
-use crate::spec::has_local_volumes;
+use crate::volumes::{Needs, Obstacle, Resolver};
 
 pub(super) enum Binding {
     Free,
     /// A task of a global service.
     Node(NodeId),
-    /// The slot's local volumes are there.
-    Volume(NodeId),
-    /// The volumes were moved, but a task that uses them may still run on the node they came from.
-    Blocked {
-        on: NodeId,
-    },
+    /// Its volumes decide.
+    Volumes(Needs),
+    /// Its volumes allow no node at the moment.
+    Blocked(Obstacle),
 }
 
-pub(super) fn of(state: &State, template: &v1::Template, task: &v1::Task) -> Binding {
+pub(super) fn of(resolver: &mut Resolver<'_>, task: &v1::Task) -> Binding {
     if let Some(node) = task.node() {
         return Binding::Node(node);
     }
-    let Some(service) = ServiceId::from_slice(&task.service_id).ok().filter(|_| has_local_volumes(template)) else { return Binding::Free };
-    let with_volumes = predecessors(state, task).filter(|(_, old)| state.template_of(old).is_some_and(has_local_volumes));
-    let users: Vec<NodeId> = with_volumes.filter_map(|(_, old)| old.node()).collect();
-    let Some(pin) = state.pin(service, task.slot).or(users.last().copied()) else { return Binding::Free };
-    users.into_iter().find(|node| *node != pin).map_or(Binding::Volume(pin), |on| Binding::Blocked { on })
+    match resolver.needs(task.slot) {
+        Ok(needs) if needs.volumes.is_empty() => Binding::Free,
+        Ok(needs) => Binding::Volumes(needs),
+        Err(obstacle) => Binding::Blocked(obstacle),
+    }
 }
 
 /// The tasks in the slot of a pending task that are assigned and have not finished, oldest first.

@@ -2,11 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use rcon_compat::task_template;
-use rcon_proto::{
-    convert::id_bytes,
-    v1::{self, TaskState},
-};
+use rcon_proto::v1::{self, TaskState};
 use rcon_state::State;
 use rcon_types::{NodeId, TaskId};
 
@@ -17,6 +13,7 @@ use super::{
     queue::lacks_address,
     usage::Load,
 };
+use crate::volumes::{Advice, Needs, Resolver};
 
 /// Why each of these tasks has no node, such as `no suitable node (insufficient resources on 3 nodes)`.
 ///
@@ -26,6 +23,7 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
     let pending = tasks.iter().filter_map(|id| Some((*id, state.task(*id).filter(|task| task.state() == TaskState::Pending)?)));
     let mut tables = None;
     let mut by_template = BTreeMap::new();
+    let mut resolvers = BTreeMap::new();
     let mut held = BTreeMap::new();
     let mut reasons = BTreeMap::new();
     for (id, task) in pending {
@@ -35,15 +33,16 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
             continue;
         }
         let explainer = Explainer { state, tables: tables.get_or_insert_with(|| active_tasks(state)), template };
-        let reason = match binding::of(state, template, task) {
+        let resolver = resolvers.entry(&task.template_id).or_insert_with(|| Resolver::new(state, template));
+        let reason = match binding::of(resolver, task) {
             _ if lacks_address(task) => task.status.as_ref().map(|status| status.error.clone()),
             Binding::Free => by_template.entry(&task.template_id).or_insert_with(|| explainer.on_any_node()).clone(),
             Binding::Node(node) => explainer.on_node(task, node).map(|filter| format!("no suitable node ({})", filter.explain(1))),
-            Binding::Volume(node) => explainer.on_node(task, node).map(|filter| explainer.pinned(task, node, filter)),
-            Binding::Blocked { on } => {
-                let node = explainer.name(on);
-                Some(format!("the slot's last task may still run on node {node}; if that node is gone for good: `rconctl node rm {node}`"))
+            Binding::Volumes(needs) if needs.is_unrestricted() => {
+                by_template.entry(&task.template_id).or_insert_with(|| explainer.on_any_node()).clone()
             }
+            Binding::Volumes(needs) => explainer.with_volumes(task, &needs),
+            Binding::Blocked(obstacle) => Advice { state, template, fitting: &|| explainer.fitting_nodes(task) }.on_obstacle(&obstacle),
         };
         reasons.extend(reason.map(|reason| (id, reason)));
     }
@@ -83,24 +82,22 @@ impl Explainer<'_> {
         self.first_failure(node, &self.tables.load_beside(id, self.template, task, &here))
     }
 
-    fn pinned(&self, task: &v1::Task, node: NodeId, filter: Filter) -> String {
-        let described = self.state.node(node).cloned().unwrap_or_else(|| v1::Node { id: id_bytes(node), ..v1::Node::default() });
-        let volume = task_template::local_volumes(self.template, task, &described).into_iter().next().unwrap_or_default();
-        format!(
-            "no suitable node (volume `{}` is on node {}; {}); to run elsewhere, move it with `rconctl volume move`",
-            volume.escape_debug(),
-            self.name(node),
-            filter.explain(1)
-        )
+    fn with_volumes(&self, task: &v1::Task, needs: &Needs) -> Option<String> {
+        let fitting = self.fitting_nodes(task);
+        if fitting.iter().any(|node| needs.allows(*node)) {
+            return None;
+        }
+        let advice = Advice { state: self.state, template: self.template, fitting: &|| fitting.clone() };
+        let unfit = |node: NodeId| self.on_node(task, node).map(|filter| filter.explain(1));
+        advice.on_needs(needs, &unfit).or_else(|| self.on_any_node())
+    }
+
+    /// The nodes that could take the task, were it not for its volumes.
+    fn fitting_nodes(&self, task: &v1::Task) -> Vec<NodeId> {
+        self.state.nodes().map(|(id, _)| id).filter(|id| self.on_node(task, *id).is_none()).collect()
     }
 
     fn first_failure(&self, node: &v1::Node, load: &Load) -> Option<Filter> {
         [filter::check_node(self.template, node), filter::check_load(self.template, node, load)].into_iter().filter_map(Result::err).min()
-    }
-
-    /// The host name, or the id of a node that was removed.
-    fn name(&self, id: NodeId) -> String {
-        let description = self.state.node(id).and_then(|node| node.description.as_ref());
-        description.map_or_else(|| id.to_string(), |description| description.hostname.clone())
     }
 }

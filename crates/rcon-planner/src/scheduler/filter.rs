@@ -13,7 +13,7 @@ use crate::{
 
 /// The filters in their order: a node counts against the first that it fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Filter {
+pub(crate) enum Filter {
     Available,
     FeatureLevel,
     Secrets,
@@ -49,7 +49,7 @@ pub(crate) fn takes_tasks(node: &v1::Node) -> bool {
 }
 
 /// The filters that do not depend on the node's tasks.
-pub(super) fn check_node(template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
+pub(crate) fn check_node(template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
     let task = template.task.as_ref();
     let description = node.description.as_ref().filter(|_| takes_tasks(node)).ok_or(Filter::Available)?;
     require(description.feature_level >= SERVICES_LEVEL, Filter::FeatureLevel)?;

@@ -116,6 +116,22 @@ impl<'a> Placer<'a> {
         }
     }
 
+    /// The best node that has room, among those that are allowed.
+    pub fn best_where(&mut self, tables: &Tables, is_allowed: &dyn Fn(NodeId) -> bool) -> Option<NodeId> {
+        let mut passed_over = Vec::new();
+        let best = loop {
+            match self.best(tables) {
+                Some(id) if !is_allowed(id) => {
+                    self.ranking.update(id, |_, open| *open = false);
+                    passed_over.push(id);
+                }
+                best => break best,
+            }
+        };
+        passed_over.into_iter().for_each(|id| self.ranking.update(id, |_, open| *open = true));
+        best
+    }
+
     /// Counts a task that was assigned to a node.
     pub fn placed(&mut self, tables: &Tables, node: NodeId) {
         self.ranking.update(node, |score, _| {
@@ -133,9 +149,10 @@ impl<'a> Placer<'a> {
     }
 
     /// A node where a task of `source` would make the spread more even. If there is one, the task no longer counts for `source`.
-    pub fn move_from(&mut self, tables: &Tables, source: NodeId) -> Option<NodeId> {
+    pub fn move_from(&mut self, tables: &Tables, source: NodeId, is_allowed: &dyn Fn(NodeId) -> bool) -> Option<NodeId> {
         self.ranking.update(source, |score, _| score.service_tasks -= 1);
-        let target = self.best(tables).filter(|target| self.ranking.task_counts(*target) < self.ranking.task_counts(source));
+        let target =
+            self.best_where(tables, is_allowed).filter(|target| self.ranking.task_counts(*target) < self.ranking.task_counts(source));
         if target.is_none() {
             self.ranking.update(source, |score, _| score.service_tasks += 1);
         }

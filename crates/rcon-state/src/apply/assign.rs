@@ -6,10 +6,11 @@ use rcon_proto::{
     convert,
     services::{INGRESS_NETWORK, endpoint_id, host_ports, ports_conflict},
     v1::{self, TaskState},
+    volumes::VOLUMES_LEVEL,
 };
 use rcon_types::{ContainerId, NetworkId, NodeId, TaskId};
 
-use super::{Halt, Transition};
+use super::{Halt, Transition, claim::Claimant};
 use crate::{Slot, index::EndpointIds, limits::PLACEMENT_CHECK_LEVEL, workloads::TaskIds};
 
 impl Transition {
@@ -18,14 +19,22 @@ impl Transition {
         let Some(mut task) = self.state.task(id).filter(|task| task.state() == TaskState::Pending).cloned() else { return Ok(()) };
         let ids = TaskIds::of(&task)?;
         let Some(template) = self.state.workloads.templates.get(&ids.template).cloned() else { return Ok(()) };
-        let has_volumes = task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some();
-        let pin = self.state.pin(ids.service, task.slot).filter(|_| has_volumes);
+        let uses_claims = self.has_level(VOLUMES_LEVEL);
+        let needs_pin = !uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_some();
+        let pin = self.state.pin(ids.service, task.slot).filter(|_| needs_pin);
         if task.node().or(pin).is_some_and(|required| required != node) || !self.accepts(node, &template) {
             return Ok(());
         }
         if self.state.feature_level() >= PLACEMENT_CHECK_LEVEL && !self.fits_beside_others(node, &task, &template) {
             return Ok(());
         }
+        let needs_claims = uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
+        let claimant = Claimant { service: &template.service_name, slot: task.slot, node };
+        let volumes = match assign.volumes.as_ref().filter(|_| needs_claims) {
+            Some(planned) if self.may_claim(claimant, &planned.volumes) => &planned.volumes[..],
+            None if !needs_claims => &[],
+            _ => return Ok(()),
+        };
         let assigned = v1::Task { node_id: assign.node_id.clone(), ..task.clone() };
         let endpoints = match self.new_endpoints(&assigned, &template) {
             Ok(endpoints) => endpoints,
@@ -39,7 +48,8 @@ impl Transition {
             self.endpoint_changed(ids);
         }
         task = v1::Task { assigned_ms: self.time_ms.max(1), status: Some(self.status(TaskState::Assigned)), ..assigned };
-        task.pinned_slot = has_volumes && pin.is_none();
+        task.volumes = volumes.iter().filter_map(|volume| self.claim(claimant, volume)).collect();
+        task.pinned_slot = needs_pin && pin.is_none();
         if task.pinned_slot {
             self.state.workloads.pins.insert((ids.service, task.slot), node);
         }

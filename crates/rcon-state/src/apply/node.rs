@@ -142,6 +142,7 @@ impl Transition {
         let underlay = self.underlay();
         self.state.nodes.remove(&id);
         self.state.index.remove_node(id, &node);
+        self.remove_volume_inventory(id, hostname(&node));
         self.dirty.everyone |= self.underlay() != underlay;
         let now = self.time_ms;
         let expired: Vec<NodeId> = self.state.tombstones.iter().filter(|(_, until)| **until < now).map(|(id, _)| *id).collect();

@@ -44,6 +44,7 @@ impl Transition {
             running_ms: 0,
             withdrawn_revision: 0,
             pinned_slot: false,
+            volumes: Vec::new(),
             ..asked.clone()
         };
         self.write_task(task)
@@ -132,6 +133,7 @@ impl Transition {
         }
         if old.unwrap_or_default() != TaskCounts::of(&task) {
             self.update_endpoints(ids.task, &task);
+            self.settle_claims(&task);
             if self.state.workloads.index.in_mesh.contains(&ids.service) {
                 self.backends.entry(ids.service).or_default().extend(task.node());
             }

@@ -82,6 +82,11 @@ impl State {
         self.workloads.templates.get(&id).map(Arc::as_ref)
     }
 
+    /// All templates, in order of their ids. Those of a removed service stay while it has tasks.
+    pub fn templates(&self) -> impl Iterator<Item = &v1::Template> {
+        self.workloads.templates.values().map(Arc::as_ref)
+    }
+
     /// The template of a task. Every stored task has one.
     #[must_use]
     pub fn template_of(&self, task: &v1::Task) -> Option<&v1::Template> {
@@ -133,6 +138,11 @@ impl State {
     /// The pinned slots of a service, with their nodes.
     pub fn pins(&self, service: ServiceId) -> impl Iterator<Item = (u64, NodeId)> + '_ {
         self.workloads.pins.range((service, 0)..=(service, u64::MAX)).map(|((_, slot), node)| (*slot, *node))
+    }
+
+    /// All pinned slots, by service. From feature level 6 on, the leader replaces them by claims.
+    pub fn all_pins(&self) -> impl Iterator<Item = (ServiceId, u64, NodeId)> + '_ {
+        self.workloads.pins.iter().map(|((service, slot), node)| (*service, *slot, *node))
     }
 
     /// The cluster's login for a registry.

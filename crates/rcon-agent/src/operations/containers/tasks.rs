@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream::BoxStream};
-use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, StopRequest, parse_signal};
+use rcon_engine::{ContainerState, EngineError, Exit, Health, ListFilter, MountPoint, MountPointSource, StopRequest, parse_signal};
 use rcon_netplan::PublishedPort;
-use rcon_proto::v1;
+use rcon_proto::v1::{self, mount::Source};
 use rcon_types::{ContainerId, Failure, FailureKind, IdMap, TaskId};
 use tokio::sync::broadcast::error::RecvError;
 
@@ -113,6 +113,21 @@ impl Containers {
         };
         let health = record.health_check.map(|_| record.health);
         Some(TaskContainer { run, starts: record.run, health, ports: self.networking.ports(record.id) })
+    }
+
+    /// The labels and mounts of a task's container, as the request that created it had them.
+    pub(crate) fn task_request(&self, task: TaskId) -> Option<v1::CreateContainerRequest> {
+        let record = self.engine.inspect(ContainerId::of_task(task)).ok()?;
+        let mount = |point: &MountPoint| {
+            let source = match &point.source {
+                MountPointSource::Volume { name, .. } => Source::Volume(v1::VolumeMount { name: name.to_string(), ..Default::default() }),
+                MountPointSource::Bind(bind) => Source::Bind(v1::BindMount { source: bind.source.clone(), ..Default::default() }),
+                MountPointSource::Tmpfs(_) => return None,
+            };
+            Some(v1::Mount { target: point.target.clone(), read_only: point.read_only, source: Some(source) })
+        };
+        let mounts = record.mounts.iter().filter_map(mount).collect();
+        Some(v1::CreateContainerRequest { name: record.name.to_string(), labels: record.labels, mounts, ..Default::default() })
     }
 
     /// The ids that the users of a task's container have on the host; none without a user namespace.

@@ -25,6 +25,7 @@ impl Case {
             started,
             secrets_withdrawn: false,
             outcome: None,
+            rival: None,
             sockets: None,
             since_start: Duration::ZERO,
             since_release: Duration::ZERO,

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     connect::Agent,
-    output::line,
+    output::{line, warnings},
     report::{Outcome, Report},
     verb::secret,
 };
@@ -50,6 +50,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     args.resolution.resolve(agent, &args.image).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), login: args.resolution.login(&args.image).await? };
     let created = client::call(agent.services().create(request)).await?;
+    warnings(&created.warnings);
     line(client::id(&created))?;
     args.wait.until_converged(agent, vec![created]).await
 }

@@ -68,6 +68,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Ok(spec)
     };
     let updated = Box::pin(client::update(agent, current, login, edit)).await?;
+    crate::output::warnings(&updated.warnings);
     line(&args.service)?;
     args.wait.until_converged(agent, vec![updated]).await
 }

@@ -3,6 +3,7 @@
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
+use super::node::NodeFlag;
 use crate::{
     connect::{Agent, answer},
     output::line,
@@ -30,6 +31,8 @@ pub struct Args {
     label: Vec<String>,
     #[command(flatten)]
     csi: super::csi::Flags,
+    #[command(flatten)]
+    node: NodeFlag,
 }
 
 /// Runs the verb.
@@ -40,6 +43,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         driver: args.driver,
         options: parse_pairs(&args.opt),
         labels: parse_pairs(&args.label),
+        created_ms: 0,
     };
-    line(answer(agent.volumes().create(asked)).await?.name)
+    let created = match args.node.client(agent)? {
+        Some(mut node) => args.node.call(node.create(asked)).await?,
+        None => answer(agent.volumes().create(asked)).await?,
+    };
+    line(created.name)
 }

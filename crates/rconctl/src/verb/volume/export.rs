@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
 
+use super::node::NodeFlag;
 use crate::{
     archive::save,
     connect::{Agent, answer},
@@ -22,12 +23,18 @@ pub struct Args {
     /// Pause the containers that use the volume during the export
     #[arg(long)]
     pause: bool,
+    #[command(flatten)]
+    node: NodeFlag,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let compression = compression(args.output.as_deref()).into();
-    let archive = answer(agent.volumes().export(v1::ExportVolumeRequest { volume: args.volume, compression, pause: args.pause })).await?;
+    let asked = v1::ExportVolumeRequest { volume: args.volume, compression, pause: args.pause };
+    let archive = match args.node.client(agent)? {
+        Some(mut node) => args.node.call(node.export(asked)).await?,
+        None => answer(agent.volumes().export(asked)).await?,
+    };
     save(archive, args.output).await
 }
 

@@ -6,6 +6,7 @@ use rcon_rpc::tonic::Request;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::node::NodeFlag;
 use crate::{
     archive::read,
     connect::{Agent, answer},
@@ -25,6 +26,8 @@ pub struct Args {
     /// Set a label: KEY=VALUE (repeatable)
     #[arg(long)]
     label: Vec<String>,
+    #[command(flatten)]
+    node: NodeFlag,
 }
 
 /// Runs the verb.
@@ -46,7 +49,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         Ok::<(), Report>(())
     });
-    let imported = answer(agent.volumes().import(Request::new(ReceiverStream::new(messages)))).await;
+    let upload = Request::new(ReceiverStream::new(messages));
+    let imported = match args.node.client(agent)? {
+        Some(mut node) => args.node.call(node.import(upload)).await,
+        None => answer(agent.volumes().import(upload)).await,
+    };
     if let Ok(fed) = feeding.await {
         fed?;
     }

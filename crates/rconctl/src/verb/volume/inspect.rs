@@ -4,6 +4,7 @@ use clap::Args as ClapArgs;
 use rcon_proto::v1;
 use serde_json::Value;
 
+use super::node::NodeFlag;
 use crate::{
     connect::{Agent, answer},
     output::{InspectFormat, inspect_each},
@@ -18,11 +19,17 @@ pub struct Args {
     volumes: Vec<String>,
     #[command(flatten)]
     format: InspectFormat,
+    #[command(flatten)]
+    node: NodeFlag,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    inspect_each(&args.format, args.volumes, async |volume| object(volume, agent).await).await
+    let inspect = async |volume: String| match args.node.client(agent)? {
+        Some(node) => Ok(rcon_compat::volume::object(&args.node.find(node, &volume).await?)),
+        None => object(volume, agent).await,
+    };
+    inspect_each(&args.format, args.volumes, inspect).await
 }
 
 /// All of a volume.

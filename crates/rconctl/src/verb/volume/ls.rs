@@ -16,7 +16,7 @@ pub struct Args {
     /// Filter KEY=VALUE (repeatable): name, driver, label, dangling
     #[arg(short, long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
-    /// List the volumes of all nodes (on a manager)
+    /// List the volumes of all nodes, with their sizes and the slots that use them (on a manager)
     #[arg(short, long)]
     cluster: bool,
     #[command(flatten)]
@@ -25,12 +25,13 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let listed = listing::volumes(agent, v1::ListVolumesRequest { filters: args.filter, cluster: args.cluster }).await?;
+    let listed =
+        listing::volumes(agent, v1::ListVolumesRequest { filters: args.filter, cluster: args.cluster, sizes: args.cluster }).await?;
     warnings(&listed.warnings);
     let rows: Vec<_> = listed.volumes.iter().map(rcon_compat::volume::row).collect();
     let mut columns = vec![Column("DRIVER", "Driver"), Column("VOLUME NAME", "Name")];
     if args.cluster {
-        columns.push(Column("NODE", "Node"));
+        columns.extend([Column("NODE", "Node"), Column("SIZE", "Size"), Column("USED BY", "Slots"), Column("STATUS", "Condition")]);
     }
     list(&args.format, &columns, &rows)
 }

@@ -1,12 +1,15 @@
-//! `rconctl volume`: volumes of this host.
+//! `rconctl volume`: volumes of this host and, on a manager, of the cluster.
 
+mod adopt;
 mod clone;
 mod create;
 mod csi;
 mod export;
+mod forget;
 mod import;
 pub mod inspect;
 mod ls;
+mod node;
 mod prune;
 mod relocate;
 mod rm;
@@ -37,6 +40,10 @@ pub enum Volume {
     Clone(clone::Args),
     /// Move a volume to another node of the cluster
     Move(relocate::Args),
+    /// Make a node's copy of a volume the one that services use
+    Adopt(adopt::Args),
+    /// Let the services that use a volume start on a new, empty one
+    Forget(forget::Args),
     /// Remove anonymous volumes that no container uses
     Prune(prune::Args),
     /// Not supported: it changes cluster volumes (CSI)
@@ -56,6 +63,8 @@ impl Volume {
             Self::Import(args) => import::run(args, agent).await,
             Self::Clone(args) => clone::run(args, agent).await,
             Self::Move(args) => relocate::run(args, agent).await,
+            Self::Adopt(args) => adopt::run(args, agent).await,
+            Self::Forget(args) => forget::run(args, agent).await,
             Self::Prune(args) => prune::run(args, agent).await,
             Self::Update(args) => csi::update(&args),
         }

@@ -1,0 +1,157 @@
+//! Keeps the managers informed of this node's named volumes, so that tasks are placed where their data is.
+
+use std::sync::Arc;
+
+use rcon_engine::{Engine, Event, EventKind, VolumeContent, VolumeSummary};
+use rcon_proto::{
+    Bytes, v1,
+    volumes::{MAX_REPORTED_VOLUMES, settings_hash},
+};
+use rcon_types::{Failure, FailureKind};
+use tokio::{
+    sync::{broadcast::error::RecvError, watch},
+    time::{Instant, sleep, timeout},
+};
+use tracing::{debug, warn};
+
+use super::membership::Membership;
+use crate::{
+    limits::{VOLUME_REPORT_RESYNC, VOLUME_REPORT_RETRY, VOLUME_REPORT_WAIT, VOLUME_SCAN, VOLUME_SCAN_PAUSE},
+    session::ledger::{Ledger, Validity},
+};
+
+/// Reports the volumes. Clones share one loop, [`VolumeInventory::run`].
+#[derive(Clone)]
+pub struct VolumeInventory {
+    engine: Engine,
+    membership: Arc<Membership>,
+    ledger: Arc<Ledger>,
+    /// Counts the calls of [`VolumeInventory::publish`].
+    requested: watch::Sender<u64>,
+    /// How many of them the last attempt has served. `u64::MAX` while reports fail, so that nobody waits for one.
+    served: watch::Sender<u64>,
+}
+
+/// A report that the managers have stored.
+struct Stored {
+    report: v1::ReportVolumesRequest,
+    recipient: Recipient,
+    at: Instant,
+}
+
+/// This node's id and the cluster's epoch. When either changes, the managers lack the last report.
+type Recipient = (Bytes, u64);
+
+impl VolumeInventory {
+    /// An inventory that has reported nothing.
+    pub fn new(engine: Engine, membership: Arc<Membership>, ledger: Arc<Ledger>) -> Self {
+        Self { engine, membership, ledger, requested: watch::Sender::new(0), served: watch::Sender::new(0) }
+    }
+
+    /// Returns when the managers know the volumes as they are now, or cannot be told soon.
+    pub async fn publish(&self) {
+        let mut ticket = 0;
+        self.requested.send_modify(|requested| (ticket, *requested) = (*requested + 1, *requested + 1));
+        if self.membership.view().is_some_and(|view| view.link.current().is_some()) {
+            let _ = timeout(VOLUME_REPORT_WAIT, self.served.subscribe().wait_for(|served| *served >= ticket)).await;
+        }
+    }
+
+    /// Reports whenever something has changed, for ever.
+    pub async fn run(self) {
+        let (mut requests, mut sets, mut validity) = (self.requested.subscribe(), self.ledger.watch(), self.ledger.validity());
+        let (mut containers, mut volumes) = (self.engine.events(), self.engine.volume_events());
+        let (mut stored, mut pause) = (None, VOLUME_REPORT_RETRY.0);
+        loop {
+            let (ticket, recipient) = (*requests.borrow_and_update(), recipient(&sets.borrow_and_update()));
+            (containers, volumes) = (containers.resubscribe(), volumes.resubscribe());
+            let is_confirmed = *validity.borrow_and_update() == Validity::Confirmed;
+            let reported = if is_confirmed { self.report(&mut stored, &recipient).await } else { Ok(()) };
+            self.served.send_replace(if reported.is_ok() { ticket } else { u64::MAX });
+            let wait = match reported {
+                Ok(()) => {
+                    pause = VOLUME_REPORT_RETRY.0;
+                    VOLUME_SCAN
+                }
+                Err(failure) => {
+                    debug!(%failure, "could not report this node's volumes");
+                    let seconds = self.membership.view().map_or(1, |view| view.link.interval().seconds());
+                    pause = (pause * 2).min(VOLUME_REPORT_RETRY.1 * seconds);
+                    pause
+                }
+            };
+            let engine_changed = async {
+                tokio::select! {
+                    () = async { while !may_change_volumes(&containers.recv().await) {} } => {}
+                    _ = volumes.recv() => {}
+                }
+                sleep(VOLUME_SCAN_PAUSE).await;
+            };
+            tokio::select! {
+                _ = requests.changed() => {}
+                _ = validity.changed() => {}
+                _ = sets.wait_for(|set| self::recipient(set) != recipient) => {}
+                () = engine_changed => {}
+                () = sleep(wait) => {}
+            }
+        }
+    }
+
+    /// Sends the volumes unless the managers have them.
+    async fn report(&self, stored: &mut Option<Stored>, recipient: &Recipient) -> Result<(), Failure> {
+        let report = to_wire(self.engine.volume_inventory().await?);
+        let is_known =
+            |stored: &Stored| stored.report == report && stored.recipient == *recipient && stored.at.elapsed() < VOLUME_REPORT_RESYNC;
+        if stored.as_ref().is_some_and(is_known) {
+            return Ok(());
+        }
+        // A report that fails may be stored all the same.
+        let was_truncated = stored.take().is_some_and(|stored| stored.report.truncated);
+        let view = self.membership.view().ok_or_else(|| Failure::new(FailureKind::Unavailable, "this host is not part of a cluster"))?;
+        let send = view
+            .link
+            .ask("to record the volumes", report.clone(), |mut manager, request| async move { manager.report_volumes(request).await });
+        let epoch = send.await?.epoch;
+        if report.truncated && !was_truncated {
+            warn!(
+                limit = MAX_REPORTED_VOLUMES,
+                "this host has more named volumes than it can report; services will not find the oldest ones"
+            );
+        }
+        *stored = Some(Stored { report, recipient: (recipient.0.clone(), epoch), at: Instant::now() });
+        Ok(())
+    }
+}
+
+fn recipient(set: &v1::Assignments) -> Recipient {
+    (set.node.as_ref().map(|node| node.id.clone()).unwrap_or_default(), set.epoch)
+}
+
+fn may_change_volumes(event: &Result<Event, RecvError>) -> bool {
+    let Ok(event) = event else { return true };
+    matches!(event.kind, EventKind::Created | EventKind::Started | EventKind::Exited(_) | EventKind::Removed)
+        && event.record.mounts.iter().any(|point| point.volume().is_some())
+}
+
+/// The report, with the newest volumes if there are too many.
+fn to_wire(summaries: Vec<VolumeSummary>) -> v1::ReportVolumesRequest {
+    let volume = |VolumeSummary { name, record, content }| {
+        let content = match content {
+            VolumeContent::Empty => v1::VolumeContent::Empty,
+            VolumeContent::Data => v1::VolumeContent::Data,
+            VolumeContent::InUse => v1::VolumeContent::InUse,
+            VolumeContent::Unused => v1::VolumeContent::Unused,
+            VolumeContent::External => v1::VolumeContent::External,
+            VolumeContent::Lost => v1::VolumeContent::Lost,
+        };
+        let (created_ms, settings) = record.map_or((0, 0), |record| (record.created_ms, settings_hash(&record.driver, &record.options)));
+        v1::NodeVolume { name: name.to_string(), created_ms, content: content.into(), settings }
+    };
+    let mut volumes: Vec<v1::NodeVolume> = summaries.into_iter().map(volume).collect();
+    let truncated = volumes.len() > MAX_REPORTED_VOLUMES;
+    if truncated {
+        volumes.sort_by_key(|volume| std::cmp::Reverse(volume.created_ms));
+        volumes.truncate(MAX_REPORTED_VOLUMES);
+    }
+    v1::ReportVolumesRequest { volumes, truncated }
+}

@@ -1,0 +1,28 @@
+//! Stores which volumes a node has.
+
+use rcon_planner::volumes::inventory_update;
+use rcon_proto::{
+    v1,
+    volumes::{MAX_REPORTED_VOLUMES, VOLUMES_LEVEL},
+};
+use rcon_types::{Failure, FailureKind, NodeId};
+
+use crate::{replica::Change, services::require_level, shared::Shared};
+
+/// A conflict is not retried here: the other report may be the newer one, and the node knows what is true now.
+pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolumesRequest) -> Result<v1::ReportVolumesResponse, Failure> {
+    if report.volumes.len() > MAX_REPORTED_VOLUMES {
+        return Err(Failure::new(FailureKind::InvalidArgument, format!("a node reports at most {MAX_REPORTED_VOLUMES} volumes")));
+    }
+    require_level(&shared.replica.state(), VOLUMES_LEVEL, "record volumes")?;
+    let mut state = shared.replica.read().await?;
+    while let Some(update) = inventory_update(&state, node, &report) {
+        let is_last = update.is_last;
+        shared.replica.propose(Change::new(vec![v1::op::Op::UpdateVolumeInventory(update)]), &state).await?;
+        if is_last {
+            break;
+        }
+        state = shared.replica.state();
+    }
+    Ok(v1::ReportVolumesResponse { epoch: state.epoch() })
+}

@@ -1,0 +1,30 @@
+//! Decisions about the named volumes of services: where a slot may run, what `volume adopt`, `forget` and `move` write, and what users
+//! are told.
+//!
+//! The state has nodes' inventories, the recorded copies, and the slots' claims on them (`proto/rcon/v1/volume_state.proto`). Below
+//! feature level 6 it has only pins, each of which binds a slot of one service to a node; `pins` has what concerns those.
+
+mod advice;
+mod commands;
+mod inventory;
+mod listing;
+mod mounts;
+mod moves;
+mod needs;
+mod pins;
+mod resolver;
+mod survey;
+mod tasks;
+mod warnings;
+
+pub(crate) use advice::Advice;
+pub use commands::{Decision, adopt, forget};
+pub use inventory::inventory_update;
+pub use listing::recorded_copies;
+pub(crate) use mounts::{has_named_volumes, writes_local_volumes};
+pub use moves::{begin_move, end_move};
+pub(crate) use needs::{Needs, NewClaims, Obstacle};
+pub(crate) use pins::migrate_pins;
+pub(crate) use resolver::Resolver;
+pub(crate) use tasks::{bound_node, excludes, has_recorded_volumes, must_stop, planned};
+pub use warnings::warnings;

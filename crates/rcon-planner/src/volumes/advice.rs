@@ -1,0 +1,195 @@
+//! Says why its volumes keep a task pending. Each message ends in commands that get it running.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    v1::{self, Availability},
+    volumes::VOLUMES_LEVEL,
+};
+use rcon_state::State;
+use rcon_types::NodeId;
+
+use super::{
+    listing::{node_list, node_name},
+    needs::{Need, Needs, Obstacle, Place},
+    tasks::is_down,
+};
+use crate::scheduler::check_node;
+
+pub(crate) struct Advice<'a> {
+    pub state: &'a State,
+    pub template: &'a v1::Template,
+    /// The nodes that could take the task, were it not for its volumes.
+    pub fitting: &'a dyn Fn() -> Vec<NodeId>,
+}
+
+impl Advice<'_> {
+    /// `None` for what the leader is about to resolve.
+    pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<String> {
+        Some(match obstacle {
+            Obstacle::Migrating => return None,
+            Obstacle::Moving { name, from, to } => {
+                let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
+                format!(
+                    "volume `{name}` is being moved from node {from} to {to}; if that was interrupted, finish it with \
+                     `rconctl volume move{option} {name} {to}`, or cancel it with `rconctl volume move{option} {name} {from}`"
+                )
+            }
+            Obstacle::Missing { name, node } => {
+                format!(
+                    "no suitable node (volume `{name}` is missing on node {}); {}",
+                    self.name(name, *node),
+                    self.replacement(name, *node)
+                )
+            }
+            Obstacle::Renamed { name, node } => format!(
+                "no suitable node (the slot's data is in volume `{name}`, but its mount has another name on node {} now); give the mount \
+                 that name, or start empty with `rconctl volume forget {name}`",
+                self.name(name, *node)
+            ),
+            Obstacle::Unreported { name, nodes } => format!(
+                "volume `{name}` may be on {}, whose volumes are not known yet; start rcond there, remove a node that is gone for good with \
+                 `rconctl node rm --force {}`, or start empty with `rconctl volume forget {name}`",
+                node_list(self.state, name, nodes),
+                self.name(name, *nodes.first()?)
+            ),
+            Obstacle::Ambiguous { name, nodes } => format!(
+                "no suitable node (volume `{name}` exists on {}, and the right copy is not known); choose one, as with \
+                 `rconctl volume adopt {name} {}`",
+                node_list(self.state, name, nodes),
+                self.name(name, *nodes.first()?)
+            ),
+            Obstacle::InUse { name, node } if is_down(self.state, *node) => {
+                let node = self.name(name, *node);
+                format!("the slot's last task may still run on node {node}; if that node is gone for good: `rconctl node rm {node}`")
+            }
+            Obstacle::InUse { name, node } => {
+                let node = self.name(name, *node);
+                format!(
+                    "the slot's last task is still stopping on node {node}, and uses volume `{name}`; `rconctl ps --node {node}` shows it"
+                )
+            }
+        })
+    }
+
+    /// For needs that no fitting node meets. `unfit` says why a node cannot take the task. `None` if the volumes are not the reason.
+    pub fn on_needs(&self, needs: &Needs, unfit: &dyn Fn(NodeId) -> Option<String>) -> Option<String> {
+        let fitting = (self.fitting)();
+        let holders = |need: &Need| need.place.nodes().filter(|_| !matches!(need.place, Place::External(_)));
+        // A node that is gone comes first: nothing can be moved away from it.
+        let is_gone = |node: &NodeId| self.state.node(*node).is_none() || is_down(self.state, *node);
+        if let Some((need, nodes)) =
+            needs.volumes.iter().find_map(|need| Some((need, holders(need).filter(|nodes| nodes.iter().all(is_gone))?)))
+        {
+            return Some(self.on_lost_node(&need.name, *nodes.first()?));
+        }
+        let mut remaining: BTreeSet<NodeId> = fitting.iter().copied().collect();
+        let mut by_rigidity: Vec<&Need> = needs.volumes.iter().collect();
+        by_rigidity.sort_by_key(|need| holders(need).is_none());
+        for need in by_rigidity {
+            if remaining.iter().any(|node| need.place.allows(*node)) {
+                remaining.retain(|node| need.place.allows(*node));
+                continue;
+            }
+            return match &need.place {
+                Place::External(_) => remaining.first().map(|node| self.on_external(&need.name, *node)),
+                Place::New { .. } => remaining.first().map(|node| self.on_excluded(&need.name, *node)),
+                place => {
+                    let node = place.nodes()?.into_iter().find(|node| !is_gone(node))?;
+                    let why = unfit(node).unwrap_or_else(|| "the slot's other volumes are on another node".to_owned());
+                    Some(self.on_unfit_node(need, node, &why, &remaining))
+                }
+            };
+        }
+        None
+    }
+
+    fn on_lost_node(&self, name: &str, node: NodeId) -> String {
+        let (host, remedy) = (self.name(name, node), self.replacement(name, node));
+        match self.state.node(node) {
+            Some(_) => format!("no suitable node (volume `{name}` is on node {host}, which is down); start that node, or {remedy}"),
+            None => format!("no suitable node (volume `{name}` is on node {host}, which was removed); {remedy}"),
+        }
+    }
+
+    fn on_unfit_node(&self, need: &Need, node: NodeId, why: &str, targets: &BTreeSet<NodeId>) -> String {
+        let (state, name, service) = (self.state, &need.name, &self.template.service_name);
+        let (host, option) = (self.name(name, node), self.copy_option(name, node));
+        // A move is refused while it would strand a task of another service.
+        let others: BTreeSet<&str> =
+            state.claims_on(name, Some(node)).map(|claim| claim.service.as_str()).filter(|other| other != service).collect();
+        let suits_others = |target: &NodeId| {
+            let templates = others.iter().filter_map(|other| super::mounts::current_template(state, other));
+            state.node(*target).is_some_and(|target| templates.into_iter().all(|template| check_node(template, target).is_ok()))
+        };
+        let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
+        let target =
+            targets.iter().copied().find(|target| is_movable && state.reported_volume(name, *target).is_none() && suits_others(target));
+        let mut remedies = Vec::new();
+        if state.node(node).is_some_and(|node| matches!(node.availability(), Availability::Pause | Availability::Drain)) {
+            remedies.push(format!("use that node again with `rconctl node update --availability active {host}`"));
+        }
+        remedies
+            .extend(target.map(|target| format!("move the volume with `rconctl volume move{option} {name} {}`", self.name(name, target))));
+        if target.is_none() && !targets.is_empty() && state.feature_level() >= VOLUMES_LEVEL {
+            remedies.push(format!("give this service a new, empty volume with `rconctl volume forget{option} --service {service} {name}`"));
+        }
+        if remedies.is_empty() {
+            remedies.push(format!("compare the service with the node: `rconctl node inspect --pretty {host}`"));
+        }
+        format!("no suitable node (volume `{name}` is on node {host}; {why}); {}", remedies.join(", or "))
+    }
+
+    fn on_external(&self, name: &str, fitting: NodeId) -> String {
+        format!(
+            "no suitable node (volume `{name}` has a plugin or driver options, and no node that fits has it); create it with the same \
+             options: `rconctl volume create --node {} --driver DRIVER --opt KEY=VALUE {name}`",
+            self.name(name, fitting)
+        )
+    }
+
+    fn on_excluded(&self, name: &str, node: NodeId) -> String {
+        let host = self.name(name, node);
+        if self.state.volume_copy(name, node).is_some_and(v1::VolumeCopy::is_current) {
+            return format!(
+                "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or share \
+                 that copy with `rconctl volume adopt {name} {host}`"
+            );
+        }
+        format!(
+            "no suitable node (the slot needs a new volume `{name}`, and node {host} still has an old one); remove that with \
+             `rconctl volume rm --node {host} {name}`, or use it with `rconctl volume adopt {name} {host}`"
+        )
+    }
+
+    /// How to go on without the copy on this node.
+    fn replacement(&self, name: &str, lost: NodeId) -> String {
+        let state = self.state;
+        if state.feature_level() < VOLUMES_LEVEL {
+            return format!("upgrade rcond on all managers (`rconctl node ls` shows their versions) to be able to replace volume `{name}`");
+        }
+        let option = self.copy_option(name, lost);
+        let found = state.unrecorded_volumes(name).find(|node| *node != lost);
+        let restore = if let Some(node) = found {
+            let node = self.name(name, node);
+            format!("use the copy on node {node} with `rconctl volume adopt{option} {name} {node}`")
+        } else {
+            let free = (self.fitting)().into_iter().find(|node| state.reported_volume(name, *node).is_none_or(|there| !there.has_data()));
+            let node = free.map_or_else(|| "NODE".to_owned(), |node| self.name(name, node));
+            format!(
+                "restore a backup with `rconctl volume import --node {node} {name} FILE` and `rconctl volume adopt{option} {name} {node}`"
+            )
+        };
+        format!("{restore}, or start empty with `rconctl volume forget{option} {name}`")
+    }
+
+    /// The option that names one copy, where there are several.
+    fn copy_option(&self, name: &str, node: NodeId) -> String {
+        let is_one_of_several = self.state.volume_copies(name).any(|(other, copy)| other != node && copy.is_current());
+        if is_one_of_several { format!(" --from {}", self.name(name, node)) } else { String::new() }
+    }
+
+    fn name(&self, volume: &str, node: NodeId) -> String {
+        node_name(self.state, volume, node)
+    }
+}

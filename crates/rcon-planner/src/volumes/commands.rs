@@ -1,0 +1,248 @@
+//! What `volume adopt` and `volume forget` write. Neither deletes a file: a copy that is given up becomes obsolete.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, VolumeContent, VolumeCopyState},
+};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind, NodeId, VolumeName};
+
+use super::{
+    listing::{hostname, node_list, node_name},
+    mounts,
+    tasks::is_down,
+};
+
+/// What a command writes, and its answer.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Decision<A> {
+    /// To be proposed with a precondition on [`rcon_state::ObjectKey::Volumes`].
+    pub edit: v1::EditVolumes,
+    /// For the caller.
+    pub answer: A,
+}
+
+/// Makes a node's volume the copy of the slots that had another one. `from` names the node of that other one, and may be empty.
+///
+/// # Errors
+/// When the node has no such volume, or slots use several copies and it is not clear which is replaced.
+pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Decision<v1::VolumeChange>, Failure> {
+    check_ready(state, name)?;
+    let reported = reported_volume(state, name, node)?;
+    let own = state.volume_copy(name, node).filter(|copy| copy.is_current());
+    let others: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| copy.node() != Some(node)).collect();
+    let replaced = match own {
+        // Without `--from`, running the command again must not take the copy of another replica.
+        Some(_) if from.is_empty() && others.iter().any(|copy| is_unavailable(state, copy)) => return Err(several(state, name, &others)),
+        Some(_) if from.is_empty() => Vec::new(),
+        _ => select(state, name, others, from)?,
+    };
+    let inherited = own.or(replaced.first().copied()).cloned().unwrap_or_default();
+    let mut copy = v1::VolumeCopy { creator: inherited.creator, reset: inherited.reset, used: true, ..record(state, name, node) };
+    copy.observe(reported);
+    let mut change = Change::new(state, name);
+    let claims = replaced.iter().flat_map(|copy| state.claims_on(name, copy.node()));
+    let waiting = state.claims_on(name, None).filter(|_| from.is_empty());
+    for claim in claims.chain(waiting).chain(state.claims_on(name, Some(node))) {
+        check_name_on(state, claim, node)?;
+        change.bind(v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() });
+    }
+    replaced.iter().for_each(|copy| change.give_up(copy));
+    change.give_up_unrecorded(Some(node));
+    change.decision.edit.copies.push(copy);
+    if !reported.has_data() && !reported.is_external() {
+        change.decision.answer.warnings.push(format!("volume `{name}` on node {} has no data", node_name(state, name, node)));
+    }
+    Ok(change.decision)
+}
+
+/// Lets slots start on a new, empty volume: those of one copy, or with a `service`, only that service's.
+///
+/// # Errors
+/// When the cluster knows no such volume, or slots use several copies and it is not clear which is given up.
+pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decision<v1::VolumeChange>, Failure> {
+    let name = request.volume.as_str();
+    check_ready(state, name)?;
+    let is_meant = |service: &str| request.service.is_empty() || service == request.service;
+    let is_used =
+        |copy: &&v1::VolumeCopy| request.service.is_empty() || state.claims_on(name, copy.node()).any(|claim| is_meant(&claim.service));
+    let forgotten = select(state, name, current_copies(state, name).filter(is_used).collect(), &request.from_node)?;
+    let reset =
+        |claim: v1::VolumeClaim| v1::VolumeClaim { node_id: Default::default(), started: false, reset: state.revision().0 + 1, ..claim };
+    let mut change = Change::new(state, name);
+    for copy in &forgotten {
+        let (meant, kept): (Vec<_>, Vec<_>) = state.claims_on(name, copy.node()).partition(|claim| is_meant(&claim.service));
+        for claim in meant {
+            if copy.external || !claim.pattern.is_empty() || state.service_by_name(&claim.service).is_none() {
+                change.decision.answer.slots.push(claim.slot_name());
+                change.decision.edit.removed_claims.push(claim.clone());
+            } else {
+                change.bind(reset(claim.clone()));
+            }
+        }
+        if kept.is_empty() {
+            change.give_up(copy);
+        }
+    }
+    if !request.service.is_empty() || current_copies(state, name).count() == forgotten.len() {
+        unclaimed_slots(state, name).filter(|claim| is_meant(&claim.service)).for_each(|claim| change.bind(reset(claim)));
+    }
+    change.give_up_unrecorded(None);
+    change
+        .decision
+        .answer
+        .slots
+        .extend(state.claims_on(name, None).filter(|claim| is_meant(&claim.service)).map(v1::VolumeClaim::slot_name));
+    if change.decision == Decision::default() {
+        let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
+        let failure = Failure::new(FailureKind::NotFound, format!("the cluster knows no volume `{name}`{whose}"));
+        return Err(failure.hint("`rconctl volume ls --cluster` lists the volumes and their slots"));
+    }
+    Ok(change.decision)
+}
+
+/// A decision in the making.
+struct Change<'a> {
+    state: &'a State,
+    name: &'a str,
+    decision: Decision<v1::VolumeChange>,
+}
+
+impl<'a> Change<'a> {
+    fn new(state: &'a State, name: &'a str) -> Self {
+        Self { state, name, decision: Decision::default() }
+    }
+
+    fn bind(&mut self, claim: v1::VolumeClaim) {
+        self.decision.answer.slots.push(claim.slot_name());
+        self.decision.edit.claims.push(claim);
+    }
+
+    /// An external volume has no files on the node that could be mistaken for the right ones, so its record just goes.
+    fn give_up(&mut self, copy: &v1::VolumeCopy) {
+        let Some(node) = copy.node().filter(|_| !copy.external) else { return self.decision.edit.removed_copies.push(copy.clone()) };
+        self.decision.answer.obsolete_nodes.push(node_name(self.state, self.name, node));
+        self.decision.edit.copies.push(obsolete(self.state, copy));
+    }
+
+    /// Otherwise a slot would find these, and take them for its data.
+    fn give_up_unrecorded(&mut self, except: Option<NodeId>) {
+        let (state, name) = (self.state, self.name);
+        state.unrecorded_volumes(name).filter(|node| Some(*node) != except).for_each(|node| self.give_up(&record(state, name, node)));
+    }
+}
+
+/// A record for the volume of a name on a node.
+pub(super) fn record(state: &State, name: &str, node: NodeId) -> v1::VolumeCopy {
+    let hostname = hostname(state, node).unwrap_or_default().to_owned();
+    v1::VolumeCopy { name: name.to_owned(), node_id: id_bytes(node), hostname, ..v1::VolumeCopy::default() }
+}
+
+pub(super) fn obsolete(state: &State, copy: &v1::VolumeCopy) -> v1::VolumeCopy {
+    let reported = copy.node().and_then(|node| state.reported_volume(&copy.name, node));
+    v1::VolumeCopy {
+        name: copy.name.clone(),
+        node_id: copy.node_id.clone(),
+        hostname: copy.hostname.clone(),
+        state: VolumeCopyState::Obsolete.into(),
+        created_ms: reported.map_or(copy.created_ms, |volume| volume.created_ms),
+        ..v1::VolumeCopy::default()
+    }
+}
+
+pub(super) fn check_ready(state: &State, name: &str) -> Result<(), Failure> {
+    name.parse::<VolumeName>().map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
+    if state.all_pins().next().is_some() {
+        return Err(Failure::new(FailureKind::Unavailable, "the cluster is still recording its volumes after an upgrade").hint("try again"));
+    }
+    Ok(())
+}
+
+pub(super) fn current_copies<'a>(state: &'a State, name: &str) -> impl Iterator<Item = &'a v1::VolumeCopy> + use<'a> {
+    state.volume_copies(name).map(|(_, copy)| copy).filter(|copy| copy.is_current())
+}
+
+/// The recorded copy on the node with this host name, id or start of an id. The node may have been removed.
+pub(super) fn copy_on<'a>(state: &'a State, name: &str, reference: &str) -> Result<Option<&'a v1::VolumeCopy>, Failure> {
+    let copies = || state.volume_copies(name);
+    let mut found: Vec<_> = copies().filter(|(node, copy)| hostname(state, *node).unwrap_or(&copy.hostname) == reference).collect();
+    if found.is_empty() {
+        found = copies().filter(|(node, _)| node.to_string().starts_with(reference)).collect();
+    }
+    if found.len() > 1 && found.iter().any(|(_, copy)| copy.is_current()) {
+        found.retain(|(_, copy)| copy.is_current());
+    }
+    match found[..] {
+        [] => Ok(None),
+        [(_, copy)] => Ok(Some(copy)),
+        _ => {
+            let ids: Vec<String> = found.iter().map(|(node, _)| node.to_string()).collect();
+            let message = format!("--from: `{}` is ambiguous: it matches several nodes", reference.escape_debug());
+            Err(Failure::new(FailureKind::InvalidArgument, message).hint(format!("use an id: {}", ids.join(", "))))
+        }
+    }
+}
+
+pub(super) fn several(state: &State, name: &str, copies: &[&v1::VolumeCopy]) -> Failure {
+    let nodes: Vec<NodeId> = copies.iter().filter_map(|copy| copy.node()).collect();
+    let message = format!("slots use several copies of volume `{name}`");
+    Failure::new(FailureKind::InvalidArgument, message).hint(format!("choose with --from NODE among {}", node_list(state, name, &nodes)))
+}
+
+/// Refuses to bind a slot to a node on which its mount would have another name.
+pub(super) fn check_name_on(state: &State, claim: &v1::VolumeClaim, node: NodeId) -> Result<(), Failure> {
+    let template = mounts::current_template(state, &claim.service);
+    let there = template.and_then(|template| mounts::expand(state, template, &claim.pattern, claim.slot, Some(node)));
+    if claim.pattern.is_empty() || claim.node() == Some(node) || there.is_some_and(|(name, _)| name == claim.name) {
+        return Ok(());
+    }
+    let message = format!("slot {} cannot mount volume `{}` on another node: the name depends on the node", claim.slot_name(), claim.name);
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint("use a source without `.Node` in the service's mount"))
+}
+
+/// The copies that a command is about: that on `from`, the only one, or the only one that cannot be used.
+fn select<'a>(state: &'a State, name: &str, copies: Vec<&'a v1::VolumeCopy>, from: &str) -> Result<Vec<&'a v1::VolumeCopy>, Failure> {
+    if !from.is_empty() {
+        let missing = || {
+            let message = format!("--from: no slot uses a volume `{name}` on a node `{}`", from.escape_debug());
+            Failure::new(FailureKind::NotFound, message).hint("`rconctl volume ls --cluster` lists the volumes and their slots")
+        };
+        let named = copy_on(state, name, from)?.ok_or_else(missing)?;
+        return Ok(copies.into_iter().filter(|copy| copy.node_id == named.node_id).collect());
+    }
+    if copies.len() <= 1 || copies.iter().all(|copy| copy.external) {
+        return Ok(copies);
+    }
+    let unavailable: Vec<&v1::VolumeCopy> = copies.iter().copied().filter(|copy| is_unavailable(state, copy)).collect();
+    if unavailable.len() == 1 { Ok(unavailable) } else { Err(several(state, name, &copies)) }
+}
+
+fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
+    !copy.external && (state.is_copy_missing(copy) || copy.node().is_some_and(|node| state.node(node).is_none() || is_down(state, node)))
+}
+
+fn reported_volume<'a>(state: &'a State, name: &str, node: NodeId) -> Result<&'a v1::NodeVolume, Failure> {
+    let host = node_name(state, name, node);
+    if state.volume_inventory(node).is_none() {
+        let failure = Failure::new(FailureKind::FailedPrecondition, format!("node {host} has not reported its volumes"));
+        return Err(failure.hint("start rcond on that node, or upgrade it if `rconctl node ls` shows an older version"));
+    }
+    state.reported_volume(name, node).filter(|volume| volume.content() != VolumeContent::Lost).ok_or_else(|| {
+        Failure::new(FailureKind::NotFound, format!("node {host} has no volume `{name}`"))
+            .hint(format!("restore it there first: `rconctl volume import --node {host} {name} FILE`"))
+    })
+}
+
+/// Claims for the pending slots that mount a volume, and have none on it.
+fn unclaimed_slots(state: &State, name: &str) -> impl Iterator<Item = v1::VolumeClaim> {
+    let slots = state.pending_tasks().filter(|(_, task)| task.slot > 0).filter_map(|(_, task)| {
+        let template = state.template_of(task)?;
+        let volumes = mounts::of_slot(state, template, task.slot, None);
+        let volume = volumes.iter().find(|volume| volume.name == name && volume.pattern.is_empty() && !volume.declared_external)?;
+        volume.claim(state, &template.service_name, task.slot).is_none().then(|| (template.service_name.clone(), task.slot))
+    });
+    let claim = |(service, slot): (String, u64)| v1::VolumeClaim { service, slot, name: name.to_owned(), ..v1::VolumeClaim::default() };
+    slots.collect::<BTreeSet<_>>().into_iter().map(claim)
+}

@@ -1,0 +1,33 @@
+//! Turns a node's report of its volumes into changes of its inventory.
+
+use std::collections::BTreeMap;
+
+use rcon_proto::{convert::id_bytes, v1};
+use rcon_state::{State, limits::MAX_INVENTORY_CHANGES};
+use rcon_types::NodeId;
+
+/// The next operation towards a report; `None` when the state has it. Removals come first, so the inventory never exceeds its limit.
+#[must_use]
+pub fn inventory_update(state: &State, node: NodeId, report: &v1::ReportVolumesRequest) -> Option<v1::UpdateVolumeInventory> {
+    let stored = state.volume_inventory(node);
+    let reported: BTreeMap<&str, &v1::NodeVolume> = report.volumes.iter().map(|volume| (volume.name.as_str(), volume)).collect();
+    let known = stored.into_iter().flat_map(|inventory| inventory.volumes());
+    let mut removed: Vec<String> =
+        known.filter(|known| !reported.contains_key(known.name.as_str())).map(|known| known.name.clone()).collect();
+    let mut changed: Vec<v1::NodeVolume> =
+        reported.into_values().filter(|volume| state.reported_volume(&volume.name, node) != Some(volume)).cloned().collect();
+    let count = removed.len() + changed.len();
+    if count == 0 && stored.is_some_and(|stored| (stored.epoch, stored.truncated) == (state.epoch(), report.truncated)) {
+        return None;
+    }
+    removed.truncate(MAX_INVENTORY_CHANGES);
+    changed.truncate(MAX_INVENTORY_CHANGES - removed.len());
+    Some(v1::UpdateVolumeInventory {
+        node_id: id_bytes(node),
+        version: stored.map_or(0, |stored| stored.version),
+        is_last: count <= MAX_INVENTORY_CHANGES,
+        truncated: report.truncated,
+        changed,
+        removed,
+    })
+}

@@ -1,0 +1,67 @@
+//! The recorded copies as users see them, and the names of their nodes.
+
+use rcon_proto::v1::{self, VolumeCopyState};
+use rcon_state::State;
+use rcon_types::NodeId;
+
+use super::tasks::is_down;
+
+/// The most nodes that a message names.
+const NAMED_NODES: usize = 5;
+
+/// The copies that may exist, by name and node, with `name`, `node`, `node_id`, `slots` and `condition` filled in.
+#[must_use]
+pub fn recorded_copies(state: &State) -> Vec<v1::VolumeView> {
+    let is_shown =
+        |(node, copy): &(NodeId, &v1::VolumeCopy)| copy.is_current() || (state.node(*node).is_some() && state.is_copy_closed(copy));
+    let view = |(node, copy): (NodeId, &v1::VolumeCopy)| v1::VolumeView {
+        name: copy.name.clone(),
+        driver: if copy.external { String::new() } else { "local".to_owned() },
+        created_ms: copy.created_ms,
+        node: hostname(state, node).unwrap_or(&copy.hostname).to_owned(),
+        node_id: copy.node_id.clone(),
+        slots: state.claims_on(&copy.name, Some(node)).map(v1::VolumeClaim::slot_name).collect(),
+        condition: condition(state, node, copy),
+        ..v1::VolumeView::default()
+    };
+    state.all_volume_copies().filter(is_shown).map(view).collect()
+}
+
+fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
+    match (copy.state(), copy.destination()) {
+        (VolumeCopyState::Obsolete, _) => "obsolete".to_owned(),
+        (VolumeCopyState::Incoming, _) => "unfinished move".to_owned(),
+        (_, Some(to)) => format!("moving to {}", node_name(state, &copy.name, to)),
+        _ if state.node(node).is_none() => "node removed".to_owned(),
+        _ if is_down(state, node) => "node down".to_owned(),
+        _ if !copy.external && state.is_copy_missing(copy) => "missing".to_owned(),
+        _ => String::new(),
+    }
+}
+
+/// What names a node in a command about a volume: its host name where that is unambiguous, or else its id.
+pub(super) fn node_name(state: &State, volume: &str, node: NodeId) -> String {
+    let name = hostname(state, node).or_else(|| state.volume_copy(volume, node).map(|copy| copy.hostname.as_str())).unwrap_or_default();
+    let is_unique = match state.node_by_reference(name) {
+        Ok((found, _)) => found == node,
+        Err(_) => state.node(node).is_none(),
+    };
+    let is_plain = !name.is_empty() && name.chars().all(|character| character.is_ascii_alphanumeric() || "-._".contains(character));
+    if is_unique && is_plain { name.to_owned() } else { node.to_string() }
+}
+
+/// `node h1`, or `nodes h1, h2`.
+pub(super) fn node_list<'a>(state: &State, volume: &str, nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
+    let nodes: Vec<NodeId> = nodes.into_iter().copied().collect();
+    let mut names: Vec<String> = nodes.iter().take(NAMED_NODES).map(|node| node_name(state, volume, *node)).collect();
+    names.sort();
+    match nodes.len() {
+        1 => format!("node {}", names.join("")),
+        ..=NAMED_NODES => format!("nodes {}", names.join(", ")),
+        count => format!("nodes {} and {} more", names.join(", "), count - NAMED_NODES),
+    }
+}
+
+pub(super) fn hostname(state: &State, node: NodeId) -> Option<&str> {
+    Some(&state.node(node)?.description.as_ref()?.hostname)
+}

@@ -1,0 +1,90 @@
+//! The named volumes that a slot mounts, with their placeholders replaced.
+
+use rcon_compat::task_template::{TaskContext, volume_name};
+use rcon_proto::{convert::id_bytes, v1};
+use rcon_state::State;
+use rcon_types::{NodeId, TemplateId, VolumeName};
+
+/// One volume of a slot, however often it is mounted.
+#[derive(Debug, Clone)]
+pub(super) struct SlotVolume {
+    pub name: String,
+    /// The source of the mount, if `name` differs from node to node. Otherwise empty.
+    pub pattern: String,
+    pub writable: bool,
+    /// The mount names a plugin or has driver options.
+    pub declared_external: bool,
+}
+
+impl SlotVolume {
+    /// Whether its files are in that node's data directory. A volume that exists is mounted as it is, whatever the mount says.
+    pub fn is_local_on(&self, state: &State, node: NodeId) -> bool {
+        !state.reported_volume(&self.name, node).map_or(self.declared_external, v1::NodeVolume::is_external)
+    }
+
+    /// The slot's claim on it.
+    pub fn claim<'a>(&self, state: &'a State, service: &str, slot: u64) -> Option<&'a v1::VolumeClaim> {
+        if self.pattern.is_empty() {
+            return state.volume_claim(service, slot, &self.name);
+        }
+        state.claims_of_slot(service, slot).find(|claim| claim.pattern == self.pattern)
+    }
+}
+
+pub(crate) fn has_named_volumes(template: &v1::Template) -> bool {
+    template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some()
+}
+
+/// Whether it has a writable named volume without a plugin or driver options.
+pub(crate) fn writes_local_volumes(template: &v1::Template) -> bool {
+    template.task.iter().flat_map(v1::TaskSpec::named_volumes).any(|(mount, volume)| !mount.read_only && !volume.is_external())
+}
+
+/// The volumes of a slot on a node; 0 is the slot of global modes. Without a node, names that have a `pattern` mean nothing.
+///
+/// A name that differs from task to task is left out, as no later task can want its data. So is one that a node would refuse.
+pub(super) fn of_slot(state: &State, template: &v1::Template, slot: u64, node: Option<NodeId>) -> Vec<SlotVolume> {
+    let mut volumes: Vec<SlotVolume> = Vec::new();
+    for (mount, volume) in template.task.iter().flat_map(v1::TaskSpec::named_volumes) {
+        let Some((name, pattern)) = expand(state, template, &volume.name, slot, node) else { continue };
+        match volumes.iter_mut().find(|known| known.name == name) {
+            Some(known) => known.writable |= !mount.read_only,
+            None => volumes.push(SlotVolume { name, pattern, writable: !mount.read_only, declared_external: volume.is_external() }),
+        }
+    }
+    volumes
+}
+
+/// The volumes of a task that has a node.
+pub(super) fn of_task(state: &State, task: &v1::Task) -> Vec<SlotVolume> {
+    state.template_of(task).map(|template| of_slot(state, template, task.slot, task.node())).unwrap_or_default()
+}
+
+/// The template of new tasks of the service with this name.
+pub(super) fn current_template<'a>(state: &'a State, service: &str) -> Option<&'a v1::Template> {
+    state.template(TemplateId::from_slice(&state.service(state.service_by_name(service)?)?.template_id).ok()?)
+}
+
+/// The name and the pattern of a source.
+pub(super) fn expand(state: &State, template: &v1::Template, source: &str, slot: u64, node: Option<NodeId>) -> Option<(String, String)> {
+    if !source.contains("{{") {
+        return source.parse::<VolumeName>().is_ok().then(|| (source.to_owned(), String::new()));
+    }
+    let name_for = |task: u8, node: &v1::Node| {
+        let task = v1::Task { id: vec![task; 16].into(), slot, node_id: node.id.clone(), ..v1::Task::default() };
+        volume_name(source, &TaskContext::new(template, &task, node))
+    };
+    let sample = name_for(1, &sample_node(1));
+    if sample != name_for(2, &sample_node(1)) {
+        return None;
+    }
+    let pattern = if sample == name_for(1, &sample_node(2)) { String::new() } else { source.to_owned() };
+    let name = node.and_then(|id| state.node(id)).filter(|_| !pattern.is_empty()).map_or(sample, |node| name_for(1, node));
+    name.parse::<VolumeName>().is_ok().then_some((name, pattern))
+}
+
+fn sample_node(number: u8) -> v1::Node {
+    let description =
+        v1::NodeDescription { hostname: format!("node{number}"), architecture: format!("arch{number}"), ..Default::default() };
+    v1::Node { id: id_bytes(NodeId::from_bytes([number; 16])), description: Some(description), ..v1::Node::default() }
+}

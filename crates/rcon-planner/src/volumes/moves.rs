@@ -1,0 +1,239 @@
+//! The two writes of `volume move`.
+//!
+//! The first marks the copies on the source, which stops their slots, and records the destination. The files are copied, and the second
+//! binds the slots to the destination. Until then the source is the right copy, so a move can be cancelled or begun again at any point.
+//! Each attempt has an id, and only the newest can commit. That makes it safe to remove what an earlier one has left on the destination.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_proto::{
+    convert::{self, id_bytes},
+    v1::{self, VolumeCopyState, VolumeMovePhase},
+};
+use rcon_state::{Slot, State};
+use rcon_types::{Failure, FailureKind, NodeId};
+
+use super::{
+    commands::{Decision, check_name_on, check_ready, copy_on, current_copies, obsolete, record, several},
+    listing::node_name,
+    mounts,
+    tasks::is_down,
+};
+use crate::scheduler::check_node;
+
+/// The most attempts that the record of a destination remembers.
+const REMEMBERED_ATTEMPTS: usize = 16;
+
+/// Begins to move a volume, and all others that its slots have on that node. A move to where it is cancels or completes an earlier one.
+///
+/// `from` names the source and may be empty. `now_ms` becomes the id of the move.
+///
+/// # Errors
+/// When the source is not clear or is down, the destination has such a volume, or a running task could not run there.
+pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64) -> Result<Decision<v1::VolumeMove>, Failure> {
+    check_ready(state, name)?;
+    let Some(source) = source(state, name, from, to)? else { return Ok(Decision::default()) };
+    let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return Ok(arrived(state, name, to)) };
+    let copies = companions(state, source, from);
+    check_nodes(state, name, from, to)?;
+    let mut answer = describe(state, &copies, to);
+    let claims = || copies.iter().flat_map(|copy| state.claims_on(&copy.name, Some(from)));
+    claims().try_for_each(|claim| check_name_on(state, claim, to))?;
+    if let Some(why) = claims().filter(|claim| is_running(state, claim)).find_map(|claim| unfit(state, claim, to)) {
+        let hint = "choose another node, or change the service or that node first";
+        return Err(Failure::new(FailureKind::FailedPrecondition, why).during(format!("volume `{name}` was not moved")).hint(hint));
+    }
+    let earlier: Vec<Vec<u64>> = copies.iter().map(|copy| check_destination(state, copy, to)).collect::<Result<_, _>>()?;
+    let id = earlier.iter().flatten().chain(copies.iter().map(|copy| &copy.move_id)).fold(now_ms, |id, other| id.max(other + 1));
+    let mut edit = v1::EditVolumes::default();
+    for (copy, earlier) in copies.iter().zip(earlier) {
+        let incoming_move_ids = earlier.iter().copied().skip((earlier.len() + 1).saturating_sub(REMEMBERED_ATTEMPTS)).chain([id]).collect();
+        edit.copies.push(v1::VolumeCopy { move_to: id_bytes(to), move_id: id, ..(*copy).clone() });
+        edit.copies.push(v1::VolumeCopy { state: VolumeCopyState::Incoming.into(), incoming_move_ids, ..record(state, &copy.name, to) });
+        answer.volumes.push(v1::MovedVolume { name: copy.name.clone(), abandoned_move_ids: earlier, ..v1::MovedVolume::default() });
+    }
+    let tasks = users(state, &copies, from);
+    answer.active_tasks = u32::try_from(tasks.values().filter(|is_active| **is_active).count()).unwrap_or(u32::MAX);
+    (answer.id, answer.from_node_id, answer.containers) = (id, id_bytes(from), tasks.into_keys().collect());
+    answer.set_phase(VolumeMovePhase::Copy);
+    Ok(Decision { edit, answer })
+}
+
+/// Binds the slots of a move to its destination, or without `commit`, lets them run on the source again.
+///
+/// # Errors
+/// When a commit comes after another command has changed these volumes, or while a task still uses them.
+pub fn end_move(state: &State, moved: &v1::VolumeMove, commit: bool) -> Result<v1::EditVolumes, Failure> {
+    let node = |field, id| convert::id(field, id).map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error));
+    let (from, to): (NodeId, NodeId) = (node("from_node_id", &moved.from_node_id)?, node("to_node_id", &moved.to_node_id)?);
+    let copies: Vec<&v1::VolumeCopy> =
+        state.volume_copies_on(from).filter(|copy| copy.destination() == Some(to) && copy.move_id == moved.id).collect();
+    if !commit {
+        return Ok(v1::EditVolumes { copies: copies.into_iter().map(at_rest).collect(), ..v1::EditVolumes::default() });
+    }
+    let refused =
+        |why: &str| Failure::new(FailureKind::FailedPrecondition, why).hint("`rconctl volume ls --cluster` shows where the volumes are");
+    let is_incoming =
+        |copy: &&v1::VolumeCopy| state.volume_copy(&copy.name, to).is_some_and(|there| there.state() == VolumeCopyState::Incoming);
+    let names: BTreeSet<&str> = copies.iter().copied().filter(is_incoming).map(|copy| copy.name.as_str()).collect();
+    if names.is_empty() || names != moved.volumes.iter().map(|volume| volume.name.as_str()).collect() || state.node(to).is_none() {
+        return Err(refused("another command has superseded this move"));
+    }
+    if users(state, &copies, from).into_values().any(|is_active| is_active) {
+        return Err(refused("a task still uses the volume on its old node"));
+    }
+    let mut edit = v1::EditVolumes::default();
+    for (copy, volume) in moved.volumes.iter().filter_map(|volume| Some((state.volume_copy(&volume.name, from)?, volume))) {
+        let there = record(state, &copy.name, to);
+        let exists = copy.exists || volume.generation.is_some();
+        edit.copies.push(v1::VolumeCopy {
+            node_id: there.node_id,
+            hostname: there.hostname,
+            created_ms: volume.created_ms,
+            exists,
+            ..at_rest(copy)
+        });
+        edit.copies.push(v1::VolumeCopy { moved_generation: volume.generation, ..obsolete(state, copy) });
+        let claims = state.claims_on(&copy.name, Some(from));
+        edit.claims.extend(claims.map(|claim| v1::VolumeClaim { node_id: id_bytes(to), started: true, ..claim.clone() }));
+    }
+    Ok(edit)
+}
+
+/// The recorded copy that is meant. `None` if the move concerns no slot.
+fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -> Result<Option<&'a v1::VolumeCopy>, Failure> {
+    let copies: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| !copy.external).collect();
+    let arrived = copies.iter().copied().find(|copy| copy.node() == Some(to));
+    if !from.is_empty() {
+        let named = copy_on(state, name, from)?.filter(|copy| !copy.external);
+        let has_left = || state.node_by_reference(from).is_ok_and(|(node, _)| state.reported_volume(name, node).is_none());
+        return Ok(match named {
+            Some(copy) if copy.is_current() => Some(copy),
+            Some(copy) => arrived.filter(|_| copy.moved_generation.is_some()),
+            None => arrived.filter(|_| has_left()),
+        });
+    }
+    let is_unfinished =
+        |arrived: &&v1::VolumeCopy| !arrived.is_mountable() || state.volume_copies(name).any(|(_, copy)| copy.moved_generation.is_some());
+    match copies.iter().copied().find(|copy| copy.destination() == Some(to)).or(arrived.filter(is_unfinished)) {
+        None if copies.len() > 1 => Err(several(state, name, &copies)),
+        meant => Ok(meant.or(copies.first().copied())),
+    }
+}
+
+/// For a volume whose copy is on the destination: cancels a move away from there, and names what a move to there has left on its source.
+fn arrived(state: &State, name: &str, to: NodeId) -> Decision<v1::VolumeMove> {
+    let Some(copy) = state.volume_copy(name, to) else { return Decision::default() };
+    let copies = companions(state, copy, to);
+    let mut answer = describe(state, &copies, to);
+    answer.set_phase(VolumeMovePhase::Committed);
+    if let Some((from, _)) = state.volume_copies(name).find(|(node, old)| old.moved_generation.is_some() && state.node(*node).is_some()) {
+        let left = copies.iter().filter_map(|copy| state.volume_copy(&copy.name, from)).filter(|old| old.moved_generation.is_some());
+        answer.volumes =
+            left.map(|old| v1::MovedVolume { name: old.name.clone(), generation: old.moved_generation, ..Default::default() }).collect();
+        answer.from_node_id = id_bytes(from);
+    }
+    let cancelled = copies.into_iter().filter(|copy| !copy.is_mountable()).map(at_rest).collect();
+    Decision { edit: v1::EditVolumes { copies: cancelled, ..v1::EditVolumes::default() }, answer }
+}
+
+/// A copy, and the local copies on its node that cannot be parted from it because a slot uses both. It is the first.
+fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> Vec<&'a v1::VolumeCopy> {
+    let (mut copies, mut visited) = (vec![copy], 0);
+    while let Some(copy) = copies.get(visited).copied() {
+        let claims = state.claims_on(&copy.name, Some(node)).flat_map(|claim| state.claims_of_slot(&claim.service, claim.slot));
+        for other in claims.filter(|claim| claim.node() == Some(node)).filter_map(|claim| state.volume_copy(&claim.name, node)) {
+            if !other.external && !copies.iter().any(|known| known.name == other.name) {
+                copies.push(other);
+            }
+        }
+        visited += 1;
+    }
+    copies
+}
+
+/// A move with its destination, the slots that will run there, and why others will not.
+fn describe(state: &State, copies: &[&v1::VolumeCopy], to: NodeId) -> v1::VolumeMove {
+    let (mut slots, mut warnings) = (BTreeSet::new(), BTreeSet::new());
+    for claim in copies.iter().flat_map(|copy| state.claims_on(&copy.name, copy.node())).filter(|claim| !state.is_claim_idle(claim)) {
+        match unfit(state, claim, to) {
+            Some(why) => drop(warnings.insert(why)),
+            None if mounting_template(state, claim).is_some_and(|template| !template.mode().is_job()) => {
+                drop(slots.insert(claim.slot_name()))
+            }
+            None => {}
+        }
+    }
+    v1::VolumeMove {
+        to_node_id: id_bytes(to),
+        slots: slots.into_iter().collect(),
+        warnings: warnings.into_iter().collect(),
+        ..Default::default()
+    }
+}
+
+/// The containers of numbered slots on a node that mount one of the copies, and whether their tasks are unfinished.
+fn users(state: &State, copies: &[&v1::VolumeCopy], node: NodeId) -> BTreeMap<String, bool> {
+    let mounts_one = |task: &v1::Task| mounts::of_task(state, task).iter().any(|used| copies.iter().any(|copy| copy.name == used.name));
+    let tasks = state.tasks_of_node(node).map(|(_, task)| task).filter(|task| task.slot > 0 && mounts_one(task));
+    tasks.filter_map(|task| Some((task.name(&state.template_of(task)?.service_name), task.is_active()))).collect()
+}
+
+fn check_nodes(state: &State, name: &str, from: NodeId, to: NodeId) -> Result<(), Failure> {
+    let (source, destination) = (node_name(state, name, from), node_name(state, name, to));
+    if state.node(from).is_none() || is_down(state, from) {
+        let gone = if state.node(from).is_none() { "was removed" } else { "is down" };
+        let hint = format!(
+            "restore a backup with `rconctl volume import --node {destination} {name} FILE`, then run `rconctl volume adopt {name} {destination}`"
+        );
+        return Err(Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` is on node {source}, which {gone}")).hint(hint));
+    }
+    if is_down(state, to) {
+        return Err(
+            Failure::new(FailureKind::FailedPrecondition, format!("node {destination} is down")).hint("start it, or choose another node")
+        );
+    }
+    Ok(())
+}
+
+/// Refuses to move what is missing, or onto a volume that no move has made. Returns the ids of the earlier attempts.
+fn check_destination(state: &State, copy: &v1::VolumeCopy, to: NodeId) -> Result<Vec<u64>, Failure> {
+    let (name, host) = (&copy.name, node_name(state, &copy.name, to));
+    if state.is_copy_missing(copy) {
+        let hint = format!("restore it and run `rconctl volume adopt {name} NODE`, or give it up with `rconctl volume forget {name}`");
+        return Err(Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` is missing on its node")).hint(hint));
+    }
+    let recorded = state.volume_copy(name, to);
+    if recorded.is_some_and(v1::VolumeCopy::is_current) {
+        let message = format!("node {host} has its own volume `{name}`, which other slots use");
+        return Err(Failure::new(FailureKind::AlreadyExists, message).hint("choose another node"));
+    }
+    let earlier = recorded.map(|there| there.incoming_move_ids.clone()).unwrap_or_default();
+    if state.reported_volume(name, to).is_some_and(|there| !earlier.contains(&there.created_ms)) {
+        let hint = format!("if its files are not needed, remove it first: `rconctl volume rm --node {host} {name}`");
+        return Err(Failure::new(FailureKind::AlreadyExists, format!("node `{host}` already has a volume `{name}`")).hint(hint));
+    }
+    Ok(earlier)
+}
+
+/// Why the slot of a claim cannot run on a node.
+fn unfit(state: &State, claim: &v1::VolumeClaim, node: NodeId) -> Option<String> {
+    let filter = check_node(mounting_template(state, claim)?, state.node(node)?).err()?;
+    Some(format!("slot {} cannot run on node {} ({})", claim.slot_name(), node_name(state, &claim.name, node), filter.explain(1)))
+}
+
+/// The current template of a claim's service, if it still mounts the volume.
+fn mounting_template<'a>(state: &'a State, claim: &v1::VolumeClaim) -> Option<&'a v1::Template> {
+    let mounts_it =
+        |template: &&v1::Template| mounts::of_slot(state, template, claim.slot, claim.node()).iter().any(|used| used.name == claim.name);
+    mounts::current_template(state, &claim.service).filter(mounts_it)
+}
+
+fn is_running(state: &State, claim: &v1::VolumeClaim) -> bool {
+    let service = state.service_by_name(&claim.service);
+    service.is_some_and(|service| state.tasks_of_slot(service, Slot::Number(claim.slot)).any(|(_, task)| task.is_serving()))
+}
+
+fn at_rest(copy: &v1::VolumeCopy) -> v1::VolumeCopy {
+    v1::VolumeCopy { move_to: Default::default(), move_id: 0, ..copy.clone() }
+}

@@ -1,0 +1,251 @@
+//! Decides which copy of each of its volumes a slot gets.
+//!
+//! 1. A slot keeps the copy that it has claimed.
+//! 2. Otherwise it gets a copy that exists: that of the same slot of another service, any that other services use, or data that no slot
+//!    has claimed. Only the further replicas of the service for which the volume was created get new ones beside those.
+//! 3. Otherwise it gets a new volume, once every node has reported that it has none.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_proto::{v1, volumes::VOLUMES_LEVEL};
+use rcon_state::{Slot, State};
+use rcon_types::{NodeId, ServiceId};
+
+use super::{
+    mounts::{self, SlotVolume},
+    needs::{Effect, Need, Needs, Obstacle, Place},
+    pins,
+    survey::Survey,
+    tasks,
+};
+use crate::constraint;
+
+/// Works out the needs of the slots of one template. It remembers what all of them share, and so serves for one state only.
+pub(crate) struct Resolver<'a> {
+    state: &'a State,
+    template: &'a v1::Template,
+    /// The service, and those of its name that were removed and still have tasks.
+    namesakes: BTreeSet<ServiceId>,
+    surveys: BTreeMap<String, Survey>,
+    unreported: Option<Vec<NodeId>>,
+}
+
+type Placed = Result<(Place, Effect), Obstacle>;
+
+impl<'a> Resolver<'a> {
+    pub fn new(state: &'a State, template: &'a v1::Template) -> Self {
+        let templates = mounts::has_named_volumes(template).then(|| state.templates()).into_iter().flatten();
+        let named_alike = templates.filter(|other| other.service_name == template.service_name);
+        let namesakes = named_alike.filter_map(|other| ServiceId::from_slice(&other.service_id).ok()).collect();
+        Self { state, template, namesakes, surveys: BTreeMap::new(), unreported: None }
+    }
+
+    /// What the next task of a numbered slot needs.
+    pub fn needs(&mut self, slot: u64) -> Result<Needs, Obstacle> {
+        let (state, template) = (self.state, self.template);
+        if !mounts::has_named_volumes(template) {
+            return Ok(Needs::default());
+        }
+        if state.feature_level() < VOLUMES_LEVEL {
+            return pins::needs(state, template, slot);
+        }
+        if state.all_pins().next().is_some() {
+            return Err(Obstacle::Migrating);
+        }
+        let mut needs = Needs::default();
+        for volume in mounts::of_slot(state, template, slot, None) {
+            let (place, effect) = self.place(slot, &volume)?;
+            let name = volume.claim(state, &template.service_name, slot).map_or(volume.name, |claim| claim.name.clone());
+            needs.volumes.push(Need { name, place, effect });
+        }
+        self.check_earlier_tasks(slot, &needs)?;
+        self.check_choices(&needs).map(|()| needs)
+    }
+
+    fn place(&mut self, slot: u64, volume: &SlotVolume) -> Placed {
+        let state = self.state;
+        let claim = volume.claim(state, &self.template.service_name, slot);
+        if let Some((node, copy)) = claim.and_then(|claim| Some((claim.node()?, state.volume_copy(&claim.name, claim.node()?)?))) {
+            let is_replaced = volume.declared_external && (copy.external || state.is_copy_missing(copy));
+            return match (is_replaced, copy.external) {
+                (true, _) => Ok(self.anywhere(slot, volume)),
+                (false, true) if volume.pattern.is_empty() => {
+                    Ok((Place::External(self.survey(&volume.name).external.clone()), Effect::Nobody))
+                }
+                (false, _) => self
+                    .check_name(slot, volume, node, copy)
+                    .and_then(|()| self.check_copy(copy))
+                    .map(|()| (Place::Claimed(node), Effect::Nobody)),
+            };
+        }
+        if let Some(node) = self.node_of_unclaimed_use(slot, volume).filter(|_| claim.is_none()) {
+            return Ok((Place::Claimed(node), Effect::AllSlots));
+        }
+        if volume.declared_external || !volume.pattern.is_empty() {
+            return Ok(self.anywhere(slot, volume));
+        }
+        let (place, effect) = match claim {
+            Some(claim) => (self.after_reset(&volume.name, claim.reset), Effect::AllSlots),
+            None => self.first_place(slot, volume)?,
+        };
+        self.without_unusable(&volume.name, place).map(|place| (place, effect))
+    }
+
+    /// For a volume that is the same everywhere, or another one on each node.
+    fn anywhere(&mut self, slot: u64, volume: &SlotVolume) -> (Place, Effect) {
+        let (state, template) = (self.state, self.template);
+        let excluded = if volume.pattern.is_empty() {
+            self.survey(&volume.name).closed.clone()
+        } else {
+            let is_named = |node: NodeId, name: &str| {
+                mounts::expand(state, template, &volume.pattern, slot, Some(node)).is_some_and(|(own, _)| own == name)
+            };
+            state
+                .all_volume_copies()
+                .filter(|(node, copy)| state.is_copy_closed(copy) && is_named(*node, &copy.name))
+                .map(|(node, _)| node)
+                .collect()
+        };
+        (Place::New { excluded, preferred: BTreeSet::new() }, Effect::Nobody)
+    }
+
+    /// After `volume forget`: the new volume that the slots which shared the old one have got, data that was imported since, or a new one.
+    fn after_reset(&mut self, name: &str, reset: u64) -> Place {
+        let survey = self.survey(name);
+        let shared = survey.nodes(|copy| copy.is_recorded && copy.reset == reset && !copy.is_own);
+        let imported = survey.nodes(|copy| !copy.is_recorded);
+        if !shared.is_empty() {
+            Place::Among { nodes: shared, most: usize::MAX }
+        } else if !imported.is_empty() {
+            Place::Among { nodes: imported, most: 1 }
+        } else {
+            let excluded = survey.closed.iter().chain(survey.copies.keys()).chain(&survey.external).copied().collect();
+            Place::New { excluded, preferred: BTreeSet::new() }
+        }
+    }
+
+    /// For a slot that has never had the volume.
+    fn first_place(&mut self, slot: u64, volume: &SlotVolume) -> Placed {
+        let (state, template, name) = (self.state, self.template, &volume.name);
+        let replicas = state.service_by_name(&template.service_name).and_then(|id| state.service(id)?.spec.as_ref()?.replicas).unwrap_or(1);
+        let tried: BTreeSet<NodeId> = self.tasks_of_slot(slot).filter_map(v1::Task::node).collect();
+        let is_recorded = state.volume_copies(name).any(|(_, copy)| copy.is_current());
+        if !is_recorded {
+            let nodes = self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect());
+            if !nodes.is_empty() {
+                return Err(Obstacle::Unreported { name: name.clone(), nodes: nodes.clone() });
+            }
+        }
+        let survey = self.survey(name);
+        if (survey.was_external || !survey.external.is_empty()) && !survey.copies.values().any(|copy| copy.is_recorded) {
+            if survey.copies.is_empty() || survey.was_external {
+                return Ok((Place::External(survey.external.clone()), Effect::Nobody));
+            }
+            return Err(Obstacle::Ambiguous { name: name.clone(), nodes: survey.copies.keys().chain(&survey.external).copied().collect() });
+        }
+        let is_shared = !survey.is_creator && survey.copies.values().any(|copy| !copy.foreign_slots.is_empty());
+        let choices = [
+            survey.nodes(|copy| !copy.is_own && copy.foreign_slots.contains(&slot) && !(survey.is_creator && copy.has_foreign_user)),
+            survey.nodes(|copy| !copy.is_own && if is_shared { !copy.foreign_slots.is_empty() } else { !copy.has_foreign_user }),
+        ];
+        if let Some(nodes) = choices.into_iter().find(|nodes| !nodes.is_empty()) {
+            // A reader may have been given the same files on many nodes.
+            let takes_any = !volume.writable && !template.mode().is_job();
+            let open_slots = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(survey.own_claims).max(1);
+            return Ok((Place::Among { nodes, most: if takes_any { usize::MAX } else { open_slots } }, Effect::AllSlots));
+        }
+        if !survey.is_creator && !survey.copies.is_empty() {
+            return Ok((Place::Among { nodes: survey.nodes(|copy| copy.is_own), most: usize::MAX }, Effect::OtherServices));
+        }
+        let preferred: BTreeSet<NodeId> = survey.empty.difference(&tried).copied().collect();
+        let effect = if preferred.is_empty() { Effect::OtherServices } else { Effect::AllSlots };
+        let others = survey.nodes(|copy| !copy.is_own);
+        let unusable = survey
+            .nodes(|_| true)
+            .into_iter()
+            .filter(|node| state.volume_copy(name, *node).is_some_and(|copy| state.is_copy_missing(copy)));
+        let excluded = survey.closed.iter().chain(&survey.external).copied().chain(others).chain(unusable).collect();
+        Ok((Place::New { excluded, preferred }, effect))
+    }
+
+    /// Leaves out the copies that are missing or being moved. If no other is left, the slot waits for the first of them.
+    fn without_unusable(&self, name: &str, place: Place) -> Result<Place, Obstacle> {
+        let Place::Among { nodes, most } = place else { return Ok(place) };
+        let check = |node: &NodeId| self.state.volume_copy(name, *node).map_or(Ok(()), |copy| self.check_copy(copy));
+        if most < nodes.len() || nodes.iter().all(|node| check(node).is_err()) {
+            nodes.iter().try_for_each(check)?;
+        }
+        Ok(Place::Among { nodes: nodes.iter().copied().filter(|node| check(node).is_ok()).collect(), most })
+    }
+
+    fn check_copy(&self, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
+        let (Some(node), name) = (copy.node(), copy.name.clone()) else { return Ok(()) };
+        match copy.destination() {
+            Some(to) => Err(Obstacle::Moving { name, from: node, to }),
+            None if self.state.is_copy_missing(copy) => Err(Obstacle::Missing { name, node }),
+            None => Ok(()),
+        }
+    }
+
+    /// A name that depends on the node changes with its host name or id.
+    fn check_name(&self, slot: u64, volume: &SlotVolume, node: NodeId, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
+        let now = || mounts::expand(self.state, self.template, &volume.pattern, slot, Some(node));
+        if volume.pattern.is_empty() || self.state.node(node).is_none() || now().is_some_and(|(name, _)| name == copy.name) {
+            return Ok(());
+        }
+        Err(Obstacle::Renamed { name: copy.name.clone(), node })
+    }
+
+    /// Among the nodes that everything else allows, no volume may leave more choice than the slots can use.
+    fn check_choices(&self, needs: &Needs) -> Result<(), Obstacle> {
+        let is_possible = |node: &NodeId| {
+            needs.allows(*node) && self.state.node(*node).is_none_or(|node| constraint::satisfied(self.template.task.as_ref(), node))
+        };
+        for need in &needs.volumes {
+            let Place::Among { nodes, most } = &need.place else { continue };
+            let nodes: BTreeSet<NodeId> = nodes.iter().copied().filter(is_possible).collect();
+            if nodes.len() > *most {
+                return Err(Obstacle::Ambiguous { name: need.name.clone(), nodes });
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the slot's tasks on other nodes that may write to one of the volumes. Those on the same node are left to that node, and
+    /// an external volume within one service to its update order.
+    fn check_earlier_tasks(&self, slot: u64, needs: &Needs) -> Result<(), Obstacle> {
+        let state = self.state;
+        for old in self.tasks_of_slot(slot).filter(|old| old.is_active() && old.node() != needs.only_node()) {
+            let Some(node) = old.node() else { continue };
+            let is_of_removed_service = old.service_id != self.template.service_id && !tasks::is_down(state, node);
+            let mut shared = tasks::contended_volumes(state, old, self.template).into_iter();
+            if let Some(volume) = shared.find(|volume| is_of_removed_service || tasks::holds(state, old, volume)) {
+                return Err(Obstacle::InUse { name: volume.name, node });
+            }
+        }
+        Ok(())
+    }
+
+    /// Where an unfinished task of the slot uses the volume without a claim, as one from before feature level 6 may.
+    fn node_of_unclaimed_use(&self, slot: u64, volume: &SlotVolume) -> Option<NodeId> {
+        let state = self.state;
+        let uses = |old: &v1::Task, node: NodeId| {
+            let is_same =
+                |used: &SlotVolume| if volume.pattern.is_empty() { used.name == volume.name } else { used.pattern == volume.pattern };
+            let is_usable = |used: &SlotVolume| {
+                used.is_local_on(state, node) && state.volume_copy(&used.name, node).is_none_or(v1::VolumeCopy::is_mountable)
+            };
+            mounts::of_task(state, old).iter().any(|used| is_same(used) && is_usable(used))
+        };
+        self.tasks_of_slot(slot).filter(|old| old.is_active()).find_map(|old| old.node().filter(|node| uses(old, *node)))
+    }
+
+    fn tasks_of_slot(&self, slot: u64) -> impl Iterator<Item = &'a v1::Task> {
+        let state = self.state;
+        self.namesakes.iter().flat_map(move |service| state.tasks_of_slot(*service, Slot::Number(slot))).map(|(_, task)| task)
+    }
+
+    fn survey(&mut self, name: &str) -> &Survey {
+        self.surveys.entry(name.to_owned()).or_insert_with(|| Survey::of(self.state, name, &self.template.service_name))
+    }
+}

@@ -1,0 +1,79 @@
+//! Everything that the state knows of the volumes of one name, as one service sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_proto::v1::VolumeContent;
+use rcon_state::State;
+use rcon_types::NodeId;
+
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The local volumes that have the right data for some slot, or data that no slot has claimed.
+    pub copies: BTreeMap<NodeId, Candidate>,
+    /// The nodes on which it is an external volume.
+    pub external: BTreeSet<NodeId>,
+    /// Whether a slot has used it as an external volume.
+    pub was_external: bool,
+    /// The nodes on which somebody has created it, without files.
+    pub empty: BTreeSet<NodeId>,
+    /// The nodes on which no slot may mount it.
+    pub closed: BTreeSet<NodeId>,
+    /// Whether one of the copies was created for the service.
+    pub is_creator: bool,
+    /// How many slots of the service have one of the copies.
+    pub own_claims: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Candidate {
+    pub is_recorded: bool,
+    /// As in the copy's record.
+    pub reset: u64,
+    /// Whether a slot of the service has it.
+    pub is_own: bool,
+    /// The slots of other services that have claimed it, and whether one of those slots still exists.
+    pub foreign_slots: BTreeSet<u64>,
+    pub has_foreign_user: bool,
+}
+
+impl Survey {
+    pub fn of(state: &State, name: &str, service: &str) -> Self {
+        let mut survey = Self::default();
+        for (node, copy) in state.volume_copies(name) {
+            if state.is_copy_closed(copy) {
+                survey.closed.insert(node);
+            }
+            if !copy.is_current() || copy.external {
+                survey.was_external |= copy.is_current();
+                continue;
+            }
+            let mut candidate = Candidate { is_recorded: true, reset: copy.reset, ..Candidate::default() };
+            for claim in state.claims_on(name, Some(node)) {
+                if claim.service != service {
+                    candidate.foreign_slots.insert(claim.slot);
+                    candidate.has_foreign_user |= !state.is_claim_idle(claim);
+                } else if !state.is_claim_idle(claim) {
+                    candidate.is_own = true;
+                    survey.own_claims += 1;
+                }
+            }
+            survey.is_creator |= copy.creator == service;
+            survey.copies.insert(node, candidate);
+        }
+        for (node, volume) in state.reported_volumes(name).filter(|(node, _)| !survey.closed.contains(node)) {
+            match volume.content() {
+                VolumeContent::External => drop(survey.external.insert(node)),
+                _ if survey.copies.contains_key(&node) => {}
+                VolumeContent::Data | VolumeContent::InUse => drop(survey.copies.insert(node, Candidate::default())),
+                VolumeContent::Empty => drop(survey.empty.insert(node)),
+                VolumeContent::Unused | VolumeContent::Lost => {}
+            }
+        }
+        survey
+    }
+
+    /// The nodes of the copies that match.
+    pub fn nodes(&self, matches: impl Fn(&Candidate) -> bool) -> BTreeSet<NodeId> {
+        self.copies.iter().filter(|(_, candidate)| matches(candidate)).map(|(node, _)| *node).collect()
+    }
+}

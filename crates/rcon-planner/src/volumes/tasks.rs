@@ -1,0 +1,91 @@
+//! What the volumes of tasks mean for their assignment, their replacement and their end.
+
+use rcon_proto::{
+    v1::{self, NodeState},
+    volumes::VOLUMES_LEVEL,
+};
+use rcon_state::State;
+use rcon_types::NodeId;
+
+use super::{
+    mounts::{self, SlotVolume},
+    pins,
+};
+
+/// The volumes that go into the assignment of a task to a node.
+pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1::PlannedVolumes> {
+    let template = state.template_of(task).filter(|template| mounts::has_named_volumes(template))?;
+    let planned = |volume: SlotVolume| v1::PlannedVolume {
+        foreign_copies: state.foreign_copies(&volume.name, &template.service_name),
+        name: volume.name,
+        pattern: volume.pattern,
+        declared_external: volume.declared_external,
+    };
+    let volumes = || mounts::of_slot(state, template, task.slot, Some(node)).into_iter().map(planned).collect();
+    (task.slot > 0 && state.feature_level() >= VOLUMES_LEVEL).then(|| v1::PlannedVolumes { volumes: volumes() })
+}
+
+/// The node that the local volumes of a numbered slot are on.
+pub(crate) fn bound_node(state: &State, template: &v1::Template, slot: u64) -> Option<NodeId> {
+    pins::of_slot(state, template, slot).or_else(|| {
+        let volumes = mounts::of_slot(state, template, slot, None);
+        let mut claims = volumes.iter().filter_map(|volume| volume.claim(state, &template.service_name, slot));
+        claims.find_map(|claim| claim.node().filter(|node| state.volume_copy(&claim.name, *node).is_some_and(|copy| !copy.external)))
+    })
+}
+
+/// Whether one of an assigned task's volumes is being moved, or is not the copy of its slot any more.
+pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
+    let Some((node, template)) = task.node().zip(state.template_of(task)).filter(|_| task.slot > 0) else { return false };
+    let is_moving = |volume: &SlotVolume| state.volume_copy(&volume.name, node).is_some_and(|copy| copy.destination().is_some());
+    pins::of_slot(state, template, task.slot).is_some_and(|pin| pin != node)
+        || mounts::of_task(state, task).iter().any(|volume| is_moving(volume) || is_superseded(state, task, volume))
+}
+
+/// Whether no task of this template may run in the slot of `old` before that has ended.
+pub(crate) fn excludes(state: &State, old: &v1::Task, template: &v1::Template) -> bool {
+    contended_volumes(state, old, template).iter().any(|volume| holds(state, old, volume))
+}
+
+/// Whether a global job has something to work on there: the node has each of its volumes that slots of other services use.
+pub(crate) fn has_recorded_volumes(state: &State, template: &v1::Template, node: &v1::Node) -> bool {
+    let Ok(node) = NodeId::from_slice(&node.id) else { return false };
+    let volumes = mounts::of_slot(state, template, 0, Some(node));
+    volumes.iter().filter(|volume| !volume.declared_external).all(|volume| {
+        let is_recorded = state.volume_copies(&volume.name).any(|(_, copy)| copy.is_current() && !copy.external);
+        !is_recorded || state.volume_copy(&volume.name, node).is_some_and(|copy| copy.is_mountable() && !state.is_copy_missing(copy))
+    })
+}
+
+/// The volumes of `old` that a task of the template would mount too, if one of the two writes to them.
+pub(super) fn contended_volumes(state: &State, old: &v1::Task, template: &v1::Template) -> Vec<SlotVolume> {
+    let wanted = mounts::of_slot(state, template, old.slot, old.node());
+    let contended = |mut used: SlotVolume| {
+        let wanted = wanted.iter().find(|wanted| wanted.name == used.name && (wanted.writable || used.writable))?;
+        used.declared_external &= wanted.declared_external;
+        Some(used)
+    };
+    mounts::of_task(state, old).into_iter().filter_map(contended).collect()
+}
+
+/// Whether the volume is local, and the task counts as its user until it has ended. A node that is down does not end that, unless the
+/// operator has given the slot another copy.
+pub(super) fn holds(state: &State, task: &v1::Task, volume: &SlotVolume) -> bool {
+    task.node().is_some_and(|node| volume.is_local_on(state, node) && !(is_down(state, node) && is_superseded(state, task, volume)))
+}
+
+pub(super) fn is_down(state: &State, node: NodeId) -> bool {
+    state.node(node).is_some_and(|node| node.state() == NodeState::Down)
+}
+
+/// Whether the task's slot is to have another copy of the volume than the task has.
+fn is_superseded(state: &State, task: &v1::Task, volume: &SlotVolume) -> bool {
+    let Some((node, template)) = task.node().zip(state.template_of(task)).filter(|_| task.slot > 0) else { return false };
+    let is_elsewhere = |claim: &v1::VolumeClaim| {
+        let is_external = claim.node().and_then(|node| state.volume_copy(&claim.name, node)).is_some_and(|copy| copy.external);
+        claim.node() != Some(node) && !is_external
+    };
+    let is_obsolete = |copy: &v1::VolumeCopy| !copy.is_current() && (state.is_copy_closed(copy) || !volume.declared_external);
+    state.volume_copy(&volume.name, node).is_some_and(is_obsolete)
+        || state.volume_claim(&template.service_name, task.slot, &volume.name).is_some_and(is_elsewhere)
+}

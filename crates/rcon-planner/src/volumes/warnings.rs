@@ -1,0 +1,70 @@
+//! Says where the volumes of a service will not behave as its specification asks.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    v1::{self, UpdateOrder},
+    volumes::settings_hash,
+};
+use rcon_state::State;
+use rcon_types::NodeId;
+
+use super::{listing::node_list, mounts};
+
+/// The slots whose volumes are compared with those that exist.
+const EXAMINED_SLOTS: u64 = 100;
+
+/// The warnings for a command that stores `spec` in place of `before`.
+#[must_use]
+pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::ServiceSpec) -> Vec<String> {
+    let template = v1::Template { service_name: spec.name.clone(), service_labels: spec.labels.clone(), ..v1::Template::default() };
+    let starts_first = [spec.update, spec.rollback].iter().flatten().any(|config| config.order() == UpdateOrder::StartFirst);
+    let mut warnings = BTreeSet::new();
+    for (mount, volume) in spec.task.iter().flat_map(v1::TaskSpec::named_volumes) {
+        let slots = 1..=spec.replicas.unwrap_or(1).clamp(1, EXAMINED_SLOTS);
+        let names: BTreeSet<String> =
+            slots.filter_map(|slot| mounts::expand(state, &template, &volume.name, slot, None)).map(|(name, _)| name).collect();
+        let existing: Vec<(NodeId, &v1::NodeVolume)> = names.iter().flat_map(|name| state.reported_volumes(name)).collect();
+        let is_local = if existing.is_empty() { !volume.is_external() } else { existing.iter().any(|(_, there)| !there.is_external()) };
+        if starts_first && is_local && !mount.read_only && !names.is_empty() {
+            warnings.insert(format!(
+                "service `{}` writes to the local volume `{}`, so it is updated stop-first, not start-first; mount the volume read-only to \
+                 start first",
+                spec.name,
+                volume.name.escape_debug()
+            ));
+        }
+        warnings.extend(unchanged_volume(state, before, volume, &existing));
+    }
+    warnings.into_iter().collect()
+}
+
+/// A mount's driver and options count only where the volume has to be created.
+fn unchanged_volume(
+    state: &State,
+    before: Option<&v1::ServiceSpec>,
+    volume: &v1::VolumeMount,
+    existing: &[(NodeId, &v1::NodeVolume)],
+) -> Option<String> {
+    let hash = |volume: &v1::VolumeMount| settings_hash(&volume.driver, &volume.options);
+    let mut earlier = before.iter().flat_map(|spec| &spec.task).flat_map(v1::TaskSpec::named_volumes);
+    let is_changed = earlier.any(|(_, old)| old.name == volume.name && hash(old) != hash(volume));
+    // A mount that only names a volume or its plugin agrees with any options, and placeholders differ from task to task.
+    let is_comparable = !volume.options.is_empty() && !volume.options.values().any(|value| value.contains("{{"));
+    let differs = |there: &v1::NodeVolume| {
+        if is_comparable || is_changed { there.settings != hash(volume) } else { volume.is_external() && !there.is_external() }
+    };
+    let different: Vec<&(NodeId, &v1::NodeVolume)> = existing.iter().filter(|(_, there)| differs(there)).collect();
+    let remedy = "to get the new ones, use another volume name";
+    let Some((_, first)) = different.first() else {
+        let source = volume.name.escape_debug();
+        return (is_changed && existing.is_empty())
+            .then(|| format!("the driver or options of volume `{source}` have changed, but an existing volume is unchanged; {remedy}"));
+    };
+    let (name, nodes) = (&first.name, different.iter().filter(|(_, there)| there.name == first.name).map(|(node, _)| node));
+    Some(format!(
+        "volume `{name}` exists on {} with another driver or other options, and is unchanged; {remedy}, or stop the service and remove it \
+         with `rconctl volume rm --node NODE {name}`",
+        node_list(state, name, nodes)
+    ))
+}

@@ -1,0 +1,149 @@
+//! The claims of slots on volumes: an assignment makes them, and they last once a task may have run.
+
+use rcon_proto::{
+    convert,
+    v1::{self, TaskState},
+};
+use rcon_types::{NodeId, VolumeName};
+
+use super::Transition;
+
+/// A slot that is about to run on a node.
+#[derive(Clone, Copy)]
+pub(super) struct Claimant<'a> {
+    pub service: &'a str,
+    pub slot: u64,
+    pub node: NodeId,
+}
+
+impl Transition {
+    /// Whether what the scheduler relied on still holds for each volume.
+    pub(super) fn may_claim(&self, claimant: Claimant<'_>, volumes: &[v1::PlannedVolume]) -> bool {
+        self.state.all_pins().next().is_none() && volumes.iter().all(|volume| self.may_claim_one(claimant, volume))
+    }
+
+    fn may_claim_one(&self, Claimant { service, slot, node }: Claimant<'_>, volume: &v1::PlannedVolume) -> bool {
+        let (state, name) = (&self.state, &volume.name);
+        let (here, reported) = (state.volume_copy(name, node), state.reported_volume(name, node));
+        if name.parse::<VolumeName>().is_err() || here.is_some_and(|copy| state.is_copy_closed(copy)) {
+            return false;
+        }
+        let is_external_here = reported.map_or(volume.declared_external, v1::NodeVolume::is_external);
+        let claim = state.volume_claim(service, slot, name);
+        if let Some((claimed, copy)) = claim.and_then(|claim| Some((claim.node()?, state.volume_copy(name, claim.node()?)?))) {
+            let is_replaceable = volume.declared_external && (copy.external || state.is_copy_missing(copy));
+            return claimed == node || is_replaceable || (copy.external && is_external_here);
+        }
+        let is_new = !here.is_some_and(v1::VolumeCopy::is_current)
+            && !volume.declared_external
+            && !is_external_here
+            && !reported.is_some_and(v1::NodeVolume::has_data);
+        let is_further_replica =
+            || claim.is_none() && state.volume_copies(name).any(|(_, copy)| copy.is_current() && copy.creator == service);
+        !is_new || is_further_replica() || state.foreign_copies(name, service) == volume.foreign_copies
+    }
+
+    /// Records that a slot mounts a volume. An external volume that the mount describes in full is the same everywhere, and needs no claim.
+    pub(super) fn claim(&mut self, claimant: Claimant<'_>, volume: &v1::PlannedVolume) -> Option<v1::TaskVolume> {
+        let (Claimant { service, slot, node }, name) = (claimant, &volume.name);
+        let reported = self.state.reported_volume(name, node).cloned();
+        let old = self.state.volume_claim(service, slot, name).cloned();
+        let kept = old.as_ref().filter(|old| old.node() == Some(node)).and_then(|_| self.state.volume_copy(name, node));
+        let is_local = reported.as_ref().map_or(kept.is_some_and(|copy| !self.state.is_copy_missing(copy)), |there| !there.is_external());
+        if volume.declared_external && !is_local {
+            old.iter().for_each(|old| self.release_claim(old));
+            return None;
+        }
+        if let Some(copy) = kept {
+            return Some(v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists });
+        }
+        let reset = old.as_ref().map_or(0, |old| old.reset);
+        let mut copy = self
+            .state
+            .volume_copy(name, node)
+            .filter(|copy| copy.is_current())
+            .cloned()
+            .unwrap_or_else(|| self.new_copy(claimant, name, reported.as_ref(), reset));
+        if !copy.creator.is_empty() && self.state.service_by_name(&copy.creator).is_none() {
+            service.clone_into(&mut copy.creator);
+        }
+        // The slot takes the place of one that is gone: the same slot of a renamed service, or another of its own.
+        let is_replaced = |other: &&v1::VolumeClaim| (other.slot == slot || other.service == service) && self.state.is_claim_idle(other);
+        let replaced: Vec<v1::VolumeClaim> = self.state.claims_on(name, Some(node)).filter(is_replaced).cloned().collect();
+        replaced.iter().for_each(|other| self.volumes_mut().remove_claim(other));
+        old.iter().for_each(|old| self.release_claim(old));
+        let claimed = v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists };
+        // Such a claim must not end with a task that never starts: it may be the only record of which copy is the right one.
+        let started = !replaced.is_empty() || (copy.external && old.is_some_and(|old| old.started));
+        let (node_id, pattern) = (copy.node_id.clone(), volume.pattern.clone());
+        self.volumes_mut().write_copy(name, node, Some(copy));
+        self.volumes_mut().put_claim(v1::VolumeClaim {
+            service: service.to_owned(),
+            slot,
+            name: name.clone(),
+            node_id,
+            started,
+            reset,
+            pattern,
+        });
+        Some(claimed)
+    }
+
+    fn new_copy(&self, claimant: Claimant<'_>, name: &str, reported: Option<&v1::NodeVolume>, reset: u64) -> v1::VolumeCopy {
+        let used = reported.is_some_and(|volume| volume.has_data() || volume.is_external());
+        let mut copy = v1::VolumeCopy {
+            name: name.to_owned(),
+            node_id: convert::id_bytes(claimant.node),
+            hostname: self.hostname(claimant.node),
+            creator: if used { String::new() } else { claimant.service.to_owned() },
+            used,
+            reset,
+            ..v1::VolumeCopy::default()
+        };
+        reported.into_iter().for_each(|volume| copy.observe(volume));
+        copy
+    }
+
+    /// Makes the claims of a task last once it may have run, and ends those of one that finished without having started.
+    pub(super) fn settle_claims(&mut self, task: &v1::Task) {
+        let Some(node) = task.node().filter(|_| !task.volumes.is_empty() && task.state() >= TaskState::Running) else { return };
+        let Some(service) = self.state.template_of(task).map(|template| template.service_name.clone()) else { return };
+        let says_so = task.state() == TaskState::Rejected || task.status.as_ref().is_some_and(|status| status.never_started);
+        let never_started = says_so && task.running_ms == 0;
+        for volume in &task.volumes {
+            let claim = self.state.volume_claim(&service, task.slot, &volume.name).filter(|claim| claim.node() == Some(node)).cloned();
+            let Some((claim, copy)) = claim.zip(self.state.volume_copy(&volume.name, node).cloned()) else { continue };
+            if !never_started {
+                let confirmed = v1::VolumeCopy { used: true, exists: copy.exists || task.running_ms != 0, ..copy.clone() };
+                if !claim.started || confirmed != copy {
+                    self.volumes_mut().write_copy(&volume.name, node, Some(confirmed));
+                    self.volumes_mut().put_claim(v1::VolumeClaim { started: true, ..claim });
+                }
+            } else if !claim.started && copy.is_mountable() && !self.has_other_user(task, &claim) {
+                self.release_claim(&claim);
+                if claim.reset != 0 {
+                    self.volumes_mut().put_claim(v1::VolumeClaim { node_id: Default::default(), ..claim });
+                }
+            }
+        }
+    }
+
+    /// Whether another unfinished task relies on the claim. It may belong to a service that was created again under the same name.
+    fn has_other_user(&self, task: &v1::Task, claim: &v1::VolumeClaim) -> bool {
+        let others = claim.node().into_iter().flat_map(|node| self.state.tasks_of_node(node)).map(|(_, other)| other);
+        others.filter(|other| other.id != task.id && other.slot == claim.slot && other.is_active()).any(|other| {
+            other.volumes.iter().any(|volume| volume.name == claim.name)
+                && self.state.template_of(other).is_some_and(|template| template.service_name == claim.service)
+        })
+    }
+
+    /// Removes a claim. The record of its copy goes with the last claim, unless the node may have data in it.
+    fn release_claim(&mut self, claim: &v1::VolumeClaim) {
+        self.volumes_mut().remove_claim(claim);
+        let Some(node) = claim.node().filter(|node| self.state.claims_on(&claim.name, Some(*node)).next().is_none()) else { return };
+        let has_no_data = |copy: &v1::VolumeCopy| !copy.used || copy.external || self.state.is_copy_missing(copy);
+        if self.state.volume_copy(&claim.name, node).is_some_and(|copy| copy.is_mountable() && has_no_data(copy)) {
+            self.volumes_mut().write_copy(&claim.name, node, None);
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Operations on volumes: what nodes report of them, and what operators decide. `claim` has what follows from tasks.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    convert,
+    v1::{self, VolumeCopyState},
+    volumes::MAX_REPORTED_VOLUMES,
+};
+use rcon_types::{NodeId, ServiceId, VolumeName};
+
+use super::{Halt, Transition};
+use crate::{Audience, ObjectKey, error::Refusal, limits::MAX_INVENTORY_CHANGES, volumes::Volumes};
+
+impl Transition {
+    pub(super) fn update_volume_inventory(&mut self, update: &v1::UpdateVolumeInventory) -> Result<(), Halt> {
+        let node: NodeId = convert::id("node_id", &update.node_id)?;
+        self.state.node(node).ok_or_else(|| Refusal::not_found(format!("there is no node {node}")))?;
+        let (version, epoch) = self.state.volume_inventory(node).map_or((0, 0), |inventory| (inventory.version, inventory.epoch));
+        if version != update.version {
+            return Err(Refusal::conflict(format!("the volumes of node {node} were reported concurrently")).into());
+        }
+        if update.changed.len() + update.removed.len() > MAX_INVENTORY_CHANGES {
+            return Err(Refusal::invalid(format!("an operation changes at most {MAX_INVENTORY_CHANGES} reported volumes")).into());
+        }
+        self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        for name in &update.removed {
+            self.state.workloads.volumes.write_reported(node, name, None);
+            // What is gone after a restore may have been moved, and what is left out of a truncated report may be there.
+            if !update.truncated {
+                self.volume_disappeared(name, node, epoch == self.state.epoch());
+            }
+        }
+        for volume in &update.changed {
+            check_name(&volume.name)?;
+            self.state.workloads.volumes.write_reported(node, &volume.name, Some(volume.clone()));
+            self.volume_reported(volume, node);
+        }
+        let epoch = if update.is_last { self.state.epoch() } else { epoch };
+        let inventory = self.state.workloads.volumes.inventories.entry(node).or_default();
+        (inventory.version, inventory.epoch, inventory.truncated) = (self.index, epoch, update.truncated);
+        if inventory.volumes.len() > MAX_REPORTED_VOLUMES {
+            return Err(Refusal::exhausted(format!("a node reports at most {MAX_REPORTED_VOLUMES} volumes")).into());
+        }
+        Ok(())
+    }
+
+    pub(super) fn edit_volumes(&mut self, edit: &v1::EditVolumes) -> Result<(), Halt> {
+        let mut pins: Vec<(ServiceId, u64)> = Vec::new();
+        for pin in &edit.migrated_pins {
+            let service = convert::id("pin.service_id", &pin.service_id)?;
+            if self.state.pin(service, pin.slot) != Some(convert::id("pin.node_id", &pin.node_id)?) {
+                return Ok(());
+            }
+            pins.push((service, pin.slot));
+        }
+        for pin in &pins {
+            self.state.workloads.pins.remove(pin);
+        }
+        self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        edit.removed_claims.iter().for_each(|claim| self.volumes_mut().remove_claim(claim));
+        for copy in &edit.removed_copies {
+            self.volumes_mut().write_copy(&copy.name, convert::id("copy.node_id", &copy.node_id)?, None);
+        }
+        let mut services: BTreeSet<String> = edit.claims.iter().chain(&edit.removed_claims).map(|claim| claim.service.clone()).collect();
+        for copy in &edit.copies {
+            check_name(&copy.name)?;
+            let node = convert::id("copy.node_id", &copy.node_id)?;
+            let mut copy = copy.clone();
+            // The inventory may have changed since the decision.
+            self.state.reported_volume(&copy.name, node).filter(|_| copy.is_current()).into_iter().for_each(|volume| copy.observe(volume));
+            services.extend(self.state.claims_on(&copy.name, Some(node)).map(|claim| claim.service.clone()));
+            self.volumes_mut().write_copy(&copy.name.clone(), node, Some(copy));
+        }
+        for claim in &edit.claims {
+            check_name(&claim.name)?;
+            self.volumes_mut().put_claim(claim.clone());
+        }
+        let edited = edit.copies.iter().chain(&edit.removed_copies).flat_map(|copy| self.state.claims_on(&copy.name, copy.node()));
+        let is_bound = |claim: &v1::VolumeClaim| {
+            claim.node().is_none_or(|node| self.state.volume_copy(&claim.name, node).is_some_and(v1::VolumeCopy::is_current))
+        };
+        if let Some(claim) = edited.chain(&edit.claims).find(|claim| !is_bound(claim)) {
+            return Err(
+                Refusal::invalid(format!("slot {} would claim a copy of `{}` that is not current", claim.slot_name(), claim.name)).into()
+            );
+        }
+        self.decide_again(services);
+        pins.iter().map(|(service, _)| *service).collect::<BTreeSet<_>>().into_iter().for_each(|service| self.pins_changed(service));
+        Ok(())
+    }
+
+    /// Forgets what a node that was removed has reported. Its copies stay recorded, unless it has joined again and they follow it.
+    pub(super) fn remove_volume_inventory(&mut self, node: NodeId, hostname: &str) {
+        if self.state.workloads.volumes.remove_inventory(node) {
+            self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        }
+        for copy in self.state.volume_copies_on(node).cloned().collect::<Vec<_>>() {
+            let copy = v1::VolumeCopy { hostname: hostname.to_owned(), ..copy };
+            self.volumes_mut().write_copy(&copy.name, node, Some(copy.clone()));
+            let is_same = |(other, volume): &(NodeId, &v1::NodeVolume)| self.is_same_volume(&copy, *other, volume);
+            let rejoined = self.state.reported_volumes(&copy.name).find(is_same).map(|(other, _)| other);
+            rejoined.into_iter().for_each(|other| self.rebind(&copy, other));
+        }
+    }
+
+    /// The copies and claims, for a change of them.
+    pub(super) fn volumes_mut(&mut self) -> &mut Volumes {
+        self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        self.state.workloads.volumes.version = self.index;
+        &mut self.state.workloads.volumes
+    }
+
+    pub(super) fn hostname(&self, node: NodeId) -> String {
+        self.state.node(node).and_then(|node| node.description.as_ref()).map(|description| description.hostname.clone()).unwrap_or_default()
+    }
+
+    fn volume_reported(&mut self, volume: &v1::NodeVolume, node: NodeId) {
+        let Some(old) = self.state.volume_copy(&volume.name, node).cloned() else {
+            let is_left_behind =
+                |(old, copy): &(NodeId, &v1::VolumeCopy)| self.state.node(*old).is_none() && self.is_same_volume(copy, node, volume);
+            let left_behind = self.state.volume_copies(&volume.name).find(is_left_behind).map(|(_, copy)| copy.clone());
+            return left_behind.into_iter().for_each(|copy| self.rebind(&copy, node));
+        };
+        let mut copy = old.clone();
+        match old.state() {
+            VolumeCopyState::Current => copy.observe(volume),
+            // It was removed, and this is another volume of its name.
+            VolumeCopyState::Obsolete if ![0, volume.created_ms].contains(&old.created_ms) && volume.created_ms != 0 => {
+                return self.volumes_mut().write_copy(&volume.name, node, None);
+            }
+            VolumeCopyState::Obsolete if old.created_ms == 0 => copy.created_ms = volume.created_ms,
+            VolumeCopyState::Obsolete | VolumeCopyState::Incoming => {}
+        }
+        if copy != old {
+            self.volumes_mut().write_copy(&volume.name, node, Some(copy));
+            self.decide_again(self.claimants(&volume.name, node).filter(|_| old.external != volume.is_external()).collect());
+        }
+    }
+
+    /// A volume that is removed `on_purpose` after its services is forgotten. The slots of a service that exists keep waiting for it.
+    fn volume_disappeared(&mut self, name: &str, node: NodeId, on_purpose: bool) {
+        let Some(copy) = self.state.volume_copy(name, node) else { return };
+        let is_forgotten = match copy.state() {
+            VolumeCopyState::Obsolete => true,
+            VolumeCopyState::Incoming => !self.state.volume_copies(name).any(|(_, source)| source.destination() == Some(node)),
+            VolumeCopyState::Current => {
+                on_purpose
+                    && copy.is_mountable()
+                    && self.claimants(name, node).all(|service| self.state.service_by_name(&service).is_none())
+            }
+        };
+        if is_forgotten {
+            for claim in self.state.claims_on(name, Some(node)).cloned().collect::<Vec<_>>() {
+                self.volumes_mut().remove_claim(&claim);
+            }
+            self.volumes_mut().write_copy(name, node, None);
+        }
+    }
+
+    /// Whether a node's unrecorded volume is the copy of a removed node: the same host has joined again.
+    fn is_same_volume(&self, copy: &v1::VolumeCopy, node: NodeId, volume: &v1::NodeVolume) -> bool {
+        let is_same = if copy.created_ms == 0 {
+            copy.hostname == self.hostname(node) && volume.has_data()
+        } else {
+            copy.created_ms == volume.created_ms
+        };
+        is_same && copy.state() != VolumeCopyState::Incoming && self.state.volume_copy(&copy.name, node).is_none()
+    }
+
+    /// Records a copy and its claims under the id that its host has now.
+    fn rebind(&mut self, old: &v1::VolumeCopy, node: NodeId) {
+        let Some(old_node) = old.node() else { return };
+        let mut copy = v1::VolumeCopy { node_id: convert::id_bytes(node), hostname: self.hostname(node), ..old.clone() };
+        self.state.reported_volume(&old.name, node).into_iter().for_each(|volume| copy.observe(volume));
+        for claim in self.state.claims_on(&old.name, Some(old_node)).cloned().collect::<Vec<_>>() {
+            self.volumes_mut().put_claim(v1::VolumeClaim { node_id: copy.node_id.clone(), ..claim });
+        }
+        self.volumes_mut().write_copy(&old.name, old_node, None);
+        self.volumes_mut().write_copy(&old.name, node, Some(copy));
+        self.decide_again(self.claimants(&old.name, node).collect());
+    }
+
+    fn claimants<'a>(&'a self, name: &str, node: NodeId) -> impl Iterator<Item = String> + use<'a> {
+        self.state.claims_on(name, Some(node)).map(|claim| claim.service.clone())
+    }
+
+    /// Has the leader decide about all slots of these services again.
+    fn decide_again(&mut self, services: BTreeSet<String>) {
+        for name in services {
+            self.state.service_by_name(&name).into_iter().for_each(|id| self.pins_changed(id));
+        }
+    }
+}
+
+fn check_name(name: &str) -> Result<(), Refusal> {
+    name.parse::<VolumeName>().map(drop).map_err(|error| Refusal::invalid(error.to_string()))
+}

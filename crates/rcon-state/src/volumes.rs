@@ -1,0 +1,252 @@
+//! Nodes' inventories of volumes, the copies that the cluster has recorded, and the claims of slots on them, with their indexes.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use rcon_proto::{
+    convert::{self, Malformed},
+    v1::{self, VolumeContent},
+    volumes::VOLUMES_LEVEL,
+};
+use rcon_types::NodeId;
+
+use crate::{
+    State,
+    index::{first, last},
+};
+
+/// The named volumes that one node has reported.
+#[derive(Debug, Clone, Default)]
+pub struct Inventory {
+    /// The index of the entry that last wrote it.
+    pub version: u64,
+    /// The epoch in which it was last complete.
+    pub epoch: u64,
+    /// Whether the node has more volumes than these.
+    pub truncated: bool,
+    pub(crate) volumes: OrdMap<String, Arc<v1::NodeVolume>>,
+}
+
+impl Inventory {
+    /// Its volumes, by name.
+    pub fn volumes(&self) -> impl Iterator<Item = &v1::NodeVolume> {
+        self.volumes.values().map(Arc::as_ref)
+    }
+}
+
+/// A service's name, a slot, and a volume's name.
+type ClaimKey = (String, u64, String);
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Volumes {
+    /// The index of the entry that last wrote a copy or a claim.
+    pub(crate) version: u64,
+    pub(crate) inventories: OrdMap<NodeId, Inventory>,
+    copies: OrdMap<(String, NodeId), Arc<v1::VolumeCopy>>,
+    claims: OrdMap<ClaimKey, Arc<v1::VolumeClaim>>,
+    pub(crate) index: VolumeIndex,
+}
+
+/// Derived from the objects alone; never in a snapshot.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct VolumeIndex {
+    /// The nodes that report a volume.
+    reported: OrdSet<(String, NodeId)>,
+    node_copies: OrdSet<(NodeId, String)>,
+    /// A volume's name and node, then a service's name and a slot.
+    copy_claims: OrdSet<(String, Option<NodeId>, String, u64)>,
+}
+
+impl Volumes {
+    /// Stores or removes a volume of an inventory.
+    pub(crate) fn write_reported(&mut self, node: NodeId, name: &str, volume: Option<v1::NodeVolume>) {
+        let volumes = &mut self.inventories.entry(node).or_default().volumes;
+        if let Some(volume) = volume {
+            volumes.insert(name.to_owned(), Arc::new(volume));
+            self.index.reported.insert((name.to_owned(), node));
+        } else {
+            volumes.remove(name);
+            self.index.reported.remove(&(name.to_owned(), node));
+        }
+    }
+
+    /// Removes a node's inventory; false if it has none.
+    pub(crate) fn remove_inventory(&mut self, node: NodeId) -> bool {
+        let Some(inventory) = self.inventories.remove(&node) else { return false };
+        for name in inventory.volumes.keys() {
+            self.index.reported.remove(&(name.clone(), node));
+        }
+        true
+    }
+
+    /// Stores or removes a copy.
+    pub(crate) fn write_copy(&mut self, name: &str, node: NodeId, copy: Option<v1::VolumeCopy>) {
+        if let Some(copy) = copy {
+            self.copies.insert((name.to_owned(), node), Arc::new(copy));
+            self.index.node_copies.insert((node, name.to_owned()));
+        } else {
+            self.copies.remove(&(name.to_owned(), node));
+            self.index.node_copies.remove(&(node, name.to_owned()));
+        }
+    }
+
+    /// Stores a claim, in place of the slot's earlier one on that name.
+    pub(crate) fn put_claim(&mut self, claim: v1::VolumeClaim) {
+        self.remove_claim(&claim);
+        self.index.copy_claims.insert((claim.name.clone(), claim.node(), claim.service.clone(), claim.slot));
+        self.claims.insert((claim.service.clone(), claim.slot, claim.name.clone()), Arc::new(claim));
+    }
+
+    /// Removes the claim of this one's slot on its name, whichever node that has.
+    pub(crate) fn remove_claim(&mut self, claim: &v1::VolumeClaim) {
+        if let Some(old) = self.claims.remove(&(claim.service.clone(), claim.slot, claim.name.clone())) {
+            self.index.copy_claims.remove(&(old.name.clone(), old.node(), old.service.clone(), old.slot));
+        }
+    }
+
+    /// None while nothing was ever stored, so that the snapshots of older feature levels stay as they are.
+    pub(crate) fn snapshot(&self) -> Option<v1::VolumesSnapshot> {
+        let inventory = |(node, inventory): (&NodeId, &Inventory)| v1::VolumeInventory {
+            node_id: convert::id_bytes(*node),
+            version: inventory.version,
+            epoch: inventory.epoch,
+            truncated: inventory.truncated,
+            volumes: inventory.volumes().cloned().collect(),
+        };
+        let snapshot = v1::VolumesSnapshot {
+            version: self.version,
+            inventories: self.inventories.iter().map(inventory).collect(),
+            copies: self.copies.values().map(|copy| copy.as_ref().clone()).collect(),
+            claims: self.claims.values().map(|claim| claim.as_ref().clone()).collect(),
+        };
+        (snapshot != v1::VolumesSnapshot::default()).then_some(snapshot)
+    }
+
+    pub(crate) fn from_snapshot(snapshot: v1::VolumesSnapshot) -> Result<Self, Malformed> {
+        let mut stored = Self { version: snapshot.version, ..Self::default() };
+        for v1::VolumeInventory { node_id, version, epoch, truncated, volumes } in snapshot.inventories {
+            let node = convert::id("inventory.node_id", &node_id)?;
+            stored.inventories.insert(node, Inventory { version, epoch, truncated, volumes: OrdMap::new() });
+            volumes.into_iter().for_each(|volume| stored.write_reported(node, &volume.name.clone(), Some(volume)));
+        }
+        for copy in snapshot.copies {
+            stored.write_copy(&copy.name.clone(), convert::id("copy.node_id", &copy.node_id)?, Some(copy));
+        }
+        snapshot.claims.into_iter().for_each(|claim| stored.put_claim(claim));
+        Ok(stored)
+    }
+}
+
+impl State {
+    /// What a node has last reported of its volumes.
+    #[must_use]
+    pub fn volume_inventory(&self, node: NodeId) -> Option<&Inventory> {
+        self.workloads.volumes.inventories.get(&node)
+    }
+
+    /// The nodes that are able to report their volumes, and have not done so since they joined or the cluster was recovered or restored.
+    pub fn nodes_without_inventory(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let is_able = |node: &v1::Node| node.description.as_ref().is_some_and(|description| description.feature_level >= VOLUMES_LEVEL);
+        self.nodes().filter(move |(id, node)| is_able(node) && self.current_inventory(*id).is_none()).map(|(id, _)| id)
+    }
+
+    /// A volume as its node has last reported it.
+    #[must_use]
+    pub fn reported_volume(&self, name: &str, node: NodeId) -> Option<&v1::NodeVolume> {
+        self.volume_inventory(node)?.volumes.get(name).map(Arc::as_ref)
+    }
+
+    /// The volumes of a name that nodes have reported, in order of the nodes' ids.
+    pub fn reported_volumes<'a>(&'a self, name: &str) -> impl Iterator<Item = (NodeId, &'a v1::NodeVolume)> + use<'a> {
+        let nodes = self.workloads.volumes.index.reported.range((name.to_owned(), first())..=(name.to_owned(), last()));
+        nodes.filter_map(|(name, node)| Some((*node, self.reported_volume(name, *node)?)))
+    }
+
+    /// The nodes that have data in a volume of this name, of which the cluster has recorded no copy.
+    pub fn unrecorded_volumes<'a>(&'a self, name: &str) -> impl Iterator<Item = NodeId> + use<'a> {
+        let with_data = self.reported_volumes(name).filter(|(_, volume)| volume.has_data());
+        with_data.filter(|(node, volume)| self.volume_copy(&volume.name, *node).is_none()).map(|(node, _)| node)
+    }
+
+    /// The recorded copy of a volume on a node.
+    #[must_use]
+    pub fn volume_copy(&self, name: &str, node: NodeId) -> Option<&v1::VolumeCopy> {
+        self.workloads.volumes.copies.get(&(name.to_owned(), node)).map(Arc::as_ref)
+    }
+
+    /// The recorded copies of a volume, in order of their nodes' ids.
+    pub fn volume_copies<'a>(&'a self, name: &str) -> impl Iterator<Item = (NodeId, &'a v1::VolumeCopy)> + use<'a> {
+        let copies = self.workloads.volumes.copies.range((name.to_owned(), first())..=(name.to_owned(), last()));
+        copies.map(|((_, node), copy)| (*node, copy.as_ref()))
+    }
+
+    /// All recorded copies, by name and node.
+    pub fn all_volume_copies(&self) -> impl Iterator<Item = (NodeId, &v1::VolumeCopy)> {
+        self.workloads.volumes.copies.iter().map(|((_, node), copy)| (*node, copy.as_ref()))
+    }
+
+    /// The recorded copies on a node, by name.
+    pub fn volume_copies_on(&self, node: NodeId) -> impl Iterator<Item = &v1::VolumeCopy> {
+        let names = self.workloads.volumes.index.node_copies.range((node, String::new())..).take_while(move |(other, _)| *other == node);
+        names.filter_map(|(node, name)| self.volume_copy(name, *node))
+    }
+
+    /// A slot's claim on a volume.
+    #[must_use]
+    pub fn volume_claim(&self, service: &str, slot: u64, name: &str) -> Option<&v1::VolumeClaim> {
+        self.workloads.volumes.claims.get(&(service.to_owned(), slot, name.to_owned())).map(Arc::as_ref)
+    }
+
+    /// The claims of a slot, by the volumes' names.
+    pub fn claims_of_slot<'a>(&'a self, service: &str, slot: u64) -> impl Iterator<Item = &'a v1::VolumeClaim> + use<'a> {
+        let bound = |slot: u64| (service.to_owned(), slot, String::new());
+        self.workloads.volumes.claims.range(bound(slot)..bound(slot.saturating_add(1))).map(|(_, claim)| claim.as_ref())
+    }
+
+    /// The claims on a volume of one node, or with `None`, those that wait for a new volume of that name.
+    pub fn claims_on<'a>(&'a self, name: &str, node: Option<NodeId>) -> impl Iterator<Item = &'a v1::VolumeClaim> + use<'a> {
+        let name = name.to_owned();
+        let keys = self.workloads.volumes.index.copy_claims.range((name.clone(), node, String::new(), 0)..);
+        let keys = keys.take_while(move |key| key.0 == name && key.1 == node);
+        keys.filter_map(|(name, _, service, slot)| self.volume_claim(service, *slot, name))
+    }
+
+    /// Whether a claim belongs to a slot that is gone: its service was removed, or has fewer replicas and no task in it.
+    #[must_use]
+    pub fn is_claim_idle(&self, claim: &v1::VolumeClaim) -> bool {
+        let Some(id) = self.service_by_name(&claim.service) else { return true };
+        let replicas = self.service(id).and_then(|service| service.spec.as_ref()?.replicas).unwrap_or(1);
+        claim.slot > replicas && self.tasks_of_slot(id, crate::Slot::Number(claim.slot)).next().is_none()
+    }
+
+    /// Whether a copy that was used is known to be gone from its node, or to have been replaced by a volume without files.
+    #[must_use]
+    pub fn is_copy_missing(&self, copy: &v1::VolumeCopy) -> bool {
+        let Some(inventory) = copy.node().and_then(|node| self.current_inventory(node)).filter(|_| copy.used && copy.exists) else {
+            return false;
+        };
+        inventory.volumes.get(&copy.name).map_or(!inventory.truncated, |volume| {
+            volume.content() == VolumeContent::Lost || (volume.created_ms != 0 && volume.created_ms != copy.created_ms)
+        })
+    }
+
+    /// Whether no slot may mount a volume of this name on the copy's node: it is being moved, or its files must not be used.
+    #[must_use]
+    pub fn is_copy_closed(&self, copy: &v1::VolumeCopy) -> bool {
+        let inventory = copy.node().and_then(|node| self.current_inventory(node));
+        let may_have_files = inventory.is_none_or(|inventory| inventory.truncated || inventory.volumes.contains_key(&copy.name));
+        let is_awaited = || self.volume_copies(&copy.name).any(|(_, source)| source.move_to == copy.node_id);
+        !copy.is_mountable() && (copy.is_current() || may_have_files || is_awaited())
+    }
+
+    /// How many current or unrecorded copies of a volume there are that were not created for this service.
+    #[must_use]
+    pub fn foreign_copies(&self, name: &str, service: &str) -> u32 {
+        let recorded = self.volume_copies(name).filter(|(_, copy)| copy.is_current() && copy.creator != service);
+        u32::try_from(recorded.count() + self.unrecorded_volumes(name).count()).unwrap_or(u32::MAX)
+    }
+
+    fn current_inventory(&self, node: NodeId) -> Option<&Inventory> {
+        self.volume_inventory(node).filter(|inventory| inventory.epoch == self.epoch())
+    }
+}
