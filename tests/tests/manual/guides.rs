@@ -3,7 +3,7 @@
 use rcon_lab::{Daemon, HostOptions, Workload};
 use rcon_tests::{Cluster, machine_can};
 
-use super::{files, read, reference::assert_metrics_are_documented, script};
+use super::{backups, files, read, reference::assert_metrics_are_documented, script};
 
 const GETTING_STARTED: &str = "docs/getting-started.md";
 const SERVICES: &str = "docs/services.md";
@@ -60,6 +60,7 @@ fn every_page_with_marked_blocks_is_run() {
     let has_steps = |page: &&str| !script::steps(&read(page)).is_empty();
     let pages = files("docs", "md");
     let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps);
-    let forgotten: Vec<&str> = marked.filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, SERVICES].contains(page)).collect();
+    let forgotten: Vec<&str> =
+        marked.filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, SERVICES, backups::PAGE].contains(page)).collect();
     assert!(forgotten.is_empty(), "no test runs the marked blocks of {forgotten:?}");
 }

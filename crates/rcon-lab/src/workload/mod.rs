@@ -20,8 +20,10 @@ pub enum Workload {
     Nginx,
     /// `redis`, with `redis-cli` and a volume at `/data`.
     Redis,
-    /// `postgres`, with `psql` and `pg_isready`. It needs `POSTGRES_PASSWORD` or `POSTGRES_PASSWORD_FILE`.
+    /// `postgres`, with `psql`, `pg_isready` and `pg_basebackup`. It needs `POSTGRES_PASSWORD` or `POSTGRES_PASSWORD_FILE`.
     Postgres,
+    /// `restic`, the backup program, as the entrypoint.
+    Restic,
 }
 
 /// A workload whose programs this machine has.
@@ -39,6 +41,7 @@ impl Workload {
             Self::Nginx => "nginx",
             Self::Redis => "redis",
             Self::Postgres => "postgres",
+            Self::Restic => "restic",
         }
     }
 
@@ -49,6 +52,7 @@ impl Workload {
             Self::Nginx => Nginx::find().ok().map(Nginx::into_program),
             Self::Redis => Some(PathBuf::from(REDIS_SERVER)).filter(|path| path.is_file()),
             Self::Postgres => find_postgres(),
+            Self::Restic => package_trees("restic").map(|tree| tree.join("usr/bin/restic")).find(|path| path.is_file()),
         };
         if server.is_none() {
             eprintln!("SKIPPED: there is no {}; `./dev test` fetches Debian's package", self.name());
@@ -68,6 +72,7 @@ impl Workload {
                 "VOLUME /var/lib/postgresql/data",
                 "STOPSIGNAL SIGINT",
             ],
+            Self::Restic => &[r#"ENTRYPOINT ["/usr/bin/restic"]"#],
         }
     }
 }
@@ -103,8 +108,11 @@ impl WorkloadImage {
             }
             Workload::Postgres => {
                 add_postgres(root, &self.server)?;
+                // The official image has it; Debian's busybox does not.
+                rootfs::add_program(root, Path::new("/usr/bin/flock"), Path::new("bin/flock"))?;
                 configure_postgres(root).map_err(failed)
             }
+            Workload::Restic => rootfs::add_program(root, &self.server, Path::new("usr/bin/restic")),
         }
     }
 }
@@ -121,11 +129,15 @@ fn configure_nginx(root: &Path) -> io::Result<()> {
     fs::write(root.join("usr/share/nginx/html/index.html"), "Welcome to nginx!\n")
 }
 
+/// Where the files of a Debian package may be: unpacked by `./dev` under `name`, or installed.
+fn package_trees(name: &str) -> impl Iterator<Item = PathBuf> {
+    let unpacked = Binaries::find().ok().map(|binaries| binaries.directory().with_file_name(name));
+    unpacked.into_iter().chain([PathBuf::from("/")])
+}
+
 /// `usr/lib/postgresql/VERSION/bin/postgres`, installed or where `./dev` unpacks the packages.
 fn find_postgres() -> Option<PathBuf> {
-    let unpacked = Binaries::find().ok().map(|binaries| binaries.directory().with_file_name("postgresql"));
-    let trees = unpacked.into_iter().chain([PathBuf::from("/")]);
-    let versions = trees.filter_map(|tree| fs::read_dir(tree.join("usr/lib/postgresql")).ok()).flatten().flatten();
+    let versions = package_trees("postgresql").filter_map(|tree| fs::read_dir(tree.join("usr/lib/postgresql")).ok()).flatten().flatten();
     versions.map(|version| version.path().join("bin/postgres")).find(|server| server.is_file())
 }
 
@@ -138,7 +150,7 @@ fn add_postgres(root: &Path, server: &Path) -> Result<(), LabError> {
     for module in ["lib/plpgsql.so", "lib/dict_snowball.so"] {
         rootfs::add_program(root, &installation.join(module), &inside.join(module))?;
     }
-    for program in ["bin/postgres", "bin/initdb", "bin/psql", "bin/pg_isready"] {
+    for program in ["bin/postgres", "bin/initdb", "bin/psql", "bin/pg_isready", "bin/pg_basebackup"] {
         rootfs::add_program(root, &installation.join(program), &inside.join(program))?;
         symlink(Path::new("/").join(&inside).join(program), root.join(program)).map_err(|error| LabError::file("link", program, error))?;
     }
