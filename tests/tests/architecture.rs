@@ -23,7 +23,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-manager", &["rcon-types", "rcon-state", "rcon-planner", "rcon-raft", "rcon-identity", "rcon-proto", "rcon-compat", "rcon-rpc"]),
     ("rcon-image", &["rcon-types", "rcon-disk"]),
     ("rcon-oci", &["rcon-types"]),
-    ("rcon-shim", &["rcon-types", "rcon-oci", "rcon-version"]),
+    ("rcon-shim", &["rcon-types", "rcon-oci"]),
     ("rcon-engine", &["rcon-types", "rcon-disk", "rcon-image", "rcon-oci"]),
     ("rcon-netplan", &["rcon-types"]),
     ("rcon-net", &["rcon-types", "rcon-netplan", "rcon-packet"]),

@@ -21,7 +21,8 @@ fn programs_nodes_and_metrics_show_the_version_with_its_commit() {
         assert!(regex::Regex::new(r"^\d+\.g[0-9a-f]{7}$").unwrap().is_match(commit), "{version}");
     }
     assert_eq!(output("rconctl --version"), format!("rconctl {version}"));
-    assert!(output("rcon-shim --version").starts_with(&format!("rcon-shim {version},")));
+    // Without the commit, so that a commit does not cause its slow, optimised build.
+    assert!(output("rcon-shim --version").starts_with(&format!("rcon-shim {base},")));
     assert_eq!(output("rconctl version"), format!("Client: rconctl {version}\nServer: rcond {version}"));
     assert_eq!(output("rconctl node ls --format {{.EngineVersion}}"), version);
     assert!(output("curl -fsS http://127.0.0.1:9324/metrics").contains(&format!("rcon_build_info{{version=\"{version}\"}} 1")));

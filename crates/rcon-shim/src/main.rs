@@ -36,7 +36,7 @@ fn main() -> ExitCode {
             output.write_all(STATIC_INIT).and_then(|()| output.flush()).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
         }
         Some("--version" | "version") => {
-            println!("rcon-shim {}, protocol {}", rcon_version::VERSION, rcon_oci::shim::PROTOCOL_VERSION);
+            println!("rcon-shim {}, protocol {}", env!("CARGO_PKG_VERSION"), rcon_oci::shim::PROTOCOL_VERSION);
             ExitCode::SUCCESS
         }
         _ => {
