@@ -207,8 +207,9 @@ impl Inner {
         let (volumes, name) = (self.volumes.clone(), volume.record.name.clone());
         blocking(move || volumes.paths.publish(&name)).await?;
         self.tell_of_volume(&volume.record, VolumeEventKind::Created);
+        let (volumes, name, anonymous) = (self.volumes.clone(), volume.record.name.clone(), volume.record.anonymous);
         self.volumes.table.insert(volume);
-        Ok(())
+        if anonymous { Ok(()) } else { blocking(move || volumes.paths.sync(&name)).await }
     }
 
     /// Takes a prepared volume back.

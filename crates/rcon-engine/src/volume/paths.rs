@@ -97,7 +97,14 @@ impl VolumePaths {
     /// Makes what was filled the volume's files; they were none before.
     pub(crate) fn finish_filling(&self, name: &VolumeName) -> Result<(), EngineError> {
         let data = self.data(name);
-        fs::rename(self.dir(name).join(FILLING), &data).map_err(EngineError::io("populate the volume", data))
+        fs::rename(self.dir(name).join(FILLING), &data).map_err(EngineError::io("populate the volume", data))?;
+        self.sync(name)
+    }
+
+    /// Has the names that lead to a volume's files on disk. A program that syncs its files inside cannot do that.
+    pub(crate) fn sync(&self, name: &VolumeName) -> Result<(), EngineError> {
+        let sync = |dir: &Path| fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(EngineError::io("sync", dir));
+        sync(&self.dir(name)).and_then(|()| sync(&self.root))
     }
 
     /// Takes a volume's name from its directory; returns where it waits for its removal.
