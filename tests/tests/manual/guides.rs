@@ -7,6 +7,7 @@ use super::{backups, files, read, reference::assert_metrics_are_documented, scri
 
 const GETTING_STARTED: &str = "docs/getting-started.md";
 const SERVICES: &str = "docs/services.md";
+const SERVICE_VOLUMES: &str = "docs/service-volumes.md";
 /// These run on a cluster of one node. The services of one are removed before the next.
 const FOR_ONE_NODE: [&str; 5] =
     ["docs/networking.md", "docs/storage.md", "docs/service-networking.md", "docs/secrets.md", "docs/operations.md"];
@@ -45,6 +46,12 @@ fn the_guide_to_services_works() {
 }
 
 #[test]
+fn the_guide_to_the_volumes_of_services_works() {
+    let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], || Cluster::one_manager(3)) else { return };
+    script::run(&cluster, &read(SERVICE_VOLUMES));
+}
+
+#[test]
 fn the_guides_for_one_node_work() {
     let Some(cluster) = lab_with_images(&["h1"], || Cluster::one_manager(1)) else { return };
     let files = "echo 'server { listen 80; }' > site.conf && echo second > new-password.txt";
@@ -60,7 +67,8 @@ fn every_page_with_marked_blocks_is_run() {
     let has_steps = |page: &&str| !script::steps(&read(page)).is_empty();
     let pages = files("docs", "md");
     let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps);
-    let forgotten: Vec<&str> =
-        marked.filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, SERVICES, backups::PAGE].contains(page)).collect();
+    let forgotten: Vec<&str> = marked
+        .filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page))
+        .collect();
     assert!(forgotten.is_empty(), "no test runs the marked blocks of {forgotten:?}");
 }
