@@ -63,6 +63,7 @@ mod service_images;
 mod service_monitoring;
 mod service_names;
 mod service_updates;
+mod service_volumes;
 mod services;
 mod settings;
 mod shop;

@@ -70,7 +70,7 @@ impl Group<'_> {
                 Binding::Node(node) => self.place_in_slot(batch, &task, Some(node), &Needs::default()),
                 Binding::Volumes(needs) if new_claims.outdate(&self.template.service_name, &needs) => {
                     batch.tables.queue.wake(self.id);
-                    None
+                    break;
                 }
                 Binding::Volumes(needs) => {
                     let node = if let Some(node) = needs.only_node() {

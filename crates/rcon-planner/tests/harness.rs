@@ -3,14 +3,15 @@
 pub mod agent;
 pub mod log;
 pub mod specs;
+mod volumes;
 
 use std::collections::BTreeMap;
 
 use agent::Agent;
-use log::{Log, node_id};
+use log::Log;
 use rcon_proto::{
-    convert::id_bytes,
-    v1::{self, Availability, NodeState, ServiceChange, TaskState, UpdateState, op::Op},
+    levels::feature_level,
+    v1::{self, Availability, NodeState, ServiceChange, TaskState, UpdateState},
 };
 use rcon_types::TaskId;
 
@@ -22,12 +23,19 @@ pub struct Cluster {
     /// The agents of the nodes that are connected.
     agents: BTreeMap<u16, Agent>,
     disconnected: BTreeMap<u16, Agent>,
+    /// The named volumes of each node.
+    pub disks: BTreeMap<u16, BTreeMap<String, v1::NodeVolume>>,
 }
 
 impl Cluster {
     /// Nodes `h1` to `hN`.
     pub fn new(nodes: u16) -> Self {
-        let mut cluster = Self { log: Log::new(), agents: BTreeMap::new(), disconnected: BTreeMap::new() };
+        Self::at_level(nodes, feature_level())
+    }
+
+    pub fn at_level(nodes: u16, level: u32) -> Self {
+        let mut cluster =
+            Self { log: Log::at_level(level), agents: BTreeMap::new(), disconnected: BTreeMap::new(), disks: BTreeMap::new() };
         (1..=nodes).for_each(|node| cluster.add_node(node));
         cluster
     }
@@ -78,10 +86,6 @@ impl Cluster {
     pub fn reconnect(&mut self, node: u16) {
         self.agents.extend(self.disconnected.remove_entry(&node));
         self.log.set_node_state(node, NodeState::Ready);
-    }
-
-    pub fn move_volume(&mut self, slot: u64, node: u16) {
-        self.log.apply(vec![Op::PinSlot(v1::SlotPin { service_id: self.service().id.clone(), slot, node_id: id_bytes(node_id(node)) })]);
     }
 
     /// Ends the running container of a slot with an exit code.
@@ -155,6 +159,7 @@ impl Cluster {
     /// Runs the leader and the agents until neither has anything to do at this instant.
     fn settle(&mut self) {
         for _ in 0..100 {
+            self.report_volumes();
             let mut ops = self.log.plan_if_due();
             if ops.is_empty() {
                 ops = self.log.releases();

@@ -63,10 +63,19 @@ fn an_update_completes_one_monitor_period_after_its_last_task() {
 }
 
 #[test]
-fn stop_first_waits_a_minute_at_most_for_the_old_task() {
+fn stop_first_waits_for_the_old_task_however_long_it_takes() {
     let mut cluster = Cluster::running(1, web(1).image("stubborn"));
     cluster.update(web(1).image("v2"));
-    assert_eq!(cluster.run(110), ["61 up 1 v2", "100 down 1 stubborn"]);
+    assert_eq!(cluster.run(110), ["100 down 1 stubborn", "101 up 1 v2"]);
+}
+
+#[test]
+fn the_grace_period_of_the_old_task_does_not_count_towards_the_update_deadline() {
+    let spec = web(1).container(|container| container.stop_timeout_s = Some(120)).update(|update| update.deadline_ms = Some(30_000));
+    let mut cluster = Cluster::running(1, spec.clone().image("stubborn"));
+    cluster.update(spec.image("v2"));
+    cluster.run(110);
+    assert_eq!(cluster.update_state(), UpdateState::Completed);
 }
 
 #[test]

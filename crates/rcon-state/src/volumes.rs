@@ -235,8 +235,13 @@ impl State {
     pub fn is_copy_closed(&self, copy: &v1::VolumeCopy) -> bool {
         let inventory = copy.node().and_then(|node| self.current_inventory(node));
         let may_have_files = inventory.is_none_or(|inventory| inventory.truncated || inventory.volumes.contains_key(&copy.name));
-        let is_awaited = || self.volume_copies(&copy.name).any(|(_, source)| source.move_to == copy.node_id);
-        !copy.is_mountable() && (copy.is_current() || may_have_files || is_awaited())
+        !copy.is_mountable() && (copy.is_current() || may_have_files || self.is_move_destination(copy))
+    }
+
+    /// Whether a volume of this name is being moved to the copy's node.
+    #[must_use]
+    pub fn is_move_destination(&self, copy: &v1::VolumeCopy) -> bool {
+        self.volume_copies(&copy.name).any(|(_, source)| source.move_to == copy.node_id)
     }
 
     /// How many current or unrecorded copies of a volume there are that were not created for this service.

@@ -74,10 +74,10 @@ impl Control {
         }
     }
 
-    /// The copies of volumes that the cluster has recorded.
-    pub async fn recorded_volumes(&self) -> Result<Vec<v1::VolumeView>, Failure> {
+    /// The copies of a volume that the cluster has recorded; with an empty name, those of all volumes.
+    pub async fn recorded_volumes(&self, name: &str) -> Result<Vec<v1::VolumeView>, Failure> {
         let mut client = ServicesClient::new(self.channel()?);
-        Ok(collect(client.list_volumes(v1::ListRecordedVolumesRequest {})).await.map_err(status_to_failure)?.volumes)
+        Ok(collect(client.list_volumes(v1::ListRecordedVolumesRequest { name: name.to_owned() })).await.map_err(status_to_failure)?.volumes)
     }
 
     /// Stops the slots of a volume that is to be moved, or with `dry_run` only says how that would go.

@@ -55,7 +55,7 @@ impl ClusterVolumes {
     /// When this host is no manager, or a filter is none.
     pub async fn list(&self, asked: &v1::ListVolumesRequest) -> Result<v1::ListVolumesResponse, Failure> {
         let (_, members) = self.peers.members().for_manager(PRIVILEGE).await?;
-        let (answers, recorded) = tokio::join!(self.volumes_on(members, asked), self.control.recorded_volumes());
+        let (answers, recorded) = tokio::join!(self.volumes_on(members, asked), self.control.recorded_volumes(""));
         let mut all = v1::ListVolumesResponse::default();
         for (member, answer) in answers {
             match answer {

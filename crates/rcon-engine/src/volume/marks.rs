@@ -4,7 +4,7 @@
 //! | file | meaning |
 //! |---|---|
 //! | `unused` | It was prepared for a task that has not started. It holds while `_data` is as it was when the mark was written. |
-//! | `lost` | `_data` had disappeared, and was created again. It holds while that is empty. |
+//! | `lost` | `_data` had disappeared, and was created again. It holds while that is empty, until a container uses it with files. |
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::PathBuf};
 
@@ -52,6 +52,9 @@ impl Marks {
 
     /// Notes that a container may write to the volume; on disk when this returns.
     pub(crate) fn set_used(&self) -> Result<(), EngineError> {
+        if self.dir.join(LOST).exists() && self.content() != VolumeContent::Lost {
+            let _ = fs::remove_file(self.dir.join(LOST));
+        }
         let path = self.dir.join(UNUSED);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -92,5 +95,7 @@ mod tests {
         marks.set_unused();
         marks.set_used().unwrap();
         assert_eq!(marks.content(), VolumeContent::Data);
+        ["from-the-image", "copied-on-the-host"].into_iter().for_each(|file| fs::remove_file(data.join(file)).unwrap());
+        assert_eq!(marks.content(), VolumeContent::Empty);
     }
 }

@@ -90,7 +90,7 @@ impl Services for ServicesApi {
 
     async fn list_volumes(&self, request: Request<v1::ListRecordedVolumesRequest>) -> Result<Response<Self::ListVolumesStream>, Status> {
         let at = self.gate.admit(&table::LIST_VOLUMES, &request).await?;
-        batches::respond(volumes::list(&at.shared).await)
+        batches::respond(volumes::list(&at.shared, &request.into_inner().name).await)
     }
 
     async fn adopt_volume(&self, request: Request<v1::AdoptVolumeRequest>) -> Result<Response<v1::VolumeChange>, Status> {

@@ -11,8 +11,8 @@ use rcon_types::{Failure, NodeId, TemplateId};
 use super::require_level;
 use crate::{control_service::find_node, replica::Change, shared::Shared, transaction::milliseconds};
 
-pub(super) async fn list(shared: &Shared) -> Result<v1::ListVolumesResponse, Failure> {
-    Ok(v1::ListVolumesResponse { volumes: volumes::recorded_copies(&shared.replica.read().await?), warnings: Vec::new() })
+pub(super) async fn list(shared: &Shared, name: &str) -> Result<v1::ListVolumesResponse, Failure> {
+    Ok(v1::ListVolumesResponse { volumes: volumes::recorded_copies(&shared.replica.read().await?, name), warnings: Vec::new() })
 }
 
 pub(super) async fn adopt(shared: &Shared, request: &v1::AdoptVolumeRequest) -> Result<v1::VolumeChange, Failure> {

@@ -3,7 +3,7 @@
 use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
 
 use super::{Context, attempt::Attempt, census::Census, task};
-use crate::{Schedule, spec::update_state};
+use crate::{Schedule, spec::update_state, volumes};
 
 /// The operation that pauses or rolls back an update with too many failed slots.
 pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
@@ -36,12 +36,18 @@ pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
 pub(super) fn advance(context: &Context<'_>, census: &Census) -> (Option<v1::ServiceStatus>, Option<u64>) {
     let is_settled = census.counts.unsettled == 0;
     if let Ok(schedule) = context.spec.schedule.parse::<Schedule>() {
-        let (job, due_ms) = advance_schedule(context, &schedule, is_settled);
+        let (job, due_ms) = advance_schedule(context, &schedule, is_settled && !waits_for_volume(context, census));
         return (job.map(|job| v1::ServiceStatus { update: None, job: Some(job) }), due_ms);
     }
     // A rebalance looks for further moves only while it has a free permit.
     let is_complete = context.is_updating() && is_settled && (!context.is_rebalancing() || census.counts.busy == 0);
     (is_complete.then(|| completed(context, census)), None)
+}
+
+/// Whether a global job has no node because its volume is lost or being moved. Its run must not count as done then.
+fn waits_for_volume(context: &Context<'_>, census: &Census) -> bool {
+    let is_kept_off = |(_, node): (_, &v1::Node)| !volumes::has_recorded_volumes(context.state, context.template, node);
+    context.spec.mode().is_global() && census.counts.occupied == 0 && context.state.nodes().any(is_kept_off)
 }
 
 /// A run begins only after the last has ended. However many times were missed meanwhile, one run makes up for them.

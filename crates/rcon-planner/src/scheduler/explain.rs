@@ -1,6 +1,6 @@
 //! Says why pending tasks have no node. Reasons are not stored; any manager computes them from the state.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap};
 
 use rcon_proto::v1::{self, TaskState};
 use rcon_state::State;
@@ -24,6 +24,7 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
     let mut tables = None;
     let mut by_template = BTreeMap::new();
     let mut resolvers = BTreeMap::new();
+    let mut fitting: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
     let mut held = BTreeMap::new();
     let mut reasons = BTreeMap::new();
     for (id, task) in pending {
@@ -32,7 +33,12 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
             reasons.insert(id, reason.clone());
             continue;
         }
-        let explainer = Explainer { state, tables: tables.get_or_insert_with(|| active_tasks(state)), template };
+        let explainer = Explainer {
+            state,
+            tables: tables.get_or_insert_with(|| active_tasks(state)),
+            template,
+            fitting: fitting.entry(&task.template_id).or_default(),
+        };
         let resolver = resolvers.entry(&task.template_id).or_insert_with(|| Resolver::new(state, template));
         let reason = match binding::of(resolver, task) {
             _ if lacks_address(task) => task.status.as_ref().map(|status| status.error.clone()),
@@ -42,7 +48,7 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
                 by_template.entry(&task.template_id).or_insert_with(|| explainer.on_any_node()).clone()
             }
             Binding::Volumes(needs) => explainer.with_volumes(task, &needs),
-            Binding::Blocked(obstacle) => Advice { state, template, fitting: &|| explainer.fitting_nodes(task) }.on_obstacle(&obstacle),
+            Binding::Blocked(obstacle) => Advice { state, template, fitting: &|| explainer.fitting_nodes() }.on_obstacle(&obstacle),
         };
         reasons.extend(reason.map(|reason| (id, reason)));
     }
@@ -61,6 +67,8 @@ struct Explainer<'a> {
     state: &'a State,
     tables: &'a Tables,
     template: &'a v1::Template,
+    /// Shared by the tasks of the template.
+    fitting: &'a OnceCell<Vec<NodeId>>,
 }
 
 impl Explainer<'_> {
@@ -83,7 +91,10 @@ impl Explainer<'_> {
     }
 
     fn with_volumes(&self, task: &v1::Task, needs: &Needs) -> Option<String> {
-        let fitting = self.fitting_nodes(task);
+        if needs.only_node().is_some_and(|node| needs.allows(node) && self.on_node(task, node).is_none()) {
+            return None;
+        }
+        let fitting = self.fitting_nodes();
         if fitting.iter().any(|node| needs.allows(*node)) {
             return None;
         }
@@ -92,9 +103,11 @@ impl Explainer<'_> {
         advice.on_needs(needs, &unfit).or_else(|| self.on_any_node())
     }
 
-    /// The nodes that could take the task, were it not for its volumes.
-    fn fitting_nodes(&self, task: &v1::Task) -> Vec<NodeId> {
-        self.state.nodes().map(|(id, _)| id).filter(|id| self.on_node(task, *id).is_none()).collect()
+    /// The nodes that could take a task of the template, were it not for its volumes.
+    fn fitting_nodes(&self) -> Vec<NodeId> {
+        let fits =
+            |(id, node): &(NodeId, &v1::Node)| self.first_failure(node, &self.tables.load_without(*id, self.template, &[])).is_none();
+        self.fitting.get_or_init(|| self.state.nodes().filter(fits).map(|(id, _)| id).collect()).clone()
     }
 
     fn first_failure(&self, node: &v1::Node, load: &Load) -> Option<Filter> {

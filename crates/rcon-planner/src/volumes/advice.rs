@@ -28,6 +28,13 @@ impl Advice<'_> {
     pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<String> {
         Some(match obstacle {
             Obstacle::Migrating => return None,
+            Obstacle::Moving { name, from, .. } if self.is_gone(*from) => self.on_lost_node(name, *from),
+            Obstacle::Moving { name, from, to } if self.is_gone(*to) => {
+                let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
+                format!(
+                    "volume `{name}` is being moved to node {to}, which is gone; cancel that with `rconctl volume move{option} {name} {from}`"
+                )
+            }
             Obstacle::Moving { name, from, to } => {
                 let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
                 format!(
@@ -47,12 +54,17 @@ impl Advice<'_> {
                  that name, or start empty with `rconctl volume forget {name}`",
                 self.name(name, *node)
             ),
-            Obstacle::Unreported { name, nodes } => format!(
-                "volume `{name}` may be on {}, whose volumes are not known yet; start rcond there, remove a node that is gone for good with \
-                 `rconctl node rm --force {}`, or start empty with `rconctl volume forget {name}`",
-                node_list(self.state, name, nodes),
-                self.name(name, *nodes.first()?)
-            ),
+            Obstacle::Unreported { name, nodes } => {
+                // With a recorded copy, `forget` would give up that one.
+                let is_recorded = self.state.volume_copies(name).any(|(_, copy)| copy.is_current());
+                let forget = if is_recorded { String::new() } else { format!(", or start empty with `rconctl volume forget {name}`") };
+                format!(
+                    "volume `{name}` may be on {}, whose volumes are not known yet; start rcond there, or remove a node that is gone for \
+                     good with `rconctl node rm --force {}`{forget}",
+                    node_list(self.state, name, nodes),
+                    self.name(name, *nodes.first()?)
+                )
+            }
             Obstacle::Ambiguous { name, nodes } => format!(
                 "no suitable node (volume `{name}` exists on {}, and the right copy is not known); choose one, as with \
                  `rconctl volume adopt {name} {}`",
@@ -77,7 +89,7 @@ impl Advice<'_> {
         let fitting = (self.fitting)();
         let holders = |need: &Need| need.place.nodes().filter(|_| !matches!(need.place, Place::External(_)));
         // A node that is gone comes first: nothing can be moved away from it.
-        let is_gone = |node: &NodeId| self.state.node(*node).is_none() || is_down(self.state, *node);
+        let is_gone = |node: &NodeId| self.is_gone(*node);
         if let Some((need, nodes)) =
             needs.volumes.iter().find_map(|need| Some((need, holders(need).filter(|nodes| nodes.iter().all(is_gone))?)))
         {
@@ -150,6 +162,12 @@ impl Advice<'_> {
 
     fn on_excluded(&self, name: &str, node: NodeId) -> String {
         let host = self.name(name, node);
+        if self.state.volume_inventory(node).is_none() {
+            return format!(
+                "no suitable node (the slot needs a new volume `{name}`, and node {host} may still have an old one); upgrade rcond there, \
+                 so that it reports its volumes: `rconctl node ls` shows its version"
+            );
+        }
         if self.state.volume_copy(name, node).is_some_and(v1::VolumeCopy::is_current) {
             return format!(
                 "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or share \
@@ -174,7 +192,10 @@ impl Advice<'_> {
             let node = self.name(name, node);
             format!("use the copy on node {node} with `rconctl volume adopt{option} {name} {node}`")
         } else {
-            let free = (self.fitting)().into_iter().find(|node| state.reported_volume(name, *node).is_none_or(|there| !there.has_data()));
+            let is_free = |node: &NodeId| {
+                state.volume_inventory(*node).is_some() && state.reported_volume(name, *node).is_none_or(|there| !there.has_data())
+            };
+            let free = (self.fitting)().into_iter().find(is_free);
             let node = free.map_or_else(|| "NODE".to_owned(), |node| self.name(name, node));
             format!(
                 "restore a backup with `rconctl volume import --node {node} {name} FILE` and `rconctl volume adopt{option} {name} {node}`"
@@ -187,6 +208,10 @@ impl Advice<'_> {
     fn copy_option(&self, name: &str, node: NodeId) -> String {
         let is_one_of_several = self.state.volume_copies(name).any(|(other, copy)| other != node && copy.is_current());
         if is_one_of_several { format!(" --from {}", self.name(name, node)) } else { String::new() }
+    }
+
+    fn is_gone(&self, node: NodeId) -> bool {
+        self.state.node(node).is_none() || is_down(self.state, node)
     }
 
     fn name(&self, volume: &str, node: NodeId) -> String {

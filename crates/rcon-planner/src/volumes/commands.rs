@@ -12,6 +12,7 @@ use rcon_types::{Failure, FailureKind, NodeId, VolumeName};
 use super::{
     listing::{hostname, node_list, node_name},
     mounts,
+    resolver::Resolver,
     tasks::is_down,
 };
 
@@ -33,9 +34,13 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     let reported = reported_volume(state, name, node)?;
     let own = state.volume_copy(name, node).filter(|copy| copy.is_current());
     let others: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| copy.node() != Some(node)).collect();
+    let stuck: Vec<v1::VolumeClaim> =
+        unclaimed_slots(state, name).filter(|claim| from.is_empty() && !may_run_on(state, claim, node)).collect();
     let replaced = match own {
         // Without `--from`, running the command again must not take the copy of another replica.
-        Some(_) if from.is_empty() && others.iter().any(|copy| is_unavailable(state, copy)) => return Err(several(state, name, &others)),
+        Some(_) if from.is_empty() && stuck.is_empty() && others.iter().any(|copy| is_unavailable(state, copy)) => {
+            return Err(several(state, name, &others));
+        }
         Some(_) if from.is_empty() => Vec::new(),
         _ => select(state, name, others, from)?,
     };
@@ -45,13 +50,15 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     let mut change = Change::new(state, name);
     let claims = replaced.iter().flat_map(|copy| state.claims_on(name, copy.node()));
     let waiting = state.claims_on(name, None).filter(|_| from.is_empty());
-    for claim in claims.chain(waiting).chain(state.claims_on(name, Some(node))) {
+    for claim in claims.chain(waiting).chain(&stuck).chain(state.claims_on(name, Some(node))) {
         check_name_on(state, claim, node)?;
         change.bind(v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() });
     }
     replaced.iter().for_each(|copy| change.give_up(copy));
     change.give_up_unrecorded(Some(node));
-    change.decision.edit.copies.push(copy);
+    // What a move has left behind may be removed only for the copy that it made.
+    let originals = state.volume_copies(name).filter(|(other, old)| *other != node && old.moved_generation.is_some());
+    change.decision.edit.copies.extend(originals.map(|(_, old)| obsolete(state, old)).chain([copy]));
     if !reported.has_data() && !reported.is_external() {
         change.decision.answer.warnings.push(format!("volume `{name}` on node {} has no data", node_name(state, name, node)));
     }
@@ -86,15 +93,12 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
             change.give_up(copy);
         }
     }
-    if !request.service.is_empty() || current_copies(state, name).count() == forgotten.len() {
-        unclaimed_slots(state, name).filter(|claim| is_meant(&claim.service)).for_each(|claim| change.bind(reset(claim)));
-    }
+    let concerns_all = !request.service.is_empty() || current_copies(state, name).count() == forgotten.len();
+    // A slot that has not run since an earlier `forget`, such as that of a scheduled job, has to share the next volume too.
+    let follows = |claim: &&v1::VolumeClaim| concerns_all || forgotten.iter().any(|copy| copy.reset == claim.reset);
+    let waiting = state.claims_on(name, None).filter(follows).cloned().chain(unclaimed_slots(state, name).filter(|_| concerns_all));
+    waiting.filter(|claim| is_meant(&claim.service)).for_each(|claim| change.bind(reset(claim)));
     change.give_up_unrecorded(None);
-    change
-        .decision
-        .answer
-        .slots
-        .extend(state.claims_on(name, None).filter(|claim| is_meant(&claim.service)).map(v1::VolumeClaim::slot_name));
     if change.decision == Decision::default() {
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
         let failure = Failure::new(FailureKind::NotFound, format!("the cluster knows no volume `{name}`{whose}"));
@@ -219,7 +223,8 @@ fn select<'a>(state: &'a State, name: &str, copies: Vec<&'a v1::VolumeCopy>, fro
     if unavailable.len() == 1 { Ok(unavailable) } else { Err(several(state, name, &copies)) }
 }
 
-fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
+/// Whether a local copy is missing, or its node is down or removed.
+pub(super) fn is_unavailable(state: &State, copy: &v1::VolumeCopy) -> bool {
     !copy.external && (state.is_copy_missing(copy) || copy.node().is_some_and(|node| state.node(node).is_none() || is_down(state, node)))
 }
 
@@ -233,6 +238,12 @@ fn reported_volume<'a>(state: &'a State, name: &str, node: NodeId) -> Result<&'a
         Failure::new(FailureKind::NotFound, format!("node {host} has no volume `{name}`"))
             .hint(format!("restore it there first: `rconctl volume import --node {host} {name} FILE`"))
     })
+}
+
+/// Whether the volumes of a slot let it run on a node as things are.
+fn may_run_on(state: &State, slot: &v1::VolumeClaim, node: NodeId) -> bool {
+    let needs = mounts::current_template(state, &slot.service).map(|template| Resolver::new(state, template).needs(slot.slot));
+    needs.is_some_and(|needs| needs.is_ok_and(|needs| needs.allows(node)))
 }
 
 /// Claims for the pending slots that mount a volume, and have none on it.

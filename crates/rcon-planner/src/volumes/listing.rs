@@ -1,6 +1,9 @@
 //! The recorded copies as users see them, and the names of their nodes.
 
-use rcon_proto::v1::{self, VolumeCopyState};
+use rcon_proto::{
+    v1::{self, VolumeCopyState},
+    volumes::UNFINISHED_MOVE,
+};
 use rcon_state::State;
 use rcon_types::NodeId;
 
@@ -9,9 +12,11 @@ use super::tasks::is_down;
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 5;
 
-/// The copies that may exist, by name and node, with `name`, `node`, `node_id`, `slots` and `condition` filled in.
+/// The copies of a volume that may exist, or with an empty `name` those of all volumes, by name and node.
+///
+/// They have `name`, `node`, `node_id`, `slots` and `condition` filled in.
 #[must_use]
-pub fn recorded_copies(state: &State) -> Vec<v1::VolumeView> {
+pub fn recorded_copies(state: &State, name: &str) -> Vec<v1::VolumeView> {
     let is_shown =
         |(node, copy): &(NodeId, &v1::VolumeCopy)| copy.is_current() || (state.node(*node).is_some() && state.is_copy_closed(copy));
     let view = |(node, copy): (NodeId, &v1::VolumeCopy)| v1::VolumeView {
@@ -20,17 +25,25 @@ pub fn recorded_copies(state: &State) -> Vec<v1::VolumeView> {
         created_ms: copy.created_ms,
         node: hostname(state, node).unwrap_or(&copy.hostname).to_owned(),
         node_id: copy.node_id.clone(),
-        slots: state.claims_on(&copy.name, Some(node)).map(v1::VolumeClaim::slot_name).collect(),
+        slots: slots(state, &copy.name, node),
         condition: condition(state, node, copy),
         ..v1::VolumeView::default()
     };
-    state.all_volume_copies().filter(is_shown).map(view).collect()
+    let all = name.is_empty().then(|| state.all_volume_copies()).into_iter().flatten();
+    all.chain(state.volume_copies(name)).filter(is_shown).map(view).collect()
+}
+
+/// The slots of removed services are shown until another service uses the copy.
+fn slots(state: &State, name: &str, node: NodeId) -> Vec<String> {
+    let (present, removed): (Vec<_>, Vec<_>) =
+        state.claims_on(name, Some(node)).partition(|claim| state.service_by_name(&claim.service).is_some());
+    if present.is_empty() { removed } else { present }.into_iter().map(v1::VolumeClaim::slot_name).collect()
 }
 
 fn condition(state: &State, node: NodeId, copy: &v1::VolumeCopy) -> String {
     match (copy.state(), copy.destination()) {
         (VolumeCopyState::Obsolete, _) => "obsolete".to_owned(),
-        (VolumeCopyState::Incoming, _) => "unfinished move".to_owned(),
+        (VolumeCopyState::Incoming, _) => UNFINISHED_MOVE.to_owned(),
         (_, Some(to)) => format!("moving to {}", node_name(state, &copy.name, to)),
         _ if state.node(node).is_none() => "node removed".to_owned(),
         _ if is_down(state, node) => "node down".to_owned(),

@@ -14,7 +14,7 @@ use rcon_state::{Slot, State};
 use rcon_types::{Failure, FailureKind, NodeId};
 
 use super::{
-    commands::{Decision, check_name_on, check_ready, copy_on, current_copies, obsolete, record, several},
+    commands::{Decision, check_name_on, check_ready, copy_on, current_copies, is_unavailable, obsolete, record, several},
     listing::node_name,
     mounts,
     tasks::is_down,
@@ -33,7 +33,7 @@ const REMEMBERED_ATTEMPTS: usize = 16;
 pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64) -> Result<Decision<v1::VolumeMove>, Failure> {
     check_ready(state, name)?;
     let Some(source) = source(state, name, from, to)? else { return Ok(Decision::default()) };
-    let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return Ok(arrived(state, name, to)) };
+    let Some(from) = source.node().filter(|from| *from != to && source.is_current()) else { return arrived(state, name, to) };
     let copies = companions(state, source, from);
     check_nodes(state, name, from, to)?;
     let mut answer = describe(state, &copies, to);
@@ -50,11 +50,17 @@ pub fn begin_move(state: &State, name: &str, from: &str, to: NodeId, now_ms: u64
         let incoming_move_ids = earlier.iter().copied().skip((earlier.len() + 1).saturating_sub(REMEMBERED_ATTEMPTS)).chain([id]).collect();
         edit.copies.push(v1::VolumeCopy { move_to: id_bytes(to), move_id: id, ..(*copy).clone() });
         edit.copies.push(v1::VolumeCopy { state: VolumeCopyState::Incoming.into(), incoming_move_ids, ..record(state, &copy.name, to) });
-        answer.volumes.push(v1::MovedVolume { name: copy.name.clone(), abandoned_move_ids: earlier, ..v1::MovedVolume::default() });
+        answer.volumes.push(v1::MovedVolume {
+            name: copy.name.clone(),
+            abandoned_move_ids: earlier,
+            must_exist: copy.used && copy.exists,
+            ..v1::MovedVolume::default()
+        });
     }
     let tasks = users(state, &copies, from);
     answer.active_tasks = u32::try_from(tasks.values().filter(|is_active| **is_active).count()).unwrap_or(u32::MAX);
     (answer.id, answer.from_node_id, answer.containers) = (id, id_bytes(from), tasks.into_keys().collect());
+    answer.previous_id = source.move_id;
     answer.set_phase(VolumeMovePhase::Copy);
     Ok(Decision { edit, answer })
 }
@@ -122,19 +128,25 @@ fn source<'a>(state: &'a State, name: &str, from: &str, to: NodeId) -> Result<Op
 }
 
 /// For a volume whose copy is on the destination: cancels a move away from there, and names what a move to there has left on its source.
-fn arrived(state: &State, name: &str, to: NodeId) -> Decision<v1::VolumeMove> {
-    let Some(copy) = state.volume_copy(name, to) else { return Decision::default() };
+fn arrived(state: &State, name: &str, to: NodeId) -> Result<Decision<v1::VolumeMove>, Failure> {
+    let Some(copy) = state.volume_copy(name, to) else { return Ok(Decision::default()) };
     let copies = companions(state, copy, to);
     let mut answer = describe(state, &copies, to);
     answer.set_phase(VolumeMovePhase::Committed);
-    if let Some((from, _)) = state.volume_copies(name).find(|(node, old)| old.moved_generation.is_some() && state.node(*node).is_some()) {
-        let left = copies.iter().filter_map(|copy| state.volume_copy(&copy.name, from)).filter(|old| old.moved_generation.is_some());
-        answer.volumes =
-            left.map(|old| v1::MovedVolume { name: old.name.clone(), generation: old.moved_generation, ..Default::default() }).collect();
-        answer.from_node_id = id_bytes(from);
+    let cancelled: Vec<v1::VolumeCopy> = copies.iter().copied().filter(|copy| !copy.is_mountable()).map(at_rest).collect();
+    if let Some(lost) = copies.iter().find(|copy| is_unavailable(state, copy)).filter(|_| cancelled.is_empty()) {
+        let message = format!("volume `{}` belongs on node {}, but is not available there", lost.name, node_name(state, name, to));
+        let hint = "`rconctl volume ls --cluster` shows its copies, and `rconctl volume adopt` chooses another";
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     }
-    let cancelled = copies.into_iter().filter(|copy| !copy.is_mountable()).map(at_rest).collect();
-    Decision { edit: v1::EditVolumes { copies: cancelled, ..v1::EditVolumes::default() }, answer }
+    if let Some((from, _)) = state.volume_copies(name).find(|(node, old)| old.moved_generation.is_some() && state.node(*node).is_some()) {
+        let left = |copy: &&v1::VolumeCopy| {
+            let generation = Some(state.volume_copy(&copy.name, from)?.moved_generation?);
+            Some(v1::MovedVolume { name: copy.name.clone(), generation, created_ms: copy.created_ms, ..v1::MovedVolume::default() })
+        };
+        (answer.from_node_id, answer.volumes) = (id_bytes(from), copies.iter().filter_map(left).collect());
+    }
+    Ok(Decision { edit: v1::EditVolumes { copies: cancelled, ..v1::EditVolumes::default() }, answer })
 }
 
 /// A copy, and the local copies on its node that cannot be parted from it because a slot uses both. It is the first.

@@ -1,5 +1,7 @@
 //! Below feature level 6, a pin binds a slot of one service to a node. From that level on, the leader replaces each by claims.
 
+use std::collections::BTreeSet;
+
 use rcon_proto::{convert::id_bytes, v1, volumes::VOLUMES_LEVEL};
 use rcon_state::{Slot, State};
 use rcon_types::{NodeId, ServiceId, TemplateId};
@@ -52,7 +54,13 @@ fn migrate_pin(state: &State, service: ServiceId, slot: u64, node: NodeId, edit:
     let Some(template) = template else { return };
     let hostname = state.node(node).and_then(|node| Some(node.description.as_ref()?.hostname.clone())).unwrap_or_default();
     let tasks = || state.tasks_of_slot(service, Slot::Number(slot)).map(|(_, task)| task);
-    for volume in mounts::of_slot(state, template, slot, Some(node)).into_iter().filter(|volume| !volume.declared_external) {
+    // A rollback or an update that is under way may need the volumes of an earlier specification, which the pin has kept in place too.
+    let previous = state.service(service).and_then(|service| service.previous_spec.as_ref()?.task.clone());
+    let previous = v1::Template { task: previous, ..template.clone() };
+    let earlier = tasks().filter(|task| task.node() == Some(node)).filter_map(|task| state.template_of(task)).chain([&previous]);
+    let volumes = [template].into_iter().chain(earlier).flat_map(|template| mounts::of_slot(state, template, slot, Some(node)));
+    let mut seen = BTreeSet::new();
+    for volume in volumes.filter(|volume| !volume.declared_external && seen.insert(volume.name.clone())) {
         let has_run_with =
             |task: &v1::Task| task.running_ms != 0 && mounts::of_task(state, task).iter().any(|used| used.name == volume.name);
         // A slot that is scaled away has no history, and its first task has almost certainly run.

@@ -130,11 +130,13 @@ impl<'a> Resolver<'a> {
         let replicas = state.service_by_name(&template.service_name).and_then(|id| state.service(id)?.spec.as_ref()?.replicas).unwrap_or(1);
         let tried: BTreeSet<NodeId> = self.tasks_of_slot(slot).filter_map(v1::Task::node).collect();
         let is_recorded = state.volume_copies(name).any(|(_, copy)| copy.is_current());
+        // A node that has never reported is new, and cannot have a further replica's copy of a recorded volume. After a restore any may.
+        let unreported = self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect()).iter().copied();
+        let unreported: Vec<NodeId> = unreported.filter(|node| !is_recorded || state.volume_inventory(*node).is_some()).collect();
+        let all_have_reported =
+            if unreported.is_empty() { Ok(()) } else { Err(Obstacle::Unreported { name: name.clone(), nodes: unreported }) };
         if !is_recorded {
-            let nodes = self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect());
-            if !nodes.is_empty() {
-                return Err(Obstacle::Unreported { name: name.clone(), nodes: nodes.clone() });
-            }
+            all_have_reported.clone()?;
         }
         let survey = self.survey(name);
         if (survey.was_external || !survey.external.is_empty()) && !survey.copies.values().any(|copy| copy.is_recorded) {
@@ -144,19 +146,20 @@ impl<'a> Resolver<'a> {
             return Err(Obstacle::Ambiguous { name: name.clone(), nodes: survey.copies.keys().chain(&survey.external).copied().collect() });
         }
         let is_shared = !survey.is_creator && survey.copies.values().any(|copy| !copy.foreign_slots.is_empty());
-        let choices = [
-            survey.nodes(|copy| !copy.is_own && copy.foreign_slots.contains(&slot) && !(survey.is_creator && copy.has_foreign_user)),
-            survey.nodes(|copy| !copy.is_own && if is_shared { !copy.foreign_slots.is_empty() } else { !copy.has_foreign_user }),
-        ];
-        if let Some(nodes) = choices.into_iter().find(|nodes| !nodes.is_empty()) {
+        let same_slot = survey.nodes(|copy| copy.foreign_slots.contains(&slot) && !(survey.is_creator && copy.is_own));
+        let effect = if same_slot.len() == 1 { Effect::OtherServices } else { Effect::AllSlots };
+        let free = || survey.nodes(|copy| !copy.is_own && if is_shared { !copy.foreign_slots.is_empty() } else { !copy.has_foreign_user });
+        let nodes = if same_slot.is_empty() { free() } else { same_slot };
+        if !nodes.is_empty() {
             // A reader may have been given the same files on many nodes.
             let takes_any = !volume.writable && !template.mode().is_job();
             let open_slots = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(survey.own_claims).max(1);
-            return Ok((Place::Among { nodes, most: if takes_any { usize::MAX } else { open_slots } }, Effect::AllSlots));
+            return Ok((Place::Among { nodes, most: if takes_any { usize::MAX } else { open_slots } }, effect));
         }
         if !survey.is_creator && !survey.copies.is_empty() {
             return Ok((Place::Among { nodes: survey.nodes(|copy| copy.is_own), most: usize::MAX }, Effect::OtherServices));
         }
+        all_have_reported?;
         let preferred: BTreeSet<NodeId> = survey.empty.difference(&tried).copied().collect();
         let effect = if preferred.is_empty() { Effect::OtherServices } else { Effect::AllSlots };
         let others = survey.nodes(|copy| !copy.is_own);

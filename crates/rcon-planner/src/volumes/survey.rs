@@ -18,7 +18,7 @@ pub(super) struct Survey {
     pub empty: BTreeSet<NodeId>,
     /// The nodes on which no slot may mount it.
     pub closed: BTreeSet<NodeId>,
-    /// Whether one of the copies was created for the service.
+    /// Whether the service uses a copy that was created for it, or for a removed service whose only successor it is.
     pub is_creator: bool,
     /// How many slots of the service have one of the copies.
     pub own_claims: usize,
@@ -57,7 +57,8 @@ impl Survey {
                     survey.own_claims += 1;
                 }
             }
-            survey.is_creator |= copy.creator == service;
+            let is_inherited = !copy.creator.is_empty() && state.service_by_name(&copy.creator).is_none() && !candidate.has_foreign_user;
+            survey.is_creator |= candidate.is_own && (copy.creator == service || is_inherited);
             survey.copies.insert(node, candidate);
         }
         for (node, volume) in state.reported_volumes(name).filter(|(node, _)| !survey.closed.contains(node)) {

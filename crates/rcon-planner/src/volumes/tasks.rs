@@ -15,8 +15,11 @@ use super::{
 /// The volumes that go into the assignment of a task to a node.
 pub(crate) fn planned(state: &State, task: &v1::Task, node: NodeId) -> Option<v1::PlannedVolumes> {
     let template = state.template_of(task).filter(|template| mounts::has_named_volumes(template))?;
+    let is_claimed = |volume: &SlotVolume| {
+        state.volume_claim(&template.service_name, task.slot, &volume.name).is_some_and(|claim| claim.node().is_some())
+    };
     let planned = |volume: SlotVolume| v1::PlannedVolume {
-        foreign_copies: state.foreign_copies(&volume.name, &template.service_name),
+        foreign_copies: if is_claimed(&volume) { 0 } else { state.foreign_copies(&volume.name, &template.service_name) },
         name: volume.name,
         pattern: volume.pattern,
         declared_external: volume.declared_external,

@@ -26,6 +26,8 @@ pub struct Log {
     pub wake_at_ms: Option<u64>,
     /// The leader's operations so far.
     pub planned: usize,
+    /// The feature level of the nodes that are added.
+    pub node_level: u32,
     planner: Planner,
     leader_since_ms: u64,
     changed: Option<BTreeSet<ObjectKey>>,
@@ -47,6 +49,11 @@ fn prefix(text: &str) -> Option<v1::Prefix> {
 
 impl Log {
     pub fn new() -> Self {
+        Self::at_level(SERVICES_LEVEL)
+    }
+
+    /// A cluster of this feature level, whose nodes have it too.
+    pub fn at_level(level: u32) -> Self {
         let (state, planner) = (State::new(), Planner::new(0));
         let mut log = Self {
             state,
@@ -54,6 +61,7 @@ impl Log {
             compares_plans: true,
             wake_at_ms: None,
             planned: 0,
+            node_level: level,
             planner,
             leader_since_ms: 0,
             changed: None,
@@ -63,7 +71,7 @@ impl Log {
         let cluster = v1::Cluster {
             id: vec![7; 16].into(),
             epoch: 1,
-            feature_level: SERVICES_LEVEL,
+            feature_level: level,
             default_address_pools: prefix("10.0.0.0/8").into_iter().collect(),
             subnet_length: 24,
             ipv6_pool: prefix("fd00:1:2::/48"),
@@ -170,7 +178,7 @@ impl Log {
             hostname: format!("h{number}"),
             architecture: "x86_64".into(),
             control_address: format!("192.0.{}.{}:2377", number / 256, number % 256),
-            feature_level: SERVICES_LEVEL,
+            feature_level: self.node_level,
             resources: Some(v1::Resources { nano_cpus: 2, memory_bytes: NODE_MEMORY, ..Default::default() }),
             ..Default::default()
         };

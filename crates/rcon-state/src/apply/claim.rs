@@ -58,17 +58,18 @@ impl Transition {
             return Some(v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists });
         }
         let reset = old.as_ref().map_or(0, |old| old.reset);
-        let mut copy = self
+        let copy = self
             .state
             .volume_copy(name, node)
             .filter(|copy| copy.is_current())
             .cloned()
             .unwrap_or_else(|| self.new_copy(claimant, name, reported.as_ref(), reset));
-        if !copy.creator.is_empty() && self.state.service_by_name(&copy.creator).is_none() {
-            service.clone_into(&mut copy.creator);
-        }
-        // The slot takes the place of one that is gone: the same slot of a renamed service, or another of its own.
-        let is_replaced = |other: &&v1::VolumeClaim| (other.slot == slot || other.service == service) && self.state.is_claim_idle(other);
+        // The slot takes the place of one that is gone: another of its own, or the same slot of a removed service. The creator's claims
+        // stay, as it would otherwise get a new volume for that slot when it comes back.
+        let is_gone = |other: &v1::VolumeClaim| {
+            other.slot == slot && other.service != copy.creator && self.state.service_by_name(&other.service).is_none()
+        };
+        let is_replaced = |other: &&v1::VolumeClaim| is_gone(other) || (other.service == service && self.state.is_claim_idle(other));
         let replaced: Vec<v1::VolumeClaim> = self.state.claims_on(name, Some(node)).filter(is_replaced).cloned().collect();
         replaced.iter().for_each(|other| self.volumes_mut().remove_claim(other));
         old.iter().for_each(|old| self.release_claim(old));

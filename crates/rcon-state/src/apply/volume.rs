@@ -129,6 +129,10 @@ impl Transition {
             VolumeCopyState::Obsolete if ![0, volume.created_ms].contains(&old.created_ms) && volume.created_ms != 0 => {
                 return self.volumes_mut().write_copy(&volume.name, node, None);
             }
+            // The move was cancelled, and no attempt of it has made this volume.
+            VolumeCopyState::Incoming if !old.incoming_move_ids.contains(&volume.created_ms) && !self.state.is_move_destination(&old) => {
+                return self.volumes_mut().write_copy(&volume.name, node, None);
+            }
             VolumeCopyState::Obsolete if old.created_ms == 0 => copy.created_ms = volume.created_ms,
             VolumeCopyState::Obsolete | VolumeCopyState::Incoming => {}
         }
@@ -143,7 +147,7 @@ impl Transition {
         let Some(copy) = self.state.volume_copy(name, node) else { return };
         let is_forgotten = match copy.state() {
             VolumeCopyState::Obsolete => true,
-            VolumeCopyState::Incoming => !self.state.volume_copies(name).any(|(_, source)| source.destination() == Some(node)),
+            VolumeCopyState::Incoming => !self.state.is_move_destination(copy),
             VolumeCopyState::Current => {
                 on_purpose
                     && copy.is_mountable()

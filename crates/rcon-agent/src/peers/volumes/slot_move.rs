@@ -5,7 +5,10 @@
 
 use std::time::Duration;
 
-use rcon_proto::v1::{self, VolumeMovePhase};
+use rcon_proto::{
+    v1::{self, VolumeMovePhase},
+    volumes::UNFINISHED_MOVE,
+};
 use rcon_rpc::status_to_failure;
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
@@ -31,22 +34,40 @@ pub(super) async fn run(
     if plan.phase() == VolumeMovePhase::Copy {
         Move::new(cluster, plan.clone(), members)?.refuse_other_users().await?;
     }
-    let mut plan = cluster.control.begin_volume_move(asked, false).await?;
-    match plan.phase() {
-        VolumeMovePhase::Copy => plan = Move::new(cluster, plan, members)?.copy_and_commit(asked).await?,
-        VolumeMovePhase::Committed => {}
-        VolumeMovePhase::Unrecorded => return Err(superseded()),
+    let (mut plan, guard) = begin(cluster, asked, members).await?;
+    match guard.0.clone() {
+        Some(attempt) => plan = attempt.copy_and_commit(asked, guard).await?,
+        None if plan.phase() == VolumeMovePhase::Committed => {}
+        None => return Err(superseded()),
     }
-    let mut warnings = plan.warnings.clone();
-    if let Ok(from) = member(members, &plan.from_node_id) {
-        for volume in &plan.volumes {
-            warnings.extend(remove_original(cluster, from, volume).await);
+    let (to, mut warnings) = (member(members, &plan.to_node_id)?, plan.warnings.clone());
+    for volume in plan.volumes.iter().filter(|volume| volume.generation.is_some()) {
+        let arrived = cluster.volume_on(to, &volume.name).await.map_err(|failure| interrupted(asked, failure))?;
+        if arrived.is_none_or(|arrived| arrived.created_ms != volume.created_ms) {
+            let message = format!("the copy of volume `{}` on node `{}` is gone; the original is kept", volume.name, to.hostname);
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("`rconctl volume adopt` uses the original again"));
         }
+        warnings.extend(remove_original(cluster, member(members, &plan.from_node_id)?, volume).await);
     }
-    let to = member(members, &plan.to_node_id)?;
     let moved =
         cluster.volume_on(to, &asked.volume).await?.unwrap_or_else(|| v1::VolumeView { name: asked.volume.clone(), ..Default::default() });
     Ok(v1::VolumeView { node: to.hostname.clone(), node_id: plan.to_node_id, slots: plan.slots, warnings, ..moved })
+}
+
+/// Makes the first write. It runs as a task of its own, so that the guard exists even if the caller goes away meanwhile.
+async fn begin(
+    cluster: &ClusterVolumes,
+    asked: &v1::MoveVolumeRequest,
+    members: &[Member],
+) -> Result<(v1::VolumeMove, CancelOnDrop), Failure> {
+    let (cluster, asked, members) = (cluster.clone(), asked.clone(), members.to_vec());
+    let begun = tokio::spawn(async move {
+        let plan = patiently(|| cluster.control.begin_volume_move(&asked, false)).await;
+        let plan = plan.map_err(|failure| if is_transient(&failure) { interrupted(&asked, failure) } else { failure })?;
+        let attempt = (plan.phase() == VolumeMovePhase::Copy).then(|| Move::new(&cluster, plan.clone(), &members)).transpose();
+        Ok((plan, CancelOnDrop(attempt.map_err(|failure| interrupted(&asked, failure))?)))
+    });
+    begun.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?
 }
 
 /// One attempt.
@@ -76,47 +97,60 @@ impl Move {
     }
 
     /// Returns the plan with what was copied.
-    async fn copy_and_commit(mut self, asked: &v1::MoveVolumeRequest) -> Result<v1::VolumeMove, Failure> {
+    async fn copy_and_commit(mut self, asked: &v1::MoveVolumeRequest, mut guard: CancelOnDrop) -> Result<v1::VolumeMove, Failure> {
         info!(volume = asked.volume, from = %self.from.id, to = %self.to.id, "moving a volume with its slots");
-        let mut guard = CancelOnDrop(Some(self.clone()));
-        let copied = self.copy_all(asked).await;
-        // From here on the copies may be the only right ones, so nothing removes them unless the commit was refused.
-        guard.0 = None;
-        let unsure = |failure: Failure| {
-            let again = format!("run the same command again; until then, the tasks that use `{}` may stay stopped", asked.volume);
-            failure.during(format!("the move of volume `{}` was interrupted", asked.volume)).hint(again)
-        };
-        let failure = match copied {
-            Ok(()) => return self.commit(asked).await.map(|()| self.plan).map_err(unsure),
-            Err(failure) => failure,
-        };
-        match self.cancel().await {
-            Ok(()) => Err(failure.during(format!("volume `{}` stays on node `{}`", asked.volume, self.from.hostname))),
-            Err(_) => Err(unsure(failure)),
+        if let Err(failure) = self.copy_all(asked).await {
+            let cancelled = self.cancel().await;
+            guard.0 = None;
+            return Err(match cancelled {
+                Ok(()) => failure.during(format!("volume `{}` stays on node `{}`", asked.volume, self.from.hostname)),
+                Err(_) => interrupted(asked, failure),
+            });
         }
+        // From here on the copies may be the only right ones, so nothing removes them. The commit goes on without its caller.
+        guard.0 = None;
+        let asked = asked.clone();
+        let committed =
+            tokio::spawn(async move { self.commit(&asked).await.map(|()| self.plan).map_err(|failure| interrupted(&asked, failure)) });
+        committed.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?
     }
 
     async fn copy_all(&mut self, asked: &v1::MoveVolumeRequest) -> Result<(), Failure> {
         self.wait_until_unused(asked).await?;
+        let mut copies = Vec::new();
         for position in 0..self.plan.volumes.len() {
             let planned = &self.plan.volumes[position];
+            let Some(original) = self.cluster.volume_on(&self.from, &planned.name).await? else {
+                if planned.must_exist {
+                    let message = format!("volume `{}` is missing on node `{}`", planned.name, self.from.hostname);
+                    return Err(Failure::new(FailureKind::NotFound, message).hint("`rconctl volume ls --cluster` shows its copies"));
+                }
+                continue;
+            };
+            if !original.users.is_empty() {
+                return Err(self.in_use(&original.name, &original.users));
+            }
             self.remove_attempts(&planned.name, &planned.abandoned_move_ids).await?;
-            // A volume that no task has created yet has nothing to copy.
-            let Some(original) = self.cluster.volume_on(&self.from, &planned.name).await? else { continue };
             if !has_its_files(&original) || self.cluster.volume_on(&self.to, &planned.name).await?.is_some() {
                 return Err(name_taken(&original, &self.to));
             }
             let copy = self.cluster.copy(&original, &self.from, &self.to, self.plan.id).await?;
+            // It has filled the volume of an earlier attempt, which that may still remove.
+            if planned.abandoned_move_ids.contains(&copy.created_ms) {
+                return Err(changed(&copy.name));
+            }
             let planned = &mut self.plan.volumes[position];
             (planned.generation, planned.created_ms) = (Some(original.generation), copy.created_ms);
-            if !original.users.is_empty() {
-                return Err(self.in_use(&original.name, &original.users));
-            }
+            copies.push(copy);
         }
         for planned in &self.plan.volumes {
             if self.cluster.volume_on(&self.from, &planned.name).await?.map(|original| original.generation) != planned.generation {
-                let message = format!("volume `{}` may have changed while it was copied", planned.name);
-                return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("run the same command again"));
+                return Err(changed(&planned.name));
+            }
+        }
+        for copy in &copies {
+            if self.cluster.volume_on(&self.to, &copy.name).await?.is_none_or(|now| now.generation != copy.generation) {
+                return Err(changed(&copy.name));
             }
         }
         Ok(())
@@ -124,10 +158,10 @@ impl Move {
 
     /// Waits for as long as the tasks take to stop. Both the managers and the node must say that they have.
     async fn wait_until_unused(&mut self, asked: &v1::MoveVolumeRequest) -> Result<(), Failure> {
-        let mut calm_since = Instant::now();
+        let mut clear_since = Instant::now();
         loop {
             let now = patiently(|| self.cluster.control.begin_volume_move(asked, true)).await?;
-            if now.phase() != VolumeMovePhase::Copy {
+            if now.phase() != VolumeMovePhase::Copy || now.previous_id != self.plan.id {
                 return Err(superseded());
             }
             self.plan.containers = now.containers;
@@ -136,9 +170,9 @@ impl Move {
                 return Ok(());
             }
             match self.other_users(users) {
-                Some(failure) if calm_since.elapsed() > RELEASE => return Err(failure),
+                Some(failure) if clear_since.elapsed() > RELEASE => return Err(failure),
                 Some(_) => {}
-                None => calm_since = Instant::now(),
+                None => clear_since = Instant::now(),
             }
             sleep(POLL).await;
         }
@@ -208,9 +242,8 @@ impl Move {
     async fn remove_attempts(&self, name: &str, ids: &[u64]) -> Result<(), Failure> {
         let begun = Instant::now();
         while let Some(left) = self.cluster.volume_on(&self.to, name).await?.filter(|there| ids.contains(&there.created_ms)) {
-            let is_adopted =
-                |copy: &v1::VolumeView| copy.name == name && copy.node_id == self.plan.to_node_id && copy.condition != "unfinished move";
-            if self.cluster.control.recorded_volumes().await?.iter().any(is_adopted) {
+            let is_adopted = |copy: &v1::VolumeView| copy.node_id == self.plan.to_node_id && copy.condition != UNFINISHED_MOVE;
+            if self.cluster.control.recorded_volumes(name).await?.iter().any(is_adopted) {
                 return Err(superseded());
             }
             match self.cluster.client(&self.to)?.remove(removal(&left)).await.map_err(status_to_failure) {
@@ -231,14 +264,12 @@ async fn remove_original(cluster: &ClusterVolumes, from: &Member, volume: &v1::M
     Some(format!("the old copy of volume `{name}` stays on node {node} ({why}); `rconctl volume rm --node {node} {name}` removes it"))
 }
 
-/// Repeats a call to the managers while they have no leader.
+/// Repeats a call to the managers while they have no leader, or other writes keep coming in between.
 async fn patiently<T, F: Future<Output = Result<T, Failure>>>(call: impl Fn() -> F) -> Result<T, Failure> {
     let begun = Instant::now();
     loop {
         match call().await {
-            Err(failure)
-                if matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded) && begun.elapsed() < OUTAGE =>
-            {
+            Err(failure) if is_transient(&failure) && begun.elapsed() < OUTAGE => {
                 sleep(POLL).await;
             }
             result => return result,
@@ -250,6 +281,21 @@ fn member<'a>(members: &'a [Member], id: &[u8]) -> Result<&'a Member, Failure> {
     let unknown =
         || Failure::new(FailureKind::Unavailable, "a node of the move is not in the list of members").hint("run the same command again");
     members.iter().find(|member| member.id.to_bytes() == *id).ok_or_else(unknown)
+}
+
+fn is_transient(failure: &Failure) -> bool {
+    matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded | FailureKind::Conflict)
+}
+
+/// For a failure after which the move is neither done nor cancelled.
+fn interrupted(asked: &v1::MoveVolumeRequest, failure: Failure) -> Failure {
+    let again = format!("run the same command again; until then, the tasks that use `{}` may stay stopped", asked.volume);
+    failure.during(format!("the move of volume `{}` was interrupted", asked.volume)).hint(again)
+}
+
+fn changed(name: &str) -> Failure {
+    Failure::new(FailureKind::FailedPrecondition, format!("volume `{name}` or its copy may have changed during the move"))
+        .hint("run the same command again")
 }
 
 fn superseded() -> Failure {
