@@ -26,5 +26,5 @@ pub use moves::{begin_move, end_move};
 pub(crate) use needs::{Needs, NewClaims, Obstacle};
 pub(crate) use pins::migrate_pins;
 pub(crate) use resolver::Resolver;
-pub(crate) use tasks::{bound_node, excludes, has_recorded_volumes, must_stop, planned};
+pub(crate) use tasks::{bound_node, excludes, has_recorded_volumes, must_stop, planned, uses_recorded_volumes};
 pub use warnings::warnings;

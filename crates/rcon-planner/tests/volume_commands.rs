@@ -74,7 +74,7 @@ fn services_that_shared_a_forgotten_volume_share_the_new_one() {
 #[test]
 fn a_forgotten_copy_is_not_mounted_even_on_the_only_node() {
     let mut cluster = Cluster::running(1, db(1));
-    cluster.forget("data", "", "").unwrap();
+    assert!(cluster.forget("data", "", "").unwrap().warnings[0].contains("`rconctl volume rm --node h1 data`"));
     assert_eq!(cluster.run(30), ["1 down 1 v1"]);
     assert!(cluster.pending_reasons()[0].contains("`rconctl volume rm --node h1 data`"), "{:?}", cluster.pending_reasons());
     cluster.remove_volume(1, "data");
@@ -198,4 +198,20 @@ fn the_original_of_a_move_is_not_given_up_while_the_destination_is_down() {
     cluster.end_move(&moved, true).unwrap();
     cluster.disconnect(2);
     assert!(cluster.begin_move("data", 2).unwrap_err().message.contains("not available"));
+}
+
+#[test]
+fn a_completed_global_job_does_not_run_again_where_its_volume_is_moved_to() {
+    let mut cluster = Cluster::running(2, db(1));
+    cluster.create(global_job().named("migrate").volume(""));
+    cluster.run(10);
+    let mut moved = cluster.begin_move("data", 2).unwrap();
+    cluster.run(5);
+    cluster.copy(&mut moved, 2);
+    cluster.end_move(&moved, true).unwrap();
+    cluster.run(10);
+    assert_eq!((cluster.placement(), cluster.completions_of("migrate")), ("1:h2".to_owned(), vec![1]));
+
+    let excluded = global_job().volume("").constraint("node.hostname==h1");
+    assert!(rcon_planner::volumes::warnings(&cluster.log.state, None, &excluded.0)[0].contains("runs nowhere"));
 }

@@ -19,7 +19,7 @@ fn a_first_task_goes_to_data_that_was_written_a_moment_ago_and_a_job_follows_it(
     let job = "--mode replicated-job --mount src=data,dst=/data,readonly";
     h1.line(&format!("service create -q --no-resolve-image --name backup {job} {IMAGE} test -s /data/starts")).unwrap();
     wait_for_volumes(h1, &["data h3 backup.1,db.1"]);
-    assert_eq!(h1.rows(&["volume", "ls", "--cluster"]).unwrap()[0]["Size"], "4.096kB");
+    assert_eq!(h1.rows(&["volume", "ls", "--cluster"]).unwrap()[0]["Size"], "4.1kB");
 }
 
 #[test]
@@ -105,6 +105,7 @@ fn a_command_says_when_a_volume_keeps_its_options_or_an_update_cannot_start_firs
     );
     wait_for_db(h1, "h1", 2);
 
+    assert!(h1.line("volume rm --node h1 data").unwrap_err().to_string().contains("`rconctl service scale db=0`"));
     h1.line("service scale --detach db=0").unwrap();
     eventually("the volume can be removed", || h1.line("volume rm --node h1 data"));
     h1.line("service scale --detach db=1").unwrap();

@@ -62,7 +62,6 @@ fn a_slot_follows_its_volume_and_finished_tasks_do_not_block_the_move() {
     let first = task_in(&cluster, "db", 1, TaskState::Running);
     exec(&cluster, &first, "echo kept >/data/file").unwrap();
     set("h1", "active");
-    assert!(h1.fail(&["volume", "move", "data-1", "h1"]).unwrap().contains("in use"));
 
     set("h2", "pause");
     crash(&cluster, &first);

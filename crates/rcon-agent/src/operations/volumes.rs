@@ -8,7 +8,7 @@ use rcon_proto::v1;
 use rcon_types::{ContainerId, Failure, FailureKind, VolumeName};
 
 use super::{
-    Messages,
+    Messages, SERVICE_NAME_LABEL,
     archive::{self, Upload, pieces},
 };
 use crate::{
@@ -88,10 +88,24 @@ impl Volumes {
         }
         match self.engine.remove_volume(&asked.volume, asked.force, asked.generation).await {
             Err(EngineError::UnknownVolume(_)) if asked.force => {}
-            other => other?,
+            other => other.map_err(|error| self.with_service_hint(error, &users))?,
         }
         self.inventory.publish().await;
         Ok(())
+    }
+
+    /// The container of an unfinished task cannot be removed by hand, so the hint names its service.
+    fn with_service_hint(&self, error: EngineError, users: &[String]) -> Failure {
+        let service = |user: &String| {
+            let record = self.engine.inspect(self.engine.resolve(user).ok()?).ok()?;
+            record.labels.get(SERVICE_NAME_LABEL).filter(|_| record.id.task().is_some()).cloned()
+        };
+        let in_use = matches!(error, EngineError::VolumeInUse { .. });
+        match users.iter().filter(|user| in_use && self.finished_task(user).is_none()).find_map(service) {
+            Some(service) => Failure::from(error)
+                .hint(format!("on a manager, run `rconctl service scale {service}=0` or `rconctl service rm {service}` first")),
+            None => error.into(),
+        }
     }
 
     /// Whether this host has the files of a volume, or can mount them.

@@ -214,7 +214,9 @@ fn without_run(assigned: &Assigned, observed: &Observed) -> (TaskStatus, Action)
     let status = match (run, observed.started) {
         (Some(TaskRun::Exited { exit, .. }), _) => TaskStatus { exit_code: Some(exit.code), ..status::failed(&exit.error, "") },
         (_, Started::EarlierBoot) => status::failed("the host went down", ""),
-        (_, Started::Never) if task.is_meant_to_stop() && !has_run => status::never_started(status::plain(TaskState::Shutdown)),
+        (Some(TaskRun::Created), _) | (_, Started::Never) if task.is_meant_to_stop() && !has_run => {
+            status::never_started(status::plain(TaskState::Shutdown))
+        }
         _ if task.is_meant_to_stop() => status::plain(TaskState::Shutdown),
         // With a marker, the daemon ended between writing it and the start.
         (Some(TaskRun::Created), _) if !has_run && task.desired_state() == TaskState::Ready => status::plain(TaskState::Ready),

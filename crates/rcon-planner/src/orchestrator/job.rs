@@ -9,6 +9,7 @@ use super::{
     slot::SlotPlanner,
     task::{self, origin},
 };
+use crate::volumes;
 
 impl SlotPlanner<'_> {
     pub fn plan_job(&mut self) {
@@ -27,7 +28,8 @@ impl SlotPlanner<'_> {
         // A slot that failed before an update starts afresh, and needs a permit again.
         let counts = |task: &v1::Task| task.state() == TaskState::Complete || !restart::ended_before_update(context, task);
         let newest = self.newest().filter(|task| in_this_run(task) && counts(task));
-        let may_create = self.is_open() && context.job_is_running();
+        let is_open = self.is_open() && (newest.is_some() || !self.has_completed_before_move());
+        let may_create = is_open && context.job_is_running();
         match (self.live.last().copied(), newest) {
             (Some(live), _) => {
                 self.start_when_clear(live);
@@ -43,11 +45,22 @@ impl SlotPlanner<'_> {
             }
         }
         self.summarize_live_task();
-        let (is_open, summary) = (self.is_open(), &mut self.decision.summary);
+        let summary = &mut self.decision.summary;
         // A task that is still stopping must not overlap with the next run.
         let is_stopping = self.tasks.iter().any(|(_, task)| task.is_active() && !context.is_down(task));
         summary.occupied = is_open || summary.busy || summary.completed;
         summary.unsettled = summary.busy || summary.candidate.is_some() || is_stopping;
+    }
+
+    /// Whether a global job has done this run's work on a volume that is on another node now. It must not do it again there.
+    fn has_completed_before_move(&self) -> bool {
+        let (context, state) = (self.context, self.context.state);
+        let is_done = |task: &v1::Task| task.state() == TaskState::Complete && origin(task).job_iteration >= context.job().iteration;
+        let has_lost_volume =
+            |task: &v1::Task| context.node_of(task).is_some_and(|node| !volumes::has_recorded_volumes(state, context.template, node));
+        matches!(self.slot, Slot::Node(_))
+            && volumes::uses_recorded_volumes(state, context.template)
+            && state.tasks_of_service(context.id).any(|(_, task)| is_done(task) && has_lost_volume(task))
     }
 
     /// Follows up on a task that ended without completing. The slot keeps its permit meanwhile.

@@ -15,6 +15,7 @@ use super::{
     resolver::Resolver,
     tasks::is_down,
 };
+use crate::scheduler::check_node;
 
 /// What a command writes, and its answer.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -99,6 +100,7 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
     let waiting = state.claims_on(name, None).filter(follows).cloned().chain(unclaimed_slots(state, name).filter(|_| concerns_all));
     waiting.filter(|claim| is_meant(&claim.service)).for_each(|claim| change.bind(reset(claim)));
     change.give_up_unrecorded(None);
+    change.warn_of_slots_without_node();
     if change.decision == Decision::default() {
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
         let failure = Failure::new(FailureKind::NotFound, format!("the cluster knows no volume `{name}`{whose}"));
@@ -129,6 +131,26 @@ impl<'a> Change<'a> {
         let Some(node) = copy.node().filter(|_| !copy.external) else { return self.decision.edit.removed_copies.push(copy.clone()) };
         self.decision.answer.obsolete_nodes.push(node_name(self.state, self.name, node));
         self.decision.edit.copies.push(obsolete(self.state, copy));
+    }
+
+    /// A node has one volume of a name, so a slot that fits only where the old one is gets no new one until that is removed.
+    fn warn_of_slots_without_node(&mut self) {
+        let (state, name, edit) = (self.state, self.name, &self.decision.edit);
+        let services: BTreeSet<&str> = edit.claims.iter().map(|claim| claim.service.as_str()).collect();
+        for template in services.into_iter().filter_map(|service| mounts::current_template(state, service)) {
+            let fitting: Vec<NodeId> = state.nodes().filter(|(_, node)| check_node(template, node).is_ok()).map(|(id, _)| id).collect();
+            let is_given_up = |node: &&NodeId| edit.copies.iter().any(|copy| copy.node() == Some(**node));
+            let is_taken = |node: &NodeId| {
+                state.reported_volume(name, *node).is_some() && (is_given_up(&node) || state.volume_copy(name, *node).is_some())
+            };
+            if let Some(node) = fitting.iter().find(is_given_up).filter(|_| fitting.iter().all(is_taken)) {
+                let (service, node) = (&template.service_name, node_name(state, name, *node));
+                self.decision.answer.warnings.push(format!(
+                    "service `{service}` fits on no node without a volume `{name}`, so it stays pending until you delete the old files with \
+                     `rconctl volume rm --node {node} {name}`"
+                ));
+            }
+        }
     }
 
     /// Otherwise a slot would find these, and take them for its data.

@@ -168,12 +168,10 @@ fn companions<'a>(state: &'a State, copy: &'a v1::VolumeCopy, node: NodeId) -> V
 fn describe(state: &State, copies: &[&v1::VolumeCopy], to: NodeId) -> v1::VolumeMove {
     let (mut slots, mut warnings) = (BTreeSet::new(), BTreeSet::new());
     for claim in copies.iter().flat_map(|copy| state.claims_on(&copy.name, copy.node())).filter(|claim| !state.is_claim_idle(claim)) {
-        match unfit(state, claim, to) {
-            Some(why) => drop(warnings.insert(why)),
-            None if mounting_template(state, claim).is_some_and(|template| !template.mode().is_job()) => {
-                drop(slots.insert(claim.slot_name()))
-            }
-            None => {}
+        if let Some(why) = unfit(state, claim, to) {
+            warnings.insert(why);
+        } else if mounting_template(state, claim).is_some_and(|template| !template.mode().is_job()) {
+            slots.insert(claim.slot_name());
         }
     }
     v1::VolumeMove {

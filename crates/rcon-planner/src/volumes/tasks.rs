@@ -54,10 +54,19 @@ pub(crate) fn excludes(state: &State, old: &v1::Task, template: &v1::Template) -
 pub(crate) fn has_recorded_volumes(state: &State, template: &v1::Template, node: &v1::Node) -> bool {
     let Ok(node) = NodeId::from_slice(&node.id) else { return false };
     let volumes = mounts::of_slot(state, template, 0, Some(node));
-    volumes.iter().filter(|volume| !volume.declared_external).all(|volume| {
-        let is_recorded = state.volume_copies(&volume.name).any(|(_, copy)| copy.is_current() && !copy.external);
-        !is_recorded || state.volume_copy(&volume.name, node).is_some_and(|copy| copy.is_mountable() && !state.is_copy_missing(copy))
-    })
+    volumes
+        .iter()
+        .filter(|volume| is_recorded(state, volume))
+        .all(|volume| state.volume_copy(&volume.name, node).is_some_and(|copy| copy.is_mountable() && !state.is_copy_missing(copy)))
+}
+
+/// Whether a global job names a local volume that slots of other services use.
+pub(crate) fn uses_recorded_volumes(state: &State, template: &v1::Template) -> bool {
+    mounts::of_slot(state, template, 0, None).iter().any(|volume| is_recorded(state, volume))
+}
+
+fn is_recorded(state: &State, volume: &SlotVolume) -> bool {
+    !volume.declared_external && state.volume_copies(&volume.name).any(|(_, copy)| copy.is_current() && !copy.external)
 }
 
 /// The volumes of `old` that a task of the template would mount too, if one of the two writes to them.

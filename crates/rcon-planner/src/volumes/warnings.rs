@@ -9,7 +9,8 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::NodeId;
 
-use super::{listing::node_list, mounts};
+use super::{has_recorded_volumes, listing::node_list, mounts, uses_recorded_volumes};
+use crate::scheduler::check_node;
 
 /// The slots whose volumes are compared with those that exist.
 const EXAMINED_SLOTS: u64 = 100;
@@ -35,6 +36,14 @@ pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::Serv
             ));
         }
         warnings.extend(unchanged_volume(state, before, volume, &existing));
+    }
+    let template = v1::Template { task: spec.task.clone(), ..template };
+    let has_work = |(_, node): (NodeId, &v1::Node)| check_node(&template, node).is_ok() && has_recorded_volumes(state, &template, node);
+    if spec.mode() == v1::ServiceMode::GlobalJob && uses_recorded_volumes(state, &template) && !state.nodes().any(has_work) {
+        warnings.insert(format!(
+            "job `{}` runs nowhere, because no node that it may use has its volumes; `rconctl volume ls --cluster` shows where they are",
+            spec.name
+        ));
     }
     warnings.into_iter().collect()
 }

@@ -210,3 +210,23 @@ fn a_task_without_a_record_has_no_end_reported_until_it_is_stopped() {
         assert_eq!(case.next(), (None, Action::StopUnrecorded));
     }
 }
+
+#[test]
+fn a_task_that_is_stopped_between_its_marker_and_its_start_has_never_started() {
+    let never_started = |run, started| {
+        let case = Case::new(TaskState::Assigned, TaskState::Shutdown, run).with(|case| case.observed.started = started);
+        case.step().status.unwrap().never_started
+    };
+    assert!(never_started(None, Started::Never) && never_started(Some(TaskRun::Created), Started::ThisBoot));
+    assert!(!never_started(None, Started::ThisBoot) && !never_started(Some(TaskRun::Created), Started::EarlierBoot));
+}
+
+#[test]
+fn neither_a_start_nor_a_restart_in_place_happens_beside_a_rival() {
+    let with_rival = |case: Case| case.with(|case| case.observed.rival = Some("db.1.old".to_owned())).step();
+    let held = with_rival(assigned(Some(TaskRun::Created)));
+    assert_eq!((held.status.unwrap().error.as_str(), held.action), ("waiting for container db.1.old to stop", Action::WaitFor(SLOT_POLL)));
+    let crashed = Case::new(TaskState::Running, TaskState::Running, Some(exited(1, false)))
+        .with(|case| case.observed.since_exit = LOCAL_RESTART_AFTER);
+    assert_eq!((crashed.step().action, with_rival(crashed).action), (Action::Restart, Action::WaitFor(SLOT_POLL)));
+}

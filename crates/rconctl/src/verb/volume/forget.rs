@@ -5,7 +5,13 @@ use rcon_compat::text::printable;
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 
-use crate::{confirm::confirm, connect::Agent, output::line, report::Outcome, verb::service::client};
+use crate::{
+    confirm::confirm,
+    connect::Agent,
+    output::{line, warnings},
+    report::Outcome,
+    verb::service::client,
+};
 
 /// Example: rconctl volume forget data
 ///
@@ -34,6 +40,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         let effect = preview().await?;
         let refused =
             |why: &str| Failure::new(FailureKind::FailedPrecondition, why).during(format!("volume `{}` was not forgotten", args.volume));
+        warnings(&effect.warnings);
         if !confirm(&printable(&question(&args.volume, &effect)))? {
             return Err(refused("it was not confirmed").hint("answer `y`, or use --force").into());
         }
@@ -41,7 +48,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
             return Err(refused("its slots or nodes have changed since the question").hint("run the command again").into());
         }
     }
-    client::call(agent.services().forget_volume(asked)).await?;
+    let done = client::call(agent.services().forget_volume(asked)).await?;
+    if args.force {
+        warnings(&done.warnings);
+    }
     line(args.volume)
 }
 
