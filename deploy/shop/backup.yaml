@@ -12,6 +12,7 @@ x-backup: &backup
   volumes: ["tools:/tools:ro"]
   networks: [back, egress]
   depends_on:
+    db: {condition: service_healthy}
     tools: {condition: service_completed_successfully}
     migrate: {condition: service_completed_successfully}
 

@@ -75,7 +75,7 @@ fn the_shop_is_restored_from_s3_with_its_orders_after_the_host_of_all_its_volume
     script::run(&cluster, restore);
     let databases = h1.tasks("shop_db").unwrap();
     assert!(databases.iter().all(|task| task.node != "h3"), "it must wait for `volume adopt`: {databases:#?}");
-    script::run(&cluster, start);
+    script::run(&cluster, &start.replace("--force shop_backup-now", "--force --env-add PGUSER=shop shop_backup-now"));
     assert_eq!(h1.line("service exec shop_db.1 psql -U shop -Atc 'SELECT item FROM orders'").unwrap(), "tea");
 
     eventually_within(SCHEDULE_DEADLINE, "a scheduled backup completes", || {
