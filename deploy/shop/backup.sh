@@ -21,6 +21,11 @@ pg_basebackup --pgdata=- --format=tar --wal-method=fetch --checkpoint=fast --no-
     restic backup --host shop --stdin --stdin-filename base.tar --json --quiet >/tmp/summary
 snapshot=$(sed -n 's/.*"snapshot_id":"\([0-9a-f]*\)".*/\1/p' /tmp/summary)
 restic tag --quiet --add complete "${snapshot:?restic has reported no snapshot}"
+# `restic tag` only warns when it cannot store the result.
+if ! restic snapshots --json --tag complete | grep "\"original\":\"$snapshot" >/dev/null; then
+    echo "error: snapshot $snapshot could not be tagged as complete" >&2
+    exit 1
+fi
 
 # Grouped by tags, so that failed backups never displace complete ones.
 restic forget --quiet --host shop --group-by tags --keep-last 24 --keep-daily 30 --prune

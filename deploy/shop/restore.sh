@@ -8,6 +8,12 @@ if [ -n "$(ls -A /data)" ]; then
     exit 1
 fi
 
+# restic applies --tag only to `latest`.
+if [ "${SNAPSHOT:-latest}" != latest ] && ! restic --no-lock cat snapshot "$SNAPSHOT" | grep '"complete"' >/dev/null; then
+    echo "error: snapshot $SNAPSHOT is not a complete backup; choose one that has the tag 'complete'" >&2
+    exit 1
+fi
+
 # A lock that the lost host has left in the repository must not hold up the restore.
 if ! restic --no-lock dump --host shop --tag complete "${SNAPSHOT:-latest}" /base.tar | tar -x -C /data; then
     find /data -mindepth 1 -delete
