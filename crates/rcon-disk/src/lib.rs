@@ -58,7 +58,9 @@ pub fn preallocate(file: &File, bytes: u64) -> io::Result<()> {
     if disk.f_blocks > 0 && disk.f_bfree.saturating_mul(disk.f_frsize) < missing {
         return Err(Errno::NOSPC.into());
     }
-    Ok(fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes)?)
+    fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes)?;
+    // OpenZFS reports success, and allocates nothing.
+    if allocated_bytes(&file.metadata()?) == 0 { Err(Errno::OPNOTSUPP.into()) } else { Ok(()) }
 }
 
 #[cfg(test)]
