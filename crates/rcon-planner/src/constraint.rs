@@ -97,8 +97,13 @@ impl<'a> Constraint<'a> {
 
 /// Whether a node satisfies all constraints of a task. No node satisfies a malformed one.
 pub(crate) fn satisfied(task: Option<&v1::TaskSpec>, node: &v1::Node) -> bool {
-    let mut constraints = task.iter().flat_map(|task| &task.placement).flat_map(|placement| &placement.constraints);
-    constraints.all(|text| Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node)))
+    violated(task, node).next().is_none()
+}
+
+/// The constraints of a task that a node does not satisfy.
+pub(crate) fn violated<'a>(task: Option<&'a v1::TaskSpec>, node: &'a v1::Node) -> impl Iterator<Item = &'a String> {
+    let constraints = task.into_iter().flat_map(|task| &task.placement).flat_map(|placement| &placement.constraints);
+    constraints.filter(|text| !Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node)))
 }
 
 /// The addresses that a node advertises for control and for overlay traffic.

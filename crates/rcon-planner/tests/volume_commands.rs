@@ -215,3 +215,17 @@ fn a_completed_global_job_does_not_run_again_where_its_volume_is_moved_to() {
     let excluded = global_job().volume("").constraint("node.hostname==h1");
     assert!(rcon_planner::volumes::warnings(&cluster.log.state, None, &excluded.0)[0].contains("runs nowhere"));
 }
+
+#[test]
+fn after_an_adoption_the_slot_names_its_other_volume_and_then_its_constraint() {
+    let mut cluster = Cluster::running(2, db(1).named_volume("wal", "").constraint("node.hostname==h1"));
+    cluster.disconnect(1);
+    for (name, next) in
+        [("data", "`rconctl volume forget wal`"), ("wal", "`rconctl service update --constraint-rm 'node.hostname==h1' web`")]
+    {
+        cluster.put_volume(2, name, VolumeContent::Data);
+        cluster.adopt(name, 2, "").unwrap();
+        cluster.run(30);
+        assert!(cluster.pending_reasons()[0].contains(next), "{:?}", cluster.pending_reasons());
+    }
+}

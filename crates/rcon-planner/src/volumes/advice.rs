@@ -14,7 +14,7 @@ use super::{
     needs::{Need, Needs, Obstacle, Place},
     tasks::is_down,
 };
-use crate::scheduler::check_node;
+use crate::{constraint, scheduler::check_node};
 
 pub(crate) struct Advice<'a> {
     pub state: &'a State,
@@ -71,6 +71,9 @@ impl Advice<'_> {
                 node_list(self.state, name, nodes),
                 self.name(name, *nodes.first()?)
             ),
+            Obstacle::InUse { name, node } if is_down(self.state, *node) && self.state.volume_copy(name, *node).is_some() => {
+                self.on_lost_node(name, *node)
+            }
             Obstacle::InUse { name, node } if is_down(self.state, *node) => {
                 let node = self.name(name, *node);
                 format!("the slot's last task may still run on node {node}; if that node is gone for good: `rconctl node rm {node}`")
@@ -143,7 +146,13 @@ impl Advice<'_> {
         }
         remedies
             .extend(target.map(|target| format!("move the volume with `rconctl volume move{option} {name} {}`", self.name(name, target))));
-        if target.is_none() && !targets.is_empty() && state.feature_level() >= VOLUMES_LEVEL {
+        let violated = state.node(node).into_iter().flat_map(|node| constraint::violated(self.template.task.as_ref(), node));
+        let removals: String =
+            violated.map(|text| format!(" --constraint-rm '{}'", text.escape_debug().to_string().replace("\\'", "'\\''"))).collect();
+        if !removals.is_empty() {
+            remedies.push(format!("let the service run there with `rconctl service update{removals} {service}`"));
+        }
+        if target.is_none() && !targets.is_empty() && !others.is_empty() && state.feature_level() >= VOLUMES_LEVEL {
             remedies.push(format!("give this service a new, empty volume with `rconctl volume forget{option} --service {service} {name}`"));
         }
         if remedies.is_empty() {
