@@ -1,5 +1,8 @@
 //! Random histories of transactions, and what must hold of every state that they lead to.
 
+mod commands;
+mod workloads;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
