@@ -61,6 +61,9 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-tests", &["*"]),
 ];
 
+/// What a crate's tests may use besides. The planner's simulation drives the agent's step function, whose inputs have the engine's types.
+const TESTS_MAY_USE: &[(&str, &str)] = &[("rcon-planner", "rcon-agent"), ("rcon-planner", "rcon-engine")];
+
 /// The daemon uses all libraries, but not the shim, which is a program of its own, nor what only tests need.
 const NOT_IN_THE_DAEMON: &[&str] = &["rcon-shim", "rcon-lab", "rcon-tests"];
 
@@ -114,6 +117,8 @@ struct Package {
     directory: PathBuf,
     /// Names of the packages it depends on, as its manifest says, for running, building and testing.
     dependencies: Vec<String>,
+    /// Those among them that it needs for running or building.
+    without_tests: Vec<String>,
 }
 
 #[test]
@@ -130,7 +135,8 @@ fn no_crate_uses_another_that_the_table_does_not_let_it_use() {
                 ["*"] => name != "rcond" || !NOT_IN_THE_DAEMON.contains(&used.as_str()),
                 named => named.contains(&used.as_str()),
             };
-            if !fits {
+            let is_for_tests = TESTS_MAY_USE.contains(&(name.as_str(), used.as_str())) && !package.without_tests.contains(used);
+            if !fits && !is_for_tests {
                 wrong.push(format!("{name} uses {used}"));
             }
         }
@@ -192,9 +198,12 @@ fn packages() -> BTreeMap<String, Package> {
     let metadata: Value = serde_json::from_str(&cargo(&["metadata", "--offline", "--no-deps", "--format-version", "1"])).unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let packages = metadata["packages"].as_array().unwrap().iter().map(|package| {
-        let dependencies = package["dependencies"].as_array().unwrap().iter().map(|dependency| text(&dependency["name"]));
+        let all = package["dependencies"].as_array().unwrap();
+        let dependencies = all.iter().map(|dependency| text(&dependency["name"]));
+        let without_tests =
+            all.iter().filter(|dependency| dependency["kind"] != "dev").map(|dependency| text(&dependency["name"])).collect();
         let directory = Path::new(package["manifest_path"].as_str().unwrap()).parent().unwrap().to_owned();
-        (text(&package["name"]), Package { directory, dependencies: dependencies.collect() })
+        (text(&package["name"]), Package { directory, dependencies: dependencies.collect(), without_tests })
     });
     packages.collect()
 }

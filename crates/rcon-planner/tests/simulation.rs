@@ -1,52 +1,82 @@
-//! A seeded simulation of the planner, the state machine and model agents.
+//! A seeded simulation of the planner, the state machine, and the agent's step function on model hosts.
 //!
 //! Each episode has a phase of random commands and faults, in which the invariants are checked after every step, and a phase without
-//! faults, at whose end every service must have converged. `RCON_TEST_LONG` runs a million steps; `RCON_SEED` repeats one episode.
+//! faults, in which an operator follows the messages of pending tasks, and at whose end every service must have converged.
+//! `RCON_TEST_LONG` runs a million steps. `RCON_SEED=N` repeats one episode and prints what happens; `RCON_SEED=N..M` runs a range.
 
 mod bugs;
+mod commands;
+mod data;
 mod events;
+mod host;
 mod invariants;
+mod moves;
+mod operator;
+mod random;
+mod worker;
+mod workloads;
 mod world;
 
 use bugs::Bug;
 use invariants::Violation;
+use workloads::Scenario;
 use world::World;
 
 const STEPS_PER_EPISODE: u64 = 500;
 
-fn episode(seed: u64, bug: Option<Bug>) -> Result<(), Violation> {
-    let mut world = World::new(seed, bug);
+/// Returns the number of steps.
+fn episode(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Result<u64, Violation> {
+    let mut world = World::new(seed, scenario, bug);
     for _ in 0..STEPS_PER_EPISODE {
-        world.random_event();
+        world.random_event()?;
         world.step(true)?;
     }
-    world.recover()
+    world.recover().map(|()| world.steps)
+}
+
+fn first_violation(scenario: Scenario, bug: Bug) -> Option<Violation> {
+    (0..40).find_map(|seed| episode(seed, scenario, Some(bug)).err())
 }
 
 #[test]
 fn the_invariants_hold_under_random_commands_and_faults() {
-    let steps = if std::env::var_os("RCON_TEST_LONG").is_some() { 1_000_000 } else { 3_000 };
-    let seeds = std::env::var("RCON_SEED").map_or(0..steps / STEPS_PER_EPISODE, |text| {
-        let seed = text.parse().unwrap();
-        seed..seed + 1
+    let steps = if std::env::var_os("RCON_TEST_LONG").is_some() { 1_000_000 } else { 8_000 };
+    let seeds = std::env::var("RCON_SEED").map_or(0..steps / STEPS_PER_EPISODE, |text| match text.split_once("..") {
+        Some((first, end)) => first.parse().unwrap()..end.parse().unwrap(),
+        None => text.parse().map(|seed| seed..seed + 1).unwrap(),
     });
+    let (mut steps, mut failures) = (0, Vec::new());
     for seed in seeds {
         // Shown only after a failure, also if that is a panic in the harness.
         println!("RCON_SEED={seed}");
-        assert_eq!(episode(seed, None), Ok(()), "RCON_SEED={seed}");
+        match episode(seed, Scenario::of_seed(seed), None) {
+            Ok(taken) => steps += taken,
+            Err(violation) => failures.push(format!("RCON_SEED={seed}: {violation:?}")),
+        }
     }
+    println!("{steps} steps");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
 fn the_simulation_finds_planted_bugs() {
-    for (bug, invariant) in [
-        (Bug::StartsWithoutWaiting, invariants::ONE_TASK_A_SLOT),
-        (Bug::IgnoresParallelism, invariants::PARALLELISM),
-        (Bug::OverstatesCapacity, invariants::RESERVATIONS),
-        (Bug::ForgetsPins, invariants::VOLUMES),
-        (Bug::LosesRestarts, invariants::CONVERGENCE),
+    for (scenario, bug, invariant) in [
+        (Scenario::Placement, Bug::StartsWithoutWaiting, invariants::ONE_TASK_A_SLOT),
+        (Scenario::Placement, Bug::IgnoresParallelism, invariants::PARALLELISM),
+        (Scenario::Placement, Bug::OverstatesCapacity, invariants::RESERVATIONS),
+        (Scenario::Placement, Bug::LosesRestarts, invariants::CONVERGENCE),
+        (Scenario::Upgrade, Bug::ForgetsPins, invariants::NEVER_EMPTY),
+        (Scenario::Volumes, Bug::OmitsVolumes, invariants::NO_SPINNING),
     ] {
-        let found = (0..10).find_map(|seed| episode(seed, Some(bug)).err());
+        let found = first_violation(scenario, bug);
+        assert_eq!(found.as_ref().map(|violation| violation.invariant), Some(invariant), "{bug:?}: {found:?}");
+    }
+}
+
+#[test]
+fn the_simulation_fails_with_pins_and_with_nodes_that_hold_no_task_back() {
+    for (bug, invariant) in [(Bug::HasOnlyPins, invariants::NEVER_EMPTY), (Bug::IgnoresRivals, invariants::ONE_WRITER)] {
+        let found = first_violation(Scenario::Volumes, bug);
         assert_eq!(found.as_ref().map(|violation| violation.invariant), Some(invariant), "{bug:?}: {found:?}");
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use rcon_planner::{Planner, status_after, validate};
 use rcon_proto::{
+    Message,
     convert::{self, id_bytes},
+    levels::{Replicated, feature_level, without_newer},
     services::SERVICES_LEVEL,
     v1::{self, NodeState, ServiceChange, op::Op},
 };
@@ -90,16 +92,36 @@ impl Log {
 
     /// Applies operations in transactions of 500.
     pub fn apply(&mut self, ops: Vec<Op>) {
-        for ops in ops.chunks(500) {
-            self.index += 1;
-            let ops = ops.iter().map(|op| v1::Op { op: Some(op.clone()) }).collect();
-            let id = u128::from(self.index).to_be_bytes().to_vec().into();
-            let outcome = self.state.apply(self.index, &v1::Txn { id, time_ms: self.now_ms, preconditions: Vec::new(), ops }).unwrap();
-            outcome.result.unwrap();
-            if let Some(changed) = &mut self.changed {
-                changed.extend(outcome.dirty.keys);
-            }
+        ops.chunks(500).for_each(|ops| self.try_apply(ops).unwrap());
+    }
+
+    /// Applies one transaction, without the fields that are newer than the cluster's feature level, as the real log does.
+    pub fn try_apply(&mut self, ops: &[Op]) -> Result<(), v1::Rejected> {
+        self.index += 1;
+        let ops = ops.iter().map(|op| v1::Op { op: Some(op.clone()) }).collect();
+        let id = u128::from(self.index).to_be_bytes().to_vec().into();
+        let mut txn = v1::Txn { id, time_ms: self.now_ms, preconditions: Vec::new(), ops };
+        if let Some(level) = self.state.cluster().map(|cluster| cluster.feature_level).filter(|level| *level < feature_level()) {
+            txn = v1::Txn::decode(without_newer(Replicated::Txn, txn.encode_to_vec().into(), level).unwrap()).unwrap();
         }
+        let outcome = self.state.apply(self.index, &txn).unwrap();
+        if let Some(changed) = &mut self.changed {
+            changed.extend(outcome.dirty.keys);
+        }
+        outcome.result.map(drop)
+    }
+
+    /// Goes back to an earlier state, under a new epoch.
+    pub fn restore(&mut self, backup: &State) {
+        let cluster = v1::Cluster { epoch: self.state.epoch() + 1, ..backup.cluster().unwrap().clone() };
+        self.state = State::from_snapshot(backup.snapshot()).unwrap();
+        self.apply(vec![Op::PutCluster(cluster)]);
+        self.change_leader();
+    }
+
+    /// Whether anything was written since the last plan.
+    pub fn has_changes(&self) -> bool {
+        self.changed.as_ref().is_none_or(|keys| !keys.is_empty())
     }
 
     pub fn change_leader(&mut self) {
@@ -114,7 +136,7 @@ impl Log {
     /// Plans as the leader's loop does: only after a change, or at the time that the last plan asked for.
     pub fn plan_if_due(&mut self) -> Vec<Op> {
         let expected = self.plan_from_scratch();
-        let is_due = self.changed.as_ref().is_none_or(|keys| !keys.is_empty()) || self.wake_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms);
+        let is_due = self.has_changes() || self.wake_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms);
         let mut ops = Vec::new();
         if is_due {
             let changed = self.changed.replace(BTreeSet::new());

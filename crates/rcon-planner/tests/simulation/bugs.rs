@@ -1,4 +1,4 @@
-//! Bugs that the simulation must find. They are planted by corrupting what is written to the log.
+//! Bugs that the simulation must find. Most are planted by corrupting what is written to the log.
 
 use rcon_proto::v1::{self, TaskCause, TaskState, op::Op};
 
@@ -14,12 +14,24 @@ pub enum Bug {
     ForgetsPins,
     /// A task that failed gets no successor.
     LosesRestarts,
+    /// Assignments lack their volumes, so the state machine skips them.
+    OmitsVolumes,
+    /// The cluster stays at feature level 5.
+    HasOnlyPins,
+    /// Nodes start a task whatever else runs there, as those of feature level 5 do.
+    IgnoresRivals,
 }
 
 impl Bug {
     pub fn corrupt_plan(self, ops: Vec<Op>) -> Vec<Op> {
         let corrupt = |op: Op| {
-            let Op::CreateTask(task) = &op else { return vec![op] };
+            let task = match &op {
+                Op::CreateTask(task) => task,
+                Op::AssignTask(assign) if self == Self::OmitsVolumes => {
+                    return vec![Op::AssignTask(v1::AssignTask { volumes: None, ..assign.clone() })];
+                }
+                _ => return vec![op],
+            };
             match (self, task.origin.as_ref().unwrap().cause()) {
                 (Self::StartsWithoutWaiting, TaskCause::Update) => {
                     vec![Op::CreateTask(v1::Task { desired_state: TaskState::Running.into(), ..task.clone() })]

@@ -1,74 +1,164 @@
-//! What users and the environment do to the simulated cluster.
+//! What the environment does to the simulated cluster, and what operators do to its nodes.
 
 use rcon_proto::{
     convert::id_bytes,
-    v1::{self, Availability, ServiceChange, op::Op},
+    v1::{self, Availability, op::Op},
+    volumes::VOLUMES_LEVEL,
 };
+use rcon_types::NodeId;
 
-use super::world::World;
-use crate::harness::{log::node_id, specs::Spec};
+use super::{
+    bugs::Bug,
+    host::{Host, Power},
+    invariants::Violation,
+    world::World,
+};
+use crate::harness::log::node_id;
 
 impl World {
-    pub fn random_event(&mut self) {
-        let node = self.random.pick(&self.agents.keys().copied().collect::<Vec<_>>());
-        match self.random.below(200) {
-            0..16 => self.command(),
-            16..22 => self.crash_containers(node, 1),
-            22 => self.crash_containers(node, usize::MAX),
-            23..25 => {
-                self.partitioned.entry(node).or_insert(self.log.now_ms);
+    pub fn random_event(&mut self) -> Result<(), Violation> {
+        let number = self.random_host(|host| host.power != Power::Destroyed).unwrap();
+        let (node, now_ms) = (self.hosts[&number].node, self.now_ms);
+        let is_member = self.log.state.node(node_id(node)).is_some();
+        match self.random.below(400) {
+            0..36 => self.change_service(),
+            36..46 => self.crash_containers(number, 1),
+            46..48 => self.crash_containers(number, usize::MAX),
+            48..56 => {
+                let (sends, hears) = self.random.pick(&[(false, false), (true, false), (false, true)]);
+                self.note(|| format!("h{number}: sends={sends} hears={hears}"));
+                (self.host(number).sends, self.host(number).hears) = (sends, hears);
             }
-            25..31 => {
-                self.partitioned.remove(&node);
-            }
-            31..37 => {
+            56..100 => self.heal(number),
+            100..110 if is_member => {
                 let availability =
                     self.random.pick(&[Availability::Active, Availability::Active, Availability::Pause, Availability::Drain]);
+                self.note(|| format!("h{number}: {availability:?}"));
                 self.log.edit_node(node, |node| node.set_availability(availability));
             }
-            37..40 => {
+            110..116 if is_member => {
                 let zone = self.random.pick(&["east", "west", "none"]);
+                self.note(|| format!("h{number}: zone {zone}"));
                 self.log.edit_node(node, |node| node.labels = [("zone".to_owned(), zone.to_owned())].into());
             }
-            40..42 => self.log.change_leader(),
-            42 => self.replace_node(node),
+            116..120 => self.change_leader(),
+            120..122 => {
+                self.note(|| format!("h{number}: the daemon restarts"));
+                self.host(number).restart_daemon();
+            }
+            122..125 => self.power_off(number),
+            125 => {
+                self.note(|| format!("h{number} is destroyed"));
+                self.host(number).power_off(now_ms);
+                self.host(number).power = Power::Destroyed;
+                self.add_host();
+            }
+            126..128 if self.hosts[&number].power == Power::On => {
+                self.note(|| format!("h{number} leaves"));
+                self.host(number).leave();
+            }
+            128 if is_member => self.remove_node(node_id(node)),
+            129..135 => self.random.choose(self.former_nodes()).into_iter().for_each(|node| self.remove_node(node)),
+            135..137 => self.rotate_secret(),
+            137..139 if self.is_before_upgrade() && self.bug != Some(Bug::ForgetsPins) => self.upgrade(),
+            _ if !self.has_claims() => {}
+            139..143 => {
+                self.note(|| "backup".to_owned());
+                self.backup = Some((self.log.state.clone(), self.data.clone()));
+            }
+            143..145 => self.restore(),
+            145..160 => self.random_volume_command(),
+            160..172 => return self.follow_advice(true),
             _ => {}
+        }
+        Ok(())
+    }
+
+    pub fn random_host(&mut self, matches: impl Fn(&Host) -> bool) -> Option<u16> {
+        self.random.choose(self.hosts.iter().filter(|(_, host)| matches(host)).map(|(number, _)| *number))
+    }
+
+    /// Ends the faults of a host, unless it is destroyed.
+    pub fn heal(&mut self, number: u16) {
+        let host = &self.hosts[&number];
+        if host.power == Power::Destroyed || host.is_connected() {
+            return;
+        }
+        self.note(|| format!("h{number} is healed"));
+        let host = self.host(number);
+        (host.power, host.sends, host.hears) = (Power::On, true, true);
+        if host.has_left {
+            self.join(number);
         }
     }
 
-    fn command(&mut self) {
-        let position = self.random.below(self.checker.most_replicas.len() as u64) as usize;
-        let (name, most) = self.checker.most_replicas.iter().nth(position).unwrap();
-        let service = self.log.service(name);
-        let spec = Spec(service.spec.clone().unwrap());
-        let (change, spec) = match (self.random.below(10), service.previous_spec.clone()) {
-            (0, Some(previous)) => (ServiceChange::Rollback, Spec(previous)),
-            (1, _) => (ServiceChange::Rebalance, spec),
-            (2..5, _) => (ServiceChange::Update, spec.with(|spec| spec.replicas = spec.replicas.map(|_| self.random.below(most + 4)))),
-            (5, _) => (ServiceChange::Update, spec.placement(|placement| placement.platforms = vec!["linux/amd64".into()])),
-            _ => (ServiceChange::Update, spec.image(self.random.pick(&["v1", "v2", "v3", "v4", "missing", "crash", "batch", "unhealthy"]))),
+    /// The nodes whose host is destroyed, or has left.
+    pub fn former_nodes(&self) -> Vec<NodeId> {
+        let is_former = |id: &NodeId| {
+            let host = &self.hosts[&self.node_hosts[id]];
+            host.power == Power::Destroyed || host.has_left || node_id(host.node) != *id
         };
-        self.log.change(change, spec.into());
+        self.log.state.nodes().map(|(id, _)| id).filter(is_former).collect()
     }
 
-    fn crash_containers(&mut self, node: u16, count: usize) {
-        let agent = self.agents.get_mut(&node).unwrap();
-        let mut ids: Vec<_> = agent.containers.keys().copied().collect();
-        ids.sort_by_cached_key(|_| self.random.below(1_000));
-        ids.into_iter().take(count).for_each(|id| agent.exit(id, 137));
+    pub fn remove_node(&mut self, node: NodeId) {
+        self.note(|| format!("node rm {node}"));
+        self.log.apply(vec![Op::RemoveNode(id_bytes(node))]);
+        let host = &self.hosts[&self.node_hosts[&node]];
+        if node_id(host.node) == node || self.log.state.node(node_id(host.node)).is_none() {
+            self.data.node_removed(&host.volumes);
+        }
     }
 
-    /// A host is destroyed and removed. Another joins, and the operator restores the volumes there.
-    fn replace_node(&mut self, old: u16) {
-        let new = self.agents.keys().max().unwrap() + 1;
-        self.agents.remove(&old);
-        self.partitioned.remove(&old);
-        self.add_node(new);
-        let service = self.log.state.service_by_name("db").unwrap();
-        let slots = self.log.state.pins(service).filter(|(_, node)| *node == node_id(old));
-        let moves =
-            slots.map(|(slot, _)| Op::PinSlot(v1::SlotPin { service_id: id_bytes(service), slot, node_id: id_bytes(node_id(new)) }));
-        self.log.apply(std::iter::once(Op::RemoveNode(id_bytes(node_id(old)))).chain(moves).collect());
-        self.checker.volumes.retain(|_, node| *node != old);
+    pub fn upgrade(&mut self) {
+        self.note(|| "upgrade".to_owned());
+        self.log.apply(vec![Op::PutCluster(v1::Cluster { feature_level: VOLUMES_LEVEL, ..self.log.state.cluster().unwrap().clone() })]);
+    }
+
+    fn crash_containers(&mut self, number: u16, count: usize) {
+        let host = self.hosts.get_mut(&number).unwrap();
+        let mut running: Vec<_> = host.workers.values_mut().filter(|worker| worker.is_running()).collect();
+        running.sort_by_cached_key(|_| self.random.below(1_000));
+        running.into_iter().take(count).for_each(|worker| worker.exit(137, self.now_ms));
+    }
+
+    /// Now and then the directory of a volume does not survive that.
+    fn power_off(&mut self, number: u16) {
+        self.note(|| format!("h{number} loses power"));
+        let host = self.hosts.get_mut(&number).unwrap();
+        host.power_off(self.now_ms);
+        if let Some((name, volume)) = self.random.choose(&mut host.volumes).filter(|_| self.random.one_in(4)) {
+            let (name, files) = (name.clone(), volume.files.take());
+            (volume.is_lost, volume.generation) = (true, volume.generation + 1);
+            files.into_iter().for_each(|files| self.data.discard(files.id));
+            self.data.redirect(&name, &[], None);
+            self.note(|| format!("h{number} loses the directory of {name}"));
+        }
+    }
+
+    /// The managers are lost, and the last backup is restored. Hosts that it does not know join again at once.
+    fn restore(&mut self) {
+        let Some((state, data)) = self.backup.clone() else { return };
+        self.note(|| "restore".to_owned());
+        let changed = self.data.restored(&data);
+        for name in &changed {
+            self.excuse_tasks(name, |_, _| true);
+            self.hosts.values_mut().filter_map(|host| host.volumes.get_mut(name)).for_each(|volume| volume.is_given_up = false);
+        }
+        self.hosts.values_mut().flat_map(|host| host.workers.values_mut()).for_each(|worker| worker.is_abandoned = true);
+        self.hosts.values_mut().for_each(Host::end_session);
+        self.log.restore(&state);
+        self.delayed.clear();
+        self.moves.clear();
+        self.checker = Default::default();
+        self.change_leader();
+        for number in self.hosts.keys().copied().collect::<Vec<_>>() {
+            let host = &self.hosts[&number];
+            if host.is_connected() && self.log.state.node(node_id(host.node)).is_none() {
+                self.join(number);
+            } else if self.log.state.node(node_id(host.node)).is_none() {
+                self.data.node_removed(&host.volumes);
+            }
+        }
     }
 }

@@ -1,24 +1,30 @@
-//! What must hold in the simulation. The checks read the state and the agents' containers, never the planner's memory.
+//! What must hold in the simulation. The checks read the state and the hosts' containers, never the planner's memory.
+//! Those about the contents of volumes are in `data`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_planner::{is_current, view};
+use rcon_planner::{is_current, pending_reasons, view};
 use rcon_proto::v1::{self, ServiceMode, TaskCause, TaskState, UpdateState, op::Op};
 use rcon_state::{Slot, State};
-use rcon_types::TaskId;
+use rcon_types::{ServiceId, TaskId};
 
-use super::world;
-use crate::harness::{
-    agent::Agent,
-    log::{Log, NODE_MEMORY},
+use super::{
+    host::Hosts,
+    workloads::{self, NODES},
 };
+use crate::harness::log::{Log, NODE_MEMORY};
 
 pub const ONE_TASK_A_SLOT: &str = "a slot has one task that is meant to run, or two in a start-first update";
 pub const RESERVATIONS: &str = "reservations never exceed a node's resources";
 pub const PARALLELISM: &str = "updates never exceed their parallelism, nor jobs their concurrency";
 pub const ADDRESSES: &str = "no address is given twice";
 pub const PLACEMENT: &str = "an assignment is accepted, and respects host ports and replicas per node";
-pub const VOLUMES: &str = "a slot with a local volume never runs twice, and never on another node";
+pub const NO_SPINNING: &str = "the planner makes no assignment that is skipped on an unchanged state";
+pub const NEVER_EMPTY: &str = "no task starts on an empty volume while its data may exist elsewhere";
+pub const RIGHT_COPY: &str = "a slot gets the files that it last had, and never a copy that was given up";
+pub const ONE_WRITER: &str = "a slot never runs twice with a volume that it writes to";
+pub const STOP_FIRST: &str = "stop-first waits for the end of the old container, unless that is on another node which was down";
+pub const ADVICE: &str = "the commands in the message of a pending task work";
 pub const CONVERGENCE: &str = "without faults, every service converges";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -27,22 +33,22 @@ pub struct Violation {
     details: String,
 }
 
-fn require(holds: bool, invariant: &'static str, details: impl FnOnce() -> String) -> Result<(), Violation> {
+pub fn require(holds: bool, invariant: &'static str, details: impl FnOnce() -> String) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(Violation { invariant, details: details() }) }
 }
 
 #[derive(Default)]
 pub struct Checker {
-    /// The services, each with the most replicas that always fit.
-    pub most_replicas: BTreeMap<String, u64>,
-    /// The node on which each slot of `db` has run.
-    pub volumes: BTreeMap<u64, u16>,
     /// The tasks that were created to displace a running one, and do not run yet.
     displacing: BTreeSet<TaskId>,
 }
 
 fn is_live(task: &v1::Task) -> bool {
     !task.state().is_finished() && !task.is_meant_to_stop()
+}
+
+fn lacks_address(task: &v1::Task) -> bool {
+    !task.status.as_ref().unwrap().error.is_empty()
 }
 
 fn spec_of<'a>(state: &'a State, task: &v1::Task) -> &'a v1::TaskSpec {
@@ -53,12 +59,16 @@ impl Checker {
     pub fn check_state(&self, state: &State) -> Result<(), Violation> {
         for (id, service) in state.services() {
             let spec = service.spec.as_ref().unwrap();
-            let limit = if spec.update.unwrap().order() == v1::UpdateOrder::StartFirst && spec.name != "db" { 2 } else { 1 };
-            let mut slots: BTreeMap<Slot, usize> = BTreeMap::new();
+            let limit = if spec.update.unwrap().order() == v1::UpdateOrder::StartFirst { 2 } else { 1 };
+            let mut slots: BTreeMap<Slot, Vec<&v1::Task>> = BTreeMap::new();
             for (_, task) in state.tasks_of_service(id).filter(|(_, task)| is_live(task) && task.desired_state() > TaskState::Ready) {
-                *slots.entry(Slot::of(task)).or_default() += 1;
+                slots.entry(Slot::of(task)).or_default().push(task);
             }
-            require(slots.values().all(|tasks| *tasks <= limit), ONE_TASK_A_SLOT, || format!("{}: {slots:?}", spec.name))?;
+            for (slot, tasks) in slots {
+                let may_overlap = |one: &v1::Task, other: &v1::Task| !workloads::contend(spec_of(state, one), spec_of(state, other));
+                let is_allowed = tasks.len() == 1 || (tasks.len() <= limit && may_overlap(tasks[0], tasks[1]));
+                require(is_allowed, ONE_TASK_A_SLOT, || format!("{}: {} in {slot:?}", spec.name, tasks.len()))?;
+            }
         }
         for (id, _) in state.nodes() {
             let active = state.tasks_of_node(id).filter(|(_, task)| task.is_active());
@@ -70,19 +80,6 @@ impl Checker {
         require(addresses.iter().collect::<BTreeSet<_>>().len() == addresses.len(), ADDRESSES, || format!("{addresses:?}"))
     }
 
-    pub fn check_containers(&mut self, state: &State, agents: &BTreeMap<u16, Agent>) -> Result<(), Violation> {
-        let service = &state.service(state.service_by_name("db").unwrap()).unwrap().id;
-        let mut alive = BTreeSet::new();
-        for (node, agent) in agents {
-            for container in agent.containers.values().filter(|container| container.is_alive() && container.task.service_id == service) {
-                let slot = container.task.slot;
-                require(alive.insert(slot), VOLUMES, || format!("slot {slot} runs twice"))?;
-                require(self.volumes.entry(slot).or_insert(*node) == node, VOLUMES, || format!("slot {slot} has moved to h{node}"))?;
-            }
-        }
-        Ok(())
-    }
-
     /// Checks the operations that the leader planned from `before` and that were applied at once.
     pub fn check_plan(&mut self, before: &State, log: &Log, ops: &[Op]) -> Result<(), Violation> {
         let state = &log.state;
@@ -90,7 +87,14 @@ impl Checker {
         for op in ops {
             match op {
                 Op::CreateTask(task) => self.check_creation(before, state, TaskId::from_slice(&task.id).unwrap())?,
-                Op::AssignTask(assign) if log.compares_plans => check_assignment(state, assign)?,
+                Op::AssignTask(assign) => {
+                    let id = TaskId::from_slice(&assign.task_id).unwrap();
+                    let is_skipped = state.task(id).is_some_and(|task| task.state() == TaskState::Pending && !lacks_address(task));
+                    require(!is_skipped || log.has_changes(), NO_SPINNING, || format!("{assign:?}"))?;
+                    if log.compares_plans {
+                        check_assignment(state, assign)?;
+                    }
+                }
                 _ => {}
             }
         }
@@ -113,22 +117,22 @@ impl Checker {
         } else {
             0
         };
-        require(in_flight as u64 <= world::PARALLELISM, PARALLELISM, || format!("{in_flight} slots of {}", template.service_name))
+        require(in_flight as u64 <= workloads::PARALLELISM, PARALLELISM, || format!("{in_flight} slots of {}", template.service_name))
     }
 }
 
 /// A replacement stops counting when it runs, ends, is superseded or overdue, or is drained and has nowhere to go.
 fn is_displacing(log: &Log, task: &v1::Task) -> bool {
-    let service = log.service(&log.state.template_of(task).unwrap().service_name);
+    let Some(service) = log.state.service(ServiceId::from_slice(&task.service_id).unwrap()) else { return false };
     let deadline_ms = task.created_ms + service.spec.as_ref().unwrap().update.unwrap().deadline_ms();
-    let has_no_node = task.state() == TaskState::Pending && task.status.as_ref().unwrap().error.is_empty();
+    let has_no_node = task.state() == TaskState::Pending && !lacks_address(task);
     let is_stranded = task.origin.as_ref().unwrap().cause() == TaskCause::Drain && has_no_node;
     is_live(task) && task.running_ms == 0 && log.now_ms < deadline_ms && is_current(&log.state, service, task) && !is_stranded
 }
 
 fn check_assignment(state: &State, assign: &v1::AssignTask) -> Result<(), Violation> {
     let task = state.task(TaskId::from_slice(&assign.task_id).unwrap()).unwrap();
-    if !task.status.as_ref().unwrap().error.is_empty() {
+    if lacks_address(task) {
         return Ok(());
     }
     require(task.is_active(), PLACEMENT, || format!("skipped: {task:?}"))?;
@@ -143,19 +147,21 @@ fn check_assignment(state: &State, assign: &v1::AssignTask) -> Result<(), Violat
 }
 
 /// Every service has the containers that it asks for and no others, and its update has ended.
-pub fn converged(state: &State, agents: &BTreeMap<u16, Agent>) -> Result<(), Violation> {
+pub fn converged(state: &State, hosts: &Hosts) -> Result<(), Violation> {
     for (id, service) in state.services() {
         let spec = service.spec.as_ref().unwrap();
-        let wanted = if spec.mode().is_job() { 0 } else { spec.replicas.unwrap_or(world::NODES.into()) };
-        let containers = agents.values().flat_map(|agent| agent.containers.values());
-        let images: Vec<&String> =
-            containers.filter(|one| one.is_alive() && one.task.service_id == service.id).map(|one| &one.image).collect();
-        let image = &spec.task.as_ref().unwrap().container.as_ref().unwrap().image;
+        let wanted = if spec.mode().is_job() { 0 } else { spec.replicas.unwrap_or(NODES.into()) };
+        let containers = hosts.values().flat_map(|host| host.workers.values());
+        let images: Vec<&str> =
+            containers.filter(|one| one.is_running() && one.task.service_id == service.id).map(|one| one.image()).collect();
+        let image = spec.task.as_ref().unwrap().container.as_ref().unwrap().image.as_str();
         let update = service.status.as_ref().unwrap().update.as_ref().map(v1::UpdateStatus::state);
         let has_ended = matches!(update, None | Some(UpdateState::Completed | UpdateState::RollbackCompleted));
         require(images == vec![image; wanted as usize] && has_ended && view(state, service).converged, CONVERGENCE, || {
             let tasks = state.tasks_of_service(id).map(|(_, task)| (task.slot, task.sequence, task.desired_state(), task.state()));
-            format!("{}: {wanted} of {image}, {images:?}, {:?}, {:?}", spec.name, service.status, tasks.collect::<Vec<_>>())
+            let reasons = pending_reasons(state, &state.tasks_of_service(id).map(|(id, _)| id).collect::<Vec<_>>()).into_values();
+            let (tasks, reasons): (Vec<_>, Vec<_>) = (tasks.collect(), reasons.collect());
+            format!("{}: {wanted} of {image}, {images:?}, {reasons:?}, {:?}, {tasks:?}", spec.name, service.status)
         })?;
     }
     Ok(())

@@ -1,174 +1,234 @@
-//! The simulated cluster, and one step of its leader, its agents and the network between them.
+//! The simulated cluster, and one step of its leader, its hosts and the network between them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use rcon_proto::v1::{self, Availability, FailureAction, NodeState, ServiceChange, UpdateState, op::Op};
+use rcon_planner::volumes::inventory_update;
+use rcon_proto::{
+    v1::{self, NodeState, op::Op},
+    volumes::VOLUMES_LEVEL,
+};
+use rcon_state::State;
+use rcon_types::NodeId;
 
 use super::{
     bugs::Bug,
-    invariants::{self, Checker, Violation},
+    data::Data,
+    host::{Host, Hosts, Power},
+    invariants::{Checker, Violation},
+    moves::Move,
+    random::Random,
+    workloads::{NODES, Scenario, Workload},
 };
-use crate::harness::{
-    agent::Agent,
-    log::{Log, NODE_MEMORY, node_id},
-    specs::*,
-};
-
-pub const NODES: u16 = 4;
-/// The most slots that any service of the simulation replaces at once.
-pub const PARALLELISM: u64 = 2;
-
-/// SplitMix64.
-pub struct Random(u64);
-
-impl Random {
-    pub const fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-
-    pub const fn one_in(&mut self, times: u64) -> bool {
-        self.below(times) == 0
-    }
-
-    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len() as u64) as usize]
-    }
-}
+use crate::harness::log::{EPOCH_MS, Log, node_id};
 
 pub struct World {
     pub log: Log,
     pub random: Random,
-    pub agents: BTreeMap<u16, Agent>,
-    /// The nodes that are cut off, and since when.
-    pub partitioned: BTreeMap<u16, u64>,
+    pub scenario: Scenario,
+    pub bug: Option<Bug>,
+    /// The true time. That of the log is the leader's.
+    pub now_ms: u64,
+    pub steps: u64,
+    pub hosts: Hosts,
+    /// The host of every node that there has been.
+    pub node_hosts: BTreeMap<NodeId, u16>,
+    pub workloads: Vec<Workload>,
+    pub moves: Vec<Move>,
+    pub backup: Option<(State, Data)>,
     pub checker: Checker,
-    bug: Option<Bug>,
+    pub data: Data,
     /// Reports and proposals of former leaders that are still on their way.
-    delayed: Vec<Vec<Op>>,
-}
-
-/// Each service with the most replicas that always fit. Between them they compete for addresses, memory and ports.
-fn services(random: &mut Random) -> Vec<(Spec, u64)> {
-    let services = [
-        (web(6).on_small_network().spread("node.labels.zone"), 11),
-        (web(3).named("api").start_first().one_per_node().constraint("node.labels.zone!=none"), 4),
-        (web(6).named("cache").memory(NODE_MEMORY / 2), 8),
-        (web(2).named("proxy").start_first().host_port(80), 4),
-        (web(2).named("db").volume("local").start_first(), 3),
-        (global().named("agent").host_port(81), 0),
-        (job(3).named("batch").with(|spec| spec.max_concurrent = Some(PARALLELISM)), 4),
-        (global_job().named("sweep").with(|spec| spec.schedule = "* * * * *".into()), 0),
-    ];
-    let vary = |(spec, most): (Spec, u64)| {
-        let spec = spec.parallelism(PARALLELISM).update(|update| {
-            update.set_failure_action(random.pick(&[FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback]));
-            (update.delay_ms, update.max_failure_ppm) = (random.pick(&[0, 2_000]), random.pick(&[0, 400_000]));
-            update.deadline_ms = Some(30_000);
-        });
-        let spec = spec.restart(|policy| policy.delay_ms = random.pick(&[None, Some(0), Some(2_000)]));
-        (spec.with(|spec| spec.rollback = spec.update), most)
-    };
-    services.into_iter().map(vary).collect()
+    pub delayed: Vec<Vec<Op>>,
+    /// How far the clock of each manager is ahead, the leader's first.
+    clocks_ms: [i64; 3],
+    is_traced: bool,
 }
 
 impl World {
-    pub fn new(seed: u64, bug: Option<Bug>) -> Self {
-        let (log, mut random) = (Log::new(), Random(seed));
+    pub fn new(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Self {
+        let has_pins = scenario == Scenario::Upgrade || bug == Some(Bug::HasOnlyPins);
+        let (mut log, mut random) = (Log::at_level(VOLUMES_LEVEL - u32::from(has_pins)), Random(seed));
         let history = v1::Cluster { task_history_limit: Some(random.pick(&[0, 2, 5])), ..log.state.cluster().unwrap().clone() };
-        let (agents, partitioned) = (BTreeMap::new(), BTreeMap::new());
-        let mut world = Self { log, random, agents, partitioned, checker: Checker::default(), bug, delayed: Vec::new() };
+        log.apply(vec![Op::PutCluster(history)]);
         // A corrupted plan is not what the planner takes to be applied.
-        world.log.compares_plans = bug.is_none();
-        world.log.apply(vec![Op::PutCluster(history)]);
-        (1..=NODES).for_each(|number| world.add_node(number));
-        for (spec, most) in services(&mut world.random) {
-            world.checker.most_replicas.insert(spec.0.name.clone(), most);
-            world.log.create(if bug == Some(Bug::IgnoresParallelism) { spec.parallelism(0) } else { spec }.into());
-        }
+        log.compares_plans = bug.is_none();
+        let mut world = Self {
+            log,
+            scenario,
+            bug,
+            now_ms: EPOCH_MS,
+            steps: 0,
+            hosts: Hosts::new(),
+            node_hosts: BTreeMap::new(),
+            workloads: scenario.workloads(&mut random),
+            moves: Vec::new(),
+            backup: None,
+            checker: Checker::default(),
+            data: Data::default(),
+            delayed: Vec::new(),
+            clocks_ms: [0, random.pick(&[0, 300, 4_000, 20_000]), random.pick(&[0, -300, -4_000, -20_000])],
+            is_traced: std::env::var("RCON_SEED").is_ok_and(|seeds| !seeds.contains("..")),
+            random,
+        };
+        (0..NODES).for_each(|_| world.add_host());
+        world.deploy();
         world
     }
 
-    pub fn add_node(&mut self, number: u16) {
-        self.log.add_node(number);
-        self.agents.insert(number, Agent::new(number));
-        if self.bug == Some(Bug::OverstatesCapacity) {
-            self.log.describe_node(number, |node| node.resources.as_mut().unwrap().memory_bytes *= 2);
+    /// Prints a line of the trace.
+    pub fn note(&self, text: impl FnOnce() -> String) {
+        if self.is_traced {
+            println!("{:>7} {}", self.now_ms - EPOCH_MS, text());
         }
+    }
+
+    pub fn has_claims(&self) -> bool {
+        self.log.state.feature_level() >= VOLUMES_LEVEL
+    }
+
+    /// Whether users do only what pins survive.
+    pub fn is_before_upgrade(&self) -> bool {
+        self.scenario == Scenario::Upgrade && !self.has_claims()
+    }
+
+    pub fn host(&mut self, number: u16) -> &mut Host {
+        self.hosts.get_mut(&number).unwrap()
+    }
+
+    pub fn add_host(&mut self) {
+        let number = self.hosts.len() as u16 + 1;
+        self.hosts.insert(number, Host::new(0, self.now_ms));
+        self.join(number);
+    }
+
+    /// Gives a host a new node.
+    pub fn join(&mut self, number: u16) {
+        let (node, now_ms) = (self.node_hosts.len() as u16 + 1, self.now_ms);
+        self.note(|| format!("h{number} joins as node {node:x}"));
+        self.node_hosts.insert(node_id(node), number);
+        let memory_factor = if self.bug == Some(Bug::OverstatesCapacity) { 2 } else { 1 };
+        self.log.add_node(node);
+        self.log.describe_node(node, |description| {
+            (description.hostname, description.feature_level) = (format!("h{number}"), VOLUMES_LEVEL);
+            description.resources.as_mut().unwrap().memory_bytes *= memory_factor;
+        });
+        let host = self.host(number);
+        host.leave();
+        (host.node, host.has_left, host.last_heartbeat_ms) = (node, false, now_ms);
+    }
+
+    /// Another manager becomes the leader, with its own clock.
+    pub fn change_leader(&mut self) {
+        self.clocks_ms.swap(0, self.random.below(3) as usize);
+        self.note(|| format!("new leader, {} ms ahead", self.clocks_ms[0]));
+        self.pass_time(0);
+        self.log.change_leader();
     }
 
     pub fn step(&mut self, faults: bool) -> Result<(), Violation> {
-        self.log.now_ms += if faults { self.random.below(800) } else { 1_000 };
+        let longest_ms = if self.random.one_in(40) { 20_000 } else { 800 };
+        let elapsed_ms = if faults { self.random.below(longest_ms) } else { 1_000 };
+        self.steps += 1;
+        self.pass_time(elapsed_ms);
         self.detect_failures();
         self.run_leader(faults)?;
         let mut reports = self.log.releases();
-        for (number, agent) in &mut self.agents {
-            let is_connected = !self.partitioned.contains_key(number);
-            if is_connected && !(faults && self.random.one_in(4)) {
-                agent.receive(&self.log.state);
-            }
-            agent.work(self.log.now_ms);
-            agent.events.clear();
-            match if faults { self.random.below(8) } else { u64::MAX } {
-                _ if !is_connected => {}
-                0 => {}
-                1 => self.delayed.push(agent.reports()),
-                _ => reports.extend(agent.reports()),
-            }
+        let powered: Vec<u16> = self.hosts.iter().filter(|(_, host)| host.power == Power::On).map(|(number, _)| *number).collect();
+        for number in &powered {
+            reports.extend(self.run_host(*number, faults));
         }
-        self.log.apply(reports);
+        self.data.check_and_write(&mut self.hosts)?;
+        self.apply(reports);
+        powered.into_iter().for_each(|number| self.report_volumes(number, faults));
         self.delayed.retain(|ops| !ops.is_empty());
         while !self.delayed.is_empty() && (!faults || self.random.one_in(4)) {
-            let position = self.random.below(self.delayed.len() as u64) as usize;
-            self.log.apply(self.delayed.swap_remove(position));
+            let ops = self.delayed.swap_remove(self.random.below(self.delayed.len() as u64) as usize);
+            if let [Op::UpdateVolumeInventory(update)] = &ops[..] {
+                // It is refused if another has overtaken it.
+                let outcome = self.log.try_apply(&ops);
+                self.note(|| format!("late {update:?}: {outcome:?}"));
+            } else {
+                self.apply(ops);
+            }
         }
-        self.checker.check_state(&self.log.state)?;
-        self.checker.check_containers(&self.log.state, &self.agents)
+        self.advance_moves(faults);
+        self.checker.check_state(&self.log.state)
     }
 
-    /// Ends all faults, repairs what only a user can, and waits for every service to converge.
-    pub fn recover(&mut self) -> Result<(), Violation> {
-        self.partitioned.clear();
-        for number in self.agents.keys().copied().collect::<Vec<_>>() {
-            self.log.edit_node(number, |node| (node.availability, node.labels) = (Availability::Active.into(), BTreeMap::new()));
-        }
-        for second in 0..600 {
-            if second % 30 == 0 {
-                self.repair_services();
-            }
-            self.step(false)?;
-            if invariants::converged(&self.log.state, &self.agents).is_ok() {
-                break;
-            }
-        }
-        invariants::converged(&self.log.state, &self.agents)
+    /// Has a host report its volumes at once, as it does before it answers a command that changes them.
+    pub fn publish_volumes(&mut self, number: u16) {
+        self.host(number).sent_report = None;
+        self.report_volumes(number, false);
     }
 
-    /// Updates the services that have a bad image, too many replicas or a paused update, and no others.
-    fn repair_services(&mut self) {
-        for (name, most) in self.checker.most_replicas.clone() {
-            let service = self.log.service(&name);
-            let old = service.spec.clone().unwrap();
-            let mut new = Spec(old.clone()).with(|spec| spec.replicas = spec.replicas.map(|replicas| replicas.min(most)));
-            if old.mode().is_job() || !old.task.as_ref().unwrap().container.as_ref().unwrap().image.starts_with('v') {
-                new = new.image(if old.mode().is_job() { "batch" } else { "v1" });
-            }
-            let state = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
-            if new.0 != old || matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
-                self.log.change(ServiceChange::Update, new.into());
+    pub fn apply(&mut self, ops: Vec<Op>) {
+        ops.iter().for_each(|op| self.note(|| self.describe(op)));
+        self.log.apply(ops);
+    }
+
+    const fn pass_time(&mut self, elapsed_ms: u64) {
+        self.now_ms += elapsed_ms;
+        self.log.now_ms = self.now_ms.strict_add_signed(self.clocks_ms[0]);
+    }
+
+    /// Returns the host's reports that arrive at once.
+    fn run_host(&mut self, number: u16, faults: bool) -> Vec<Op> {
+        let host = self.hosts.get_mut(&number).unwrap();
+        if host.hears && !host.has_left && (host.sends || host.has_session()) && !(faults && self.random.one_in(4)) {
+            host.receive(&self.log.state);
+        }
+        let done = host.work(&self.log.state, self.now_ms, &mut self.random, faults, self.bug != Some(Bug::IgnoresRivals));
+        let reports = if host.is_heard() && host.has_session() { host.reports() } else { Vec::new() };
+        done.into_iter().for_each(|(task, action)| self.note(|| format!("h{number}: {action:?} {task}")));
+        match if faults { self.random.below(8) } else { u64::MAX } {
+            0 => {}
+            1 => self.delayed.push(reports),
+            _ => return reports,
+        }
+        Vec::new()
+    }
+
+    /// A host has one report of its volumes on the way at a time, and repeats it until it is acknowledged.
+    fn report_volumes(&mut self, number: u16, faults: bool) {
+        let (has_claims, host) = (self.has_claims(), self.hosts.get_mut(&number).unwrap());
+        let node = node_id(host.node);
+        if !has_claims || !host.is_heard() || !host.has_session() || self.log.state.node(node).is_none() {
+            return;
+        }
+        let report = host.sent_report.take().unwrap_or_else(|| host.inventory());
+        if host.stored_report.as_ref() == Some(&report) {
+            return;
+        }
+        host.stored_report = None;
+        let update = Vec::from_iter(inventory_update(&self.log.state, node, &report).map(Op::UpdateVolumeInventory));
+        match if faults { self.random.below(12) } else { u64::MAX } {
+            0..6 => host.sent_report = Some(report),
+            6 => {}
+            7 => self.delayed.push(update),
+            fault => {
+                // The answer may be lost.
+                host.stored_report = Some(report).filter(|_| host.hears && fault != 8);
+                self.apply(update);
             }
         }
     }
 
     fn detect_failures(&mut self) {
-        let silent: BTreeSet<u16> =
-            self.partitioned.iter().filter(|(_, since_ms)| **since_ms + 3_000 <= self.log.now_ms).map(|(n, _)| *n).collect();
-        for number in self.agents.keys().copied() {
-            let state = if silent.contains(&number) { NodeState::Down } else { NodeState::Ready };
-            if self.log.state.node(node_id(number)).unwrap().state() != state {
-                self.log.set_node_state(number, state);
+        for host in self.hosts.values_mut().filter(|host| host.is_heard()) {
+            host.last_heartbeat_ms = self.now_ms;
+        }
+        for node in 1..=self.node_hosts.len() as u16 {
+            let host = self.hosts.get_mut(&self.node_hosts[&node_id(node)]).unwrap();
+            let stored = self.log.state.node(node_id(node)).map(v1::Node::state);
+            let is_silent = host.node != node || host.last_heartbeat_ms + 3_000 <= self.now_ms;
+            let state = if is_silent { NodeState::Down } else { NodeState::Ready };
+            if stored != Some(NodeState::Ready) || is_silent {
+                let own = host.workers.values_mut().filter(|worker| worker.task.node() == Some(node_id(node)));
+                own.for_each(|worker| worker.is_abandoned = true);
+            }
+            if stored.is_some_and(|stored| stored != state) {
+                self.note(|| format!("node {node:x} is {state:?}"));
+                self.log.set_node_state(node, state);
             }
         }
     }
@@ -178,21 +238,62 @@ impl World {
         if let Some(bug) = self.bug {
             ops = bug.corrupt_plan(ops);
         }
-        let fault = if faults && !ops.is_empty() { self.random.below(25) } else { u64::MAX };
-        if fault < 3 {
-            let rest = ops.split_off(self.random.below(ops.len() as u64) as usize);
-            match fault {
-                // The rest of the plan is lost, with or without the leader, or commits after the next leader has begun.
-                0 => self.log.forget_changes(),
-                1 => self.log.change_leader(),
-                _ => {
-                    self.log.change_leader();
-                    self.delayed.push(rest);
-                }
-            }
-        }
+        let fault = if faults && !ops.is_empty() { self.random.below(30) } else { u64::MAX };
+        let rest = if fault < 3 { ops.split_off(self.random.below(ops.len() as u64) as usize) } else { Vec::new() };
         let before = self.log.state.clone();
-        self.log.apply(ops.clone());
-        self.checker.check_plan(&before, &self.log, &ops)
+        self.apply(ops.clone());
+        self.checker.check_plan(&before, &self.log, &ops)?;
+        match fault {
+            // The rest of the plan is lost, with or without the leader, or commits after the next leader has begun. Or only the answer is lost.
+            0 | 3 => self.log.forget_changes(),
+            1 => self.change_leader(),
+            2 => {
+                self.change_leader();
+                self.delayed.push(rest);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn describe(&self, op: &Op) -> String {
+        let id = |bytes: &[u8]| format!("{:x}", u128::from_be_bytes(bytes.try_into().unwrap_or_default()));
+        let state = &self.log.state;
+        let task = |bytes: &[u8]| {
+            let task = rcon_types::TaskId::from_slice(bytes).ok().and_then(|id| state.task(id));
+            format!("{} {}", id(bytes), task.map(|task| task.slot_name(&state.template_of(task).unwrap().service_name)).unwrap_or_default())
+        };
+        match op {
+            Op::CreateTask(new) => {
+                let service = state.services().find(|(_, service)| service.id == new.service_id);
+                let name = service.map_or("", |(_, service)| &service.spec.as_ref().unwrap().name);
+                format!(
+                    "create {} {} {:?} {:?}",
+                    id(&new.id),
+                    new.slot_name(name),
+                    new.origin.as_ref().unwrap().cause(),
+                    new.desired_state()
+                )
+            }
+            Op::AssignTask(assign) => format!("assign {} to node {}", task(&assign.task_id), id(&assign.node_id)),
+            Op::SetDesiredState(set) => format!("desire {} {:?}", task(&set.task_id), set.state()),
+            Op::ReportTask(v1::TaskReport { task_id, status: Some(status), .. }) => {
+                format!("report {} {:?} {} never_started={}", task(task_id), status.state(), status.error, status.never_started)
+            }
+            Op::UpdateVolumeInventory(update) => {
+                let changed: Vec<_> = update.changed.iter().map(|volume| (&volume.name, volume.content())).collect();
+                format!("inventory of node {}: {changed:?}, without {:?}", id(&update.node_id), update.removed)
+            }
+            Op::EditVolumes(edit) => {
+                let copies = edit
+                    .copies
+                    .iter()
+                    .map(|copy| format!("{}@{} {:?} to {}", copy.name, id(&copy.node_id), copy.state(), id(&copy.move_to)));
+                let claims = edit.claims.iter().map(|claim| format!("{} has {}@{}", claim.slot_name(), claim.name, id(&claim.node_id)));
+                format!("edit {:?}", copies.chain(claims).collect::<Vec<_>>())
+            }
+            Op::SetServiceStatus(set) => format!("status of {}: {:?}", id(&set.service_id), set.status),
+            other => format!("{other:?}").chars().take_while(char::is_ascii_alphabetic).collect(),
+        }
     }
 }

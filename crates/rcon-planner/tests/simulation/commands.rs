@@ -1,0 +1,202 @@
+//! What users do to services, secrets and volumes.
+
+use rcon_planner::{status_after, volumes};
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, ServiceChange, op::Op},
+};
+use rcon_types::{Failure, FailureKind, NodeId};
+
+use super::{
+    bugs::Bug,
+    data::slots_of,
+    host::{Host, Volume},
+    workloads::{PER_REPLICA, SECRET, Scenario, VOLUMES, Workload, first_name, other_name},
+    world::World,
+};
+use crate::harness::{log::node_id, specs::Spec};
+
+impl World {
+    /// The first deployment. Now and then the database's files have been imported before it.
+    pub fn deploy(&mut self) {
+        self.rotate_secret();
+        if self.has_claims() && self.random.one_in(3) {
+            let number = self.random_host(|_| true).unwrap();
+            self.import("data", number).unwrap();
+            self.data.keep("data", self.hosts[&number].volumes["data"].files.unwrap());
+        }
+        // Without claims a guest is placed anywhere, which would hide all other ways to an empty volume.
+        let has_claims = self.has_claims();
+        self.workloads.retain(|workload| !workload.is_guest || self.bug != Some(Bug::HasOnlyPins));
+        for workload in self.workloads.clone().iter().filter(|workload| !workload.is_guest || has_claims) {
+            self.create_service(workload, false);
+        }
+    }
+
+    pub fn create_service(&mut self, workload: &Workload, is_renamed: bool) {
+        let mut spec = Spec(workload.spec.0.with_secret_version(SECRET, self.log.state.secret(SECRET).unwrap().data_version));
+        if is_renamed {
+            spec = spec.named(&other_name(&workload.spec.0.name));
+        }
+        self.note(|| format!("service create {}", spec.0.name));
+        self.log.create(if self.bug == Some(Bug::IgnoresParallelism) { spec.parallelism(0) } else { spec }.into());
+    }
+
+    pub fn change_service(&mut self) {
+        let workload = self.random.choose(&self.workloads).unwrap().clone();
+        let is_careful = self.is_before_upgrade();
+        let may_be_renamed = self.scenario != Scenario::Placement && ["db", "store"].contains(&workload.spec.0.name.as_str());
+        let Some(service) = workload.service(&self.log.state).cloned() else {
+            let is_renamed = may_be_renamed && self.random.one_in(2);
+            return (!is_careful).then(|| self.create_service(&workload, is_renamed)).unwrap_or_default();
+        };
+        let spec = Spec(service.spec.clone().unwrap());
+        let excess = if self.scenario == Scenario::Placement { 4 } else { 1 };
+        let (change, spec) = match (self.random.below(14), service.previous_spec) {
+            (0, Some(previous)) => (ServiceChange::Rollback, Spec(previous)),
+            (1, _) => (ServiceChange::Rebalance, spec),
+            (2..5, _) => {
+                let replicas = self.random.below(workload.most_replicas + excess);
+                (ServiceChange::Update, spec.with(|spec| spec.replicas = spec.replicas.map(|_| replicas)))
+            }
+            (5, _) => (ServiceChange::Update, spec.placement(|placement| placement.platforms = vec!["linux/amd64".into()])),
+            (6..8, _) if !is_careful && !workload.spec.0.task.as_ref().unwrap().container.as_ref().unwrap().mounts.is_empty() => {
+                let mut mounts = workload.spec.0.task.unwrap().container.unwrap().mounts;
+                mounts.retain(|_| !self.random.one_in(3));
+                let spec = spec.container(|container| container.mounts = mounts);
+                // With a bad image, the update may be rolled back.
+                (ServiceChange::Update, if self.random.one_in(3) { spec.image("crash") } else { spec })
+            }
+            (8, _) if !is_careful => {
+                self.note(|| format!("service rm {}", spec.0.name));
+                self.log.apply(vec![Op::RemoveService(service.id)]);
+                let is_renamed = may_be_renamed && self.random.one_in(2);
+                return self.random.one_in(2).then(|| self.create_service(&workload, is_renamed)).unwrap_or_default();
+            }
+            _ => (ServiceChange::Update, spec.image(self.random.pick(&["v1", "v2", "v3", "v4", "missing", "crash", "batch", "unhealthy"]))),
+        };
+        self.update_service(change, spec);
+    }
+
+    pub fn update_service(&mut self, change: ServiceChange, spec: Spec) {
+        self.note(|| {
+            let task = spec.0.task.as_ref().unwrap();
+            let (image, mounts) = (&task.container.as_ref().unwrap().image, task.local_volumes().collect::<Vec<_>>());
+            format!("{change:?} {}: {:?} of {image} with {mounts:?}", spec.0.name, spec.0.replicas)
+        });
+        self.log.change(change, spec.into());
+    }
+
+    /// Gives the secret a new version, which updates its services.
+    pub fn rotate_secret(&mut self) {
+        let state = &self.log.state;
+        let first = || v1::Secret { id: id_bytes(SECRET), name: "password".into(), ..Default::default() };
+        let secret = state.secret(SECRET).cloned().unwrap_or_else(first);
+        let update = |(_, service): (_, &v1::Service)| {
+            let spec = service.spec.as_ref().unwrap().with_secret_version(SECRET, secret.data_version + 1);
+            let status = Some(status_after(Some(service), &spec, ServiceChange::Update, self.log.now_ms));
+            v1::SetServiceStatus { service_id: service.id.clone(), spec_version: service.spec_version, status }
+        };
+        let updated_services = state.services_of_secret(SECRET).map(update).collect();
+        let data = Some(v1::SecretData { data: self.now_ms.to_string().into(), ..Default::default() });
+        self.apply(vec![Op::PutSecret(v1::PutSecret { secret: Some(secret), data, updated_services, skipped_services: Vec::new() })]);
+    }
+
+    /// A command that no message has asked for. It may well be refused.
+    pub fn random_volume_command(&mut self) {
+        let Some(number) = self.random_host(Host::is_connected) else { return };
+        let (name, node) = (self.random.pick(&VOLUMES), node_id(self.hosts[&number].node));
+        let holder = self.random_host(|host| host.volumes.contains_key(name)).filter(|_| self.random.one_in(2));
+        let from = holder.map(|number| format!("h{number}")).unwrap_or_default();
+        if self.log.state.node(node).is_none() {
+            return;
+        }
+        let outcome = match self.random.below(10) {
+            0 => self.forget(v1::ForgetVolumeRequest { volume: name.into(), from_node: from, ..Default::default() }),
+            1 => self.adopt(name, node, &from),
+            2 => self.import(name, number).and_then(|()| self.adopt(name, node, &from)),
+            3 => self.remove_volume(name, number),
+            _ => self.begin_move(name, &from, node),
+        };
+        self.note(|| format!("{outcome:?}"));
+    }
+
+    /// Restores a backup of the files, into a volume that is new or empty.
+    pub fn import(&mut self, name: &str, number: u16) -> Result<(), Failure> {
+        self.note(|| format!("volume import --node h{number} {name}"));
+        let (files, now_ms) = (self.data.new_files(), self.now_ms);
+        let host = self.host(number);
+        if !host.is_connected() || host.has_users(name) || host.volumes.get(name).is_some_and(|volume| volume.files.is_some()) {
+            return Err(Failure::new(FailureKind::FailedPrecondition, "the node is unreachable, or its volume is in use or has files"));
+        }
+        let volume = host.volumes.entry(name.to_owned()).or_insert_with(|| Volume::new(now_ms + files.id));
+        *volume = Volume { files: Some(files), generation: volume.generation + 1, ..Volume::new(volume.created_ms) };
+        self.publish_volumes(number);
+        Ok(())
+    }
+
+    pub fn remove_volume(&mut self, name: &str, number: u16) -> Result<(), Failure> {
+        self.note(|| format!("volume rm --node h{number} {name}"));
+        let host = self.host(number);
+        let Some(volume) = host.volumes.get(name).cloned().filter(|_| host.is_connected() && host.remove_volume(name)) else {
+            return Err(Failure::new(FailureKind::FailedPrecondition, "the node is unreachable, or its volume is in use or unknown"));
+        };
+        volume.files.filter(|_| !volume.is_given_up).into_iter().for_each(|files| self.data.discard(files.id));
+        self.data.redirect(name, &[], None);
+        self.publish_volumes(number);
+        Ok(())
+    }
+
+    pub fn adopt(&mut self, name: &str, node: NodeId, from: &str) -> Result<(), Failure> {
+        self.note(|| format!("volume adopt --from '{from}' {name} {node}"));
+        let decision = volumes::adopt(&self.log.state, name, node, from)?;
+        self.apply(vec![Op::EditVolumes(decision.edit)]);
+        let number = self.node_hosts[&node];
+        let adopted = self.host(number).volumes.get_mut(name).and_then(|volume| {
+            volume.is_given_up = false;
+            volume.files
+        });
+        self.give_up(name, &decision.answer, Some(number));
+        self.data.redirect(name, &slots_of(&decision.answer), adopted);
+        Ok(())
+    }
+
+    pub fn forget(&mut self, request: v1::ForgetVolumeRequest) -> Result<(), Failure> {
+        self.note(|| format!("{request:?}"));
+        let decision = volumes::forget(&self.log.state, &request)?;
+        self.apply(vec![Op::EditVolumes(decision.edit)]);
+        self.give_up(&request.volume, &decision.answer, None);
+        self.data.redirect(&request.volume, &slots_of(&decision.answer), None);
+        Ok(())
+    }
+
+    /// Excuses the tasks that mount a volume and match, by their host and their slot.
+    pub fn excuse_tasks(&mut self, name: &str, matches: impl Fn(u16, &String) -> bool) {
+        let state = &self.log.state;
+        let stored = state.tasks().filter(|(_, task)| task.assigned_ms != 0).map(|(id, task)| (id, task, state.template_of(task).unwrap()));
+        let known = self.hosts.values().flat_map(|host| &host.workers).map(|(id, worker)| (*id, &*worker.task, &*worker.template));
+        for (id, task, template) in stored.chain(known) {
+            if matches(self.node_hosts[&task.node().unwrap()], &task.slot_name(first_name(&template.service_name))) {
+                self.data.excuse(id, name);
+            }
+        }
+    }
+
+    /// Takes a command at its word about the copies that it has given up.
+    fn give_up(&mut self, name: &str, answer: &v1::VolumeChange, adopted: Option<u16>) {
+        self.note(|| format!("{answer:?}"));
+        let host_of = |node: &String| {
+            node.strip_prefix('h').map_or_else(|| self.node_hosts[&node.parse::<NodeId>().unwrap()], |number| number.parse().unwrap())
+        };
+        let obsolete: Vec<u16> = answer.obsolete_nodes.iter().map(host_of).filter(|number| Some(*number) != adopted).collect();
+        let slots = slots_of(answer);
+        self.excuse_tasks(name, |host, slot| Some(host) != adopted && (obsolete.contains(&host) || slots.contains(slot)));
+        for number in obsolete {
+            if let Some(volume) = self.hosts.get_mut(&number).unwrap().volumes.get_mut(name) {
+                // Another replica may have claimed the same files under the host's new id.
+                volume.is_given_up = name != PER_REPLICA || answer.obsolete_nodes.contains(&format!("h{number}"));
+                volume.files.into_iter().for_each(|files| self.data.discard(files.id));
+            }
+        }
+    }
+}

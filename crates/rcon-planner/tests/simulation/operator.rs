@@ -1,0 +1,152 @@
+//! An operator who runs the commands that the messages of pending tasks name, and the phase of an episode without faults.
+
+use std::collections::BTreeMap;
+
+use rcon_planner::pending_reasons;
+use rcon_proto::v1::{self, Availability, ServiceChange, UpdateState};
+use rcon_types::{Failure, FailureKind, NodeId, TaskId};
+
+use super::{
+    bugs::Bug,
+    invariants::{self, ADVICE, Violation, require},
+    world::World,
+};
+use crate::harness::specs::Spec;
+
+/// How long the operator lets the cluster be after the last fault.
+const PATIENCE_S: u64 = 10;
+/// From then on the operator also repairs the nodes of which no message speaks.
+const REPAIR_NODES_S: u64 = 30;
+
+impl World {
+    /// Ends all faults, repairs what only a user can, and waits for every service to converge.
+    pub fn recover(&mut self) -> Result<(), Violation> {
+        self.note(|| "the faults end".to_owned());
+        if self.is_before_upgrade() && self.bug != Some(Bug::ForgetsPins) {
+            self.upgrade();
+        }
+        for second in 0..900 {
+            // A host that was removed hears of that only now, and then joins again.
+            self.hosts.keys().copied().collect::<Vec<_>>().into_iter().for_each(|number| self.heal(number));
+            if second == REPAIR_NODES_S {
+                self.repair_nodes();
+            }
+            if second % 30 == 0 {
+                self.repair_services();
+            }
+            if second >= PATIENCE_S && second % 5 == 2 && self.moves.is_empty() {
+                self.follow_advice(false)?;
+            }
+            self.step(false)?;
+            if second >= PATIENCE_S && invariants::converged(&self.log.state, &self.hosts).is_ok() {
+                break;
+            }
+        }
+        // Without claims, no command replaces a volume whose host is lost.
+        if self.has_claims() { invariants::converged(&self.log.state, &self.hosts) } else { Ok(()) }
+    }
+
+    /// Takes one remedy of one message. Only with `faults` may it fail.
+    pub fn follow_advice(&mut self, faults: bool) -> Result<(), Violation> {
+        let pending: Vec<TaskId> = self.log.state.pending_tasks().map(|(id, _)| id).collect();
+        let messages = pending_reasons(&self.log.state, &pending);
+        let remedies = messages.values().flat_map(|message| remedies(message).into_iter().map(move |remedy| (message, remedy)));
+        let Some((message, remedy)) = self.random.choose(remedies) else { return Ok(()) };
+        self.note(|| format!("told: {message}"));
+        let outcome = remedy.iter().try_for_each(|command| self.run_command(command));
+        self.note(|| format!("{outcome:?}"));
+        require(faults || outcome.is_ok(), ADVICE, || format!("{message}: {remedy:?}: {outcome:?}"))
+    }
+
+    fn run_command(&mut self, command: &str) -> Result<(), Failure> {
+        let (mut words, mut options, mut rest) = (Vec::new(), BTreeMap::new(), command.split(' '));
+        while let Some(word) = rest.next() {
+            match word {
+                "--force" | "--pretty" => {}
+                _ if word.starts_with("--") => drop(options.insert(word, rest.next().unwrap())),
+                _ => words.push(word),
+            }
+        }
+        let option = |name: &str| options.get(name).copied().unwrap_or_default();
+        match words[1..] {
+            ["volume", "adopt", name, node] => self.adopt(name, self.find_node(node)?, option("--from")),
+            ["volume", "move", name, node] => self.begin_move(name, option("--from"), self.find_node(node)?),
+            ["volume", "import", name, "FILE"] => self.import(name, self.find_host(option("--node"))?),
+            ["volume", "rm", name] => self.remove_volume(name, self.find_host(option("--node"))?),
+            ["volume", "forget", name] => {
+                let (volume, from_node, service) = (name.into(), option("--from").into(), option("--service").into());
+                self.forget(v1::ForgetVolumeRequest { volume, from_node, service, dry_run: false })
+            }
+            ["node", "rm", node] => {
+                let node = self.find_node(node)?;
+                // The messages say to do so only if it is gone for good.
+                if self.former_nodes().contains(&node) {
+                    self.remove_node(node);
+                }
+                Ok(())
+            }
+            ["node", "update", node] => {
+                self.log.edit_node(number_of(self.find_node(node)?), |node| node.set_availability(Availability::Active));
+                Ok(())
+            }
+            ["node", "inspect", node] => self.find_node(node).map(drop),
+            ["node", "ls"] => Ok(()),
+            ["ps"] => self.find_node(option("--node")).map(drop),
+            _ => panic!("the operator does not know `{command}`"),
+        }
+    }
+
+    fn find_node(&self, reference: &str) -> Result<NodeId, Failure> {
+        self.log.state.node_by_reference(reference).map(|(id, _)| id)
+    }
+
+    fn find_host(&self, reference: &str) -> Result<u16, Failure> {
+        self.reachable_host(self.find_node(reference)?).ok_or_else(|| Failure::new(FailureKind::Unavailable, "the node is unreachable"))
+    }
+
+    fn repair_nodes(&mut self) {
+        self.former_nodes().into_iter().for_each(|node| self.remove_node(node));
+        for number in self.log.state.nodes().map(|(id, _)| number_of(id)).collect::<Vec<_>>() {
+            self.log.edit_node(number, |node| (node.availability, node.labels) = (Availability::Active.into(), BTreeMap::new()));
+        }
+    }
+
+    /// Creates the services that are missing. Updates those that have a bad image, too many replicas or a paused update, and no others.
+    fn repair_services(&mut self) {
+        for workload in self.workloads.clone() {
+            let Some(service) = workload.service(&self.log.state) else {
+                if !self.is_before_upgrade() {
+                    self.create_service(&workload, false);
+                }
+                continue;
+            };
+            let old = service.spec.clone().unwrap();
+            let mut new = Spec(old.clone()).with(|spec| spec.replicas = spec.replicas.map(|replicas| replicas.min(workload.most_replicas)));
+            if old.mode().is_job() || !old.task.as_ref().unwrap().container.as_ref().unwrap().image.starts_with('v') {
+                new = new.image(if old.mode().is_job() { "batch" } else { "v1" });
+            }
+            let state = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
+            if new.0 != old || matches!(state, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
+                self.update_service(ServiceChange::Update, new);
+            }
+        }
+    }
+}
+
+fn number_of(node: NodeId) -> u16 {
+    u128::from_be_bytes(node.to_bytes()) as u16
+}
+
+/// The alternatives in a message, each with its commands. Those with a placeholder for the node are left out: no node fits.
+fn remedies(message: &str) -> Vec<Vec<&str>> {
+    let mut remedies: Vec<Vec<&str>> = Vec::new();
+    let parts: Vec<&str> = message.split('`').collect();
+    for pair in parts.chunks_exact(2).filter(|pair| pair[1].starts_with("rconctl ")) {
+        match remedies.last_mut().filter(|_| pair[0] == " and ") {
+            Some(remedy) => remedy.push(pair[1]),
+            None => remedies.push(vec![pair[1]]),
+        }
+    }
+    remedies.retain(|remedy| !remedy[0].contains(" NODE"));
+    remedies
+}

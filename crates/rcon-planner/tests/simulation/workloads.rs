@@ -1,0 +1,144 @@
+//! The services of an episode.
+
+use rcon_proto::{
+    convert::id_bytes,
+    secrets::SecretId,
+    v1::{self, DependencyCondition, FailureAction},
+};
+use rcon_state::State;
+
+use super::random::Random;
+use crate::harness::{log::NODE_MEMORY, specs::*};
+
+pub const NODES: u16 = 4;
+/// The most slots that any service of the simulation replaces at once.
+pub const PARALLELISM: u64 = 2;
+pub const SECRET: SecretId = SecretId::from_bytes([5; 16]);
+/// The volume of which each replica may have its own under the same name.
+pub const PER_REPLICA: &str = "shard";
+pub const VOLUMES: [&str; 5] = ["data", "wal", "queue-1", "queue-2", PER_REPLICA];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scenario {
+    /// Many services that compete for addresses, memory and ports.
+    Placement,
+    /// Few services, all with volumes.
+    Volumes,
+    /// The same, beginning at feature level 5. Until the upgrade, users avoid what pins do not survive.
+    Upgrade,
+}
+
+/// A service that users change, remove and create again.
+#[derive(Clone)]
+pub struct Workload {
+    pub spec: Spec,
+    /// The most replicas that always fit.
+    pub most_replicas: u64,
+    /// Whether it mounts the volume of another service.
+    pub is_guest: bool,
+}
+
+impl Scenario {
+    pub const fn of_seed(seed: u64) -> Self {
+        match seed % 8 {
+            0 => Self::Placement,
+            1 | 5 => Self::Upgrade,
+            _ => Self::Volumes,
+        }
+    }
+
+    pub fn workloads(self, random: &mut Random) -> Vec<Workload> {
+        let services = if self == Self::Placement { competing() } else { stateful(random) };
+        let vary = |(spec, most_replicas): (Spec, u64)| {
+            let spec = spec.parallelism(PARALLELISM).update(|update| {
+                update.set_failure_action(random.pick(&[FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback]));
+                (update.delay_ms, update.max_failure_ppm) = (random.pick(&[0, 2_000]), random.pick(&[0, 400_000]));
+                update.deadline_ms = Some(30_000);
+            });
+            let spec = spec.restart(|policy| policy.delay_ms = random.pick(&[None, Some(0), Some(2_000)]));
+            let is_guest = ["backup", "report"].contains(&spec.0.name.as_str());
+            Workload { spec: spec.with(|spec| spec.rollback = spec.update), most_replicas, is_guest }
+        };
+        services.into_iter().map(vary).collect()
+    }
+}
+
+impl Workload {
+    /// Its service, under either name.
+    pub fn service<'a>(&self, state: &'a State) -> Option<&'a v1::Service> {
+        let name = &self.spec.0.name;
+        state.service(state.service_by_name(name).or_else(|| state.service_by_name(&other_name(name)))?)
+    }
+}
+
+/// The name under which a service may be created again.
+pub fn other_name(name: &str) -> String {
+    format!("{name}-new")
+}
+
+/// The name that a service had first.
+pub fn first_name(name: &str) -> &str {
+    name.trim_end_matches("-new")
+}
+
+/// Whether both mount a volume to which one of them writes.
+pub fn contend(one: &v1::TaskSpec, other: &v1::TaskSpec) -> bool {
+    one.named_volumes().any(|(mount, volume)| {
+        other.named_volumes().any(|(theirs, same)| same.name == volume.name && !(mount.read_only && theirs.read_only))
+    })
+}
+
+fn competing() -> Vec<(Spec, u64)> {
+    vec![
+        (web(6).on_small_network().spread("node.labels.zone").after("cache", DependencyCondition::Started), 11),
+        (web(3).named("api").start_first().one_per_node().constraint("node.labels.zone!=none").with_secret(), 4),
+        (web(6).named("cache").memory(NODE_MEMORY / 2).stops_slowly(), 8),
+        (web(2).named("proxy").start_first().host_port(80), 4),
+        (web(2).named("store").mount(PER_REPLICA, false).start_first(), 3),
+        (global().named("agent").host_port(81), 0),
+        (job(3).named("batch").with(|spec| spec.max_concurrent = Some(PARALLELISM)), 4),
+        (global_job().named("sweep").with(|spec| spec.schedule = "* * * * *".into()), 0),
+    ]
+}
+
+fn stateful(random: &mut Random) -> Vec<(Spec, u64)> {
+    let services = [
+        (web(1).named("db").mount("data", false).mount("wal", false).with_secret(), 1),
+        (web(2).named("queue").mount("queue-{{.Task.Slot}}", false), 2),
+        (web(2).named("store").mount(PER_REPLICA, false), 3),
+        (web(1).named("report").mount("data", random.one_in(2)).after("queue", DependencyCondition::Healthy), 1),
+        (job(1).named("backup").mount("data", true).with(|spec| spec.schedule = "* * * * *".into()), 1),
+    ];
+    let vary = |(mut spec, most): (Spec, u64)| {
+        if random.one_in(2) && !spec.0.mode().is_job() {
+            spec = spec.start_first();
+        }
+        if random.one_in(3) {
+            spec = spec.constraint("node.labels.zone!=none");
+        }
+        (spec.stops_slowly().with(|spec| spec.reschedule_after_ms = random.pick(&[None, Some(4_000)])), most)
+    };
+    services.into_iter().map(vary).collect()
+}
+
+impl Spec {
+    fn mount(self, volume: &str, read_only: bool) -> Self {
+        let source = Some(v1::mount::Source::Volume(v1::VolumeMount { name: volume.into(), ..Default::default() }));
+        self.container(|container| container.mounts.push(v1::Mount { target: format!("/{}", container.mounts.len()), source, read_only }))
+    }
+
+    fn stops_slowly(self) -> Self {
+        self.container(|container| container.stop_timeout_s = Some(90))
+    }
+
+    fn after(self, service: &str, condition: DependencyCondition) -> Self {
+        self.with(|spec| {
+            spec.depends_on.push(v1::ServiceDependency { service: service.into(), condition: condition.into(), optional: false })
+        })
+    }
+
+    fn with_secret(self) -> Self {
+        let secret = v1::SecretReference { name: "password".into(), secret_id: id_bytes(SECRET), data_version: 1, ..Default::default() };
+        self.task(|task| task.secrets.push(secret))
+    }
+}
