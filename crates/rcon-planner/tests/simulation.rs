@@ -13,6 +13,7 @@ mod invariants;
 mod moves;
 mod operator;
 mod random;
+mod regressions;
 mod worker;
 mod workloads;
 mod world;

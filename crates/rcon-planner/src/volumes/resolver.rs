@@ -85,7 +85,7 @@ impl<'a> Resolver<'a> {
             return Ok(self.anywhere(slot, volume));
         }
         let (place, effect) = match claim {
-            Some(claim) => (self.after_reset(&volume.name, claim.reset), Effect::AllSlots),
+            Some(claim) => (self.after_reset(&volume.name, claim.reset)?, Effect::AllSlots),
             None => self.first_place(slot, volume)?,
         };
         self.without_unusable(&volume.name, place).map(|place| (place, effect))
@@ -110,18 +110,26 @@ impl<'a> Resolver<'a> {
     }
 
     /// After `volume forget`: the new volume that the slots which shared the old one have got, data that was imported since, or a new one.
-    fn after_reset(&mut self, name: &str, reset: u64) -> Place {
+    fn after_reset(&mut self, name: &str, reset: u64) -> Result<Place, Obstacle> {
+        // If the cluster was restored since, the slot may have started already. A later `forget` ends the wait.
+        let state = self.state;
+        if state.cluster().is_some_and(|cluster| reset < cluster.version) {
+            let nodes: Vec<NodeId> = state.nodes_without_inventory().collect();
+            if nodes.iter().any(|node| state.volume_inventory(*node).is_some()) {
+                return Err(Obstacle::Unreported { name: name.to_owned(), nodes });
+            }
+        }
         let survey = self.survey(name);
         let shared = survey.nodes(|copy| copy.is_recorded && copy.reset == reset && !copy.is_own);
         let imported = survey.nodes(|copy| !copy.is_recorded);
-        if !shared.is_empty() {
+        Ok(if !shared.is_empty() {
             Place::Among { nodes: shared, most: usize::MAX }
         } else if !imported.is_empty() {
             Place::Among { nodes: imported, most: 1 }
         } else {
             let excluded = survey.closed.iter().chain(survey.copies.keys()).chain(&survey.external).copied().collect();
             Place::New { excluded, preferred: BTreeSet::new() }
-        }
+        })
     }
 
     /// For a slot that has never had the volume.
