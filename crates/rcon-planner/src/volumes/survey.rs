@@ -61,6 +61,10 @@ impl Survey {
             survey.is_creator |= candidate.is_own && (copy.creator == service || is_inherited);
             survey.copies.insert(node, candidate);
         }
+        // A node that has never reported may be the host of an obsolete copy, under a new id.
+        if state.volume_copies(name).any(|(_, copy)| !copy.is_current()) {
+            survey.closed.extend(state.nodes_without_inventory().filter(|node| state.volume_inventory(*node).is_none()));
+        }
         for (node, volume) in state.reported_volumes(name).filter(|(node, _)| !survey.closed.contains(node)) {
             match volume.content() {
                 VolumeContent::External => drop(survey.external.insert(node)),

@@ -23,3 +23,29 @@ fn after_a_restore_a_slot_that_was_to_start_empty_waits_for_the_nodes_on_which_i
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web"), [2]);
 }
+
+#[test]
+fn a_copy_that_was_given_up_stays_so_when_its_host_joins_again_before_its_old_node_is_removed() {
+    let mut cluster = Cluster::running(1, db());
+    cluster.disconnect(1);
+    cluster.forget("data", "", "").unwrap();
+    cluster.disks.insert(2, cluster.disks[&1].clone());
+    cluster.add_node(2);
+    cluster.log.describe_node(2, |node| node.hostname = "h1".into());
+    cluster.run(60);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    cluster.add_node(3);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [3]);
+}
+
+#[test]
+fn a_slot_that_is_to_start_empty_avoids_a_new_node_until_that_has_reported() {
+    let mut cluster = Cluster::running(1, db());
+    cluster.remove_node(1);
+    cluster.forget("data", "", "").unwrap();
+    // It is the same host, and has no agent here that would report.
+    cluster.log.add_node(2);
+    cluster.run(20);
+    assert_eq!(cluster.tasks().last().unwrap().state(), TaskState::Pending);
+}

@@ -120,7 +120,10 @@ impl Transition {
             let is_left_behind =
                 |(old, copy): &(NodeId, &v1::VolumeCopy)| self.state.node(*old).is_none() && self.is_same_volume(copy, node, volume);
             let left_behind = self.state.volume_copies(&volume.name).find(is_left_behind).map(|(_, copy)| copy.clone());
-            return left_behind.into_iter().for_each(|copy| self.rebind(&copy, node));
+            return match left_behind {
+                Some(copy) => self.rebind(&copy, node),
+                None => self.keep_obsolete(volume, node),
+            };
         };
         let mut copy = old.clone();
         match old.state() {
@@ -170,6 +173,18 @@ impl Transition {
             copy.created_ms == volume.created_ms
         };
         is_same && copy.state() != VolumeCopyState::Incoming && self.state.volume_copy(&copy.name, node).is_none()
+    }
+
+    /// Records an obsolete copy also under the new id of its host, if that has joined again before its old node was removed.
+    fn keep_obsolete(&mut self, volume: &v1::NodeVolume, node: NodeId) {
+        let is_given_up = |(other, copy): &(NodeId, &v1::VolumeCopy)| {
+            copy.state() == VolumeCopyState::Obsolete
+                && self.hostname(*other) == self.hostname(node)
+                && self.is_same_volume(copy, node, volume)
+        };
+        let Some(old) = self.state.volume_copies(&volume.name).find(is_given_up).map(|(_, copy)| copy.clone()) else { return };
+        let copy = v1::VolumeCopy { node_id: convert::id_bytes(node), created_ms: volume.created_ms, moved_generation: None, ..old };
+        self.volumes_mut().write_copy(&volume.name, node, Some(copy));
     }
 
     /// Records a copy and its claims under the id that its host has now.
