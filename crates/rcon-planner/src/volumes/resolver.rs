@@ -192,8 +192,8 @@ impl<'a> Resolver<'a> {
     fn check_copy(&self, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
         let (Some(node), name) = (copy.node(), copy.name.clone()) else { return Ok(()) };
         match copy.destination() {
+            _ if self.state.is_copy_missing(copy) => Err(Obstacle::Missing { name, node }),
             Some(to) => Err(Obstacle::Moving { name, from: node, to }),
-            None if self.state.is_copy_missing(copy) => Err(Obstacle::Missing { name, node }),
             None => Ok(()),
         }
     }

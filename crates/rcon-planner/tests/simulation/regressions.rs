@@ -49,3 +49,16 @@ fn a_slot_that_is_to_start_empty_avoids_a_new_node_until_that_has_reported() {
     cluster.run(20);
     assert_eq!(cluster.tasks().last().unwrap().state(), TaskState::Pending);
 }
+
+#[test]
+fn a_volume_that_disappears_during_a_move_is_reported_as_missing() {
+    let mut cluster = Cluster::running(2, db());
+    cluster.begin_move("data", 2).unwrap();
+    cluster.run(10);
+    cluster.remove_volume(1, "data");
+    let reasons = cluster.pending_reasons();
+    assert!(reasons[0].contains("volume `data` is missing on node h1"), "{reasons:?}");
+    cluster.forget("data", "", "").unwrap();
+    cluster.run(10);
+    assert_eq!(cluster.nodes_of("web").len(), 1);
+}
