@@ -71,7 +71,9 @@ impl<'a> SlotPlanner<'a> {
     fn keep_or_replace(&mut self, (id, task): TaskRef<'a>, newest: &v1::Task) {
         let context = self.context;
         let is_outdated = !context.is_current(task);
-        let can_be_placed = self.is_open() && self.pin().is_none_or(|pin| context.state.node(pin).is_some_and(takes_tasks));
+        // A task elsewhere does not mount the volumes. Its replacement has to exist, so that it can say what it waits for.
+        let pin = self.pin().filter(|pin| task.node() == Some(*pin));
+        let can_be_placed = self.is_open() && pin.is_none_or(|pin| context.state.node(pin).is_some_and(takes_tasks));
         let wanted = match task.state() {
             _ if context.is_draining(task) => Some((Urgency::Draining, TaskCause::Drain)),
             _ if !is_outdated || context.is_paused() || !can_be_placed => None,

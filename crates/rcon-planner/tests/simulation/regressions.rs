@@ -62,3 +62,17 @@ fn a_volume_that_disappears_during_a_move_is_reported_as_missing() {
     cluster.run(10);
     assert_eq!(cluster.nodes_of("web").len(), 1);
 }
+
+#[test]
+fn an_update_that_mounts_a_lost_volume_again_says_so_instead_of_completing() {
+    let mut cluster = Cluster::running(2, db());
+    cluster.update(web(1));
+    cluster.run(20);
+    cluster.remove_node(1);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [2]);
+    cluster.update(db());
+    cluster.run(20);
+    assert_eq!((cluster.update_state(), cluster.nodes_of("web")), (v1::UpdateState::Updating, vec![2]));
+    assert!(cluster.pending_reasons()[0].contains("volume `data` is on node h1, which was removed"));
+}
