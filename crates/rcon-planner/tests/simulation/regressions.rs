@@ -25,6 +25,24 @@ fn after_a_restore_a_slot_that_was_to_start_empty_waits_for_the_nodes_on_which_i
 }
 
 #[test]
+fn a_restore_withdraws_the_assignments_that_would_create_a_volume() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(1);
+    cluster.create(db());
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    let backup = cluster.log.state.clone();
+    // In the history that is lost, the task failed on h1, and the next one ran on h2.
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.log.restore(&backup);
+    let task = cluster.tasks()[0].clone();
+    assert_eq!((task.state(), task.desired_state()), (TaskState::Assigned, TaskState::Shutdown));
+    cluster.log.apply(vec![report(&task, v1::TaskStatus { state: TaskState::Shutdown.into(), never_started: true, ..Default::default() })]);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [2]);
+}
+
+#[test]
 fn a_copy_that_was_given_up_stays_so_when_its_host_joins_again_before_its_old_node_is_removed() {
     let mut cluster = Cluster::running(1, db());
     cluster.disconnect(1);
@@ -75,4 +93,24 @@ fn an_update_that_mounts_a_lost_volume_again_says_so_instead_of_completing() {
     cluster.run(20);
     assert_eq!((cluster.update_state(), cluster.nodes_of("web")), (v1::UpdateState::Updating, vec![2]));
     assert!(cluster.pending_reasons()[0].contains("volume `data` is on node h1, which was removed"));
+}
+
+#[test]
+fn after_a_restore_a_volume_that_was_being_moved_before_its_first_use_is_not_created_again() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(1);
+    cluster.create(db());
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    cluster.begin_move("data", 2).unwrap();
+    let task = cluster.tasks()[0].clone();
+    cluster.log.apply(vec![report(&task, v1::TaskStatus { state: TaskState::Rejected.into(), ..Default::default() })]);
+    let backup = cluster.log.state.clone();
+    // In the history that is lost, the move was committed and the slot ran on h2.
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.log.restore(&backup);
+    cluster.begin_move("data", 1).unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    assert!(cluster.pending_reasons()[0].contains("volume `data` is missing on node h1"));
 }

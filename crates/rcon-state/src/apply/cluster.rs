@@ -48,6 +48,9 @@ impl Transition {
             return Err(Refusal::in_use(format!("the VTEP pool {pool} overlaps with subnet {subnet}")).into());
         }
         self.check_feature_level(cluster.feature_level)?;
+        if cluster.epoch > old.epoch {
+            self.withdraw_first_uses()?;
+        }
         Ok(self.write_cluster(cluster))
     }
 
