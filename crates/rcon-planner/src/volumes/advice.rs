@@ -16,6 +16,9 @@ use super::{
 };
 use crate::{constraint, scheduler::check_node};
 
+/// The most nodes for which a message tries whether a move would be accepted.
+const TRIED_DESTINATIONS: usize = 8;
+
 pub(crate) struct Advice<'a> {
     pub state: &'a State,
     pub template: &'a v1::Template,
@@ -138,8 +141,12 @@ impl Advice<'_> {
             state.node(*target).is_some_and(|target| templates.into_iter().all(|template| check_node(template, target).is_ok()))
         };
         let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
-        let target =
-            targets.iter().copied().find(|target| is_movable && state.reported_volume(name, *target).is_none() && suits_others(target));
+        // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.
+        let is_accepted = |target: &NodeId| {
+            state.feature_level() < VOLUMES_LEVEL || super::begin_move(state, name, &node.to_string(), *target, 0).is_ok()
+        };
+        let is_free = |target: &NodeId| is_movable && state.reported_volume(name, *target).is_none() && suits_others(target);
+        let target = targets.iter().copied().filter(is_free).take(TRIED_DESTINATIONS).find(is_accepted);
         let mut remedies = Vec::new();
         if state.node(node).is_some_and(|node| matches!(node.availability(), Availability::Pause | Availability::Drain)) {
             remedies.push(format!("use that node again with `rconctl node update --availability active {host}`"));
@@ -183,9 +190,11 @@ impl Advice<'_> {
                  that copy with `rconctl volume adopt {name} {host}`"
             );
         }
+        let is_lost = self.state.reported_volume(name, node).is_some_and(|volume| volume.content() == v1::VolumeContent::Lost);
+        let adopt = if is_lost { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
         format!(
             "no suitable node (the slot needs a new volume `{name}`, and node {host} still has an old one); remove that with \
-             `rconctl volume rm --node {host} {name}`, or use it with `rconctl volume adopt {name} {host}`"
+             `rconctl volume rm --node {host} {name}`{adopt}"
         )
     }
 

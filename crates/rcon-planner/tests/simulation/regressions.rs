@@ -114,3 +114,22 @@ fn after_a_restore_a_volume_that_was_being_moved_before_its_first_use_is_not_cre
     assert_eq!(cluster.nodes_of("web"), [0; 0]);
     assert!(cluster.pending_reasons()[0].contains("volume `data` is missing on node h1"));
 }
+
+#[test]
+fn no_message_names_a_command_that_a_lost_volume_makes_fail() {
+    let mut cluster = Cluster::running(1, db());
+    cluster.forget("data", "", "").unwrap();
+    cluster.run(10);
+    cluster.disks.get_mut(&1).unwrap().get_mut("data").unwrap().set_content(VolumeContent::Lost);
+    cluster.run(1);
+    assert!(cluster.pending_reasons()[0].ends_with("remove that with `rconctl volume rm --node h1 data`"));
+
+    let mut cluster = Cluster::running(2, db().named_volume("wal", "local"));
+    cluster.update(db());
+    cluster.run(20);
+    cluster.remove_volume(1, "wal");
+    cluster.set_availability(1, v1::Availability::Drain);
+    cluster.run(20);
+    assert!(cluster.begin_move("data", 2).is_err());
+    assert!(!cluster.pending_reasons()[0].contains("volume move"));
+}
