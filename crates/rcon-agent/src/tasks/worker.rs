@@ -164,7 +164,7 @@ impl Worker {
                 let read = if self.release_noticed.is_some() { Sockets::of_process } else { Sockets::listeners_of_process };
                 self.observed.sockets = Some(tokio::task::spawn_blocking(move || read(pid)).await.unwrap_or_default());
             }
-            Action::Stop => self.executor.operations.containers.stop_task(self.id).await?,
+            Action::Stop => self.stop().await?,
             Action::StopUnrecorded => {
                 let spec = self.assigned().and_then(|assigned| assigned.template.task.as_ref()?.container.clone()).unwrap_or_default();
                 self.executor.operations.containers.stop_unrecorded_task(self.id, &spec).await?;
@@ -177,6 +177,20 @@ impl Worker {
             Action::Remove => self.executor.remove(self.id).await?,
         }
         Ok(())
+    }
+
+    /// Keeps observing meanwhile: if the service is removed during a long stop, other workers must learn that its slot is gone.
+    async fn stop(&mut self) -> Result<(), Failure> {
+        let executor = self.executor.clone();
+        let mut stopped = Box::pin(executor.operations.containers.stop_task(self.id));
+        loop {
+            tokio::select! {
+                result = &mut stopped => return result,
+                () = self.changed() => {}
+            }
+            let assignment = self.assignment.borrow().clone();
+            self.observe(&assignment);
+        }
     }
 
     async fn changed(&mut self) {
