@@ -133,3 +133,16 @@ fn no_message_names_a_command_that_a_lost_volume_makes_fail() {
     assert!(cluster.begin_move("data", 2).is_err());
     assert!(!cluster.pending_reasons()[0].contains("volume move"));
 }
+
+#[test]
+fn a_slot_that_is_to_start_empty_shares_the_volume_that_a_job_has_created_meanwhile() {
+    let mut cluster = Cluster::running(3, db());
+    cluster.update(web(0).volume("local"));
+    cluster.run(10);
+    cluster.forget("data", "", "").unwrap();
+    cluster.create(job(1).named("backup").volume("local"));
+    cluster.run(10);
+    cluster.update(db());
+    cluster.run(10);
+    assert_eq!((cluster.nodes_of("web"), cluster.completions_of("backup")), (vec![2], vec![2]));
+}

@@ -58,12 +58,9 @@ impl Transition {
             return Some(v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists });
         }
         let reset = old.as_ref().map_or(0, |old| old.reset);
-        let copy = self
-            .state
-            .volume_copy(name, node)
-            .filter(|copy| copy.is_current())
-            .cloned()
-            .unwrap_or_else(|| self.new_copy(claimant, name, reported.as_ref(), reset));
+        let copy = self.state.volume_copy(name, node).filter(|copy| copy.is_current()).cloned().unwrap_or_else(|| {
+            self.new_copy(claimant, name, reported.as_ref(), old.as_ref().map_or_else(|| self.awaited_reset(name), |old| old.reset))
+        });
         // The slot takes the place of one that is gone: another of its own, or the same slot of a removed service. The creator's claims
         // stay, as it would otherwise get a new volume for that slot when it comes back.
         let is_gone = |other: &v1::VolumeClaim| {
@@ -88,6 +85,14 @@ impl Transition {
             pattern,
         });
         Some(claimed)
+    }
+
+    /// The `reset` of the slots that wait for a volume of which no copy is left. They share the next one, whichever slot gets it first.
+    fn awaited_reset(&self, name: &str) -> u64 {
+        if self.state.volume_copies(name).any(|(_, copy)| copy.is_current()) {
+            return 0;
+        }
+        self.state.claims_on(name, None).map(|claim| claim.reset).max().unwrap_or(0)
     }
 
     fn new_copy(&self, claimant: Claimant<'_>, name: &str, reported: Option<&v1::NodeVolume>, reset: u64) -> v1::VolumeCopy {
