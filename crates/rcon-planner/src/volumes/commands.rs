@@ -50,7 +50,8 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     copy.observe(reported);
     let mut change = Change::new(state, name);
     let claims = replaced.iter().flat_map(|copy| state.claims_on(name, copy.node()));
-    let waiting = state.claims_on(name, None).filter(|_| from.is_empty());
+    // `--from` may name a copy that was forgotten. Without a current one, the slots that wait are those that had it.
+    let waiting = state.claims_on(name, None).filter(|_| from.is_empty() || current_copies(state, name).next().is_none());
     for claim in claims.chain(waiting).chain(&stuck).chain(state.claims_on(name, Some(node))) {
         check_name_on(state, claim, node)?;
         change.bind(v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() });

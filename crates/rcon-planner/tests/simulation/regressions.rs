@@ -146,3 +146,16 @@ fn a_slot_that_is_to_start_empty_shares_the_volume_that_a_job_has_created_meanwh
     cluster.run(10);
     assert_eq!((cluster.nodes_of("web"), cluster.completions_of("backup")), (vec![2], vec![2]));
 }
+
+#[test]
+fn adopt_from_a_forgotten_copy_binds_the_slots_that_had_it() {
+    let mut cluster = Cluster::running(3, db());
+    cluster.update(web(0).volume("local"));
+    cluster.run(10);
+    cluster.forget("data", "", "").unwrap();
+    cluster.put_volume(3, "data", VolumeContent::Data);
+    cluster.adopt("data", 3, "h1").unwrap();
+    cluster.update(db());
+    cluster.run(10);
+    assert_eq!(cluster.nodes_of("web"), [3]);
+}
