@@ -16,6 +16,9 @@ use crate::record::FABRIC;
 use crate::role::BootPlan;
 use crate::{daemon, disk, vm, wait};
 
+/// The file of a host's own disk, in its directory.
+const DISK_IMAGE: &str = "disk.img";
+
 impl Lab {
     /// Powers a host off, at once: every process, namespace and device of it goes, its data directory stays.
     pub fn off(&self, name: &str) -> Result<(), LabError> {
@@ -23,8 +26,16 @@ impl Lab {
         let position = locked.position(name)?;
         let init = locked.running(name)?;
         let cgroups = locked.record.cgroups.child(name);
+        let loses_cache = matches!(locked.record.hosts[position].options.data, DataDisk::WriteBack { .. });
+        if loses_cache {
+            // The disk goes first, as unmounting would sync it. No process runs again, so none acts on its errors.
+            cgroups.set_frozen(true, limits::FREEZE_DEADLINE)?;
+            let data = format!("/proc/{}/root{}", init.pid, locked.data_directory(&locked.record.hosts[position]).display());
+            disk::write_back::shut_down(Path::new(&data), &locked.host_directory(name).join(DISK_IMAGE))?;
+            cgroups.processes().into_iter().try_for_each(crate::process::send_kill)?;
+        }
         crate::process::send_kill(init.pid)?;
-        if locked.record.hosts[position].frozen {
+        if loses_cache || locked.record.hosts[position].frozen {
             // A frozen process takes even SIGKILL only when it is thawed.
             cgroups.set_frozen(false, limits::FREEZE_DEADLINE)?;
         }
@@ -111,8 +122,13 @@ pub(crate) fn boot_host(locked: &mut Locked, position: usize) -> Result<(), LabE
     let directory = make_directory(locked.host_directory(&host.name))?;
     let data = make_directory(locked.data_directory(host))?;
     let mut plan = plan(&host.name, &cgroups, &directory, network::host_sysctls())?;
-    if let DataDisk::Small { mebibytes } = host.options.data {
-        plan.disk = Some((ready_disk(&directory, mebibytes, ext4())?, data));
+    let disk = match host.options.data {
+        DataDisk::Small { mebibytes } => Some((mebibytes, "loop")),
+        DataDisk::WriteBack { mebibytes } => Some((mebibytes, disk::write_back::MOUNT_OPTIONS)),
+        DataDisk::Plain | DataDisk::SyncedOnly => None,
+    };
+    if let Some((mebibytes, options)) = disk {
+        plan.disk = Some((ready_disk(&directory, mebibytes, ext4())?, data, options.to_owned()));
     }
     let init = boot(locked, &cgroups, plan)?;
     locked.record.hosts[position].init = Some(init);
@@ -150,7 +166,7 @@ fn boot(locked: &Locked, cgroups: &CgroupTree, plan: BootPlan) -> Result<Process
 
 /// Makes the disk's image on the first boot, and waits on later ones until the kernel has let go of it.
 pub(crate) fn ready_disk(directory: &Path, mebibytes: u64, mut format: Command) -> Result<PathBuf, LabError> {
-    let image = directory.join("disk.img");
+    let image = directory.join(DISK_IMAGE);
     if !image.exists() {
         let file = File::create(&image).map_err(|error| LabError::file("make", &image, error))?;
         file.set_len(mebibytes << 20).map_err(|error| LabError::file("grow", &image, error))?;

@@ -97,6 +97,12 @@ pub enum DataDisk {
     },
     /// A file system that keeps through a power-off only what was synced to it. It holds a control plane's data, no containers.
     SyncedOnly,
+    /// An ext4 of its own whose page cache and uncommitted journal a power-off discards. It holds containers and volumes. It is more
+    /// lenient than [`Self::SyncedOnly`]: an fsync commits the changes of all directories, and the kernel may write earlier.
+    WriteBack {
+        /// Its size in MiB.
+        mebibytes: u64,
+    },
 }
 
 impl DataDisk {
@@ -145,12 +151,13 @@ impl LabOptions {
             return Err(LabError::Invalid(format!("a lab has 1 to {} hosts, not {}", limits::MOST_HOSTS, self.hosts.len())));
         }
         for host in &self.hosts {
-            if matches!(host.data, DataDisk::Small { mebibytes } if mebibytes < limits::SMALLEST_DISK_MIB) {
+            if matches!(host.data, DataDisk::Small { mebibytes } | DataDisk::WriteBack { mebibytes } if mebibytes < limits::SMALLEST_DISK_MIB)
+            {
                 return Err(LabError::Invalid(format!("a host's disk has at least {} MiB", limits::SMALLEST_DISK_MIB)));
             }
             if matches!(host.machine, Machine::Virtual(_)) {
                 vm::check()?;
-                if host.data == DataDisk::SyncedOnly {
+                if matches!(host.data, DataDisk::SyncedOnly | DataDisk::WriteBack { .. }) {
                     return Err(LabError::Invalid("a virtual machine's disk keeps all that was written".into()));
                 }
             } else if matches!(host.daemon, Daemon::Package { .. }) {

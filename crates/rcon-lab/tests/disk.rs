@@ -95,3 +95,18 @@ fn a_host_can_be_frozen_amid_its_writes() {
     host.power_off_and_on();
     assert!(length() + 2 >= before, "{} of {before} bytes are left", length());
 }
+
+/// Exclusive, as a `sync` of another test would reach this disk too.
+#[test]
+fn a_write_back_disk_loses_its_page_cache_at_each_power_off() {
+    if !crate::support::machine_can() {
+        return;
+    }
+    let host = Host(TestLab::with(1, |host| host.data = DataDisk::WriteBack { mebibytes: 16 }));
+    for file in ["a", "b"] {
+        host.shell(&format!("echo synced > {file} && sync {file} . && echo more >> {file} && echo new > unsynced"));
+        assert_eq!(host.shell(&format!("cat {file} unsynced")), "synced\nmore\nnew");
+        host.power_off_and_on();
+        assert_eq!(host.shell(&format!("cat {file} && test ! -e unsynced")), "synced");
+    }
+}

@@ -12,6 +12,7 @@ mod content;
 mod medium;
 mod server;
 mod tree;
+pub(crate) mod write_back;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -45,8 +45,8 @@ pub(crate) struct BootPlan {
     pub hierarchies: Vec<Hierarchy>,
     /// Files below `/proc/sys` and what to write to them.
     pub sysctls: Vec<(String, String)>,
-    /// A disk image to mount, and where.
-    pub disk: Option<(PathBuf, PathBuf)>,
+    /// A disk image to mount, where, and with which options.
+    pub disk: Option<(PathBuf, PathBuf, String)>,
     /// Where its first process reports what happens later.
     pub log: PathBuf,
 }

@@ -29,8 +29,8 @@ pub fn make_private(plan: &BootPlan) -> Result<(), LabError> {
     }
     mount_cgroups(plan, safe)?;
     attach("tmpfs", Path::new("/run"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))?;
-    if let Some((image, point)) = &plan.disk {
-        command::run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(point))?;
+    if let Some((image, point, options)) = &plan.disk {
+        command::run(Command::new("mount").args(["-o", options]).arg(image).arg(point))?;
     }
     Ok(())
 }

@@ -220,7 +220,7 @@ fn console(directory: &Path) -> PathBuf {
 
 const fn disk_size(data: DataDisk) -> u64 {
     match data {
-        DataDisk::Small { mebibytes } => mebibytes,
+        DataDisk::Small { mebibytes } | DataDisk::WriteBack { mebibytes } => mebibytes,
         // A file with holes: it takes what is written.
         DataDisk::Plain | DataDisk::SyncedOnly => limits::MACHINE_DISK_MIB,
     }
