@@ -5,6 +5,7 @@
 
 mod cluster;
 mod condition;
+mod database;
 mod debian;
 mod docker;
 pub mod history;
@@ -21,6 +22,7 @@ mod terminal;
 
 pub use cluster::{Cluster, IMAGE, machine_can};
 pub use condition::{eventually, eventually_within, within};
+pub use database::Database;
 pub use debian::Debian;
 pub use docker::{Client, DOCKER_SOCKET, Docker, HttpResponse};
 pub use namespace::inside;

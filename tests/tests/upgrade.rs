@@ -1,10 +1,8 @@
 //! A cluster whose managers are of two versions while it is upgraded, one host after the other.
 
-use std::{collections::BTreeSet, time::Duration};
-
 use anyhow::ensure;
 use rcon_lab::Workload;
-use rcon_tests::{Cluster, IMAGE, Programs, eventually, eventually_within, machine_can, older_build};
+use rcon_tests::{Cluster, Database, IMAGE, Programs, eventually, machine_can, older_build};
 
 /// The last commit whose managers know feature level 1 alone.
 pub const LEVEL_1: &str = "618c8de";
@@ -175,46 +173,6 @@ fn a_cluster_of_the_release_is_upgraded_under_traffic_and_no_connection_breaks()
     }
 }
 
-/// Nothing but its volume keeps it on a node.
-const CREATE_DATABASE: &str = "service create --detach --name db --no-resolve-image --network back --env POSTGRES_PASSWORD=secret \
-    --mount src=data,dst=/var/lib/postgresql/data --health-cmd 'pg_isready -q -h 127.0.0.1' --health-interval 1s --health-start-period 2m";
-
-/// Prints the number of each commit that the server has acknowledged.
-const WRITER: &str = r#"for number in $(seq 5000); do
-    psql -q -h db -U postgres -c "INSERT INTO commits VALUES ($number)" && echo $number; sleep 0.1
-done"#;
-
-/// PostgreSQL may have to be copied to a node and initialised, also on a starved machine.
-const DATABASE_DEADLINE: Duration = Duration::from_secs(90);
-
-fn query(cluster: &Cluster, sql: &str) -> anyhow::Result<String> {
-    cluster.rconctl("h1").run(&["service", "exec", "db.1", "psql", "-U", "postgres", "-Atc", sql])
-}
-
-/// Waits for a running task of the database other than `previous`, and returns its id.
-fn wait_for_database(cluster: &Cluster, previous: &str) -> String {
-    eventually_within(DATABASE_DEADLINE, "a new task of the database runs", || match &cluster.rconctl("h1").running_tasks("db")?[..] {
-        [task] if task.id != previous => Ok(task.id.clone()),
-        _ => anyhow::bail!("{:#?}", cluster.rconctl("h1").tasks("db")?),
-    })
-}
-
-/// Waits until the writer has made further commits. The database must then have all that it ever acknowledged.
-fn assert_no_commit_is_lost(cluster: &Cluster, when: &str) {
-    let numbers = |text: String| text.lines().map(|line| line.parse().unwrap()).collect::<BTreeSet<u32>>();
-    let acknowledged = || cluster.rconctl("h2").run(&["logs", "writer"]).map(numbers);
-    let before = acknowledged().unwrap().len();
-    let acknowledged = eventually(&format!("the writer commits {when}"), || {
-        let now = acknowledged()?;
-        ensure!(now.len() >= before + 5, "{} commits; {:?}", now.len(), query(cluster, "SELECT count(*) FROM commits"));
-        Ok(now)
-    });
-    let stored = numbers(eventually("the database answers", || query(cluster, "SELECT number FROM commits")));
-    let lost: Vec<_> = acknowledged.difference(&stored).collect();
-    assert!(lost.is_empty(), "commits are lost {when}: {lost:?}");
-    eprintln!("{when}, the database has all {} acknowledged commits", acknowledged.len());
-}
-
 #[test]
 fn a_database_on_a_local_volume_keeps_running_and_keeps_its_commits_through_an_upgrade() {
     if !machine_can() {
@@ -228,38 +186,41 @@ fn a_database_on_a_local_volume_keeps_running_and_keeps_its_commits_through_an_u
         let script = format!("\"$0\" {line}");
         cluster.lab.run("h1", &["sh", "-c", &script, release.join("rconctl").to_str().unwrap()]).unwrap().success().unwrap()
     };
+    let database = Database::new(&cluster, "h2");
+    // Nothing but its volume keeps it on a node.
+    let create = format!("{} --mount src=data,dst=/var/lib/postgresql/data", Database::CREATE);
+    let assert_no_commit_is_lost =
+        |when: &str| eprintln!("{when}, the database has all {} acknowledged commits", database.assert_no_commit_is_lost(when));
     HOSTS.iter().for_each(|host| postgres.import(&cluster.lab, host).unwrap());
     agree(&cluster, "h1", "back");
     // h3 gets the volume and the most tasks, so a scheduler that forgets the volume chooses another node.
     released("service create --detach --name filler --no-resolve-image --init --constraint node.hostname==h3 postgres sleep 1d");
-    released(&format!("{CREATE_DATABASE} --constraint node.hostname==h3 postgres"));
-    wait_for_database(&cluster, "");
+    released(&format!("{create} --constraint node.hostname==h3 postgres"));
+    database.wait_for_task_after("");
     released("service update --quiet --update-monitor 1s --constraint-rm node.hostname==h3 db");
-    let task = wait_for_database(&cluster, "");
-    query(&cluster, "CREATE TABLE commits (number integer PRIMARY KEY)").unwrap();
-    let start_time = || eventually("the database answers", || query(&cluster, "SELECT pg_postmaster_start_time()"));
+    let task = database.wait_for_task_after("").id;
+    let start_time = || eventually("the database answers", || database.query("SELECT pg_postmaster_start_time()"));
     let started = start_time();
-    let writer = ["run", "-d", "--name", "writer", "--network", "back", "-e", "PGPASSWORD=secret", "postgres", "sh", "-c", WRITER];
-    cluster.rconctl("h2").run(&writer).unwrap();
-    assert_no_commit_is_lost(&cluster, "before the upgrade");
+    database.start_writer();
+    assert_no_commit_is_lost("before the upgrade");
 
     for number in [2, 0, 1] {
         programs[number].upgrade(&cluster, HOSTS[number]);
         cluster.wait_until_whole(3);
         agree(&cluster, HOSTS[number], &format!("from-{}", HOSTS[number]));
-        assert_no_commit_is_lost(&cluster, &format!("after the upgrade of {}", HOSTS[number]));
+        assert_no_commit_is_lost(&format!("after the upgrade of {}", HOSTS[number]));
     }
     rises(&cluster, rcon_proto::levels::feature_level());
-    assert_no_commit_is_lost(&cluster, "at the new feature level");
-    assert_eq!((wait_for_database(&cluster, ""), start_time()), (task.clone(), started), "the upgrade restarted the database");
+    assert_no_commit_is_lost("at the new feature level");
+    assert_eq!((database.wait_for_task_after("").id, start_time()), (task.clone(), started), "the upgrade restarted the database");
 
     let h1 = cluster.rconctl("h1");
     h1.line("service update --detach --force db").unwrap();
-    let task = wait_for_database(&cluster, &task);
-    assert_no_commit_is_lost(&cluster, "after a forced update");
+    let task = database.wait_for_task_after(&task).id;
+    assert_no_commit_is_lost("after a forced update");
 
     h1.line("service rm db").unwrap();
-    h1.line(&format!("{CREATE_DATABASE} postgres")).unwrap();
-    wait_for_database(&cluster, &task);
-    assert_no_commit_is_lost(&cluster, "after the service was removed and created again");
+    h1.line(&format!("{create} postgres")).unwrap();
+    database.wait_for_task_after(&task);
+    assert_no_commit_is_lost("after the service was removed and created again");
 }
