@@ -10,6 +10,7 @@ mod compatibility;
 mod compose;
 mod containers;
 mod dashboard;
+mod database;
 mod demo;
 mod deploy;
 mod disaster;

@@ -21,6 +21,7 @@ mod trial;
 pub use durable::lost_writes;
 pub use faults::Fault;
 pub use linearizable::{Violation, check};
+pub use nemesis::Nemesis;
 pub use operation::{Action, Operation, Outcome, Value};
 pub use summary::Summary;
 pub use trial::{Trial, Unrecovered};
