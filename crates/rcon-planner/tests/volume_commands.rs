@@ -229,3 +229,32 @@ fn after_an_adoption_the_slot_names_its_other_volume_and_then_its_constraint() {
         assert!(cluster.pending_reasons()[0].contains(next), "{:?}", cluster.pending_reasons());
     }
 }
+
+#[test]
+fn a_volume_whose_import_has_not_finished_is_not_adopted() {
+    let mut cluster = Cluster::running(2, db(1));
+    cluster.put_volume(2, "data", VolumeContent::Empty);
+    assert_eq!(cluster.adopt("data", 2, "").unwrap_err().kind, FailureKind::FailedPrecondition);
+    assert!(cluster.run(60).is_empty());
+    assert_eq!(cluster.copies(), ["data h1 web.1"]);
+}
+
+#[test]
+fn the_volumes_of_a_global_service_are_neither_forgotten_nor_replaced() {
+    let mut cluster = Cluster::running(2, global().volume("local"));
+    for refusal in [cluster.forget("data", "", "").unwrap_err(), cluster.adopt("data", 2, "").unwrap_err()] {
+        assert!(refusal.message.contains("global service `web` keeps using volume `data` on node h1"), "{refusal:?}");
+    }
+    assert!(cluster.copies().is_empty());
+}
+
+#[test]
+fn a_global_service_does_not_keep_a_slot_from_another_copy() {
+    let mut cluster = Cluster::running(2, db(1));
+    cluster.create(global().volume("local").named("logs"));
+    cluster.run(5);
+    let answer = cluster.adopt("data", 2, "").unwrap();
+    assert!(answer.warnings[0].contains("global service `logs` keeps using volume `data` on node h1"), "{answer:?}");
+    cluster.run(5);
+    assert_eq!(cluster.nodes_of("web"), [2]);
+}

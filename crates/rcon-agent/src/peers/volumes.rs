@@ -208,7 +208,7 @@ fn check(volume: &v1::VolumeView, to: &Member) -> Result<(), Failure> {
     if !volume.users.is_empty() {
         let users = volume.users.join(", ");
         let why = format!("volume `{}` is in use on node `{}` by {users}", volume.name, volume.node);
-        return refuse(why, "remove these containers first; they would lose their files".to_owned());
+        return refuse(why, "remove these containers first, or for a task its service; they would lose their files".to_owned());
     }
     if !has_its_files(volume) {
         let why = format!("volume `{}` is not stored on the node: its driver is `{}`, with options", volume.name, volume.driver);

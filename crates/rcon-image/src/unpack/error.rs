@@ -103,7 +103,7 @@ impl UnpackError {
     #[must_use]
     pub fn hint(&self) -> Option<&'static str> {
         match self {
-            Self::Malformed { .. } | Self::Decompress(_) => Some("give a root file system as tar, plain or compressed with gzip or zstd"),
+            Self::Malformed { .. } | Self::Decompress(_) => Some("give a complete tar archive, plain or compressed with gzip or zstd"),
             Self::Refused { .. } | Self::MissingTarget { .. } => {
                 Some("create the archive again from the root directory itself, e.g. `tar -C ROOTFS -c . `")
             }

@@ -10,7 +10,7 @@ use rcon_state::State;
 use rcon_types::NodeId;
 
 use super::{
-    listing::{node_list, node_name},
+    listing::{hostname, node_list, node_name},
     needs::{Need, Needs, Obstacle, Place},
     tasks::is_down,
 };
@@ -124,7 +124,13 @@ impl Advice<'_> {
 
     fn on_lost_node(&self, name: &str, node: NodeId) -> String {
         let (host, remedy) = (self.name(name, node), self.replacement(name, node));
+        let is_successor =
+            |other: NodeId| other != node && !self.is_gone(other) && hostname(self.state, other) == hostname(self.state, node);
         match self.state.node(node) {
+            Some(_) if self.state.reported_volumes(name).any(|(other, _)| is_successor(other)) => format!(
+                "no suitable node (volume `{name}` is on node {host}, which is down); if that host has joined again, remove its old \
+                 entry with `rconctl node rm --force {node}`; otherwise start it, or {remedy}"
+            ),
             Some(_) => format!("no suitable node (volume `{name}` is on node {host}, which is down); start that node, or {remedy}"),
             None => format!("no suitable node (volume `{name}` is on node {host}, which was removed); {remedy}"),
         }
@@ -190,8 +196,8 @@ impl Advice<'_> {
                  that copy with `rconctl volume adopt {name} {host}`"
             );
         }
-        let is_lost = self.state.reported_volume(name, node).is_some_and(|volume| volume.content() == v1::VolumeContent::Lost);
-        let adopt = if is_lost { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
+        let is_empty = self.state.reported_volume(name, node).is_some_and(|volume| !volume.has_data() && !volume.is_external());
+        let adopt = if is_empty { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
         format!(
             "no suitable node (the slot needs a new volume `{name}`, and node {host} still has an old one); remove that with \
              `rconctl volume rm --node {host} {name}`{adopt}"

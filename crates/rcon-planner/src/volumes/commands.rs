@@ -29,7 +29,7 @@ pub struct Decision<A> {
 /// Makes a node's volume the copy of the slots that had another one. `from` names the node of that other one, and may be empty.
 ///
 /// # Errors
-/// When the node has no such volume, or slots use several copies and it is not clear which is replaced.
+/// When the node has no such volume, an empty one would replace a copy, or it is not clear which of several copies is replaced.
 pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Decision<v1::VolumeChange>, Failure> {
     check_ready(state, name)?;
     let reported = reported_volume(state, name, node)?;
@@ -45,6 +45,13 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
         Some(_) if from.is_empty() => Vec::new(),
         _ => select(state, name, others, from)?,
     };
+    // An import creates its volume first, so an empty one may be that of an import which has not finished, or is about to fail.
+    if own.is_none() && !replaced.is_empty() && !reported.has_data() && !reported.is_external() {
+        let message =
+            format!("volume `{name}` on node {} has no data, so it does not replace the slots' copy", node_name(state, name, node));
+        let hint = format!("wait until an import into it has finished, or start empty with `rconctl volume forget {name}`");
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
+    }
     let inherited = own.or(replaced.first().copied()).cloned().unwrap_or_default();
     let mut copy = v1::VolumeCopy { creator: inherited.creator, reset: inherited.reset, used: true, ..record(state, name, node) };
     copy.observe(reported);
@@ -58,6 +65,7 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     }
     replaced.iter().for_each(|copy| change.give_up(copy));
     change.give_up_unrecorded(Some(node));
+    change.check_global_services()?;
     // What a move has left behind may be removed only for the copy that it made.
     let originals = state.volume_copies(name).filter(|(other, old)| *other != node && old.moved_generation.is_some());
     change.decision.edit.copies.extend(originals.map(|(_, old)| obsolete(state, old)).chain([copy]));
@@ -101,6 +109,7 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
     let waiting = state.claims_on(name, None).filter(follows).cloned().chain(unclaimed_slots(state, name).filter(|_| concerns_all));
     waiting.filter(|claim| is_meant(&claim.service)).for_each(|claim| change.bind(reset(claim)));
     change.give_up_unrecorded(None);
+    change.check_global_services()?;
     change.warn_of_slots_without_node();
     if change.decision == Decision::default() {
         let whose = if request.service.is_empty() { String::new() } else { format!(" of service `{}`", request.service.escape_debug()) };
@@ -152,6 +161,27 @@ impl<'a> Change<'a> {
                 ));
             }
         }
+    }
+
+    /// A global service mounts whatever volume of the name its node has, also one that is given up. If no slot is concerned either, the
+    /// command would have no effect.
+    fn check_global_services(&mut self) -> Result<(), Failure> {
+        let (state, name) = (self.state, self.name);
+        let global_user = |task: &v1::Task| {
+            let template = state.template_of(task).filter(|template| task.is_active() && template.mode() == v1::ServiceMode::Global)?;
+            mounts::of_task(state, task).iter().any(|volume| volume.name == name).then(|| template.service_name.clone())
+        };
+        let mut given_up = self.decision.edit.copies.iter().filter(|copy| !copy.is_current()).filter_map(v1::VolumeCopy::node);
+        let user_on =
+            |node: NodeId| Some((state.tasks_of_node(node).find_map(|(_, task)| global_user(task))?, node_name(state, name, node)));
+        let Some((service, node)) = given_up.find_map(user_on) else { return Ok(()) };
+        let message = format!("global service `{service}` keeps using volume `{name}` on node {node}, as it has its own on each node");
+        if self.decision.answer.slots.is_empty() {
+            let hint = format!("to replace it, remove the service, and then the volume with `rconctl volume rm --node {node} {name}`");
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
+        }
+        self.decision.answer.warnings.push(message);
+        Ok(())
     }
 
     /// Otherwise a slot would find these, and take them for its data.

@@ -209,7 +209,8 @@ impl Move {
 
     fn in_use(&self, name: &str, users: &[String]) -> Failure {
         let message = format!("volume `{name}` is in use on node `{}` by {}", self.from.hostname, users.join(", "));
-        Failure::new(FailureKind::FailedPrecondition, message).hint("remove these containers first; they would lose their files")
+        Failure::new(FailureKind::FailedPrecondition, message)
+            .hint("remove these containers first, or for a task its service; they would lose their files")
     }
 
     /// Commits. A commit whose answer was lost is refused when it is repeated, so then the managers are asked where the volume is.
