@@ -7,7 +7,7 @@ use rcon_tests::{Cluster, IMAGE, eventually};
 use super::cluster;
 
 /// Logs its start and its end. It crashes when `/data/crash` appears, and after the stop signal goes on while `/data/hold` exists.
-const SERVER: &str = "sh -c 'trap stop=1 TERM; echo start >>/data/log; \
+const SERVER: &str = "sh -c 'trap \"stop=1; touch /data/stopping\" TERM; echo start >>/data/log; \
     while [ -z $stop ] || [ -e /data/hold ]; do rm /data/crash 2>/dev/null && code=1 && break; sleep 0.1; done; echo end >>/data/log; exit $code'";
 
 fn create(cluster: &Cluster, name: &str) {
@@ -79,4 +79,22 @@ fn a_service_that_is_created_again_waits_for_the_container_of_the_removed_one_al
         h1.wait_for_tasks(new, 1);
     }
     wait_for_log(&files, &log);
+}
+
+#[test]
+fn a_renamed_service_waits_for_a_container_that_was_stopping_before_its_service_was_removed() {
+    let Some(cluster) = cluster(2) else { return };
+    let h1 = cluster.rconctl("h1");
+    create(&cluster, "db");
+    let files = files(&cluster);
+    wait_for_log(&files, "start");
+    std::fs::write(files.join("hold"), "").unwrap();
+    h1.line("service update --detach --force db").unwrap();
+    eventually("the container has got the stop signal", || Ok(std::fs::metadata(files.join("stopping"))?));
+    h1.line("service rm db").unwrap();
+    create(&cluster, "renamed");
+    h1.wait_for_task_error("renamed", "waiting for container db.1.");
+    wait_for_log(&files, "start");
+    std::fs::remove_file(files.join("hold")).unwrap();
+    wait_for_log(&files, "start end start");
 }

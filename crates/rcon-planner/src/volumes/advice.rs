@@ -10,8 +10,9 @@ use rcon_state::State;
 use rcon_types::NodeId;
 
 use super::{
-    listing::{hostname, node_list, node_name},
+    listing::{node_list, node_name},
     needs::{Need, Needs, Obstacle, Place},
+    survey::former_node,
     tasks::is_down,
 };
 use crate::{constraint, scheduler::check_node};
@@ -124,10 +125,8 @@ impl Advice<'_> {
 
     fn on_lost_node(&self, name: &str, node: NodeId) -> String {
         let (host, remedy) = (self.name(name, node), self.replacement(name, node));
-        let is_successor =
-            |other: NodeId| other != node && !self.is_gone(other) && hostname(self.state, other) == hostname(self.state, node);
         match self.state.node(node) {
-            Some(_) if self.state.reported_volumes(name).any(|(other, _)| is_successor(other)) => format!(
+            Some(_) if self.state.reported_volumes(name).any(|(other, _)| former_node(self.state, name, other) == Some(node)) => format!(
                 "no suitable node (volume `{name}` is on node {host}, which is down); if that host has joined again, remove its old \
                  entry with `rconctl node rm --force {node}`; otherwise start it, or {remedy}"
             ),
@@ -190,6 +189,12 @@ impl Advice<'_> {
                  so that it reports its volumes: `rconctl node ls` shows its version"
             );
         }
+        if let Some(old) = former_node(self.state, name, node) {
+            return format!(
+                "no suitable node (node {host} has joined again, and its volume `{name}` is recorded under its old entry); remove that with \
+                 `rconctl node rm --force {old}`"
+            );
+        }
         if self.state.volume_copy(name, node).is_some_and(v1::VolumeCopy::is_current) {
             return format!(
                 "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or share \
@@ -197,7 +202,8 @@ impl Advice<'_> {
             );
         }
         let is_empty = self.state.reported_volume(name, node).is_some_and(|volume| !volume.has_data() && !volume.is_external());
-        let adopt = if is_empty { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
+        let is_refused = is_empty || super::adopt(self.state, name, node, "").is_err();
+        let adopt = if is_refused { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
         format!(
             "no suitable node (the slot needs a new volume `{name}`, and node {host} still has an old one); remove that with \
              `rconctl volume rm --node {host} {name}`{adopt}"
@@ -211,7 +217,8 @@ impl Advice<'_> {
             return format!("upgrade rcond on all managers (`rconctl node ls` shows their versions) to be able to replace volume `{name}`");
         }
         let option = self.copy_option(name, lost);
-        let found = state.unrecorded_volumes(name).find(|node| *node != lost);
+        let found =
+            state.unrecorded_volumes(name).find(|node| *node != lost && former_node(state, name, *node).is_none_or(|old| old == lost));
         let restore = if let Some(node) = found {
             let node = self.name(name, node);
             format!("use the copy on node {node} with `rconctl volume adopt{option} {name} {node}`")

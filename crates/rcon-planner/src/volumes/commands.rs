@@ -13,6 +13,7 @@ use super::{
     listing::{hostname, node_list, node_name},
     mounts,
     resolver::Resolver,
+    survey::former_node,
     tasks::is_down,
 };
 use crate::scheduler::check_node;
@@ -187,7 +188,9 @@ impl<'a> Change<'a> {
     /// Otherwise a slot would find these, and take them for its data.
     fn give_up_unrecorded(&mut self, except: Option<NodeId>) {
         let (state, name) = (self.state, self.name);
-        state.unrecorded_volumes(name).filter(|node| Some(*node) != except).for_each(|node| self.give_up(&record(state, name, node)));
+        let given_up: Vec<NodeId> = self.decision.edit.copies.iter().filter_map(v1::VolumeCopy::node).collect();
+        let is_kept = |node: NodeId| Some(node) == except || former_node(state, name, node).is_some_and(|old| !given_up.contains(&old));
+        state.unrecorded_volumes(name).filter(|node| !is_kept(*node)).for_each(|node| self.give_up(&record(state, name, node)));
     }
 }
 

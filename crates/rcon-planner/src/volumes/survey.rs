@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::v1::VolumeContent;
+use rcon_proto::v1::{self, VolumeContent};
 use rcon_state::State;
 use rcon_types::NodeId;
+
+use super::{listing::hostname, tasks::is_down};
 
 #[derive(Default)]
 pub(super) struct Survey {
@@ -65,6 +67,7 @@ impl Survey {
         if state.volume_copies(name).any(|(_, copy)| !copy.is_current()) {
             survey.closed.extend(state.nodes_without_inventory().filter(|node| state.volume_inventory(*node).is_none()));
         }
+        survey.closed.extend(state.reported_volumes(name).map(|(node, _)| node).filter(|node| former_node(state, name, *node).is_some()));
         for (node, volume) in state.reported_volumes(name).filter(|(node, _)| !survey.closed.contains(node)) {
             match volume.content() {
                 VolumeContent::External => drop(survey.external.insert(node)),
@@ -81,4 +84,15 @@ impl Survey {
     pub fn nodes(&self, matches: impl Fn(&Candidate) -> bool) -> BTreeSet<NodeId> {
         self.copies.iter().filter(|(_, candidate)| matches(candidate)).map(|(node, _)| *node).collect()
     }
+}
+
+/// The node under which the volume of a host that has joined again is recorded. The record follows the host when that node is removed;
+/// until then the volume looks like one that no slot has.
+pub(super) fn former_node(state: &State, name: &str, node: NodeId) -> Option<NodeId> {
+    let volume = state.reported_volume(name, node).filter(|volume| !volume.is_external() && state.volume_copy(name, node).is_none())?;
+    let is_same = |(old, copy): &(NodeId, &v1::VolumeCopy)| {
+        let has_same_files = if copy.created_ms == 0 { is_down(state, *old) } else { copy.created_ms == volume.created_ms };
+        copy.is_current() && has_same_files && hostname(state, *old) == hostname(state, node)
+    };
+    state.volume_copies(name).find(is_same).map(|(old, _)| old)
 }

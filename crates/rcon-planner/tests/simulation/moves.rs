@@ -41,10 +41,28 @@ impl World {
         let stage = match decision.answer.phase() {
             VolumeMovePhase::Copy => Stage::WaitUntilUnused,
             VolumeMovePhase::Committed => Stage::RemoveOriginal(0),
-            VolumeMovePhase::Unrecorded => return Ok(()),
+            VolumeMovePhase::Unrecorded => {
+                self.move_unrecorded(name, from, to);
+                return Ok(());
+            }
         };
         self.moves.push(Move { volume: name.to_owned(), from: from.to_owned(), plan: decision.answer, stage });
         Ok(())
+    }
+
+    /// A volume that no slot has is moved by the two nodes alone, which is one step here. `None` if they refuse it.
+    fn move_unrecorded(&mut self, name: &str, from: &str, to: NodeId) -> Option<()> {
+        let state = &self.log.state;
+        let is_meant = |node: &NodeId| from.is_empty() || state.node_by_reference(from).is_ok_and(|(named, _)| named == *node);
+        let [source] = state.unrecorded_volumes(name).filter(is_meant).collect::<Vec<_>>()[..] else { return None };
+        let (from, to) = (self.reachable_host(source)?, self.reachable_host(to)?);
+        let original = self.hosts[&from].volumes.get(name).cloned().filter(|_| !self.hosts[&to].volumes.contains_key(name))?;
+        self.host(from).remove_volume(name).then_some(())?;
+        self.host(to).volumes.insert(name.to_owned(), original);
+        self.data.count_command(name);
+        self.publish_volumes(to);
+        self.publish_volumes(from);
+        Some(())
     }
 
     pub fn advance_moves(&mut self, faults: bool) {

@@ -89,6 +89,13 @@ impl World {
                 self.log.edit_node(number_of(self.find_node(node)?), |node| node.set_availability(Availability::Active));
                 Ok(())
             }
+            ["service", "update", service] => {
+                let constraint = option("--constraint-rm").trim_matches('\'');
+                let spec = Spec(self.log.service(service).spec.clone().unwrap());
+                let spec = spec.placement(|placement| placement.constraints.retain(|other| other != constraint));
+                self.update_service(ServiceChange::Update, spec);
+                Ok(())
+            }
             ["node", "inspect", node] => self.find_node(node).map(drop),
             ["node", "ls"] => Ok(()),
             ["ps"] => self.find_node(option("--node")).map(drop),

@@ -159,3 +159,20 @@ fn adopt_from_a_forgotten_copy_binds_the_slots_that_had_it() {
     cluster.run(10);
     assert_eq!(cluster.nodes_of("web"), [3]);
 }
+
+#[test]
+fn the_copy_of_a_host_that_has_joined_again_goes_to_no_other_slot_and_is_not_given_up_with_another_copy() {
+    let mut cluster = Cluster::running(2, web(2).volume("local"));
+    cluster.disconnect(1);
+    cluster.disks.insert(3, cluster.disks[&1].clone());
+    cluster.add_node(3);
+    cluster.log.describe_node(3, |node| node.hostname = "h1".into());
+    cluster.run(60);
+    assert!(cluster.pending_reasons()[0].contains("`rconctl node rm --force "), "{:?}", cluster.pending_reasons());
+    assert_eq!(cluster.forget("data", "h2", "").unwrap().obsolete_nodes, ["h2"]);
+    cluster.run(60);
+    assert!(!cluster.nodes_of("web").contains(&3));
+    cluster.remove_node(1);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [3]);
+}
