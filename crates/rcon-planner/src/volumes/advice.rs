@@ -115,8 +115,7 @@ impl Advice<'_> {
                 Place::New { .. } => remaining.first().map(|node| self.on_excluded(&need.name, *node)),
                 place => {
                     let node = place.nodes()?.into_iter().find(|node| !is_gone(node))?;
-                    let why = unfit(node).unwrap_or_else(|| "the slot's other volumes are on another node".to_owned());
-                    Some(self.on_unfit_node(need, node, &why, &remaining))
+                    Some(self.on_unfit_node(need, node, unfit(node).as_deref(), &remaining))
                 }
             };
         }
@@ -135,7 +134,8 @@ impl Advice<'_> {
         }
     }
 
-    fn on_unfit_node(&self, need: &Need, node: NodeId, why: &str, targets: &BTreeSet<NodeId>) -> String {
+    /// Without a `why` the node fits, and the slot's other volumes are on the `targets`.
+    fn on_unfit_node(&self, need: &Need, node: NodeId, why: Option<&str>, targets: &BTreeSet<NodeId>) -> String {
         let (state, name, service) = (self.state, &need.name, &self.template.service_name);
         let (host, option) = (self.name(name, node), self.copy_option(name, node));
         // A move is refused while it would strand a task of another service.
@@ -164,12 +164,20 @@ impl Advice<'_> {
         if !removals.is_empty() {
             remedies.push(format!("let the service run there with `rconctl service update{removals} {service}`"));
         }
-        if target.is_none() && !targets.is_empty() && !others.is_empty() && state.feature_level() >= VOLUMES_LEVEL {
+        let is_obsolete = |other: &&NodeId| {
+            state.reported_volume(name, **other).is_some() && state.volume_copy(name, **other).is_some_and(|copy| !copy.is_current())
+        };
+        if let Some(other) = targets.iter().find(is_obsolete).filter(|_| target.is_none() && is_movable) {
+            let other = self.name(name, *other);
+            remedies.push(format!("make room for a move by deleting the old copy with `rconctl volume rm --node {other} {name}`"));
+        }
+        if target.is_none() && !targets.is_empty() && (!others.is_empty() || why.is_none()) && state.feature_level() >= VOLUMES_LEVEL {
             remedies.push(format!("give this service a new, empty volume with `rconctl volume forget{option} --service {service} {name}`"));
         }
         if remedies.is_empty() {
             remedies.push(format!("compare the service with the node: `rconctl node inspect --pretty {host}`"));
         }
+        let why = why.unwrap_or("the slot's other volumes are on another node");
         format!("no suitable node (volume `{name}` is on node {host}; {why}); {}", remedies.join(", or "))
     }
 
@@ -195,15 +203,20 @@ impl Advice<'_> {
                  `rconctl node rm --force {old}`"
             );
         }
+        let may_adopt = super::adopt(self.state, name, node, "").is_ok();
         if self.state.volume_copy(name, node).is_some_and(v1::VolumeCopy::is_current) {
+            let otherwise = if may_adopt {
+                format!("share that copy with `rconctl volume adopt {name} {host}`")
+            } else {
+                "first replace the copy that `rconctl volume ls --cluster` shows as unavailable".to_owned()
+            };
             return format!(
-                "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or share \
-                 that copy with `rconctl volume adopt {name} {host}`"
+                "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or \
+                 {otherwise}"
             );
         }
         let is_empty = self.state.reported_volume(name, node).is_some_and(|volume| !volume.has_data() && !volume.is_external());
-        let is_refused = is_empty || super::adopt(self.state, name, node, "").is_err();
-        let adopt = if is_refused { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
+        let adopt = if is_empty || !may_adopt { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
         format!(
             "no suitable node (the slot needs a new volume `{name}`, and node {host} still has an old one); remove that with \
              `rconctl volume rm --node {host} {name}`{adopt}"

@@ -64,6 +64,10 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
         check_name_on(state, claim, node)?;
         change.bind(v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() });
     }
+    if own.is_none() && replaced.is_empty() && !from.is_empty() && current_copies(state, name).next().is_some() {
+        let message = format!("--from: no slot uses volume `{name}` on node `{}` any more", from.escape_debug());
+        return Err(Failure::new(FailureKind::NotFound, message).hint("`rconctl volume ls --cluster` lists the volumes and their slots"));
+    }
     replaced.iter().for_each(|copy| change.give_up(copy));
     change.give_up_unrecorded(Some(node));
     change.check_global_services()?;

@@ -75,6 +75,7 @@ impl<'a> Resolver<'a> {
                 (false, _) => self
                     .check_name(slot, volume, node, copy)
                     .and_then(|()| self.check_copy(copy))
+                    .and_then(|()| self.check_first_use(slot, node, copy))
                     .map(|()| (Place::Claimed(node), Effect::Nobody)),
             };
         }
@@ -196,6 +197,16 @@ impl<'a> Resolver<'a> {
             Some(to) => Err(Obstacle::Moving { name, from: node, to }),
             None => Ok(()),
         }
+    }
+
+    /// A copy that was never used is not handed on from a task that is being stopped: the claim ends with that task unless it has run.
+    /// After a restore, the slot's data may be on another node.
+    fn check_first_use(&self, slot: u64, node: NodeId, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
+        let here = || self.tasks_of_slot(slot).filter(|task| task.is_active() && task.node() == Some(node));
+        if !copy.used && here().next().is_some() && here().all(|task| task.desired_state() >= v1::TaskState::Shutdown) {
+            return Err(Obstacle::InUse { name: copy.name.clone(), node });
+        }
+        Ok(())
     }
 
     /// A name that depends on the node changes with its host name or id.

@@ -68,6 +68,9 @@ impl Survey {
             survey.closed.extend(state.nodes_without_inventory().filter(|node| state.volume_inventory(*node).is_none()));
         }
         survey.closed.extend(state.reported_volumes(name).map(|(node, _)| node).filter(|node| former_node(state, name, *node).is_some()));
+        survey
+            .closed
+            .extend(state.reported_volumes(name).filter(|(node, volume)| is_left_by_move(state, *node, volume)).map(|(node, _)| node));
         for (node, volume) in state.reported_volumes(name).filter(|(node, _)| !survey.closed.contains(node)) {
             match volume.content() {
                 VolumeContent::External => drop(survey.external.insert(node)),
@@ -95,4 +98,10 @@ pub(super) fn former_node(state: &State, name: &str, node: NodeId) -> Option<Nod
         copy.is_current() && has_same_files && hostname(state, *old) == hostname(state, node)
     };
     state.volume_copies(name).find(is_same).map(|(old, _)| old)
+}
+
+/// Whether an unrecorded volume was made by a move that never committed, to a host that has joined again since.
+fn is_left_by_move(state: &State, node: NodeId, volume: &v1::NodeVolume) -> bool {
+    let has_made_it = |(_, copy): (NodeId, &v1::VolumeCopy)| !copy.is_current() && copy.incoming_move_ids.contains(&volume.created_ms);
+    state.volume_copy(&volume.name, node).is_none() && state.volume_copies(&volume.name).any(has_made_it)
 }

@@ -62,7 +62,7 @@ impl World {
         let (mut words, mut options, mut rest) = (Vec::new(), BTreeMap::new(), command.split(' '));
         while let Some(word) = rest.next() {
             match word {
-                "--force" | "--pretty" => {}
+                "--force" | "--pretty" | "--cluster" => {}
                 _ if word.starts_with("--") => drop(options.insert(word, rest.next().unwrap())),
                 _ => words.push(word),
             }
@@ -97,7 +97,7 @@ impl World {
                 Ok(())
             }
             ["node", "inspect", node] => self.find_node(node).map(drop),
-            ["node", "ls"] => Ok(()),
+            ["node" | "volume", "ls"] => Ok(()),
             ["ps"] => self.find_node(option("--node")).map(drop),
             _ => panic!("the operator does not know `{command}`"),
         }

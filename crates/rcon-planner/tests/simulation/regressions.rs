@@ -43,6 +43,23 @@ fn a_restore_withdraws_the_assignments_that_would_create_a_volume() {
 }
 
 #[test]
+fn the_task_after_a_withdrawn_one_does_not_create_its_volume() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(1);
+    cluster.create(db());
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.log.restore(&backup);
+    cluster.log.change(v1::ServiceChange::Update, db().image("v2").into());
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    let tasks = cluster.tasks();
+    assert!(tasks.len() == 2 && tasks.iter().filter(|task| task.node().is_some()).count() == 1, "{tasks:#?}");
+}
+
+#[test]
 fn a_copy_that_was_given_up_stays_so_when_its_host_joins_again_before_its_old_node_is_removed() {
     let mut cluster = Cluster::running(1, db());
     cluster.disconnect(1);
@@ -175,4 +192,30 @@ fn the_copy_of_a_host_that_has_joined_again_goes_to_no_other_slot_and_is_not_giv
     cluster.remove_node(1);
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web"), [3]);
+}
+
+#[test]
+fn what_an_unfinished_move_has_left_is_not_mounted_when_its_host_joins_again() {
+    let mut cluster = Cluster::running(2, db());
+    let mut moved = cluster.begin_move("data", 2).unwrap();
+    cluster.run(10);
+    cluster.copy(&mut moved, 2);
+    cluster.end_move(&moved, false).unwrap();
+    cluster.remove_node(1);
+    cluster.remove_node(2);
+    cluster.forget("data", "", "").unwrap();
+    cluster.disks.insert(3, cluster.disks[&2].clone());
+    cluster.add_node(3);
+    cluster.run(60);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+}
+
+#[test]
+fn adopt_from_a_copy_that_has_been_replaced_is_refused() {
+    let mut cluster = Cluster::running(3, db());
+    cluster.forget("data", "", "").unwrap();
+    cluster.run(20);
+    cluster.put_volume(3, "data", VolumeContent::Data);
+    assert!(cluster.adopt("data", 3, "h1").unwrap_err().message.contains("any more"));
+    assert_eq!(cluster.adopt("data", 3, "h2").unwrap().slots, ["web.1"]);
 }
