@@ -48,7 +48,10 @@ impl World {
         let may_be_renamed = self.scenario != Scenario::Placement && ["db", "store"].contains(&workload.spec.0.name.as_str());
         let Some(service) = workload.service(&self.log.state).cloned() else {
             let is_renamed = may_be_renamed && self.random.one_in(2);
-            return (!is_careful).then(|| self.create_service(&workload, is_renamed)).unwrap_or_default();
+            if !is_careful {
+                self.create_service(&workload, is_renamed);
+            }
+            return;
         };
         let spec = Spec(service.spec.clone().unwrap());
         let excess = if self.scenario == Scenario::Placement { 4 } else { 1 };
@@ -71,7 +74,10 @@ impl World {
                 self.note(|| format!("service rm {}", spec.0.name));
                 self.log.apply(vec![Op::RemoveService(service.id)]);
                 let is_renamed = may_be_renamed && self.random.one_in(2);
-                return self.random.one_in(2).then(|| self.create_service(&workload, is_renamed)).unwrap_or_default();
+                if self.random.one_in(2) {
+                    self.create_service(&workload, is_renamed);
+                }
+                return;
             }
             _ => (ServiceChange::Update, spec.image(self.random.pick(&["v1", "v2", "v3", "v4", "missing", "crash", "batch", "unhealthy"]))),
         };

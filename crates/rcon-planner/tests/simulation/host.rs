@@ -67,6 +67,14 @@ impl Volume {
     }
 }
 
+/// How the workers of a host behave in one step.
+#[derive(Clone, Copy)]
+pub struct Conditions {
+    /// Some are slow.
+    pub faults: bool,
+    pub checks_rivals: bool,
+}
+
 impl Host {
     pub const fn new(node: u16, now_ms: u64) -> Self {
         Self {
@@ -144,8 +152,9 @@ impl Host {
         }
     }
 
-    /// Lets each worker act, and returns what they did. With `faults`, some are slow.
-    pub fn work(&mut self, state: &State, now_ms: u64, random: &mut Random, faults: bool, checks_rivals: bool) -> Vec<(TaskId, Action)> {
+    /// Lets each worker act, and returns what they did.
+    pub fn work(&mut self, state: &State, now_ms: u64, random: &mut Random, conditions: Conditions) -> Vec<(TaskId, Action)> {
+        let Conditions { faults, checks_rivals } = conditions;
         let managers = self.is_connected().then_some(state);
         let mut around = Surroundings { now_ms, volumes: &mut self.volumes, managers, random, faults };
         self.workers.values_mut().for_each(|worker| worker.advance(now_ms));

@@ -13,7 +13,7 @@ use rcon_types::NodeId;
 use super::{
     bugs::Bug,
     data::Data,
-    host::{Host, Hosts, Power},
+    host::{Conditions, Host, Hosts, Power},
     invariants::{Checker, Violation},
     moves::Move,
     random::Random,
@@ -177,7 +177,8 @@ impl World {
         if host.hears && !host.has_left && (host.sends || host.has_session()) && !(faults && self.random.one_in(4)) {
             host.receive(&self.log.state);
         }
-        let done = host.work(&self.log.state, self.now_ms, &mut self.random, faults, self.bug != Some(Bug::IgnoresRivals));
+        let conditions = Conditions { faults, checks_rivals: self.bug != Some(Bug::IgnoresRivals) };
+        let done = host.work(&self.log.state, self.now_ms, &mut self.random, conditions);
         let reports = if host.is_heard() && host.has_session() { host.reports() } else { Vec::new() };
         done.into_iter().for_each(|(task, action)| self.note(|| format!("h{number}: {action:?} {task}")));
         match if faults { self.random.below(8) } else { u64::MAX } {
