@@ -1,7 +1,7 @@
 //! The containers of tasks that run on this node or are being started, as their workers have last seen them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -12,7 +12,11 @@ use crate::operations::Volumes;
 
 /// Shared by all workers.
 #[derive(Default)]
-pub struct Occupancy(Mutex<BTreeMap<TaskId, Occupant>>);
+pub struct Occupancy {
+    occupants: Mutex<BTreeMap<TaskId, Occupant>>,
+    /// The tasks whose slots are gone by the newest assignments, which their workers may not have seen yet.
+    leaving: Mutex<BTreeSet<TaskId>>,
+}
 
 impl Occupancy {
     /// Notes that a task's container runs, or that it does not.
@@ -25,20 +29,30 @@ impl Occupancy {
 
     /// The name of a container that has to end before this one starts.
     pub fn rival(&self, footprint: &Footprint, volumes: &Volumes) -> Option<String> {
-        footprint.rival(self.lock().values(), &|name| volumes.is_external(name))
+        footprint.rival(&self.current(&self.lock()), &|name| volumes.is_external(name))
     }
 
     /// Notes that a container is being started, unless it has a rival. Of two that exclude each other, only one gets true.
     pub fn enter(&self, task: TaskId, occupant: Occupant, volumes: &Volumes) -> bool {
         let mut occupants = self.lock();
-        let is_free = occupant.footprint().rival(occupants.values(), &|name| volumes.is_external(name)).is_none();
+        let is_free = occupant.footprint().rival(&self.current(&occupants), &|name| volumes.is_external(name)).is_none();
         if is_free {
             occupants.insert(task, occupant);
         }
         is_free
     }
 
+    /// Replaces the set of tasks whose slots are gone.
+    pub fn set_leaving(&self, tasks: BTreeSet<TaskId>) {
+        *self.leaving.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
+    }
+
+    fn current(&self, occupants: &BTreeMap<TaskId, Occupant>) -> Vec<Occupant> {
+        let leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner);
+        occupants.iter().map(|(task, occupant)| if leaving.contains(task) { occupant.leaving() } else { occupant.clone() }).collect()
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Occupant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.occupants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -16,6 +16,7 @@ use tracing::{Instrument, Span, error, info_span};
 
 use super::{
     executor::{Executor, TaskFiles},
+    slots::is_leaving,
     step::{Assigned, Assignment},
     worker::Worker,
 };
@@ -78,6 +79,8 @@ impl Runner {
         for id in self.assignments.keys().copied().chain(leftovers) {
             next.entry(id).or_insert_with(|| absent.clone());
         }
+        // Before any worker hears of its assignment: that of a new task may act before that of a removed one has looked at its own.
+        self.executor.occupancy.set_leaving(next.iter().filter(|(_, assignment)| is_leaving(assignment)).map(|(id, _)| *id).collect());
         let (known, new): (Vec<_>, Vec<_>) = next.into_iter().partition(|(id, _)| self.assignments.contains_key(id));
         // A worker notes its container when it is made, so none runs before all are: it could miss a container of its slot.
         let workers: Vec<_> = new.into_iter().map(|(id, assignment)| self.new_worker(id, assignment)).collect();

@@ -39,15 +39,24 @@ pub struct Occupant {
     is_leaving: bool,
 }
 
+/// Whether the slot of a task with this assignment is gone.
+pub(super) fn is_leaving(assignment: &Assignment) -> bool {
+    match assignment {
+        Assignment::Assigned(assigned) => assigned.task.desired_state() == TaskState::Remove,
+        Assignment::Unknown | Assignment::Removed => true,
+    }
+}
+
 impl Occupant {
     /// The container of a task that has this assignment now.
     #[must_use]
     pub fn new(footprint: Arc<Footprint>, assignment: &Assignment) -> Self {
-        let is_leaving = match assignment {
-            Assignment::Assigned(assigned) => assigned.task.desired_state() == TaskState::Remove,
-            Assignment::Unknown | Assignment::Removed => true,
-        };
-        Self { footprint, is_leaving }
+        Self { footprint, is_leaving: is_leaving(assignment) }
+    }
+
+    /// The same container, once its slot is gone.
+    pub(super) fn leaving(&self) -> Self {
+        Self { is_leaving: true, ..self.clone() }
     }
 
     pub(super) fn footprint(&self) -> &Footprint {
