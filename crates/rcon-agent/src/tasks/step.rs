@@ -74,6 +74,24 @@ pub struct Observed {
     pub since_exit: Duration,
 }
 
+impl Observed {
+    /// What is known of a task before anything has been noticed about it.
+    #[must_use]
+    pub const fn new(container: Option<TaskContainer>, started: Started) -> Self {
+        Self {
+            container,
+            started,
+            secrets_withdrawn: false,
+            outcome: None,
+            rival: None,
+            sockets: None,
+            since_start: Duration::ZERO,
+            since_release: Duration::ZERO,
+            since_exit: Duration::ZERO,
+        }
+    }
+}
+
 /// What a worker does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {

@@ -39,18 +39,7 @@ pub struct Worker {
 impl Worker {
     /// A worker that continues with whatever is on the host.
     pub fn new(id: TaskId, executor: Arc<Executor>, assignment: watch::Receiver<Assignment>, statuses: watch::Sender<Statuses>) -> Self {
-        let started = executor.markers.get(id);
-        let observed = Observed {
-            container: None,
-            started,
-            secrets_withdrawn: false,
-            outcome: None,
-            rival: None,
-            sockets: None,
-            since_start: Duration::ZERO,
-            since_release: Duration::ZERO,
-            since_exit: Duration::ZERO,
-        };
+        let observed = Observed::new(None, executor.markers.get(id));
         let first = assignment.borrow().clone();
         let (start_noticed, release_noticed, exit_noticed) = (None, None, None);
         let mut worker =

@@ -67,10 +67,9 @@ impl Survey {
         if state.volume_copies(name).any(|(_, copy)| !copy.is_current()) {
             survey.closed.extend(state.nodes_without_inventory().filter(|node| state.volume_inventory(*node).is_none()));
         }
-        survey.closed.extend(state.reported_volumes(name).map(|(node, _)| node).filter(|node| former_node(state, name, *node).is_some()));
-        survey
-            .closed
-            .extend(state.reported_volumes(name).filter(|(node, volume)| is_left_by_move(state, *node, volume)).map(|(node, _)| node));
+        let is_recorded_elsewhere =
+            |(node, volume): &(NodeId, &v1::NodeVolume)| former_node(state, name, *node).is_some() || is_left_by_move(state, *node, volume);
+        survey.closed.extend(state.reported_volumes(name).filter(is_recorded_elsewhere).map(|(node, _)| node));
         for (node, volume) in state.reported_volumes(name).filter(|(node, _)| !survey.closed.contains(node)) {
             match volume.content() {
                 VolumeContent::External => drop(survey.external.insert(node)),

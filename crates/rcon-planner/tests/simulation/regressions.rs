@@ -8,6 +8,16 @@ fn db() -> Spec {
     web(1).volume("local")
 }
 
+/// Two nodes, and the first task of [`db`], of which its node has not heard yet.
+fn just_assigned() -> Cluster {
+    let mut cluster = Cluster::new(2);
+    cluster.run(1);
+    cluster.create(db());
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    cluster
+}
+
 #[test]
 fn after_a_restore_a_slot_that_was_to_start_empty_waits_for_the_nodes_on_which_it_may_have_started() {
     let mut cluster = Cluster::running(3, db());
@@ -26,11 +36,7 @@ fn after_a_restore_a_slot_that_was_to_start_empty_waits_for_the_nodes_on_which_i
 
 #[test]
 fn a_restore_withdraws_the_assignments_that_would_create_a_volume() {
-    let mut cluster = Cluster::new(2);
-    cluster.run(1);
-    cluster.create(db());
-    let plan = cluster.log.plan_if_due();
-    cluster.log.apply(plan);
+    let mut cluster = just_assigned();
     let backup = cluster.log.state.clone();
     // In the history that is lost, the task failed on h1, and the next one ran on h2.
     cluster.put_volume(2, "data", VolumeContent::Data);
@@ -44,11 +50,7 @@ fn a_restore_withdraws_the_assignments_that_would_create_a_volume() {
 
 #[test]
 fn the_task_after_a_withdrawn_one_does_not_create_its_volume() {
-    let mut cluster = Cluster::new(2);
-    cluster.run(1);
-    cluster.create(db());
-    let plan = cluster.log.plan_if_due();
-    cluster.log.apply(plan);
+    let mut cluster = just_assigned();
     let backup = cluster.log.state.clone();
     cluster.put_volume(2, "data", VolumeContent::Data);
     cluster.log.restore(&backup);
@@ -114,11 +116,7 @@ fn an_update_that_mounts_a_lost_volume_again_says_so_instead_of_completing() {
 
 #[test]
 fn after_a_restore_a_volume_that_was_being_moved_before_its_first_use_is_not_created_again() {
-    let mut cluster = Cluster::new(2);
-    cluster.run(1);
-    cluster.create(db());
-    let plan = cluster.log.plan_if_due();
-    cluster.log.apply(plan);
+    let mut cluster = just_assigned();
     cluster.begin_move("data", 2).unwrap();
     let task = cluster.tasks()[0].clone();
     cluster.log.apply(vec![report(&task, v1::TaskStatus { state: TaskState::Rejected.into(), ..Default::default() })]);

@@ -72,7 +72,7 @@ impl Worker {
             occupant: None,
             is_new_run: false,
             is_abandoned: false,
-            observed: observed(None, Started::Never),
+            observed: Observed::new(None, Started::Never),
             since_ms: 0,
             stops_at_ms: None,
             is_waiting_for_stop: false,
@@ -112,7 +112,7 @@ impl Worker {
     /// Loses what the daemon has only in memory.
     pub fn restart_daemon(&mut self, has_rebooted: bool) {
         let started = if has_rebooted && self.observed.started != Started::Never { Started::EarlierBoot } else { self.observed.started };
-        self.observed = observed(self.observed.container.take(), started);
+        self.observed = Observed::new(self.observed.container.take(), started);
         (self.status, self.is_waiting_for_stop) = (None, false);
         match &mut self.assignment {
             Assignment::Assigned(assigned) => assigned.confirmed = false,
@@ -230,20 +230,6 @@ impl Worker {
     fn require_volumes(&self, around: &Surroundings<'_>) -> Result<(), &'static str> {
         let exists = |name: &str| around.volumes.get(name).is_some_and(|volume| !volume.is_lost);
         if self.task.volumes.iter().all(|volume| !volume.must_exist || exists(&volume.name)) { Ok(()) } else { Err("a volume is missing") }
-    }
-}
-
-const fn observed(container: Option<TaskContainer>, started: Started) -> Observed {
-    Observed {
-        container,
-        started,
-        secrets_withdrawn: false,
-        outcome: None,
-        rival: None,
-        sockets: None,
-        since_start: Duration::ZERO,
-        since_release: Duration::ZERO,
-        since_exit: Duration::ZERO,
     }
 }
 

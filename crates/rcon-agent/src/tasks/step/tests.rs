@@ -20,17 +20,7 @@ impl Case {
         let starts = u32::from(!matches!(run, None | Some(TaskRun::Created)));
         let started = if starts == 0 { Started::Never } else { Started::ThisBoot };
         let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new() });
-        let observed = Observed {
-            container,
-            started,
-            secrets_withdrawn: false,
-            outcome: None,
-            rival: None,
-            sockets: None,
-            since_start: Duration::ZERO,
-            since_release: Duration::ZERO,
-            since_exit: Duration::ZERO,
-        };
+        let observed = Observed::new(container, started);
         let task = v1::Task { desired_state: desired.into(), status: Some(status::plain(logged)), ..Default::default() };
         Self { task, confirmed: true, ports: Vec::new(), observed }
     }
