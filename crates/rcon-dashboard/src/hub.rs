@@ -1,9 +1,6 @@
 //! The latest state of the cluster: written by `watch`, read by every stream.
 
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::Arc;
 
 use tokio::sync::watch::Sender;
 
@@ -33,9 +30,4 @@ impl Hub {
     pub fn cluster(&self) -> Arc<Cluster> {
         self.cluster.borrow().clone()
     }
-}
-
-/// Milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -4,7 +4,6 @@
 //! in Docker's shapes. Conversions are pure functions of `rcon-compat`; this crate routes, streams and chooses status codes.
 
 mod api;
-mod clock;
 mod cluster;
 mod containers;
 #[cfg(fuzzing)]

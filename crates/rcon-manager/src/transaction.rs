@@ -1,15 +1,10 @@
 //! Builders of transactions. The time and the random id in one are its proposer's, so that `apply` needs neither clock nor randomness.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
+pub use rcon_clock::milliseconds;
 use rcon_proto::{convert, v1};
 use rcon_state::{ObjectKey, State, TxnId};
-
-/// Milliseconds since 1970-01-01 UTC; 0 for a clock that is before.
-#[must_use]
-pub fn milliseconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX))
-}
 
 /// A transaction without preconditions.
 #[must_use]

@@ -5,7 +5,6 @@ use std::{
     fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use rcon_netplan::names;
@@ -117,7 +116,7 @@ pub(crate) fn configure(overlay: &Handle, tables: &Tables, before: Option<&Table
     let failed = |source| NetError::Wireguard { what: "configure", source };
     let (mut socket, family) = overlay.run(open).map_err(failed)?;
     let there = read(&mut socket, family).map_err(failed)?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
+    let now = rcon_clock::now_ms();
     let changes = changes(&tables.peers, before.map(|tables| &tables.peers[..]), &there, now);
     let peers: Vec<Attributes> = changes.iter().map(described).collect();
     let mut tell = |body: Attributes| socket.execute(Message { kind: family, flags: 0, body: body.finish() }).map(drop).map_err(failed);

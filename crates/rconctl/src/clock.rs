@@ -1,14 +1,10 @@
 //! The clock and the time zone of the user, which `rcon-compat` does not read itself.
 
+pub use rcon_clock::now_ms;
 use rcon_compat::{text, when};
-use time::{OffsetDateTime, UtcOffset};
+use time::UtcOffset;
 
 use crate::report::Report;
-
-/// The current time in milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    u64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
-}
 
 /// The time that a flag names, in ms since 1970; without a zone it is in the user's, as in Docker (`TZ`, else `/etc/localtime`).
 pub fn parse(flag: &str, text: &str) -> Result<u64, Report> {

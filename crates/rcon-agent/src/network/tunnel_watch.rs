@@ -5,9 +5,10 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::SocketAddr,
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
+use rcon_clock::now_ms;
 use rcon_net::{HostNet, TunnelStatus, tunnel_client};
 use rcon_netplan::EncryptedBackend;
 use rcon_proto::v1::{self, Assignments};
@@ -202,11 +203,6 @@ fn from_tunnel(status: TunnelStatus) -> Vec<Peer> {
         drops: peer.drops.iter().map(|(reason, count)| (reason.name(), *count)).collect(),
     });
     peers.collect()
-}
-
-/// Now, in milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The other hosts of an encrypted network, by name; none for a plain one.

@@ -5,6 +5,7 @@ mod names;
 
 use std::sync::Arc;
 
+use rcon_clock::now_ms;
 use rcon_compat::image::Shown;
 use rcon_engine::Engine;
 use rcon_image::{
@@ -19,7 +20,7 @@ use super::{
     archive::{self, Upload},
     transfers,
 };
-use crate::{events::EventLog, network::tunnel_watch::now_ms};
+use crate::events::EventLog;
 
 /// Images of this host.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use rcon_clock::now_ms;
 use rcon_engine::{ContainerRecord, Engine, ListFilter};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
@@ -9,13 +10,7 @@ use tokio::sync::watch;
 use tracing::info;
 
 use super::{Messages, events, usage};
-use crate::{
-    cluster::membership::Membership,
-    events::EventLog,
-    host::Facts,
-    network::{reconcile::Pass, tunnel_watch::now_ms},
-    session::ledger::Ledger,
-};
+use crate::{cluster::membership::Membership, events::EventLog, host::Facts, network::reconcile::Pass, session::ledger::Ledger};
 
 /// Changes what the process logs, by a filter such as `rcon_agent=debug,info`; with an empty one to what it logs by default. Says why it cannot.
 pub type SetLogFilter = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use rcon_clock::now_ms;
+
 use super::{Browser, json};
-use crate::{
-    hub::{Hub, now_ms},
-    model::problems,
-};
+use crate::{hub::Hub, model::problems};
 
 /// Sends everything once, and then each part when it changes.
 pub async fn feed(hub: Arc<Hub>, browser: Browser) -> Option<()> {

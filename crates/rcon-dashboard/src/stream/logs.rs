@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use rcon_clock::now_ms;
 use rcon_compat::service::logs::LogCursor;
 use rcon_proto::v1;
 use rcon_rpc::status_to_failure;
@@ -17,7 +18,7 @@ use tokio::{
 
 use super::{Browser, json};
 use crate::{
-    hub::{Hub, now_ms},
+    hub::Hub,
     limits,
     model::{
         Message,

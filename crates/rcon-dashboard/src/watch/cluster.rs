@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use rcon_clock::now_ms;
 use rcon_types::{Failure, FailureKind};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     daemon::Daemon,
-    hub::{Hub, now_ms},
+    hub::Hub,
     limits,
     model::{
         cluster::{Cluster, Host, Node, Status},

@@ -5,13 +5,14 @@ mod cluster;
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
+use rcon_clock::now_ms;
 use rcon_proto::v1;
 use rcon_types::Failure;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{
     daemon::Daemon,
-    hub::{Hub, now_ms},
+    hub::Hub,
     limits,
     model::{cluster::Status, events::Event, usage::Meter},
 };

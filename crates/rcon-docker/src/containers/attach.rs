@@ -9,6 +9,7 @@ use axum::{
     response::IntoResponse,
 };
 use futures::{StreamExt, stream};
+use rcon_clock::now_ns;
 use rcon_compat::container::api::{console_size, stdin_once};
 use rcon_proto::v1::{self, ContainerState, stream_up::Up};
 use tokio::time::timeout;
@@ -21,7 +22,6 @@ use super::{
 };
 use crate::{
     Api,
-    clock::now_ns,
     http::{ApiError, ApiResult, ApiVersion, Query, hijack_with},
     limits,
 };

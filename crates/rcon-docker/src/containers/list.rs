@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
+use rcon_clock::now_ms;
 use rcon_compat::container::api::{self as documents, Size, Summary};
 use rcon_proto::v1;
 use rcon_types::Failure;
@@ -11,7 +12,6 @@ use serde_json::{Value, json};
 use super::lookup::Container;
 use crate::{
     Api,
-    clock::now_ms,
     http::{ApiError, ApiResult, ApiVersion, Query, json},
 };
 

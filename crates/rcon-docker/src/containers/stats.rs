@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use futures::stream;
+use rcon_clock::now_ns;
 use rcon_compat::container::api as documents;
 use rcon_proto::v1;
 use serde_json::{Value, json};
@@ -12,7 +13,6 @@ use tokio::time::sleep;
 use super::lookup::{Container, find, require_running};
 use crate::{
     Api,
-    clock::now_ns,
     http::{ApiError, ApiResult, Query, json, json_lines},
 };
 

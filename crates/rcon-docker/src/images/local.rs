@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::{http::StatusCode, response::IntoResponse};
+use rcon_clock::now_ms;
 use rcon_compat::{
     filters::Filters,
     image::{
@@ -15,10 +16,7 @@ use rcon_proto::v1;
 use serde_json::json;
 
 use super::{Call, find, find_for, parse_name};
-use crate::{
-    clock::now_ms,
-    http::{ApiError, ApiResult, json},
-};
+use crate::http::{ApiError, ApiResult, json};
 
 pub(super) async fn list(call: &Call) -> ApiResult {
     let mut filters = call.query.filters_of(&["before", "dangling", "label", "label!", "reference", "since", "until"])?;

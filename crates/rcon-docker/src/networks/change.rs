@@ -4,6 +4,7 @@ use axum::{
     extract::{FromRequest, Path, Request, State},
     http::StatusCode,
 };
+use rcon_clock::now_ms;
 use rcon_compat::{
     network::{api::CreateRequest, spans_hosts},
     prune,
@@ -15,7 +16,6 @@ use serde_json::json;
 use super::{Visible, find, not_found};
 use crate::{
     Api,
-    clock::now_ms,
     http::{ApiError, ApiResult, ApiVersion, JsonBody, OrNotFound, Query, created, error_message, json, no_content},
 };
 

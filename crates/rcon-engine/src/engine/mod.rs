@@ -37,9 +37,9 @@ mod wait;
 use std::{
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
+use rcon_clock::now_ms;
 use rcon_image::{ImageStore, Unpacker};
 use rcon_oci::{HostFacts, shim::RunDirectory};
 use rcon_types::ContainerId;
@@ -331,11 +331,6 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, EngineErro
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         Err(_) => Err(EngineError::ShuttingDown),
     }
-}
-
-/// Milliseconds since 1970.
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

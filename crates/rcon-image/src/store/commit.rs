@@ -1,9 +1,6 @@
 //! An image made of another one and a layer on top: what a container has become.
 
-use std::{
-    io::Write,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::io::Write;
 
 use crate::{
     changes,
@@ -75,7 +72,7 @@ impl ImageStore {
             self.layers.commit(unpacked, &chain_id)?;
         }
 
-        let created_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+        let created_ms = rcon_clock::now_ms();
         let own = configuration(&defaults, &report.diff_id, created_ms, &request.message);
         let mut history = next.history().clone().unwrap_or_default();
         history.extend(own.history().clone().unwrap_or_default());

@@ -3,7 +3,6 @@
 use std::{
     fs::File,
     io::{self, BufReader, Read, Seek, Write},
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use crate::{
@@ -87,7 +86,7 @@ impl ImageStore {
         let UnpackReport { diff_id, media_type, .. } = self.unpack_unknown(pins, &blob)?;
         let is_portable = self.compression_of(&blob)?.has_media_type();
         let (blob, bytes) = if is_portable { (blob, bytes) } else { self.put_decompressed(pins, &self.content.open_blob(&blob)?)? };
-        let created_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+        let created_ms = rcon_clock::now_ms();
         let comment = if request.message.is_empty() { "imported from a root file system" } else { &request.message };
         let mut configuration = configuration(defaults, &diff_id, created_ms, comment);
         if let Some(platform) = &request.platform {

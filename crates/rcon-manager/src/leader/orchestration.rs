@@ -1,11 +1,8 @@
 //! Runs the planner: gives it each change of the state, and proposes what it decides.
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use rcon_clock::now_ms;
 use rcon_planner::{CompactOp, Plan, Planner};
 use rcon_raft::Mailbox;
 use rcon_state::{ObjectKey, State};
@@ -17,7 +14,6 @@ use crate::{
     limits::{FLUSH_INTERVAL, PLANNER_PAUSE, PLANNER_RETRY, PLANNER_SLEEP},
     random::{self, RandomError},
     shared::Shared,
-    transaction::milliseconds,
 };
 
 /// Plans for as long as this manager leads.
@@ -113,8 +109,4 @@ fn log(state: &State, op: &CompactOp) {
         }
         CompactOp::AssignTask(_) => {}
     }
-}
-
-fn now_ms() -> u64 {
-    milliseconds(SystemTime::now())
 }

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rcon_clock::now_ms;
 use rcon_engine::{Engine, ListFilter};
 use rcon_net::{HostNet, NameAnswer, Origin, PROBE_SECRET, ProbeSocket, Problem, TunnelDrop};
 use rcon_netplan::{Action, MESH_NETWORK, Scope};
@@ -33,7 +34,7 @@ use super::{
 };
 use crate::{
     cluster::{members::Members, membership::Membership},
-    network::{local::Driver, networking::Networking, tunnel_watch::now_ms, view::addresses},
+    network::{local::Driver, networking::Networking, view::addresses},
 };
 
 /// Names that are looked for at once.

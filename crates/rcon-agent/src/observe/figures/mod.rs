@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use rcon_clock::now_ms;
 use rcon_engine::{Engine, ListFilter};
 use rcon_net::{Counters, HostNet, Refused};
 use rcon_proto::v1::{self, Assignments};
@@ -19,10 +20,7 @@ use tokio::{net::TcpStream, time::timeout};
 pub use page::sample_metrics;
 pub use server::{listen, serve};
 
-use crate::{
-    cluster::cluster_side::ClusterSide,
-    network::{networking::Networking, tunnel_watch::now_ms},
-};
+use crate::{cluster::cluster_side::ClusterSide, network::networking::Networking};
 
 /// A host that takes longer has no round trip time.
 const ROUND_TRIP: Duration = Duration::from_millis(500);

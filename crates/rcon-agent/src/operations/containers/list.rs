@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rcon_clock::now_ms;
 use rcon_compat::{container::Selection, prune};
 use rcon_engine::{ContainerRecord, ListFilter};
 use rcon_proto::v1;
@@ -9,10 +10,7 @@ use rcon_types::Failure;
 
 use super::Containers;
 use crate::{
-    network::{
-        attachments::{NetworkMode, Notes},
-        tunnel_watch::now_ms,
-    },
+    network::attachments::{NetworkMode, Notes},
     operations::{places, ports, stats, view},
 };
 
