@@ -13,6 +13,7 @@ mod ca_service;
 pub mod change;
 mod cluster_read;
 mod control_service;
+mod feature_level;
 #[cfg(test)]
 mod fixture;
 pub mod initial;

@@ -18,6 +18,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     authority::{authority, roots},
+    feature_level::require_level,
     replica::Change,
     tokens,
 };
@@ -43,26 +44,12 @@ impl Next {
     }
 }
 
-/// Fails while an older version takes part, which would not know what to do.
-///
-/// # Errors
-/// While the cluster's feature level is lower.
-pub fn requires_level(state: &State, level: u32, what: &str) -> Result<(), Failure> {
-    let has = state.cluster().map_or(0, |cluster| cluster.feature_level);
-    if has >= level {
-        return Ok(());
-    }
-    let message = format!("the cluster cannot {what} yet: it is at feature level {has}, and that needs {level}");
-    Err(Failure::new(FailureKind::FailedPrecondition, message)
-        .hint("upgrade rcond on every manager; `rconctl node inspect` shows the level of each"))
-}
-
 /// Begins to turn to another root.
 ///
 /// # Errors
 /// While another one takes over, or a node is too old to follow.
 pub fn begin(state: &State, next: &Next, now: SystemTime) -> Result<Change, Failure> {
-    requires_level(state, LEVEL, "rotate its root CA")?;
+    require_level(state, LEVEL, "rotate its root CA")?;
     let refuse = |message: String, hint: &str| Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
     let old = authority(state)?;
     let cluster = state.cluster().ok_or_else(|| Failure::new(FailureKind::Internal, "there is no cluster"))?;

@@ -11,11 +11,11 @@ use rcon_types::{Failure, FailureKind, NetworkId, NodeId};
 
 use crate::{
     assignments::Underlay,
+    feature_level::require_level,
     network_spec::{normalise, warnings},
     random::{self, RandomError},
     replica::Change,
     reports::heard_everywhere,
-    rotation::requires_level,
     shared::Shared,
     transaction::milliseconds,
 };
@@ -23,10 +23,10 @@ use crate::{
 pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -> Result<v1::CreateNetworkResponse, Failure> {
     let spec = normalise(request.spec)?;
     if spec.subnets.iter().any(|subnet| !subnet.reserved.is_empty()) {
-        requires_level(&shared.replica.state(), ADDRESSING_LEVEL, "store auxiliary addresses")?;
+        require_level(&shared.replica.state(), ADDRESSING_LEVEL, "store auxiliary addresses")?;
     }
     if !(spec.dns_servers.is_empty() && spec.dns_search.is_empty() && spec.dns_options.is_empty()) {
-        requires_level(&shared.replica.state(), NAMES_LEVEL, "store the DNS settings of a network")?;
+        require_level(&shared.replica.state(), NAMES_LEVEL, "store the DNS settings of a network")?;
     }
     let id: NetworkId = random::id().map_err(RandomError::failure)?;
     let network =

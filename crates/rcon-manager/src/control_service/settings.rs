@@ -9,10 +9,10 @@ use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
 
 use crate::{
+    feature_level::require_level,
     limits::{CERTIFICATE_LIFE_S, FOLLOWED, FOLLOWED_LOOK, MAX_TASK_HISTORY},
     replica::Change,
     reports::heard_everywhere,
-    rotation::requires_level,
     shared::Shared,
 };
 
@@ -28,12 +28,12 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         crate::version::require("cluster", asked.version, old.version)?;
         let mut new = changed(old, asked)?;
         if asked.task_history_limit.is_some() {
-            requires_level(state, SERVICES_LEVEL, "keep a task history")?;
+            require_level(state, SERVICES_LEVEL, "keep a task history")?;
         }
         shown = None;
         match asked.autolock {
             Some(true) if old.unlock_key.is_empty() => {
-                requires_level(state, LOCK_LEVEL, "enable autolock")?;
+                require_level(state, LOCK_LEVEL, "enable autolock")?;
                 new.unlock_key = new_key.as_bytes().to_vec().into();
                 shown = Some(new_key.reveal());
             }

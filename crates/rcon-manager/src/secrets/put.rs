@@ -12,7 +12,7 @@ use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
 use super::known_kind;
-use crate::{services::require_level, version};
+use crate::{feature_level::require_level, version};
 
 pub(super) struct Decision {
     pub id: SecretId,

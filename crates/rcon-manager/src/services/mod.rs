@@ -15,7 +15,7 @@ use rcon_rpc::{
     v1::services_server::Services,
 };
 
-pub use self::{changes::require_level, preview::Preview};
+pub use self::preview::Preview;
 use crate::{
     authorise::table,
     shared::{ManagerGate, refused, reply},

@@ -9,8 +9,9 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
 
-use super::{Preview, changes::require_services, require_level, spec::normalise, views};
+use super::{Preview, changes::require_services, spec::normalise, views};
 use crate::{
+    feature_level::require_level,
     limits::VALIDATED_OBJECTS,
     random::{self, RandomError},
     secrets::known_kind,

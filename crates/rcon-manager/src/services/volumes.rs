@@ -8,8 +8,7 @@ use rcon_proto::{convert, v1, volumes::VOLUMES_LEVEL};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, NodeId, TemplateId};
 
-use super::require_level;
-use crate::{control_service::find_node, replica::Change, shared::Shared, transaction::milliseconds};
+use crate::{control_service::find_node, feature_level::require_level, replica::Change, shared::Shared, transaction::milliseconds};
 
 pub(super) async fn list(shared: &Shared, name: &str) -> Result<v1::ListVolumesResponse, Failure> {
     Ok(v1::ListVolumesResponse { volumes: volumes::recorded_copies(&shared.replica.read().await?, name), warnings: Vec::new() })

@@ -7,7 +7,7 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, FailureKind, NodeId};
 
-use crate::{replica::Change, services::require_level, shared::Shared};
+use crate::{feature_level::require_level, replica::Change, shared::Shared};
 
 /// A conflict is not retried here: the other report may be the newer one, and the node knows what is true now.
 pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolumesRequest) -> Result<v1::ReportVolumesResponse, Failure> {
