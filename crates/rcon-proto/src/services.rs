@@ -9,6 +9,8 @@ use crate::v1::{self, TaskState};
 
 /// The feature level that brought services.
 pub const SERVICES_LEVEL: u32 = 3;
+/// From this feature level on, addresses follow the running tasks, tasks have their host names in DNS, and nodes withdraw their own tasks.
+pub const TRAFFIC_LEVEL: u32 = 6;
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");

@@ -1,5 +1,6 @@
 //! How a transaction becomes a new state.
 
+mod address;
 mod assign;
 mod claim;
 mod cluster;
@@ -116,6 +117,7 @@ impl State {
             dirty: Dirty::default(),
             networks: BTreeSet::new(),
             backends: BTreeMap::new(),
+            services_with_changed_tasks: BTreeSet::new(),
         };
         let mut written = Vec::new();
         for (position, op) in txn.ops.iter().enumerate() {
@@ -130,6 +132,7 @@ impl State {
                 Err(Halt::Refused(refusal)) => return Ok(Outcome::rejected(refusal.at(i32::try_from(position).unwrap_or(i32::MAX)))),
             }
         }
+        transition.release_unused_addresses();
         transition.tell_mesh(self);
         *self = transition.state;
         transition.dirty.nodes.extend(transition.networks.iter().flat_map(|network| self.nodes_of_network(*network)));
@@ -189,6 +192,8 @@ struct Transition {
     networks: BTreeSet<NetworkId>,
     /// The nodes on which a published service has more or fewer tasks.
     backends: BTreeMap<ServiceId, BTreeSet<NodeId>>,
+    /// Services of which a task has ended or is to stop. Their addresses are checked once, at the end.
+    services_with_changed_tasks: BTreeSet<ServiceId>,
 }
 
 type Done = Result<v1::written::Object, Halt>;

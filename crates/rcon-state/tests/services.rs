@@ -1,5 +1,7 @@
 //! What the operations on services and tasks allocate, skip and refuse.
 
+mod traffic;
+
 use bytes::Bytes;
 use rcon_proto::{
     Message, convert,

@@ -66,7 +66,10 @@ impl Transition {
         if !services.is_empty() {
             let name = network.spec.as_ref().map_or("", |s| s.name.as_str());
             let refusal = Refusal::in_use(format!("network `{name}` is in use by service {}", services.join(", ")));
-            return Err(refusal.hint("remove the service first, or detach it from the network with `rconctl service update --network-rm`"));
+            return Err(refusal.hint(
+                "remove the service first, or detach it from the network with `rconctl service update --network-rm` and wait until \
+                 its tasks are replaced",
+            ));
         }
         let mut named: Vec<String> = Vec::new();
         let mut count = 0_usize;

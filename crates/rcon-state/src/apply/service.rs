@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use rcon_proto::{
     Message, convert,
     services::{INGRESS_NETWORK, INGRESS_SUBNET},
@@ -179,39 +178,17 @@ impl Transition {
         validate::labels("labels", &spec.labels)?;
         self.check_secrets(&spec)?;
         service.ports = self.allocate_ports(id, &spec)?;
-        service.addresses = self.allocate_addresses(&service, &spec)?;
+        let addresses = self.allocate_addresses(&service, &spec)?;
+        let earlier = std::mem::replace(&mut service.addresses, addresses);
         service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
+        service.released_addresses.clear();
+        self.keep_addresses_in_use(id, &mut service, &earlier);
         (service.version, service.spec_version, service.updated_ms) = (self.index, self.index, self.time_ms);
         if spec.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_none() {
             self.unpin_all(id);
         }
         self.write_service(id, Some(service));
         Ok(())
-    }
-
-    /// A service keeps its VIPs on the networks that it stays on.
-    fn allocate_addresses(&mut self, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<Vec<v1::ServiceAddress>, Refusal> {
-        let wants_vips = spec.endpoint.as_ref().is_none_or(|endpoint| endpoint.mode() == v1::EndpointMode::Vip);
-        let mut addresses: Vec<v1::ServiceAddress> = Vec::new();
-        for attachment in spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.networks) {
-            // `host` and `none` are no ids.
-            let Ok(network) = attachment.network.parse::<NetworkId>() else { continue };
-            let network_id = convert::id_bytes(network);
-            if self.state.network(network).is_none() {
-                return Err(Refusal::not_found(format!("network {network} no longer exists")));
-            }
-            if network == INGRESS_NETWORK || addresses.iter().any(|other| other.network_id == network_id) {
-                return Err(Refusal::invalid(format!("network {network} is the ingress network, or is named twice")));
-            }
-            let (ipv4, ipv6) = match service.addresses.iter().find(|old| old.network_id == network_id && !old.ipv4.is_empty()) {
-                _ if !wants_vips => (Bytes::new(), Bytes::new()),
-                Some(old) => (old.ipv4.clone(), old.ipv6.clone()),
-                None => self.free_addresses(network).map(|free| (free.ipv4, free.ipv6))?,
-            };
-            let (name, aliases, ports) = (spec.name.clone(), attachment.aliases.clone(), service.ports.clone());
-            addresses.push(v1::ServiceAddress { service_id: service.id.clone(), network_id, name, aliases, ipv4, ipv6, ports });
-        }
-        Ok(addresses)
     }
 
     fn store_template(&mut self, id: ServiceId, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<TemplateId, Halt> {
@@ -242,7 +219,7 @@ impl Transition {
     }
 
     /// Stores or removes a service, and tells the nodes that know its addresses or ports.
-    fn write_service(&mut self, id: ServiceId, service: Option<v1::Service>) {
+    pub(super) fn write_service(&mut self, id: ServiceId, service: Option<v1::Service>) {
         let key = ObjectKey::Service(id);
         let was_in_mesh = self.state.workloads.index.in_mesh.contains(&id);
         let old = self.state.workloads.write_service(id, service);

@@ -131,6 +131,9 @@ impl Transition {
         if finished {
             task.withdrawn_revision = 0;
         }
+        if finished || task.is_meant_to_stop() {
+            self.services_with_changed_tasks.insert(ids.service);
+        }
         if old.unwrap_or_default() != TaskCounts::of(&task) {
             self.update_endpoints(ids.task, &task);
             self.settle_claims(&task);

@@ -1,0 +1,84 @@
+//! How the names, VIPs and backends of a service follow its tasks.
+
+use super::*;
+
+const OTHER_NETWORK: u8 = 8;
+
+fn on_network(number: u8, alias: &str) -> v1::ServiceSpec {
+    let network = rcon_types::NetworkId::from_bytes([number; 16]).to_string();
+    let attachment = v1::NetworkAttachment { network, aliases: vec![alias.to_owned()], ..Default::default() };
+    spec("web", |task, _| task.container.as_mut().unwrap().networks.push(attachment))
+}
+
+/// Service 1 has the alias `www` on [`NETWORK`], and its task 10 runs on node 2.
+fn serving_world() -> World {
+    let mut world = world();
+    world.apply([Op::CreateNetwork(network(OTHER_NETWORK, "other", &["10.8.0.0/29"]))]).unwrap();
+    world.run([create(1, on_network(NETWORK, "www"))]);
+    world.run([world.new_task(10, 1), assign(10, 2), report(10, 2, TaskState::Running)]);
+    world
+}
+
+fn update(world: &mut World, spec: v1::ServiceSpec) {
+    world.run([world.change(1, ServiceChange::Update, Some(spec))]);
+}
+
+#[test]
+fn a_service_stays_on_a_network_until_its_last_task_there_has_ended() {
+    let mut world = serving_world();
+    let before = world.service(1).addresses[0].clone();
+    update(&mut world, on_network(OTHER_NETWORK, "www"));
+    world.run([world.new_task(11, 1), assign(11, 2), desire(10, TaskState::Shutdown)]);
+    assert_eq!(world.service(1).addresses[1], before);
+    assert_eq!(world.state.template_of(world.task(11).unwrap()).unwrap().network_ids, [id(OTHER_NETWORK)]);
+    world.run([report(10, 2, TaskState::Shutdown)]);
+    assert_eq!(world.service(1).addresses.len(), 1);
+    world.apply([Op::RemoveNetwork(id(NETWORK))]).unwrap();
+}
+
+#[test]
+fn a_rollback_restores_the_vip_whether_or_not_the_old_task_has_ended() {
+    for has_ended in [false, true] {
+        let mut world = serving_world();
+        let before = world.service(1).addresses.clone();
+        update(&mut world, on_network(OTHER_NETWORK, "www"));
+        if has_ended {
+            world.run([report(10, 2, TaskState::Shutdown)]);
+        }
+        world.run([world.change(1, ServiceChange::Rollback, None)]);
+        assert_eq!(world.service(1).addresses, before);
+    }
+}
+
+#[test]
+fn a_rollback_takes_no_vip_that_a_container_has_meanwhile() {
+    let mut world = serving_world();
+    let vip = world.service(1).addresses[0].ipv4.clone();
+    update(&mut world, on_network(OTHER_NETWORK, "www"));
+    world.run([report(10, 2, TaskState::Shutdown)]);
+    world.apply([Op::CreateEndpoint(v1::Endpoint { ipv4: vip.clone(), ..endpoint(50, NETWORK, 2, "c") })]).unwrap();
+    world.run([world.change(1, ServiceChange::Rollback, None)]);
+    assert_ne!(world.service(1).addresses[0].ipv4, vip);
+}
+
+#[test]
+fn an_alias_and_a_vip_stay_while_a_task_that_had_them_runs() {
+    let mut world = serving_world();
+    let vip = world.service(1).addresses[0].ipv4.clone();
+    let mut dnsrr = on_network(NETWORK, "site");
+    dnsrr.endpoint.as_mut().unwrap().set_mode(v1::EndpointMode::Dnsrr);
+    update(&mut world, dnsrr);
+    let address = |world: &World| (world.service(1).addresses[0].aliases.join(" "), world.service(1).addresses[0].ipv4.clone());
+    assert_eq!(address(&world), ("site www".to_owned(), vip));
+    world.run([report(10, 2, TaskState::Shutdown)]);
+    assert_eq!(address(&world), ("site".to_owned(), Bytes::new()));
+}
+
+#[test]
+fn a_task_that_was_given_up_on_a_down_node_keeps_no_alias() {
+    let mut world = serving_world();
+    update(&mut world, on_network(NETWORK, "site"));
+    world.apply([Op::SetNodeState(v1::SetNodeState { node_id: id(2), state: v1::NodeState::Down.into(), message: String::new() })]).unwrap();
+    world.run([desire(10, TaskState::Shutdown)]);
+    assert_eq!(world.service(1).addresses[0].aliases, ["site"]);
+}
