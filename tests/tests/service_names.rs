@@ -64,6 +64,14 @@ fn slots_resolve_from_assignment_on_and_backends_once_they_are_healthy() {
 }
 
 #[test]
+fn a_task_resolves_by_its_host_name() {
+    let Some(cluster) = cluster_with_client() else { return };
+    let flags = "--replicas 2 --network backend --hostname 'broker-{{.Task.Slot}}'";
+    cluster.rconctl("h1").line(&format!("service create -d --name web {flags} {SERVER}")).unwrap();
+    assert_eq!(addresses(&cluster, "broker-2", 1), addresses(&cluster, "2.web", 1));
+}
+
+#[test]
 fn dnsrr_leaves_out_the_tasks_of_a_down_node_unless_they_are_the_last() {
     let Some(cluster) = cluster_with_client() else { return };
     let h1 = cluster.rconctl("h1");

@@ -96,6 +96,17 @@ pub fn local_volumes(template: &v1::Template, task: &v1::Task, node: &v1::Node) 
     template.task.iter().flat_map(v1::TaskSpec::local_volumes).map(|source| volume_name(source, &context)).collect()
 }
 
+/// The `--hostname` of a task on a node. Empty if it has none, or none that can be a DNS name.
+#[must_use]
+pub fn hostname(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> String {
+    let container = template.task.as_ref().and_then(|spec| spec.container.as_ref());
+    let mut name = container.map(|container| container.hostname.clone()).unwrap_or_default();
+    if name.contains("{{") && expand_text(&mut name, &TaskContext::new(template, task, node).to_value(), "--hostname").is_err() {
+        return String::new();
+    }
+    if rcon_types::ContainerName::parse_long(&name).is_ok() { name } else { String::new() }
+}
+
 /// The source of a mount with its placeholders replaced. Where they cannot be expanded, they stay.
 #[must_use]
 pub fn volume_name(source: &str, context: &TaskContext) -> String {

@@ -148,7 +148,7 @@ impl Fixture {
             desired_state: v1::TaskState::Running.into(),
             ..Default::default()
         };
-        let assign = v1::AssignTask { task_id: task.id.clone(), node_id: convert::id_bytes(node), volumes: None };
+        let assign = v1::AssignTask { task_id: task.id.clone(), node_id: convert::id_bytes(node), ..Default::default() };
         self.apply(vec![v1::op::Op::CreateTask(task), v1::op::Op::AssignTask(assign)]);
         id
     }

@@ -1,5 +1,6 @@
 //! Collects the operations of one plan, and shows their effects to the scheduler at once, so that later decisions build on them.
 
+use rcon_compat::task_template;
 use rcon_proto::{
     convert::id_bytes,
     v1::{self, TaskState, op::Op},
@@ -58,13 +59,16 @@ impl Batch<'_> {
     }
 
     pub fn assign(&mut self, id: TaskId, node: NodeId) {
-        let mut volumes = None;
+        let (mut volumes, mut hostname) = (None, String::new());
         if let Some(task) = self.tables.pending(id) {
             volumes = volumes::planned(self.state, task, node);
+            if let Some((template, node)) = self.state.template_of(task).zip(self.state.node(node)) {
+                hostname = task_template::hostname(template, task, node);
+            }
             let status = Some(v1::TaskStatus { state: TaskState::Assigned.into(), ..v1::TaskStatus::default() });
             self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, ..task.clone() });
         }
-        self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node), volumes }));
+        self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node), volumes, hostname }));
     }
 
     pub fn set_status(&mut self, service: &v1::Service, status: v1::ServiceStatus) {

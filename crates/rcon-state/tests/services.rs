@@ -49,7 +49,7 @@ fn create(number: u8, spec: v1::ServiceSpec) -> Op {
 }
 
 fn assign(task: u8, node: u8) -> Op {
-    Op::AssignTask(v1::AssignTask { task_id: id(task), node_id: id(node), volumes: None })
+    Op::AssignTask(v1::AssignTask { task_id: id(task), node_id: id(node), ..Default::default() })
 }
 
 fn desire(task: u8, state: TaskState) -> Op {

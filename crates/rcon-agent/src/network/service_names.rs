@@ -9,6 +9,8 @@
 //! | `all.tasks.NAME` | every task, from its assignment on |
 //! | `SLOT.NAME` | the task of that slot, from its assignment on; in global modes SLOT is the node's id |
 //! | `_PORT._PROTOCOL.NAME` | SRV records of the backends |
+//!
+//! A task is also found by its `--hostname`, which is the alias of its endpoint.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,15 +44,19 @@ impl<'set> ServiceNames<'set> {
             tasks.entry(&endpoint.service_id).or_default().push(endpoint);
         }
         let mut hosts = Vec::new();
-        for service in self.services.iter().filter(|service| service.network_id == network) {
-            hosts.extend(self.service_hosts(service, &tasks.remove(&service.service_id).unwrap_or_default()));
+        let services = || self.services.iter().filter(|service| service.network_id == network);
+        let names = services().flat_map(|service| [&service.name].into_iter().chain(&service.aliases));
+        let names: BTreeSet<String> = names.map(|name| name.to_ascii_lowercase()).collect();
+        for service in services() {
+            hosts.extend(self.service_hosts(service, &tasks.remove(&service.service_id).unwrap_or_default(), &names));
         }
         // Tasks of a removed service keep their own names until they have stopped.
         hosts.extend(tasks.into_values().flatten().map(task_host));
         hosts
     }
 
-    fn service_hosts(&self, service: &v1::ServiceAddress, tasks: &[&v1::Endpoint]) -> Vec<DnsHost> {
+    /// A host name that is one of the network's `service_names` is left out: it would lead that service's clients past its VIP.
+    fn service_hosts(&self, service: &v1::ServiceAddress, tasks: &[&v1::Endpoint], service_names: &BTreeSet<String>) -> Vec<DnsHost> {
         let names: Vec<&String> = [&service.name].into_iter().chain(&service.aliases).collect();
         let prefixed = |prefix: &str| -> Vec<String> { names.iter().map(|name| format!("{prefix}.{name}")).collect() };
         let vips = addresses(&service.ipv4, &service.ipv6);
@@ -71,9 +77,15 @@ impl<'set> ServiceNames<'set> {
         let mut best_in_slot: BTreeMap<String, (bool, bool)> = BTreeMap::new();
         // A slot has two tasks while one replaces the other: its name goes to the one on a live node, then to the one that serves.
         let rank = |task: &v1::Endpoint| (self.is_on_live_node(task), backends.contains(&task.id));
+        // So does a host name, which replicas may share too.
+        let mut best_of_hostname: BTreeMap<&String, (bool, bool)> = BTreeMap::new();
         for task in tasks {
             let best = best_in_slot.entry(slot(task)).or_default();
             *best = rank(task).max(*best);
+            for name in task.aliases.iter().filter(|name| !service_names.contains(&name.to_ascii_lowercase())) {
+                let best = best_of_hostname.entry(name).or_default();
+                *best = rank(task).max(*best);
+            }
         }
         for task in tasks {
             let (mut host, slot) = (task_host(task), slot(task));
@@ -81,6 +93,7 @@ impl<'set> ServiceNames<'set> {
             if best_in_slot.get(&slot) == Some(&rank(task)) {
                 host.names.extend(prefixed(&slot));
             }
+            host.names.extend(task.aliases.iter().filter(|name| best_of_hostname.get(*name) == Some(&rank(task))).cloned());
             if backends.contains(&task.id) {
                 host.names.extend(backend_names.iter().cloned());
             }

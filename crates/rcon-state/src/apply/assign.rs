@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use rcon_proto::{
     convert,
-    services::{INGRESS_NETWORK, endpoint_id, host_ports, ports_conflict},
+    services::{INGRESS_NETWORK, TRAFFIC_LEVEL, endpoint_id, host_ports, ports_conflict},
     v1::{self, TaskState},
     volumes::VOLUMES_LEVEL,
 };
-use rcon_types::{ContainerId, NetworkId, NodeId, TaskId};
+use rcon_types::{ContainerId, ContainerName, NetworkId, NodeId, TaskId};
 
 use super::{Halt, Transition, claim::Claimant};
 use crate::{Slot, index::EndpointIds, limits::PLACEMENT_CHECK_LEVEL, workloads::TaskIds};
@@ -41,7 +41,9 @@ impl Transition {
             Err(status) if task.status.as_ref().is_some_and(|old| old.error == status.error) => return Ok(()),
             Err(status) => return self.write_task(v1::Task { status: Some(*status), ..task }),
         };
-        for endpoint in endpoints {
+        let has_alias = self.has_level(TRAFFIC_LEVEL) && ContainerName::parse_long(&assign.hostname).is_ok();
+        for mut endpoint in endpoints {
+            endpoint.aliases.extend(has_alias.then(|| assign.hostname.clone()));
             let ids = EndpointIds::of(&endpoint)?;
             self.state.index.insert_endpoint(ids, &endpoint);
             self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));

@@ -108,3 +108,17 @@ fn the_tasks_of_a_removed_service_keep_only_their_own_names() {
     let (set, tasks) = (v1::Assignments::default(), [task(13, 1, LIVE, true)]);
     assert_eq!((lookup(&set, &tasks, "web.1.task13"), lookup(&set, &tasks, "tasks.web")), (Some(vec![13]), None));
 }
+
+#[test]
+fn a_host_name_resolves_from_assignment_on_and_prefers_the_tasks_that_serve() {
+    let named = |name: &str, task: v1::Endpoint| v1::Endpoint { aliases: vec![name.to_owned()], ..task };
+    let tasks = [
+        named("broker-1", task(13, 1, LIVE, false)),
+        named("pg", task(14, 2, LIVE, false)),
+        named("pg", task(15, 3, LIVE, true)),
+        named("www", task(16, 4, LIVE, true)),
+    ];
+    for (name, expected) in [("broker-1", 13), ("pg", 15), ("www", VIP)] {
+        assert_eq!(lookup(&assignments(true), &tasks, name), Some(vec![expected]), "{name}");
+    }
+}
