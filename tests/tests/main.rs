@@ -86,4 +86,5 @@ mod vm;
 mod vm_snapshots;
 mod volume_drivers;
 mod volumes;
+mod withdrawal;
 mod zfs;

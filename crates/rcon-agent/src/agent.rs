@@ -57,7 +57,7 @@ use crate::{
         recall, reverse,
         volumes::ClusterVolumes,
     },
-    session::{ledger::Ledger, reports::Statuses},
+    session::{ledger::Ledger, reports::Statuses, withdrawals::{Scope, Withdrawal, Withdrawals}},
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
 
@@ -144,6 +144,7 @@ impl Agent {
             net: options.net.clone(),
             attributes: options.attributes.clone(),
             statuses: statuses.subscribe(),
+            withdrawals: Withdrawals::default(),
         });
         let peers = Peers::new(Members::new(membership.clone()));
         let starter = Starter::new(options.engine.clone(), networking.clone());
@@ -182,6 +183,13 @@ impl Agent {
     pub fn no_manager_here(&self) -> Box<dyn Fn() -> Failure + Send + Sync> {
         let membership = self.membership.clone();
         Box::new(move || membership.no_manager_here())
+    }
+
+    /// Takes this node's tasks out of DNS, VIPs and the routing mesh, and lets them drain. They stay out while the result is held.
+    pub async fn withdraw_tasks(&self) -> Withdrawal {
+        let withdrawal = self.membership.withdrawals().request(Scope::Node);
+        withdrawal.wait(limits::STOP_DRAIN).await;
+        withdrawal
     }
 
     /// Stops the agent; containers, networks, tunnel and names go on.
@@ -236,7 +244,7 @@ impl Wiring {
         let control = Control::new(self.membership.clone(), options.side.clone());
         let cluster_volumes = ClusterVolumes::new(self.peers.clone(), control.clone());
         Operations {
-            containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone(), self.inventory.clone()),
+            containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone(), self.inventory.clone(), self.membership.withdrawals().clone()),
             images: Images::new(engine.clone(), options.transfers.clone(), events.clone()),
             volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone(), self.inventory.clone()),
             networks: Networks::new(host_networks, control),

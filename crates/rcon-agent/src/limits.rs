@@ -117,6 +117,14 @@ pub const LOCAL_RESTART_AFTER: Duration = Duration::from_secs(3);
 pub const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
 /// How long a task without a health check may take to listen on one of its service's ports before it gets traffic all the same.
 pub const TASK_LISTEN: Duration = Duration::from_secs(3);
+/// How long a node waits for the managers to withdraw a task that it stops on its own account. The leader waits up to 2 s for other nodes.
+pub const WITHDRAWAL: Duration = Duration::from_secs(3);
+/// The least `--stop-drain` for a stop that is requested on the node, since the task's networks may go with it.
+pub const REQUESTED_DRAIN: Duration = Duration::from_secs(1);
+/// The longest that `swarm leave` waits for connections to tasks to close. The call has a deadline of a minute.
+pub const LEAVE_DRAIN: Duration = Duration::from_secs(20);
+/// The longest that `stop` or the host's shutdown waits for that.
+pub const STOP_DRAIN: Duration = Duration::from_secs(300);
 /// The shortest and the longest pause between two looks at the sockets of a task that starts or drains.
 pub const SOCKET_POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 /// The pause after a task's container could not be stopped or removed.

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use rcon_proto::{Message, convert, services::REPORT_BATCH, v1};
+use rcon_proto::{Message, convert, services::{REPORT_BATCH, TRAFFIC_LEVEL}, v1};
 use rcon_state::{State, limits::MAX_STATUS_TEXT};
 use rcon_types::{NodeId, TaskId};
 use tokio::{
@@ -38,6 +38,7 @@ impl TaskReports {
             for text in [&mut status.error, &mut status.hint] {
                 text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
             }
+            status.withdrawn &= state.feature_level() >= TRAFFIC_LEVEL;
             if status.encoded_len() > STATUS_BYTES {
                 continue;
             }

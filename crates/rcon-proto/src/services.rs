@@ -76,7 +76,11 @@ impl v1::Task {
     /// Whether it gets traffic.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.state() == TaskState::Running && !self.is_meant_to_stop()
+        self.state() == TaskState::Running && !self.is_meant_to_stop() && !self.is_withdrawn_by_node()
+    }
+
+    fn is_withdrawn_by_node(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.withdrawn)
     }
 
     /// Its node. A global task has one before it is assigned.
@@ -108,7 +112,10 @@ impl v1::Task {
         match reported.state() {
             _ if !self.is_active() => false,
             TaskState::Ready => self.state() < TaskState::Ready && self.desired_state() == TaskState::Ready,
-            TaskState::Running => self.state() < TaskState::Running || reported.local_restarts > restarts,
+            TaskState::Running if self.state() < TaskState::Running || reported.local_restarts > restarts => true,
+            TaskState::Running => {
+                reported.local_restarts == restarts && reported.withdrawn != self.is_withdrawn_by_node() && !self.is_meant_to_stop()
+            }
             state => state.is_finished() && state != TaskState::Remove,
         }
     }

@@ -118,10 +118,15 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     }
     attended.abort();
     supervisor::stopping();
+    // While the session, and this node's manager, still run.
+    let _withdrawal = match ending {
+        Ending::Host => Some(shutdown::keeping_systemd_waiting("withdrawing tasks", agent.withdraw_tasks()).await),
+        Ending::Daemon => None,
+    };
     stop.cancel();
     tokio::join!(agent.shut_down(), docker.join_all());
     if ending == Ending::Host {
-        shutdown::stop_containers(&engine).await;
+        shutdown::keeping_systemd_waiting("stopping containers", rcon_agent::operations::stop_containers(&engine)).await;
     }
     engine.close().await;
     local.await?.context("the local socket failed")

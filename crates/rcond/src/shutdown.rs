@@ -1,9 +1,8 @@
 //! Why the daemon is asked to end: for its own sake, which containers outlive, or because the host goes down.
 
-use std::{process::Stdio, time::Duration};
+use std::{pin::pin, process::Stdio, time::Duration};
 
 use anyhow::Context;
-use rcon_engine::Engine;
 use sd_notify::NotifyState;
 use tokio::{
     process::Command,
@@ -44,18 +43,14 @@ pub async fn requested() -> anyhow::Result<Ending> {
     })
 }
 
-/// Stops all containers, and keeps systemd waiting for that.
-pub async fn stop_containers(engine: &Engine) {
-    let extend = async {
-        let mut ticks = interval(EXTENSION_INTERVAL);
-        loop {
-            ticks.tick().await;
-            supervisor::tell(&[NotifyState::ExtendTimeoutUsec(EXTENSION_US), NotifyState::Status("stopping containers")]);
+/// Does a step of the host's shutdown, and asks systemd for more time until it is done.
+pub async fn keeping_systemd_waiting<T>(status: &str, work: impl Future<Output = T>) -> T {
+    let (mut work, mut ticks) = (pin!(work), interval(EXTENSION_INTERVAL));
+    loop {
+        tokio::select! {
+            result = &mut work => return result,
+            _ = ticks.tick() => supervisor::tell(&[NotifyState::ExtendTimeoutUsec(EXTENSION_US), NotifyState::Status(status)]),
         }
-    };
-    tokio::select! {
-        () = rcon_agent::operations::stop_containers(engine) => {}
-        () = extend => {}
     }
 }
 

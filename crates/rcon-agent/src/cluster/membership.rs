@@ -35,7 +35,7 @@ use crate::{
         settings::NodeSettings,
         view::View,
     },
-    session::{Session, address, link::ManagerLink},
+    session::{withdrawals::Withdrawals, Session, address, link::ManagerLink},
 };
 
 /// This host's place in a cluster, or its being outside.
@@ -68,6 +68,12 @@ impl Membership {
             lost_place: ArcSwapOption::empty(),
             resumed: AtomicBool::new(false),
         })
+    }
+
+    /// Takes this node's tasks out of service.
+    #[must_use]
+    pub fn withdrawals(&self) -> &Withdrawals {
+        &self.parts.withdrawals
     }
 
     /// The running membership.

@@ -11,7 +11,7 @@ use crate::{
     cluster::cluster_side::ClusterSide,
     host::Attributes,
     network::networking::Networking,
-    session::{ledger::Ledger, reports::Statuses},
+    session::{ledger::Ledger, reports::Statuses, withdrawals::Withdrawals},
 };
 
 /// What a membership is made with.
@@ -36,4 +36,6 @@ pub struct Parts {
     pub attributes: Attributes,
     /// The statuses of this node's tasks.
     pub statuses: watch::Receiver<Statuses>,
+    /// Takes this node's tasks out of service.
+    pub withdrawals: Withdrawals,
 }

@@ -9,8 +9,9 @@ mod io;
 mod list;
 pub(super) mod origin;
 pub(crate) mod tasks;
+mod withdraw;
 
-use std::sync::{Arc, Mutex};
+use std::{sync::{Arc, Mutex}, time::Duration};
 
 use rcon_compat::container::api::CreateOptions;
 use rcon_engine::{CreateRequest, Engine, StopRequest, WaitCondition};
@@ -25,7 +26,9 @@ use super::{
 use crate::{
     cluster::volume_inventory::VolumeInventory,
     events::EventLog,
+    limits::STOP_DRAIN,
     network::{attachments::NetworkMode, networking::Networking},
+    session::withdrawals::Withdrawals,
 };
 
 /// Containers of this host. A container is named by its name, its id, or an unambiguous start of its id.
@@ -37,6 +40,7 @@ pub struct Containers {
     events: Arc<EventLog>,
     execs: Arc<Mutex<ExecTable>>,
     inventory: VolumeInventory,
+    withdrawals: Withdrawals,
 }
 
 impl Containers {
@@ -46,8 +50,9 @@ impl Containers {
         starter: Starter,
         events: Arc<EventLog>,
         inventory: VolumeInventory,
+        withdrawals: Withdrawals,
     ) -> Self {
-        Self { engine, networking, starter, events, execs: Arc::default(), inventory }
+        Self { engine, networking, starter, events, execs: Arc::default(), inventory, withdrawals }
     }
 
     /// The id of the container that a name or the start of an id refers to.
@@ -150,7 +155,10 @@ impl Containers {
 
     /// Sends the stop signal, and SIGKILL after the timeout.
     pub async fn stop(&self, asked: v1::StopContainerRequest) -> Result<(), Failure> {
-        self.starter.stop(self.resolve(&asked.container)?, StopRequest { timeout_s: asked.timeout_s, signal: asked.signal }).await
+        let (id, starter) = (self.resolve(&asked.container)?, self.starter.clone());
+        let request = StopRequest { timeout_s: asked.timeout_s, signal: asked.signal };
+        let drain = if request.timeout_s == Some(0) { Duration::ZERO } else { STOP_DRAIN };
+        self.after_withdrawal(id, drain, async move { starter.stop(id, request).await }).await
     }
 
     /// Stops a container if it is running, and starts it.
@@ -192,13 +200,26 @@ impl Containers {
 
     /// Sends a signal to the container's main process.
     pub async fn kill(&self, asked: v1::KillContainerRequest) -> Result<(), Failure> {
-        self.starter.kill(self.resolve(&asked.container)?, &asked.signal).await
+        let id = self.resolve(&asked.container)?;
+        let Some(grace) = self.withdrawal_after_signal(id, &asked.signal) else { return self.starter.kill(id, &asked.signal).await };
+        let this = self.clone();
+        let kill = async move {
+            this.starter.kill(id, &asked.signal).await?;
+            this.keep_withdrawn(id, grace);
+            Ok(())
+        };
+        self.after_withdrawal(id, Duration::ZERO, kill).await
     }
 
     /// Removes a container and releases its addresses.
     pub async fn remove(&self, asked: v1::RemoveContainerRequest) -> Result<(), Failure> {
         let id = self.resolve(&asked.container)?;
-        self.engine.remove(id, asked.force, asked.volumes).await?;
+        if asked.force {
+            let engine = self.engine.clone();
+            self.after_withdrawal(id, Duration::ZERO, async move { Ok(engine.remove(id, true, asked.volumes).await?) }).await?;
+        } else {
+            self.engine.remove(id, false, asked.volumes).await?;
+        }
         self.starter.clear(id).await;
         Ok(())
     }

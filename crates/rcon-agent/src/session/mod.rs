@@ -8,6 +8,7 @@ pub mod ledger;
 pub mod link;
 mod pacing;
 pub mod reports;
+pub mod withdrawals;
 
 use std::{sync::Arc, time::Duration};
 

@@ -19,6 +19,7 @@ mod slots;
 mod sockets;
 mod status;
 mod step;
+mod traffic;
 mod worker;
 
 pub use executor::TaskFiles;

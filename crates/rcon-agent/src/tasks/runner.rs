@@ -55,6 +55,7 @@ impl Runner {
     pub async fn run(mut self) {
         let executor = self.executor.clone();
         let (mut validity, mut sets) = (executor.ledger.validity(), executor.ledger.watch());
+        let mut withdrawals = executor.membership.withdrawals().watch();
         let mut changes = executor.operations.containers.task_changes();
         let mut leftovers = [executor.operations.containers.tasks(), executor.markers.tasks(), executor.secret_files.tasks()].concat();
         loop {
@@ -65,6 +66,7 @@ impl Runner {
                 tokio::select! {
                     _ = validity.changed() => break,
                     _ = sets.changed() => break,
+                    Ok(()) = withdrawals.changed() => self.wake(None),
                     Some(task) = changes.next() => self.wake(task),
                     Some(ended) = self.workers.join_next_with_id() => if self.forget(ended) { break },
                 }

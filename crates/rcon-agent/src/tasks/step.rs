@@ -12,11 +12,12 @@ use super::{
     markers::Started,
     restart::{EndedRun, local_restart_delay},
     sockets::Sockets,
-    status,
+    status, traffic,
 };
 use crate::{
-    limits::{SLOT_POLL, SOCKET_POLL, TASK_LISTEN},
+    limits::{SLOT_POLL, SOCKET_POLL, TASK_LISTEN, WITHDRAWAL},
     operations::{TaskContainer, TaskRun},
+    session::withdrawals::Traffic,
 };
 
 /// How often a container without a record is looked at.
@@ -68,7 +69,11 @@ pub struct Observed {
     pub sockets: Option<Sockets>,
     /// How long ago it was first seen running.
     pub since_start: Duration,
-    /// How long ago it was first due to stop.
+    /// Whether something on this node is stopping it, or is about to.
+    pub withdrawal_requested: bool,
+    /// For how long the node has been withdrawing it, on such a request or because it is unhealthy.
+    pub since_withdrawal: Duration,
+    /// For how long it has got no new connections.
     pub since_release: Duration,
     /// How long ago its exit was noticed.
     pub since_exit: Duration,
@@ -86,6 +91,8 @@ impl Observed {
             rival: None,
             sockets: None,
             since_start: Duration::ZERO,
+            withdrawal_requested: false,
+            since_withdrawal: Duration::ZERO,
             since_release: Duration::ZERO,
             since_exit: Duration::ZERO,
         }
@@ -177,20 +184,25 @@ fn unfinished(assigned: &Assigned, observed: &Observed) -> Step {
 }
 
 fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &Observed) -> Step {
-    if status::unhealthy(container).is_some() {
-        return Step { status: None, action: Action::Stop };
-    }
     let read_sockets = |waited: Duration| Action::ReadSockets { pid, pause: (waited / 4).clamp(SOCKET_POLL.0, SOCKET_POLL.1) };
-    let status = status::running(container);
-    if assigned.is_released() {
-        let limit = Duration::from_millis(assigned.template.task.as_ref().map_or(0, |spec| spec.stop_drain_ms));
-        let is_drained = observed.since_release >= limit || observed.sockets.as_ref().is_some_and(|sockets| sockets.clients == 0);
-        Step { status: Some(status), action: if is_drained { Action::Stop } else { read_sockets(observed.since_release) } }
-    } else if container.health.is_none() && awaits_listener(assigned, observed) {
-        Step { status: Some(TaskStatus { state: TaskState::Starting.into(), ..status }), action: read_sockets(observed.since_start) }
-    } else {
-        Step { status: Some(status), action: Action::Wait }
+    let (status, withdraws) = (status::running(container), traffic::is_withdrawing(observed));
+    let action = match traffic::of_assigned(assigned, observed) {
+        Some(Traffic::Open) if withdraws => Action::WaitFor(WITHDRAWAL.saturating_sub(observed.since_withdrawal)),
+        Some(Traffic::Open) if container.health.is_none() && awaits_listener(assigned, observed) => {
+            let status = TaskStatus { state: TaskState::Starting.into(), ..status };
+            return Step { status: Some(status), action: read_sockets(observed.since_start) };
+        }
+        Some(Traffic::Draining) => read_sockets(observed.since_release),
+        None if assigned.is_released() || status::unhealthy(container).is_some() => Action::Stop,
+        // Whoever has requested a withdrawal stops the container.
+        Some(Traffic::Open) | None => Action::Wait,
+    };
+    if !withdraws {
+        return Step { status: Some(status), action };
     }
+    // A task that has not served yet is not reported as running any more.
+    let has_served = assigned.task.state() == TaskState::Running && !assigned.template.network_ids.is_empty();
+    Step { status: has_served.then(|| TaskStatus { state: TaskState::Running.into(), withdrawn: true, ..status }), action }
 }
 
 /// Whether a new task does not listen on any TCP port of its service yet: clients that were sent to it now would be refused.

@@ -18,6 +18,7 @@ use super::{
     sockets::Sockets,
     status,
     step::{Action, Assigned, Assignment, Observed, Step, step},
+    traffic,
 };
 use crate::{limits, operations::TaskRun, session::reports::Statuses};
 
@@ -32,6 +33,7 @@ pub struct Worker {
     /// Made when it is first needed.
     footprint: Option<Arc<Footprint>>,
     start_noticed: Option<Instant>,
+    withdrawal_noticed: Option<Instant>,
     release_noticed: Option<Instant>,
     exit_noticed: Option<Instant>,
 }
@@ -43,7 +45,7 @@ impl Worker {
         let first = assignment.borrow().clone();
         let (start_noticed, release_noticed, exit_noticed) = (None, None, None);
         let mut worker =
-            Self { id, executor, assignment, statuses, observed, footprint: None, start_noticed, release_noticed, exit_noticed };
+            Self { id, executor, assignment, statuses, observed, footprint: None, start_noticed, withdrawal_noticed: None, release_noticed, exit_noticed };
         worker.observe(&first);
         worker
     }
@@ -71,13 +73,21 @@ impl Worker {
         observed.container = self.executor.operations.containers.task_container(self.id);
         let run = observed.container.as_ref().map(|container| &container.run);
         let is_running = matches!(run, Some(TaskRun::Running { .. }));
-        let is_released = is_running && matches!(assignment, Assignment::Assigned(assigned) if assigned.is_released());
+        let withdrawals = self.executor.membership.withdrawals();
+        let running = match assignment {
+            Assignment::Assigned(assigned) if is_running && assigned.task.is_active() => Some(assigned),
+            _ => None,
+        };
+        observed.withdrawal_requested = withdrawals.is_requested(self.id);
+        observed.since_withdrawal = held_for(&mut self.withdrawal_noticed, is_running && traffic::is_withdrawing(observed));
+        let is_released = running.is_some_and(|assigned| traffic::is_closed(assigned, observed));
         if is_released && self.release_noticed.is_none() {
             info!("draining and stopping the task");
             observed.sockets = None;
         }
         observed.since_start = held_for(&mut self.start_noticed, is_running);
         observed.since_release = held_for(&mut self.release_noticed, is_released);
+        withdrawals.set_traffic(self.id, running.and_then(|assigned| traffic::of_assigned(assigned, observed)));
         observed.since_exit = held_for(&mut self.exit_noticed, matches!(run, Some(TaskRun::Exited { .. })));
         let has_process = is_running || matches!(run, Some(TaskRun::Unrecorded));
         let may_start = matches!(run, Some(TaskRun::Created | TaskRun::Exited { .. })) && is_wanted(assignment);
@@ -179,6 +189,10 @@ impl Worker {
             }
             let assignment = self.assignment.borrow().clone();
             self.observe(&assignment);
+            // A report that it runs may have been on its way when it became unhealthy.
+            if let Some(status) = step(&assignment, &self.observed).status.filter(|status| status.withdrawn) {
+                self.publish(Some(status));
+            }
         }
     }
 
@@ -256,5 +270,6 @@ fn held_for(since: &mut Option<Instant>, holds: bool) -> Duration {
 impl Drop for Worker {
     fn drop(&mut self) {
         self.executor.occupancy.set(self.id, None);
+        self.executor.membership.withdrawals().set_traffic(self.id, None);
     }
 }

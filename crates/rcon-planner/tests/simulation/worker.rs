@@ -147,6 +147,8 @@ impl Worker {
         let has_exited = matches!(self.observed.container, Some(TaskContainer { run: TaskRun::Exited { .. }, .. }));
         let elapsed = Duration::from_millis(around.now_ms - self.since_ms);
         (self.observed.since_start, self.observed.since_exit) = (elapsed, elapsed);
+        // Only an unhealthy task is withdrawn by its node here, 40 s after its start.
+        self.observed.since_withdrawal = elapsed.saturating_sub(Duration::from_secs(40));
         let may_start = !self.is_running() && self.task.is_active() && !self.task.is_meant_to_stop();
         self.observed.rival = may_start.then(|| self.footprint.rival(others, &|_| false)).flatten();
         let next = step(&self.assignment, &self.observed);

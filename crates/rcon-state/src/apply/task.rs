@@ -60,14 +60,21 @@ impl Transition {
     pub(super) fn advance_desired_state(&mut self, id: TaskId, desired: TaskState) -> Result<(), Halt> {
         let Some(old) = self.state.task(id).filter(|task| task.desired_state() < desired) else { return Ok(()) };
         let mut task = v1::Task { desired_state: desired.into(), desired_ms: self.time_ms, ..old.clone() };
-        let has_endpoints = self.state.template_of(old).is_some_and(|template| !template.network_ids.is_empty());
-        if old.is_serving() && !task.is_serving() && has_endpoints {
-            task.withdrawn_revision = self.index;
-        }
+        self.note_withdrawal(old, &mut task);
         if task.is_meant_to_stop() && task.state() == TaskState::Pending {
             task.status = Some(self.status(TaskState::Shutdown));
         }
         self.write_task(task)
+    }
+
+    /// A task that stops serving keeps running until the leader releases it, whoever has ordered that.
+    fn note_withdrawal(&self, old: &v1::Task, task: &mut v1::Task) {
+        let has_endpoints = self.state.template_of(old).is_some_and(|template| !template.network_ids.is_empty());
+        if task.is_serving() {
+            task.withdrawn_revision = 0;
+        } else if old.is_serving() && has_endpoints {
+            task.withdrawn_revision = self.index;
+        }
     }
 
     pub(super) fn release_task(&mut self, id: &[u8]) -> Result<(), Halt> {
@@ -92,6 +99,7 @@ impl Transition {
         status.host_ports.truncate(MAX_SERVICE_PORTS);
         status.host_ports.retain(|port| port.protocol.len() <= "sctp".len() && port.address.len() <= size_of::<u128>());
         let mut task = v1::Task { status: Some(status), ..old.clone() };
+        self.note_withdrawal(old, &mut task);
         if task.state() == TaskState::Running && task.running_ms == 0 {
             task.running_ms = self.time_ms.max(1);
         }

@@ -82,3 +82,21 @@ fn a_task_that_was_given_up_on_a_down_node_keeps_no_alias() {
     world.run([desire(10, TaskState::Shutdown)]);
     assert_eq!(world.service(1).addresses[0].aliases, ["site"]);
 }
+
+#[test]
+fn a_node_withdraws_its_task_and_may_take_that_back() {
+    let mut world = serving_world();
+    let running = |withdrawn| {
+        let status = Some(v1::TaskStatus { state: TaskState::Running.into(), withdrawn, ..Default::default() });
+        Op::ReportTask(v1::TaskReport { task_id: id(10), node_id: id(2), status })
+    };
+    let traffic = |world: &World| (world.state.endpoints().next().unwrap().1.serving, world.task(10).unwrap().withdrawn_revision);
+    world.run([running(true)]);
+    let revision = world.state.revision().0;
+    world.run([running(true)]);
+    assert_eq!(traffic(&world), (false, revision));
+    world.run([running(false)]);
+    assert_eq!(traffic(&world), (true, 0));
+    world.run([running(true), Op::ReleaseTask(id(10)), desire(10, TaskState::Shutdown), running(false)]);
+    assert_eq!(traffic(&world), (false, 0));
+}

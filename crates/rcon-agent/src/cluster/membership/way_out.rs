@@ -10,6 +10,7 @@ use crate::{
     cluster::{duplicate, settings::NodeSettings},
     file, limits,
     network::helpers::tunnel_state,
+    session::withdrawals::Scope,
 };
 
 impl Membership {
@@ -25,11 +26,14 @@ impl Membership {
         if view.is_none() && !((force || is_copy) && self.has_remains()) {
             return Err(self.outside());
         }
+        // Held until the session has ended.
+        let mut withdrawal = None;
         // The cluster would remove the original of a copy, and has no consent to give to a node that it has removed.
         if let Some(view) = view.as_ref().filter(|view| !is_copy && !*view.removed.borrow()) {
             if !force {
                 self.may_leave(view)?;
             }
+            withdrawal.insert(self.parts.withdrawals.request(Scope::Node)).wait(limits::LEAVE_DRAIN).await;
             let goodbye = self.say_goodbye(view, force).await;
             match goodbye {
                 // It is no member any more, perhaps through an earlier attempt whose answer was lost.

@@ -94,7 +94,7 @@ fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&
             let Some((local, task)) = local.filter(|local| local.default_route).zip(tasks.get(&endpoint.task_id[..])) else { continue };
             let role = match (endpoint.serving, task.is_meant_to_stop()) {
                 (true, _) => Role::Serving,
-                (false, true) if task.state() == TaskState::Running => Role::Withdrawn,
+                (false, _) if task.state() == TaskState::Running => Role::Withdrawn,
                 (false, true) => continue,
                 (false, false) => Role::Starting,
             };

@@ -12,6 +12,7 @@ struct Case {
     task: v1::Task,
     confirmed: bool,
     ports: Vec<v1::ServicePort>,
+    network_ids: Vec<rcon_proto::Bytes>,
     observed: Observed,
 }
 
@@ -22,7 +23,7 @@ impl Case {
         let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new() });
         let observed = Observed::new(container, started);
         let task = v1::Task { desired_state: desired.into(), status: Some(status::plain(logged)), ..Default::default() };
-        Self { task, confirmed: true, ports: Vec::new(), observed }
+        Self { task, confirmed: true, ports: Vec::new(), network_ids: Vec::new(), observed }
     }
 
     fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -43,6 +44,7 @@ impl Case {
         let template =
             v1::Template { task: Some(v1::TaskSpec { restart, stop_drain_ms: 1000, ..Default::default() }), ..Default::default() };
         let template = v1::Template { endpoint: Some(v1::EndpointSpec { ports: self.ports.clone(), ..Default::default() }), ..template };
+        let template = v1::Template { network_ids: self.network_ids.clone(), ..template };
         let assigned = Assigned { task: Arc::new(self.task.clone()), template: Arc::new(template), confirmed: self.confirmed };
         step(&Assignment::Assigned(assigned), &self.observed)
     }
@@ -110,6 +112,38 @@ fn a_task_stops_after_its_withdrawal_and_its_drain() {
     assert_eq!(case.clone().sockets(80, 0).next().1, Action::Stop);
     assert_eq!(case.sockets(80, 1).with(|case| case.observed.since_release = Duration::from_secs(1)).next().1, Action::Stop);
     assert_eq!(stopping(Some(exited(143, true))).next(), (Some(TaskState::Shutdown), Action::Wait));
+}
+
+fn on_overlay(case: Case) -> Case {
+    case.with(|case| case.network_ids = vec![vec![7; 16].into()])
+}
+
+/// After the managers have stored the node's withdrawal; with revision 0 they have also released the task.
+fn withdrawn(case: Case, revision: u64) -> Case {
+    case.with(|case| (case.task.status.as_mut().unwrap().withdrawn, case.task.withdrawn_revision) = (true, revision))
+}
+
+#[test]
+fn an_unhealthy_task_is_stopped_after_its_withdrawal_or_when_no_manager_answers() {
+    let case = on_overlay(serving(Some(RUNNING))).health(HealthStatus::Unhealthy);
+    assert!(case.step().status.unwrap().withdrawn);
+    assert_eq!(case.next(), (Some(TaskState::Running), Action::WaitFor(WITHDRAWAL)));
+    assert_eq!(withdrawn(case.clone(), 9).next().1, Action::WaitFor(WITHDRAWAL));
+    assert_eq!(withdrawn(case.clone(), 0).sockets(80, 1).next().1, Action::Stop);
+    assert_eq!(case.with(|case| case.observed.since_withdrawal = WITHDRAWAL).next().1, Action::Stop);
+    assert_eq!(on_overlay(assigned(Some(RUNNING))).health(HealthStatus::Unhealthy).next(), (None, Action::Stop));
+}
+
+#[test]
+fn a_requested_withdrawal_drains_a_task_and_leaves_its_stop_to_the_requester() {
+    let request = |case: Case| on_overlay(case).with(|case| case.observed.withdrawal_requested = true);
+    let case = request(serving(Some(RUNNING)));
+    assert!(case.step().status.unwrap().withdrawn);
+    let released = withdrawn(case, 0);
+    assert_eq!(released.clone().sockets(80, 1).next().1, READ_SOCKETS);
+    assert_eq!(released.clone().sockets(80, 0).next().1, Action::Wait);
+    assert!(!released.with(|case| case.observed.withdrawal_requested = false).step().status.unwrap().withdrawn);
+    assert_eq!(request(assigned(Some(RUNNING))).next().0, None, "a task that starts meanwhile never serves");
 }
 
 #[test]

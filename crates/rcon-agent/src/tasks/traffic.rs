@@ -1,0 +1,43 @@
+//! What traffic a running task has, and so whether it may be stopped yet. Pure.
+//!
+//! Every stop goes the same way: the task is withdrawn, the leader releases it when no node sends it new connections, and it drains. The
+//! managers begin that with a desired state, and a node with a status.
+
+use std::time::Duration;
+
+use super::{
+    status,
+    step::{Assigned, Observed},
+};
+use crate::{
+    limits::{REQUESTED_DRAIN, WITHDRAWAL},
+    session::withdrawals::Traffic,
+};
+
+/// Whether the node takes the task out of service on its own account.
+pub fn is_withdrawing(observed: &Observed) -> bool {
+    observed.withdrawal_requested || is_unhealthy(observed)
+}
+
+/// Whether the task is withdrawn and gets no new connections, or the managers have had their time to see to that.
+pub fn is_closed(assigned: &Assigned, observed: &Observed) -> bool {
+    let is_confirmed = !assigned.task.is_serving() && assigned.task.withdrawn_revision == 0;
+    let needs_no_wait = is_confirmed || assigned.template.network_ids.is_empty() || observed.since_withdrawal >= WITHDRAWAL;
+    assigned.is_released() || (is_withdrawing(observed) && needs_no_wait)
+}
+
+/// The traffic of a task whose container runs; none if nothing is left to wait for. An unhealthy task does not drain.
+pub fn of_assigned(assigned: &Assigned, observed: &Observed) -> Option<Traffic> {
+    if !is_closed(assigned, observed) {
+        return Some(Traffic::Open);
+    }
+    let specified = Duration::from_millis(assigned.template.task.as_ref().map_or(0, |spec| spec.stop_drain_ms));
+    let has_overlays = !assigned.template.network_ids.is_empty();
+    let limit = if observed.withdrawal_requested && has_overlays { specified.max(REQUESTED_DRAIN) } else { specified };
+    let is_drained = observed.since_release >= limit || observed.sockets.as_ref().is_some_and(|sockets| sockets.clients == 0);
+    (!is_drained && !is_unhealthy(observed)).then_some(Traffic::Draining)
+}
+
+fn is_unhealthy(observed: &Observed) -> bool {
+    observed.container.as_ref().and_then(status::unhealthy).is_some()
+}

@@ -1,0 +1,52 @@
+//! A task leaves the routing mesh before its stop signal, also when the stop begins on its own node.
+
+use anyhow::ensure;
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+
+/// Serves its host's name. At SIGTERM it closes its port, notes that in the lab's directory, and lingers.
+const SERVER: &str = "mkdir -p /tmp/www; echo $NODE >/tmp/www/index.html; httpd -f -h /tmp/www & \
+                      trap \"kill $!; touch /lab/signalled\" TERM; while :; do sleep 0.1; done";
+
+/// Runs a published task on both hosts, has `stop` end the one on h2, and checks that h1 had stopped using it by its signal.
+fn assert_withdrawn_first(stop: impl FnOnce(&Cluster, &str)) {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(2)) else { return };
+    cluster.import_image("h1");
+    let directory = cluster.lab.directory();
+    let flags = format!(
+        "--mode global -p 8080:80 -e 'NODE={{{{.Node.Hostname}}}}' --mount type=bind,src={},dst=/lab --stop-grace-period 1m \
+         --health-cmd 'test ! -e /tmp/sick' --health-interval 200ms --health-retries 1 --health-timeout 30s",
+        directory.display()
+    );
+    cluster.rconctl("h1").line(&format!("service create -d --name web {flags} {IMAGE} sh -c '{SERVER}'")).unwrap();
+    eventually("the task on h2 serves clients of h1", || {
+        ensure!(cluster.page("h1")?.trim() == "h2");
+        Ok(())
+    });
+    stop(&cluster, cluster.rconctl("h2").line("ps -q").unwrap().trim());
+    eventually("the task on h2 has got its signal", || Ok(std::fs::metadata(directory.join("signalled"))?));
+    for _ in 0..12 {
+        assert_eq!(cluster.page("h1").unwrap().trim(), "h1");
+    }
+}
+
+#[test]
+fn an_unhealthy_task_is_withdrawn_before_its_signal() {
+    assert_withdrawn_first(|cluster, task| {
+        cluster.rconctl("h2").line(&format!("exec {task} touch /tmp/sick")).unwrap();
+    });
+}
+
+#[test]
+fn a_task_is_withdrawn_before_a_users_signal() {
+    assert_withdrawn_first(|cluster, task| {
+        cluster.rconctl("h2").line(&format!("kill -s TERM {task}")).unwrap();
+    });
+}
+
+#[test]
+fn a_task_is_withdrawn_before_its_host_shuts_down() {
+    assert_withdrawn_first(|cluster, _| {
+        let signal = format!("kill -s PWR $(cat {}/h2/data/lock)", cluster.lab.directory().display());
+        cluster.lab.run("h2", &["sh", "-c", &signal]).unwrap().success().unwrap();
+    });
+}
