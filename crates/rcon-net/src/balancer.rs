@@ -3,6 +3,7 @@
 //! While the ruleset's generation shows that nobody else has changed a namespace, an update is a few map elements. Otherwise, as after a
 //! restart, the table is replaced. Either is one transaction, and conntrack keeps open connections on their backends.
 
+mod half_closed;
 mod handshakes;
 mod table;
 mod udp_flows;
@@ -49,11 +50,10 @@ impl Hands {
         let messages: Vec<Message> = messages.into_iter().chain(table::restore_udp_used(wanted, &inherited)).collect();
         self.commit_balancer(namespace, &messages, target)?;
 
-        let handle = self.handle(namespace).ok_or_else(not_there)?;
         if stale.is_none() && *wanted != Balancer::Absent {
-            handle.run(handshakes::expire_unanswered)?;
+            self.set_conntrack_timeouts(namespace)?;
         }
-        let socket = &mut handle.netfilter;
+        let socket = &mut self.handle(namespace).ok_or_else(not_there)?.netfilter;
         let is_udp = |frontend: &Frontend| matches!(frontend.port, Some((Protocol::Udp, _)));
         let suspects = match stale {
             None if is_mesh => wanted.pools().into_keys().filter(is_udp).collect(),
@@ -64,6 +64,15 @@ impl Hands {
         udp_flows::delete_stale(socket, &suspects, wanted)?;
         if *wanted != Balancer::Absent {
             self.balancers.insert(namespace, wanted.clone());
+        }
+        Ok(())
+    }
+
+    /// Adapts conntrack in a namespace that gets a load balancer. The mesh's connections are translated in the host's namespace too.
+    fn set_conntrack_timeouts(&mut self, namespace: Namespace) -> io::Result<()> {
+        self.handle(namespace).ok_or_else(not_there)?.run(|| handshakes::expire_unanswered().and_then(|()| half_closed::keep()))?;
+        if namespace == Namespace::Overlay {
+            self.handle(Namespace::Host).ok_or_else(not_there)?.run(half_closed::keep)?;
         }
         Ok(())
     }

@@ -130,6 +130,14 @@ fn full_sized_segments_pass_the_smaller_mtu_of_the_mesh() {
 }
 
 #[test]
+fn every_namespace_on_the_way_remembers_a_half_closed_connection_for_an_hour() {
+    let Some(cluster) = Cluster::start() else { return };
+    for namespace in [&cluster.lab.hosts[0].namespace, &cluster.lab.overlay(0), &cluster.lab.overlay(1)] {
+        assert_eq!(run(namespace, "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait").trim(), "3600");
+    }
+}
+
+#[test]
 fn a_client_inside_a_subnet_of_the_task_is_masqueraded() {
     let Some(cluster) = Cluster::start() else { return };
     // It has the address of the task `c`, on a network that the entry node does not have.

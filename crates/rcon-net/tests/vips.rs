@@ -190,3 +190,9 @@ fn a_thousand_vips_and_a_thousand_backends_fit_into_one_transaction() {
     assert!(service.lab.apply(0, &desired).applied);
     assert_eq!(answers(&service.client, tcp, "[fd10:1::1:3e7]:80"), "c<fd10:1::a");
 }
+
+#[test]
+fn a_client_of_a_vip_remembers_a_half_closed_connection_for_an_hour() {
+    let Some(service) = Service::start(network(1, false)) else { return };
+    assert_eq!(run(&service.client, "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait").trim(), "3600");
+}
