@@ -57,7 +57,11 @@ use crate::{
         recall, reverse,
         volumes::ClusterVolumes,
     },
-    session::{ledger::Ledger, reports::Statuses, withdrawals::{Scope, Withdrawal, Withdrawals}},
+    session::{
+        ledger::Ledger,
+        reports::Statuses,
+        withdrawals::{Scope, Withdrawal, Withdrawals},
+    },
     tasks::{Runner, SecretFiles, StartMarkers, TaskFiles},
 };
 
@@ -244,7 +248,14 @@ impl Wiring {
         let control = Control::new(self.membership.clone(), options.side.clone());
         let cluster_volumes = ClusterVolumes::new(self.peers.clone(), control.clone());
         Operations {
-            containers: Containers::new(engine.clone(), networking.clone(), self.starter.clone(), events.clone(), self.inventory.clone(), self.membership.withdrawals().clone()),
+            containers: Containers::new(
+                engine.clone(),
+                networking.clone(),
+                self.starter.clone(),
+                events.clone(),
+                self.inventory.clone(),
+                self.membership.withdrawals().clone(),
+            ),
             images: Images::new(engine.clone(), options.transfers.clone(), events.clone()),
             volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone(), self.inventory.clone()),
             networks: Networks::new(host_networks, control),

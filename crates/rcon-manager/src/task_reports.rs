@@ -8,7 +8,11 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use rcon_proto::{Message, convert, services::{REPORT_BATCH, TRAFFIC_LEVEL}, v1};
+use rcon_proto::{
+    Message, convert,
+    services::{REPORT_BATCH, TRAFFIC_LEVEL},
+    v1,
+};
 use rcon_state::{State, limits::MAX_STATUS_TEXT};
 use rcon_types::{NodeId, TaskId};
 use tokio::{

@@ -35,7 +35,7 @@ use crate::{
         settings::NodeSettings,
         view::View,
     },
-    session::{withdrawals::Withdrawals, Session, address, link::ManagerLink},
+    session::{Session, address, link::ManagerLink, withdrawals::Withdrawals},
 };
 
 /// This host's place in a cluster, or its being outside.

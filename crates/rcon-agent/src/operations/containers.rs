@@ -11,7 +11,10 @@ pub(super) mod origin;
 pub(crate) mod tasks;
 mod withdraw;
 
-use std::{sync::{Arc, Mutex}, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use rcon_compat::container::api::CreateOptions;
 use rcon_engine::{CreateRequest, Engine, StopRequest, WaitCondition};

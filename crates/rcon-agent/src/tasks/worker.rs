@@ -44,8 +44,18 @@ impl Worker {
         let observed = Observed::new(None, executor.markers.get(id));
         let first = assignment.borrow().clone();
         let (start_noticed, release_noticed, exit_noticed) = (None, None, None);
-        let mut worker =
-            Self { id, executor, assignment, statuses, observed, footprint: None, start_noticed, withdrawal_noticed: None, release_noticed, exit_noticed };
+        let mut worker = Self {
+            id,
+            executor,
+            assignment,
+            statuses,
+            observed,
+            footprint: None,
+            start_noticed,
+            withdrawal_noticed: None,
+            release_noticed,
+            exit_noticed,
+        };
         worker.observe(&first);
         worker
     }

@@ -232,7 +232,12 @@ fn assign(state: &State, task: &v1::Task, node: u8, is_stale: bool) -> Op {
             volumes.push(v1::PlannedVolume { name, pattern: String::new(), declared_external, foreign_copies });
         }
     }
-    Op::AssignTask(v1::AssignTask { task_id: task.id.clone(), node_id: id(node), volumes: Some(v1::PlannedVolumes { volumes }), ..Default::default() })
+    Op::AssignTask(v1::AssignTask {
+        task_id: task.id.clone(),
+        node_id: id(node),
+        volumes: Some(v1::PlannedVolumes { volumes }),
+        ..Default::default()
+    })
 }
 
 fn inventory(state: &State, node: u8, volumes: &[Option<(i32, u64)>], is_stale: bool, truncated: bool) -> Op {

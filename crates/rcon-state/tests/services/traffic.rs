@@ -78,7 +78,9 @@ fn an_alias_and_a_vip_stay_while_a_task_that_had_them_runs() {
 fn a_task_that_was_given_up_on_a_down_node_keeps_no_alias() {
     let mut world = serving_world();
     update(&mut world, on_network(NETWORK, "site"));
-    world.apply([Op::SetNodeState(v1::SetNodeState { node_id: id(2), state: v1::NodeState::Down.into(), message: String::new() })]).unwrap();
+    world
+        .apply([Op::SetNodeState(v1::SetNodeState { node_id: id(2), state: v1::NodeState::Down.into(), message: String::new() })])
+        .unwrap();
     world.run([desire(10, TaskState::Shutdown)]);
     assert_eq!(world.service(1).addresses[0].aliases, ["site"]);
 }
