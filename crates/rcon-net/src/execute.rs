@@ -19,7 +19,7 @@ use rcon_netplan::{
 use rcon_types::ContainerId;
 
 use crate::{
-    NetError, conntrack, dns_redirect,
+    NetError, conntrack, dns_redirect, egress,
     firewall::Firewall,
     flows::{self, Settling, Sockets},
     handle::Handle,
@@ -265,6 +265,8 @@ impl Hands {
             Action::AddRoute(route) => (vec![message::add_route(index(&route.link)?, route)], THERE),
             Action::DeleteRoute(route) => (vec![message::delete_route(index(&route.link)?, route)], GONE),
             Action::AddMarkedRoute(Route { gateway: Some(gateway), link, .. }) => (marked_routes::add(index(link)?, *gateway), THERE),
+            Action::AddEgressPolicy(policy) => (egress::add(policy, || index(names::OVERLAY_LINK))?, egress::DONE_BEFORE),
+            Action::DeleteEgressPolicy(policy) => (egress::delete(policy), egress::DONE_BEFORE),
             Action::DeleteMarkedRoute(Route { gateway: Some(gateway), .. }) => (marked_routes::delete(*gateway), GONE),
             _ => return Err(io::Error::from_raw_os_error(libc::EINVAL)),
         })

@@ -12,6 +12,7 @@ mod capability;
 mod conntrack;
 mod dns_redirect;
 mod error;
+mod egress;
 mod execute;
 mod expression;
 mod firewall;

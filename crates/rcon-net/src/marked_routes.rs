@@ -19,18 +19,18 @@ use crate::{
 };
 
 /// The length of `struct rtmsg` and of `struct fib_rule_hdr`, and where both have their table.
-const HEADER: usize = 12;
-const TABLE_OFFSET: usize = 4;
+pub(crate) const HEADER: usize = 12;
+pub(crate) const TABLE_OFFSET: usize = 4;
 /// `FR_ACT_TO_TBL`.
-const RULE_LOOKUP: u8 = 1;
+pub(crate) const RULE_LOOKUP: u8 = 1;
 /// `FIB_RULE_INVERT`.
 const RULE_INVERT: u32 = 2;
 /// `FRA_PRIORITY`, `FRA_FWMARK` and `FRA_FWMASK`.
-const RULE_PRIORITY: u16 = 6;
+pub(crate) const RULE_PRIORITY: u16 = 6;
 const RULE_MARK: u16 = 10;
 const RULE_MASK: u16 = 16;
 /// `RTNH_F_ONLINK`: the route does not depend on the interface's carrier and addresses.
-const ON_LINK: u32 = 4;
+pub(crate) const ON_LINK: u32 = 4;
 
 /// Adds the default route through `gateway` on the interface `index`, then the rule. `EEXIST` means that the rule was there.
 pub(crate) fn add(index: u32, gateway: IpAddr) -> Vec<Message> {

@@ -8,6 +8,7 @@ use std::{
 use ipnet::IpNet;
 use rcon_netplan::{
     Forwarding, Forwards, GATEWAY_MAC, HostFacts, KernelState, LinkAddresses, Namespace, Wanted,
+    egress::EgressPolicy,
     firewall::Tracking,
     forwarding,
     kernel::{Link, LinkKind, NamespaceState, Port, Route},
@@ -18,7 +19,7 @@ use rtnetlink::packet_route::AddressFamily;
 use crate::{
     NetError,
     applied::AppliedStore,
-    capability,
+    capability, egress,
     handle::Handle,
     marked_routes,
     message::OUR_ALIAS,
@@ -33,6 +34,7 @@ pub(crate) struct Seen {
     addresses: Vec<(u32, IpNet)>,
     routes: Vec<Route>,
     marked_routes: BTreeSet<Route>,
+    egress: BTreeSet<EgressPolicy>,
     neighbours: Vec<reading::RawNeighbour>,
     stations: Vec<reading::RawNeighbour>,
 }
@@ -141,15 +143,16 @@ pub(crate) fn look(handle: &mut Handle, namespace: Namespace) -> Result<Seen, Ne
             neighbours.extend(reading::neighbours(socket, family).map_err(read("the neighbours"))?);
         }
     }
-    let mut marked_routes = BTreeSet::new();
+    let (mut marked_routes, mut egress) = (BTreeSet::new(), BTreeSet::new());
     if namespace == Namespace::Overlay {
+        egress = egress::read(socket).map_err(read("the policy rules"))?;
         for route in marked_routes::read(socket).map_err(read("the policy routes"))? {
             let link = names.get(&route.index).copied().unwrap_or_default().to_owned();
             marked_routes.insert(Route { destination: route.destination, gateway: route.gateway, link });
         }
         stations = reading::neighbours(socket, AddressFamily::Bridge).map_err(read("the forwarding entries"))?;
     }
-    Ok(Seen { links, addresses, routes, marked_routes, neighbours, stations })
+    Ok(Seen { links, addresses, routes, marked_routes, egress, neighbours, stations })
 }
 
 /// All namespaces together, and of their settings those that `wanted` names. Ports whose other end was not looked at are what they were `before`.
@@ -165,6 +168,7 @@ pub(crate) fn state(
         let target = wanted.state.namespaces.get(&namespace);
         let mut observed = NamespaceState { routes: found.routes.iter().cloned().collect(), ..NamespaceState::default() };
         observed.marked_routes.clone_from(&found.marked_routes);
+        observed.egress.clone_from(&found.egress);
         for raw in found.links.iter().filter(|raw| concerns_us(namespace, raw, target)) {
             let mut link = link(found, raw, namespace, &pairs);
             if let Some(kind) =

@@ -112,6 +112,7 @@ mod tests {
             vni: Vni::new(4096 + u32::from(number)).unwrap(),
             encrypted: true,
             internal: false,
+            isolated: false,
             mtu: Mtu(mtu),
             subnets: Vec::new(),
             local: BTreeMap::new(),

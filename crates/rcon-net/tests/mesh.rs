@@ -10,7 +10,7 @@ use std::{
 };
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, setsockopt, socket, sockopt};
-use rcon_netplan::{HostNetwork, MESH_NETWORK, Mesh, MeshAddress, MeshPort, PublishedPort, mesh::MESH_VNI, names};
+use rcon_netplan::{HostNetwork, MESH_NETWORK, Mesh, MeshAddress, MeshPort, OverlayNetwork, OverlaySubnet, PublishedPort, mesh::MESH_VNI, names};
 use rcon_types::{Mtu, Protocol};
 
 use crate::support::{
@@ -248,6 +248,8 @@ fn damage_to_the_mesh_is_repaired_and_its_own_changes_are_no_damage() {
         "nft flush map inet rcon node_marks",
         "ip rule del priority 100",
         "ip -6 route flush table 100",
+        "ip rule del priority 110 iif rcb1",
+        "ip rule del priority 130",
     ] {
         run(&overlay, damage);
         resync();
@@ -265,7 +267,43 @@ fn nothing_of_the_mesh_remains_after_its_last_port() {
     for host in [0, 1] {
         apply(&cluster.lab, host, &cluster.world.seen_by(&cluster.lab, host));
         let state = run(&cluster.lab.overlay(host), "nft list ruleset; ip rule; ip -6 rule; ip route show table all; ip link");
-        assert!(["rcon_lb", "mesh", "lookup 100", "table 100", "rcb1", "rct1"].iter().all(|trace| !state.contains(trace)), "{state}");
+        assert!(["rcon_lb", "mesh", "lookup 100", "table 100", "lookup 101", "table 101", "rcb1", "rct1"].iter().all(|trace| !state.contains(trace)), "{state}");
     }
     assert_eq!(answers(&cluster.outside, tcp, ENTRY_V4), "ConnectionRefused");
+}
+
+#[test]
+fn containers_reach_outside_machines_that_have_addresses_of_the_mesh() {
+    let Some(cluster) = Cluster::start() else { return };
+    let (host, task) = (&cluster.lab.hosts[1].namespace, cluster.lab.container(1, 12));
+    run(host, "ip route add 100.64.0.0/10 via 10.77.0.100");
+    serve(&cluster.outside, "outside");
+    // Those of no node, of another node and of the task's own node, and the subnet's broadcast address.
+    for address in ["100.113.5.5", "100.112.0.1", "100.112.0.2", "100.119.255.255"] {
+        run(&cluster.outside, &format!("ip address add {address}/32 dev eth0"));
+        assert_eq!(answers(&task, tcp, &format!("{address}:80")), "outside<10.77.0.2", "{address}");
+    }
+    assert_eq!(answers(&task, tcp, "100.112.0.2:8080"), "ConnectionRefused", "the mesh has taken the connection");
+}
+
+#[test]
+fn containers_on_an_isolated_network_reach_the_outside_and_not_each_other() {
+    let Some(lab) = lab(1) else { return };
+    let outside = lab.outsider("outside", &["10.77.0.100/24", "100.121.5.5/32"]);
+    let subnets = vec![OverlaySubnet { prefix: "100.120.0.0/14".parse().unwrap(), gateway: Some([100, 120, 0, 1].into()) }];
+    let ingress = OverlayNetwork { isolated: true, subnets, ..network(1, false) };
+    let world = World::default().network(ingress).place(0, 0, 12).place(0, 0, 13);
+    lab.settle(&world);
+    run(&lab.hosts[0].namespace, "ip route add 100.64.0.0/10 via 10.77.0.100");
+    let (task, neighbour) = (lab.container(0, 12), addresses(&world.networks[0], 13).0[0]);
+    serve(&outside, "outside");
+    serve(&lab.container(0, 13), "neighbour");
+    run(&outside, &format!("ip address add {neighbour}/32 dev eth0"));
+    for address in ["100.121.5.5:80".to_owned(), format!("{neighbour}:80")] {
+        assert_eq!(answers(&task, tcp, &address), "outside<10.77.0.1", "{address}");
+    }
+    let mac = addresses(&world.networks[0], 13).1;
+    run(&task, &format!("ip route add {neighbour} dev eth0; ip neighbour replace {neighbour} lladdr {mac} dev eth0"));
+    let direct = inside(&task, || TcpStream::connect_timeout(&(neighbour, 80).into(), std::time::Duration::from_millis(500)));
+    assert!(direct.is_err(), "the bridge forwards between isolated ports");
 }

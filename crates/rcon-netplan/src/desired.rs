@@ -92,6 +92,8 @@ pub struct OverlayNetwork {
     pub encrypted: bool,
     /// Whether it has no gateway and no way out.
     pub internal: bool,
+    /// Whether its containers reach only the gateway, and not each other, as on the ingress network.
+    pub isolated: bool,
     /// Of containers, ports and bridge.
     pub mtu: Mtu,
     /// At most one of each family.
@@ -265,9 +267,9 @@ impl OverlayNetwork {
     /// Whether both differ in nothing but their endpoints.
     #[must_use]
     pub fn has_settings_of(&self, other: &Self) -> bool {
-        let Self { name, vni, encrypted, internal, mtu, subnets, local: _, remote: _ } = self;
+        let Self { name, vni, encrypted, internal, isolated, mtu, subnets, local: _, remote: _ } = self;
         (name, vni, encrypted, internal) == (&other.name, &other.vni, &other.encrypted, &other.internal)
-            && (mtu, subnets) == (&other.mtu, &other.subnets)
+            && (isolated, mtu, subnets) == (&other.isolated, &other.mtu, &other.subnets)
     }
 
     /// The other nodes that have an endpoint here.

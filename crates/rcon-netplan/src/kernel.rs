@@ -9,7 +9,7 @@ use std::{
 use ipnet::IpNet;
 use rcon_types::{ContainerId, MacAddr, Vni};
 
-use crate::{balancer::Balancer, macvlan::MacvlanMode, members::Members, names::WIREGUARD, published::Redirects};
+use crate::{balancer::Balancer, egress::EgressPolicy, macvlan::MacvlanMode, members::Members, names::WIREGUARD, published::Redirects};
 
 /// One of the network namespaces that rcon looks after.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,6 +47,8 @@ pub struct NamespaceState {
     pub balancer: Balancer,
     /// Routes for packets with a mark, each with the policy rule of its address family.
     pub marked_routes: BTreeSet<Route>,
+    /// Policy routing for what containers send to addresses that rcon uses as well.
+    pub egress: BTreeSet<EgressPolicy>,
 }
 
 /// An interface.

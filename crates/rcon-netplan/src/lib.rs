@@ -19,6 +19,7 @@ pub mod constants;
 pub mod desired;
 pub mod dns;
 pub mod drops;
+pub mod egress;
 pub mod firewall;
 pub mod foreign;
 pub mod forwarding;

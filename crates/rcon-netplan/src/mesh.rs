@@ -127,6 +127,7 @@ impl Mesh {
             vni: MESH_VNI,
             encrypted: true,
             internal: true,
+            isolated: false,
             mtu,
             subnets: self.prefixes().map(|prefix| OverlaySubnet { prefix, gateway: None }).collect(),
             local: BTreeMap::new(),

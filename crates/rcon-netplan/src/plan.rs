@@ -7,6 +7,7 @@ use rcon_types::Protocol;
 
 use crate::{
     balancer::Balancer,
+    egress::EgressPolicy,
     firewall,
     forwarding::{FOR_CONTAINERS, OFF, SWITCH_V4, SWITCH_V6},
     kernel::{KernelState, Link, LinkKind, Namespace, NamespaceState, Port, Table},
@@ -156,6 +157,9 @@ impl<'a> Planner<'a> {
         // Also where the route went with its interface: the policy rule is still there.
         for route in observed.marked_routes.difference(&wanted.marked_routes) {
             self.push(self.scope(namespace, &route.link), namespace, Action::DeleteMarkedRoute(route.clone()));
+        }
+        for policy in observed.egress.iter().rev().filter(|policy| !wanted.egress.contains(policy)) {
+            self.push(whole(namespace), namespace, Action::DeleteEgressPolicy(policy.clone()));
         }
     }
 
@@ -373,6 +377,12 @@ impl<'a> Planner<'a> {
         for route in &wanted.marked_routes {
             if self.gone.contains(&(namespace, route.link.as_str())) || !observed.marked_routes.contains(route) {
                 self.push(self.scope(namespace, &route.link), namespace, Action::AddMarkedRoute(route.clone()));
+            }
+        }
+        for policy in &wanted.egress {
+            let lost = matches!(policy, EgressPolicy::Route(_)) && self.gone.contains(&(namespace, names::OVERLAY_LINK));
+            if lost || !observed.egress.contains(policy) {
+                self.push(whole(namespace), namespace, Action::AddEgressPolicy(policy.clone()));
             }
         }
         if wanted.balancer != observed.balancer {

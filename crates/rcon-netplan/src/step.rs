@@ -11,6 +11,7 @@ use rcon_types::{ContainerId, MacAddr, NetworkId};
 
 use crate::{
     balancer::Balancer,
+    egress::EgressPolicy,
     kernel::{Link, Namespace, Port, Route},
     members::Member,
     published::Entrance,
@@ -185,6 +186,10 @@ pub enum Action {
     AddMarkedRoute(Route),
     /// Remove both.
     DeleteMarkedRoute(Route),
+    /// Add a policy rule or route for traffic that leaves containers.
+    AddEgressPolicy(EgressPolicy),
+    /// Remove one.
+    DeleteEgressPolicy(EgressPolicy),
     /// Bring the load balancer to this state in one transaction, then delete the UDP flows to backends that have left.
     Balance(Balancer),
     /// One transaction of nft's language for all tables of the namespace.
@@ -266,6 +271,8 @@ impl fmt::Display for Action {
             Self::AddRoute(route) => write!(f, "add route {route}"),
             Self::DeleteRoute(route) => write!(f, "delete route {route}"),
             Self::AddMarkedRoute(route) => write!(f, "add route {route} for marked packets"),
+            Self::AddEgressPolicy(policy) => write!(f, "add {policy}"),
+            Self::DeleteEgressPolicy(policy) => write!(f, "delete {policy}"),
             Self::DeleteMarkedRoute(route) => write!(f, "delete route {route} for marked packets"),
             Self::Balance(balancer) => balancer.fmt(f),
             Self::Firewall { script } => write!(f, "load {} lines of firewall rules", script.lines().count()),

@@ -17,6 +17,7 @@ use self::update::Selection;
 use crate::{
     constants::{GATEWAY_MAC, INNER_VXLAN_PORT, REPLICATION_MAC},
     desired::{EncryptedBackend, HostNetwork, LocalEndpoint, OverlayNetwork},
+    egress,
     firewall::{self, HostRules, OverlayRules, Tracking},
     forwarding::{FOR_CONTAINERS, Forwarding, SWITCH_V4, SWITCH_V6},
     kernel::{KernelState, Link, LinkKind, Namespace, Port, Route},
@@ -186,7 +187,7 @@ impl Wanted {
 
         let container = self.state.namespace_mut(inside);
         container.redirects_dns = true;
-        container.routes.extend(routes(network, endpoint));
+        container.routes.extend(routes(network, endpoint).chain(isolated_routes(network, endpoint)));
     }
 
     /// The interface in the container, of whatever kind it is.
@@ -235,8 +236,9 @@ impl Wanted {
         }
         gateways.extend(has_ipv6.then(|| IpAddr::V6(facts.link.host_v6.addr())));
         self.add_forwarding(has_ipv6, facts);
-        let routes = gateways.into_iter().map(|gateway| default_route(gateway, names::OVERLAY_LINK));
-        self.state.namespace_mut(Namespace::Overlay).routes.extend(routes);
+        let overlay = self.state.namespace_mut(Namespace::Overlay);
+        overlay.routes.extend(gateways.into_iter().map(|gateway| default_route(gateway, names::OVERLAY_LINK)));
+        overlay.egress = egress::policy(desired, &facts.link, wireguard_needed(desired));
     }
 
     fn add_wireguard(&mut self, desired: &HostNetwork) {
@@ -353,7 +355,7 @@ fn destination(network: &OverlayNetwork, desired: &HostNetwork, node: rcon_types
 
 /// Whoever speaks on it must be known to live behind it.
 fn port_of(network: &OverlayNetwork, stations: BTreeSet<MacAddr>) -> Port {
-    Port { bridge: names::bridge(network.vni), locked: true, stations, ..Port::default() }
+    Port { bridge: names::bridge(network.vni), locked: true, isolated: network.isolated, stations, ..Port::default() }
 }
 
 /// The way out is by the gateways of an endpoint's own subnets. The network's other subnets are on the same wire, and need no router.
@@ -365,6 +367,16 @@ fn routes<'a>(network: &'a OverlayNetwork, endpoint: &'a LocalEndpoint) -> impl 
         }
         let gateway = subnet.gateway.filter(|_| endpoint.default_route && network.has_egress())?;
         Some(default_route(gateway, &endpoint.interface))
+    })
+}
+
+/// A container on an isolated network has no neighbours, so the other addresses of its subnet mean machines outside. The two halves of the
+/// subnet take precedence over the interface's own route.
+fn isolated_routes<'a>(network: &'a OverlayNetwork, endpoint: &'a LocalEndpoint) -> impl Iterator<Item = Route> + 'a {
+    let subnets = network.subnets.iter().filter(|subnet| network.isolated && endpoint.default_route && subnet.gateway.is_some());
+    subnets.flat_map(move |subnet| {
+        let halves = subnet.prefix.trunc().subnets(subnet.prefix.prefix_len() + 1).into_iter().flatten();
+        halves.map(move |destination| Route { destination, gateway: subnet.gateway, link: endpoint.interface.clone() })
     })
 }
 

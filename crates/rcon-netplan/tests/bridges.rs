@@ -190,6 +190,7 @@ fn a_container_on_a_bridge_and_an_overlay_has_an_end_in_each_place() {
         vni: rcon_types::Vni::FIRST,
         encrypted: false,
         internal: false,
+        isolated: false,
         mtu: Mtu(1450),
         subnets: vec![OverlaySubnet { prefix: "10.0.0.0/24".parse().unwrap(), gateway: Some("10.0.0.1".parse().unwrap()) }],
         local: [(EndpointId::from_bytes([3; 16]), local)].into(),

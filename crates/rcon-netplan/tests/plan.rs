@@ -26,6 +26,7 @@ fn one_network(encrypted: bool) -> HostNetwork {
         vni: Vni::FIRST,
         encrypted,
         internal: false,
+        isolated: false,
         mtu: Mtu(1450),
         subnets: vec![OverlaySubnet { prefix: "10.0.0.0/24".parse().unwrap(), gateway: Some("10.0.0.1".parse().unwrap()) }],
         local: [(EndpointId::from_bytes([2; 16]), local)].into(),

@@ -17,6 +17,7 @@ use rcon_netplan::{
 };
 use rcon_proto::{
     convert::{self, Malformed},
+    services::INGRESS_NETWORK,
     v1,
 };
 use rcon_types::{ClusterId, ContainerId, EndpointId, Mtu, NetworkId, NodeId, Vni};
@@ -186,6 +187,7 @@ fn network(
         vni: Vni::new(wire.vni).ok_or(Malformed { field: "vni", why: "it has more than 24 bits".to_owned() })?,
         encrypted: spec.encrypted,
         internal: spec.internal,
+        isolated: wire.id[..] == INGRESS_NETWORK.to_bytes(),
         mtu: Mtu(assignment.mtu),
         subnets: wire.subnets.iter().map(|subnet| overlay_subnet(subnet, spec.internal)).collect::<Result<_, _>>()?,
         local: BTreeMap::new(),

@@ -74,6 +74,7 @@ mod tests {
             vni: Vni::new(vni).unwrap(),
             encrypted: true,
             internal: false,
+            isolated: false,
             mtu: Mtu(1370),
             subnets: vec![OverlaySubnet { prefix: prefix.parse().unwrap(), gateway: None }],
             local: BTreeMap::new(),

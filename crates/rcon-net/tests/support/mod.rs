@@ -273,6 +273,7 @@ pub fn network(number: u8, encrypted: bool) -> OverlayNetwork {
         vni: Vni::new(4096 + u32::from(number)).unwrap(),
         encrypted,
         internal: false,
+        isolated: false,
         mtu: Mtu(UNDERLAY_MTU).inside_overlay(encrypted, false),
         subnets: vec![subnet(v4, 24), subnet(v6, 64)],
         local: BTreeMap::new(),

@@ -20,6 +20,9 @@ use crate::{
 /// The mesh's MTU is below that of clients and of most tasks, and nobody resends a UDP datagram after an ICMP error. So large ones lose
 /// their DF flag and are fragmented. Those without an id keep it: they could not be reassembled safely (RFC 6864), and come from sockets
 /// that do their own path MTU discovery, such as QUIC servers.
+///
+/// A container that connects to this node's address in the mesh means a machine outside ([`crate::egress`]). A translation that changes
+/// nothing keeps the load balancer from that connection.
 pub(crate) fn inet_chains() -> String {
     let smallest_mtu = Mtu::SMALLEST.0;
     let bridge = names::bridge(MESH_VNI);
@@ -45,6 +48,10 @@ pub(crate) fn inet_chains() -> String {
 \tchain mesh_fragments {{
 \t\ttype filter hook prerouting priority -90; policy accept;
 \t\tip protocol udp ip length > {smallest_mtu} ip id != 0 ct status dnat ip frag-off set 0
+\t}}
+\tchain mesh_bypass {{
+\t\ttype nat hook prerouting priority -101; policy accept;
+\t\tiifname != \"{bridge}\" ip daddr {SUBNET_V4} dnat ip to ip daddr
 \t}}
 \tchain mesh_own_replies {{
 \t\ttype route hook output priority -150; policy accept;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use rcon_netplan::{
+use rcon_netplan::{egress::EgressPolicy, names::OVERLAY_LINK, 
     Action, Entrance, KernelState, Member, Namespace, Step, bridge_rules, firewall,
     kernel::{Link, LinkKind, NamespaceState, Port, Route, Table},
 };
@@ -52,6 +52,9 @@ impl Model {
             Action::AddMarkedRoute(route) if !self.link(namespace, &route.link)?.up => return Err("its interface is down".into()),
             Action::AddMarkedRoute(route) => drop(self.namespace(namespace)?.marked_routes.insert(route.clone())),
             Action::DeleteMarkedRoute(route) => drop(self.namespace(namespace)?.marked_routes.remove(route)),
+            Action::AddEgressPolicy(EgressPolicy::Route(_)) if !self.link(namespace, OVERLAY_LINK)?.up => return Err("the link is down".into()),
+            Action::AddEgressPolicy(policy) => drop(self.namespace(namespace)?.egress.insert(policy.clone())),
+            Action::DeleteEgressPolicy(policy) => drop(self.namespace(namespace)?.egress.remove(policy)),
             Action::Balance(balancer) => self.namespace(namespace)?.balancer = balancer.clone(),
             Action::SetPort { name, port } => self.set_port(namespace, name, port)?,
             action => self.change_link(namespace, action)?,
@@ -112,6 +115,7 @@ impl Model {
         let Some(state) = self.state.namespaces.get_mut(&namespace) else { return };
         let Some(link) = state.links.remove(name) else { return };
         state.routes.retain(|route| route.link != name);
+        state.egress.retain(|policy| name != OVERLAY_LINK || !matches!(policy, EgressPolicy::Route(_)));
         state.marked_routes.retain(|route| route.link != name);
         for port in state.links.values_mut().filter(|link| link.port.as_ref().is_some_and(|port| port.bridge == name)) {
             port.port = None;
@@ -229,6 +233,7 @@ impl Model {
         self.link(namespace, name)?.up = up;
         if !up {
             self.namespace(namespace)?.routes.retain(|route| route.link != name);
+            self.namespace(namespace)?.egress.retain(|policy| name != OVERLAY_LINK || !matches!(policy, EgressPolicy::Route(_)));
             self.namespace(namespace)?.marked_routes.retain(|route| route.link != name);
         }
         Ok(())

@@ -220,6 +220,7 @@ impl World {
             vni: Vni::new(4096 + u32::from(number)).unwrap(),
             encrypted: network.encrypted,
             internal: network.internal,
+            isolated: false,
             mtu: Mtu(if network.small { 1300 } else { 1370 }),
             subnets,
             local: local.collect(),
