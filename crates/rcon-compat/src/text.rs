@@ -63,13 +63,5 @@ pub fn quoted(text: &str) -> String {
 
 /// Text with its control characters escaped, so that it can neither steer a terminal nor break a table.
 pub fn printable(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() {
-            escaped.extend(character.escape_default());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
+    rcon_types::text::escape_controls(text).into_owned()
 }

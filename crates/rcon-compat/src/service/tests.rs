@@ -134,8 +134,8 @@ fn the_pretty_form_has_dockers_layout() {
 #[test]
 fn control_characters_are_escaped_in_text_for_people() {
     let text = pretty(&service(|spec| spec.labels = [("a\x1b[2J".into(), "b\nc\u{9b}".into())].into()), NOW_MS);
-    assert!(text.contains("Labels:\n a\\u{1b}[2J=b\\nc\\u{9b}\n"), "{text}");
-    assert_eq!(task_row(&failed_task("a\tb\x07"), true, false, NOW_MS)["Error"], "\"a\\tb\\u{7}\"");
+    assert!(text.contains("Labels:\n a\\x1b[2J=b\\nc\\u009b\n"), "{text}");
+    assert_eq!(task_row(&failed_task("a\tb\x07"), true, false, NOW_MS)["Error"], "\"a\\tb\\x07\"");
 }
 
 #[test]

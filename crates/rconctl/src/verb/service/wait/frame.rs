@@ -136,7 +136,7 @@ mod tests {
             v1::TaskView { current: false, ..task(4, Failed, "of an earlier specification") },
         ];
         let shown: Vec<String> = problems(&tasks).iter().map(Problem::to_string).collect();
-        assert_eq!(shown, ["web.2: exit\\u{1b} 3", "web.3: no suitable node"]);
+        assert_eq!(shown, ["web.2: exit\\x1b 3", "web.3: no suitable node"]);
     }
 
     #[test]
