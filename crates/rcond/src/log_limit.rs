@@ -11,11 +11,13 @@ use std::{
 
 use tracing_subscriber::fmt::MakeWriter;
 
+use crate::log_escape::EscapedLine;
+
 /// Most lines in one [`WINDOW`].
 const BURST: u64 = 2000;
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// Standard error; rate-limited if that is the journal.
+/// Standard error, with control characters escaped; rate-limited if that is the journal.
 pub struct LimitedStderr {
     window: Option<Mutex<Window>>,
     is_json: bool,
@@ -35,7 +37,7 @@ impl MakeWriter<'_> for LimitedStderr {
 
     /// Called once for each line.
     fn make_writer(&self) -> Self::Writer {
-        let Some(window) = &self.window else { return Box::new(io::stderr()) };
+        let Some(window) = &self.window else { return Box::new(EscapedLine::new(io::stderr(), self.is_json)) };
         let Some(dropped) = window.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now()) else {
             return Box::new(io::sink());
         };
@@ -46,7 +48,7 @@ impl MakeWriter<'_> for LimitedStderr {
             // There is nowhere to report a failure to log.
             let _ = io::stderr().write_all((line + "\n").as_bytes());
         }
-        Box::new(io::stderr())
+        Box::new(EscapedLine::new(io::stderr(), self.is_json))
     }
 }
 

@@ -18,6 +18,7 @@ mod doctor;
 mod host_details;
 mod local_services;
 mod locking;
+mod log_escape;
 mod log_limit;
 mod logging;
 mod node;
