@@ -135,3 +135,9 @@ fn the_hosts_network_is_used_without_aliases_or_ports() {
         assert!(files.stack().networks.is_empty() && files.spec("web").endpoint.unwrap().ports.is_empty());
     }
 }
+
+#[test]
+fn ports_in_host_mode_are_kept_on_the_hosts_network() {
+    let files = web("network_mode: host, ports: [80, {target: 9100, published: 9100, mode: host}]");
+    assert_eq!(files.spec("web").endpoint.unwrap().ports.iter().map(|port| port.published).collect::<Vec<_>>(), [9100]);
+}

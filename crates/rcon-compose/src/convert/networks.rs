@@ -129,12 +129,17 @@ fn subnet(config: Field<'_>) -> Option<v1::Subnet> {
 pub fn endpoint(service: Field<'_>, networks: &[v1::NetworkAttachment]) -> v1::EndpointSpec {
     let mode = service.get("deploy").get("endpoint_mode").choice(&[EndpointMode::Vip, EndpointMode::Dnsrr], words::endpoint_mode);
     let mut endpoint = v1::EndpointSpec { mode: mode.unwrap_or_default().into(), ports: Vec::new() };
-    if networks.iter().any(|attachment| attachment.network == "host" || attachment.network == "none") {
-        service.get("ports").ignore("tasks on the network `host` or `none` have no ports to publish");
+    let is_on = |network: &str| networks.iter().any(|attachment| attachment.network == network);
+    if is_on("none") {
+        service.get("ports").ignore("tasks on the network `none` have no ports to publish");
         return endpoint;
     }
     for item in service.get("ports").items() {
         for port in port_range(item) {
+            if is_on("host") && port.mode() == PublishMode::Ingress {
+                item.ignore("the routing mesh does not reach tasks on the network `host`");
+                break;
+            }
             let conflicts = |other: &v1::ServicePort| {
                 port.published != 0 && (other.published, &other.protocol, &other.address) == (port.published, &port.protocol, &port.address)
             };

@@ -182,7 +182,7 @@ fn ports(endpoint: &mut v1::EndpointSpec, networks: &[v1::NetworkAttachment]) ->
     const FLAG: &str = "--publish";
     let mode = v1::EndpointMode::try_from(endpoint.mode).map_err(|_| refusal("--endpoint-mode", UNKNOWN))?;
     check(endpoint.ports.len() <= MAX_SERVICE_PORTS, FLAG, format!("a service has at most {MAX_SERVICE_PORTS} ports"))?;
-    let has_no_interface = networks.iter().any(|attachment| ["host", "none"].contains(&attachment.network.as_str()));
+    let is_on = |network: &str| networks.iter().any(|attachment| attachment.network == network);
     for port in &mut endpoint.ports {
         if port.protocol.is_empty() {
             "tcp".clone_into(&mut port.protocol);
@@ -191,7 +191,8 @@ fn ports(endpoint: &mut v1::EndpointSpec, networks: &[v1::NetworkAttachment]) ->
         check(["tcp", "udp", "sctp"].contains(&port.protocol.as_str()), FLAG, "the protocols are tcp, udp and sctp")?;
         check((1..=0xffff).contains(&port.target) && port.published <= 0xffff, FLAG, "a port must be from 1 to 65535")?;
         convert::ip("address", &port.address).map_err(|error| refusal(FLAG, error))?;
-        check(!has_no_interface, FLAG, "tasks on network `host` or `none` have no ports to publish")?;
+        check(!is_on("none"), FLAG, "tasks on network `none` have no ports to publish")?;
+        check(!in_mesh || !is_on("host"), FLAG, "the routing mesh does not reach tasks on network `host`; publish with mode=host")?;
         check(!in_mesh || port.protocol != "sctp", FLAG, "the routing mesh carries tcp and udp; publish sctp with mode=host")?;
         check(!in_mesh || mode == v1::EndpointMode::Vip, FLAG, "--endpoint-mode dnsrr has no routing mesh; publish with mode=host")?;
     }

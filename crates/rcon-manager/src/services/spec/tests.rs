@@ -62,3 +62,11 @@ fn a_refusal_names_the_flag() {
         assert!(failure.message.contains(flag), "{flag}: {failure}");
     }
 }
+
+#[test]
+fn a_task_on_the_hosts_network_may_have_ports_in_host_mode() {
+    let mut spec = service_spec("exporter", &[], Some(9100));
+    container(&mut spec).networks = vec![attachment("host")];
+    port(&mut spec).set_mode(v1::PublishMode::Host);
+    assert_eq!(normalise(&Fixture::new().state, spec).unwrap().endpoint.unwrap().ports.len(), 1);
+}
