@@ -107,3 +107,21 @@ fn what_cannot_be_changed_is_said_before_anything_is() {
         assert_has(&lines(&plan(&files, &cluster).1.errors).concat(), &[part]);
     }
 }
+
+#[test]
+fn a_port_is_given_up_before_it_is_taken() {
+    let stack = |[a, b, c]: [u16; 3], rest: &str| {
+        let service = |port| format!("image: a, ports: ['{port}:80']");
+        compose(&format!("services: {{a: {{{}}}, b: {{{}{rest}}}, c: {{{}}}}}", service(a), service(b), service(c)))
+    };
+    let steps = |after: &Files| {
+        let (plan, _) = plan(after, &deployed(&stack([1, 2, 3], "")));
+        assert!(plan.port_releases.iter().all(|spec| spec.endpoint.as_ref().unwrap().ports.is_empty()));
+        let releases = plan.port_releases.iter().map(|spec| format!("-{}", &spec.name[5..]));
+        let groups = plan.service_groups().map(|group| group.iter().map(|step| &step.spec.name[5..]).collect::<String>());
+        releases.chain(groups).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(steps(&stack([2, 3, 4], "")), "c b a");
+    assert_eq!(steps(&stack([2, 1, 3], "")), "-b ca b");
+    assert_eq!(steps(&stack([2, 4, 3], ", depends_on: [a]")), "-b ca b");
+}

@@ -5,6 +5,7 @@
 
 mod differences;
 mod existing;
+mod ports;
 
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
@@ -36,6 +37,8 @@ pub struct Plan {
     stack: String,
     /// The names of the services to prune.
     pub removals: Vec<String>,
+    /// Current specifications without the ports that other services take, where no order of the updates frees them in time.
+    pub port_releases: Vec<v1::ServiceSpec>,
     /// The networks to create, those with subnets of their own first.
     pub networks: Vec<v1::NetworkSpec>,
     /// The secrets and configs to create or change.
@@ -72,11 +75,13 @@ impl Plan {
         }
         // A dependency comes first, or its old tasks would satisfy the condition. Updates come first, since they may free ports.
         stack.services.sort_by_cached_key(|service| (service.level, cluster.service(&service.spec.name).is_none()));
+        let port_releases = ports::order(&mut stack.services, cluster);
         let is_orphan = |spec: &&v1::ServiceSpec| prune && !stack.services.iter().any(|service| service.spec.name == spec.name);
         existing::check_secrets(stack, cluster, diagnostics);
         Self {
             stack: stack.name.clone(),
             removals: cluster.services.iter().filter(is_orphan).map(|spec| spec.name.clone()).collect(),
+            port_releases,
             networks: existing::missing_networks(stack, cluster, diagnostics),
             ..Self::default()
         }
@@ -89,12 +94,12 @@ impl Plan {
         }
     }
 
-    /// The request that checks the stack's services as if the steps so far were done.
+    /// The request that checks the stack's services as if the steps so far were done. Its answer begins with one entry for each port release.
     #[must_use]
     pub fn validation(&self, stack: &Stack) -> v1::ValidateServicesRequest {
         let versioned = self.secrets.iter().filter(|step| step.effect.created || step.effect.data_changed);
         v1::ValidateServicesRequest {
-            specs: stack.services.iter().map(|service| service.spec.clone()).collect(),
+            specs: self.port_releases.iter().chain(stack.services.iter().map(|service| &service.spec)).cloned().collect(),
             planned_networks: self.networks.clone(),
             planned_secrets: versioned.map(|step| v1::SecretName { kind: step.request.kind, name: step.request.name.clone() }).collect(),
             planned_removals: self.removals.clone(),

@@ -19,6 +19,7 @@ pub type Logins = BTreeMap<String, v1::RegistryLogin>;
 /// Returns the services that there is a reason to wait for.
 pub async fn run(agent: &Agent, plan: &Plan, logins: &Logins) -> Result<Vec<v1::ServiceView>, Report> {
     concurrently(plan.removals.iter().map(|name| remove_service(agent, name))).await?;
+    concurrently(plan.port_releases.iter().map(|spec| release_ports(agent, spec))).await?;
     let (fixed, allocated) = plan.networks.split_at(plan.networks.partition_point(|network| !network.subnets.is_empty()));
     concurrently(fixed.iter().map(|network| create_network(agent, network))).await?;
     tokio::try_join!(
@@ -41,6 +42,12 @@ pub async fn concurrently<T>(steps: impl Iterator<Item = impl Future<Output = Re
 pub async fn remove_service(agent: &Agent, name: &str) -> Result<(), Report> {
     line(format!("Removing service {name}"))?;
     client::call(agent.services().remove(v1::ServiceReference { service: name.to_owned() })).await.map(drop)
+}
+
+async fn release_ports(agent: &Agent, spec: &v1::ServiceSpec) -> Result<(), Report> {
+    line(format!("Updating service {}, whose ports pass to another service", spec.name))?;
+    let request = v1::UpdateServiceRequest { service: spec.name.clone(), spec: Some(spec.clone()), ..Default::default() };
+    client::call(agent.services().update(request)).await.map(drop)
 }
 
 async fn create_network(agent: &Agent, spec: &v1::NetworkSpec) -> Result<(), Report> {

@@ -67,7 +67,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let logins = Box::pin(args.images.logins(&stack)).await?;
     report(&mut diagnostics)?;
 
-    for (service, validated) in stack.services.iter().zip(client::validate(agent, plan.validation(&stack)).await?) {
+    let answers = client::validate(agent, plan.validation(&stack)).await?.into_iter().skip(plan.port_releases.len());
+    for (service, validated) in stack.services.iter().zip(answers) {
         plan.add_service(service, validated, &mut diagnostics);
     }
     report(&mut diagnostics)?;
