@@ -10,7 +10,9 @@ use std::{
 };
 
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, setsockopt, socket, sockopt};
-use rcon_netplan::{HostNetwork, MESH_NETWORK, Mesh, MeshAddress, MeshPort, OverlayNetwork, OverlaySubnet, PublishedPort, mesh::MESH_VNI, names};
+use rcon_netplan::{
+    HostNetwork, MESH_NETWORK, Mesh, MeshAddress, MeshPort, OverlayNetwork, OverlaySubnet, PublishedPort, mesh::MESH_VNI, names,
+};
 use rcon_types::{Mtu, Protocol};
 
 use crate::support::{
@@ -267,7 +269,12 @@ fn nothing_of_the_mesh_remains_after_its_last_port() {
     for host in [0, 1] {
         apply(&cluster.lab, host, &cluster.world.seen_by(&cluster.lab, host));
         let state = run(&cluster.lab.overlay(host), "nft list ruleset; ip rule; ip -6 rule; ip route show table all; ip link");
-        assert!(["rcon_lb", "mesh", "lookup 100", "table 100", "lookup 101", "table 101", "rcb1", "rct1"].iter().all(|trace| !state.contains(trace)), "{state}");
+        assert!(
+            ["rcon_lb", "mesh", "lookup 100", "table 100", "lookup 101", "table 101", "rcb1", "rct1"]
+                .iter()
+                .all(|trace| !state.contains(trace)),
+            "{state}"
+        );
     }
     assert_eq!(answers(&cluster.outside, tcp, ENTRY_V4), "ConnectionRefused");
 }

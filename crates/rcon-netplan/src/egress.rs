@@ -93,7 +93,9 @@ impl fmt::Display for EgressPolicy {
         match self {
             Self::LocalLast => write!(f, "rule {LOCAL_PRIORITY} lookup local"),
             Self::Route(gateway) => write!(f, "route default via {gateway} dev {OVERLAY_LINK} table {TABLE}"),
-            Self::Exception { input, destination } => write!(f, "rule {EXCEPTION_PRIORITY} to {destination} iif {input} goto {LOCAL_PRIORITY}"),
+            Self::Exception { input, destination } => {
+                write!(f, "rule {EXCEPTION_PRIORITY} to {destination} iif {input} goto {LOCAL_PRIORITY}")
+            }
             Self::Destination(prefix) => write!(f, "rule {DESTINATION_PRIORITY} to {prefix} lookup {TABLE}"),
         }
     }

@@ -5,6 +5,7 @@
 
 pub mod assignments;
 pub mod batches;
+pub mod cluster_ports;
 pub mod convert;
 pub mod fingerprint;
 pub mod heartbeat;

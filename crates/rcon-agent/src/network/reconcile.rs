@@ -18,7 +18,7 @@ use std::{
 
 use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
 use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK};
-use rcon_proto::v1::Assignments;
+use rcon_proto::{cluster_ports::ClusterPort, v1::Assignments};
 use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
     sync::{Notify, watch},
@@ -275,7 +275,8 @@ impl Reconciler {
     async fn prepare(&mut self, set: &Arc<Assignments>, table: &Arc<Table>, locals: &Arc<LocalTable>) -> Prepared {
         let mut desired = self.desired.compute(set, table, locals, self.capabilities.backend);
         // Reserved first: a port that a process of the host has must not be redirected.
-        let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests).await;
+        let cluster_ports = ClusterPort::of_assignments(set);
+        let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests, &cluster_ports).await;
         desired.grant(&mesh_ports.granted);
         let Desired { network: mut wanted, malformed, .. } = desired;
         if set.node.is_none() {
@@ -297,6 +298,9 @@ impl Reconciler {
         // ready must not be told by ICMP that nobody is there.
         wanted.listens = self.tunnel_needed.is_some_and(|at| at.elapsed() < limits::TUNNEL_IDLE);
         self.obstacles(&wanted, &mut problems);
+        let withdrawn = self.ports.yield_to_cluster(&cluster_ports, &mut wanted, table).await;
+        // A problem without a network would be shown to every container that joins one.
+        problems.extend(withdrawn.into_iter().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));
 
         let has_mesh_ports = mesh_ports.refused.is_empty();
         problems.extend(mesh_ports.refused.into_values().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));

@@ -1,6 +1,7 @@
 //! The gRPC service `Services`. Thin: each call is authorised by the table and handed on. All reads are linearizable.
 
 mod changes;
+pub(crate) mod cluster_ports;
 mod preview;
 mod spec;
 pub(crate) mod tasks;

@@ -39,6 +39,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     process::validate(container)?;
     networks(state, &mut container.networks)?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
+    super::cluster_ports::check_service(state, &spec)?;
     rcon_planner::validate(&spec)?;
     Ok(spec)
 }

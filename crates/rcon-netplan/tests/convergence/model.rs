@@ -6,9 +6,12 @@ use std::{
 };
 
 use ipnet::IpNet;
-use rcon_netplan::{egress::EgressPolicy, names::OVERLAY_LINK, 
-    Action, Entrance, KernelState, Member, Namespace, Step, bridge_rules, firewall,
+use rcon_netplan::{
+    Action, Entrance, KernelState, Member, Namespace, Step, bridge_rules,
+    egress::EgressPolicy,
+    firewall,
     kernel::{Link, LinkKind, NamespaceState, Port, Route, Table},
+    names::OVERLAY_LINK,
 };
 use rcon_types::{ContainerId, MacAddr};
 
@@ -52,7 +55,9 @@ impl Model {
             Action::AddMarkedRoute(route) if !self.link(namespace, &route.link)?.up => return Err("its interface is down".into()),
             Action::AddMarkedRoute(route) => drop(self.namespace(namespace)?.marked_routes.insert(route.clone())),
             Action::DeleteMarkedRoute(route) => drop(self.namespace(namespace)?.marked_routes.remove(route)),
-            Action::AddEgressPolicy(EgressPolicy::Route(_)) if !self.link(namespace, OVERLAY_LINK)?.up => return Err("the link is down".into()),
+            Action::AddEgressPolicy(EgressPolicy::Route(_)) if !self.link(namespace, OVERLAY_LINK)?.up => {
+                return Err("the link is down".into());
+            }
             Action::AddEgressPolicy(policy) => drop(self.namespace(namespace)?.egress.insert(policy.clone())),
             Action::DeleteEgressPolicy(policy) => drop(self.namespace(namespace)?.egress.remove(policy)),
             Action::Balance(balancer) => self.namespace(namespace)?.balancer = balancer.clone(),

@@ -10,6 +10,7 @@ use rcon_netplan::{
     published::overlap,
     relay::{HeldPort, Refused},
 };
+use rcon_proto::cluster_ports::ClusterPort;
 use rcon_types::{ContainerId, PortRange, Protocol, Publication};
 
 use crate::network::attachments::Table;
@@ -25,6 +26,8 @@ pub struct Host<'a> {
     pub begin: u16,
     /// The ports of the routing mesh.
     pub mesh: &'a [PublishedPort],
+    /// The ports of the cluster, in use or not.
+    pub cluster: &'a [ClusterPort],
 }
 
 /// A port that cannot be had.
@@ -53,6 +56,9 @@ pub fn choose(host: &Host<'_>, wishes: &[Publication], table: &Table, busy: &[Re
     for port in host.mesh {
         taken.entry((port.protocol, port.port)).or_default().push((port.address, None));
         numbers.insert((port.protocol, port.own_number));
+    }
+    for port in host.cluster {
+        taken.entry(port.key()).or_default().push((None, None));
     }
     for Refused { port: HeldPort { protocol, address, port, .. }, .. } in busy {
         taken.entry((*protocol, *port)).or_default().push((*address, None));
@@ -104,7 +110,7 @@ mod tests {
     use super::*;
     use crate::network::attachments::ContainerNetworks;
 
-    const HOST: Host<'_> = Host { address: None, free: range(40000, 40002), begin: 40001, mesh: &[] };
+    const HOST: Host<'_> = Host { address: None, free: range(40000, 40002), begin: 40001, mesh: &[], cluster: &[] };
 
     const fn range(first: u16, last: u16) -> PortRange {
         match PortRange::new(first, last) {
@@ -185,6 +191,13 @@ mod tests {
         let beside_mesh = |flag| choose(&Host { mesh: &mesh, ..HOST }, &wishes(&[flag]), &Table::new(), &[]);
         assert!(beside_mesh("8080:80").is_err());
         assert_eq!(beside_mesh("192.0.2.1:8080:80").unwrap()[0].own_number, 65535);
+    }
+
+    #[test]
+    fn a_port_of_the_cluster_is_neither_given_nor_chosen() {
+        let host = Host { cluster: &[ClusterPort::Encrypted(40001)], ..HOST };
+        let port = |flag| choose(&host, &wishes(&[flag]), &Table::new(), &[]).ok().map(|ports| ports[0].port);
+        assert_eq!(["127.0.0.1:40001:53/udp", "53/udp", "40001:53/tcp"].map(port), [None, Some(40002), Some(40001)]);
     }
 
     #[test]

@@ -10,9 +10,10 @@ use rcon_netplan::{
     PublishedPort,
     relay::{HeldPort, Refused},
 };
+use rcon_proto::cluster_ports::ClusterPort;
 use rcon_types::{Failure, FailureKind, Protocol};
 
-use super::{Ports, held_by, holder, words};
+use super::{Ports, cluster, holder, words};
 use crate::network::attachments::Table;
 
 /// A port that a service publishes on every node.
@@ -39,7 +40,7 @@ pub struct MeshPorts {
 
 impl Ports {
     /// Reserves `requests` and releases the mesh's other ports. Quick if nothing has changed and nothing was refused.
-    pub async fn reserve_mesh(&self, requests: &[MeshRequest]) -> MeshPorts {
+    pub async fn reserve_mesh(&self, requests: &[MeshRequest], cluster: &[ClusterPort]) -> MeshPorts {
         if requests.is_empty() {
             // `hold` releases them.
             *self.mesh() = MeshPorts::default();
@@ -48,8 +49,9 @@ impl Ports {
         let mut held = self.held.lock().await;
         let previous = self.mesh().clone();
         let (wanted, mut ports) = self.attachments.read(|table| {
-            let ports = plan(requests, self.address, table, &previous.granted);
-            (held_by(table, &ports.granted), ports)
+            let mut ports = plan(requests, self.address, table, &previous.granted);
+            refuse_cluster_ports(&mut ports, cluster);
+            (self.held_by(table, &ports.granted), ports)
         });
         if held.as_ref() != Some(&wanted) {
             // Without the relay the ports are published unreserved, like those of containers; `hold` reports that.
@@ -85,6 +87,15 @@ fn plan(requests: &[MeshRequest], default_address: Option<IpAddr>, table: &Table
         }
     }
     ports
+}
+
+/// Managers refuse such services, but one may have been stored by an older version, or this node may have another control port.
+fn refuse_cluster_ports(ports: &mut MeshPorts, cluster: &[ClusterPort]) {
+    ports.granted.retain(|port| {
+        let Some(taken) = cluster::taken_by(cluster, port) else { return true };
+        ports.refused.insert(port.into(), taken.refusal().during(format!("could not publish port {port} of a service on this node")));
+        false
+    });
 }
 
 fn explain(refused: &Refused) -> Failure {
@@ -137,6 +148,13 @@ mod tests {
         let first = plan(&requests, None, &table(), &[]).granted;
         assert_eq!(first[0].own_number, 65535);
         assert_eq!(plan(&requests, None, &Table::new(), &first).granted, first);
+    }
+
+    #[test]
+    fn a_stored_service_does_not_get_a_port_of_the_cluster() {
+        let mut ports = plan(&[request(None, 2377), request(None, 80)], None, &Table::new(), &[]);
+        refuse_cluster_ports(&mut ports, &[ClusterPort::Control(2377), ClusterPort::Data(80)]);
+        assert_eq!((ports.granted.iter().map(|port| port.port).collect::<Vec<_>>(), ports.refused.len()), (vec![80], 1));
     }
 
     #[test]

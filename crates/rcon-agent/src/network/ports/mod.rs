@@ -5,6 +5,7 @@
 //! outlives the agent; it is told all of them each time, so that either may be started anew.
 
 mod choose;
+mod cluster;
 mod holder;
 mod mesh;
 
@@ -24,6 +25,7 @@ use rcon_netplan::{
     published::overlap,
     relay::{HeldPort, Refused, RelayReply, RelayRequest, SOCKET_FILE},
 };
+use rcon_proto::cluster_ports::ClusterPort;
 use rcon_types::{Failure, FailureKind, PortRange, Protocol, Publication};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -63,6 +65,8 @@ pub struct Ports {
     held: Mutex<Held>,
     /// The routing mesh's ports. Adding one needs the lock above as well.
     mesh: std::sync::Mutex<MeshPorts>,
+    /// The ports that the cluster needs now. They are not reserved for any container.
+    yielded: std::sync::Mutex<Vec<ClusterPort>>,
 }
 
 /// What the relay holds; `None` while that is not known.
@@ -75,15 +79,29 @@ impl Ports {
         let socket = run_dir.join(SOCKET_FILE);
         let arguments = vec!["--socket".to_owned(), socket.display().to_string()];
         let relay = Helper::new("relay", arguments, socket, run_dir);
-        Self { relay, attachments, address, held: Mutex::new(None), mesh: std::sync::Mutex::default() }
+        Self {
+            relay,
+            attachments,
+            address,
+            held: Mutex::new(None),
+            mesh: std::sync::Mutex::default(),
+            yielded: std::sync::Mutex::default(),
+        }
     }
 
     fn mesh(&self) -> MutexGuard<'_, MeshPorts> {
         self.mesh.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// What is to be held for the containers in `table`, and for the routing mesh.
+    fn held_by(&self, table: &Table, mesh: &[PublishedPort]) -> BTreeSet<HeldPort> {
+        let yielded = self.yielded.lock().unwrap_or_else(PoisonError::into_inner);
+        let ports = table.values().flat_map(|networks| &networks.ports).chain(mesh);
+        ports.filter(|port| cluster::taken_by(&yielded, port).is_none()).map(HeldPort::from).collect()
+    }
+
     /// Chooses a container's ports, holds them, and has them written down in its entry of the table: they are its own until that is gone.
-    /// `binding` is where its network has those published for which no address is asked.
+    /// `binding` is where its network has those published for which no address is asked. It gets none of `cluster`.
     ///
     /// # Errors
     /// When one cannot be had; whose it is, is in the error.
@@ -91,6 +109,7 @@ impl Ports {
         &self,
         wishes: &[Publication],
         binding: Option<IpAddr>,
+        cluster: &[ClusterPort],
         write_down: impl FnOnce(Vec<PublishedPort>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         if wishes.is_empty() {
@@ -100,13 +119,13 @@ impl Ports {
         let table = self.attachments.table();
         // As with Docker: IPv4's word for everywhere is no word against IPv6.
         let binding = binding.filter(|address| self.address.is_some() || !address.is_unspecified());
-        let outcome = match self.choose(&mut held, wishes, binding.or(self.address), &table).await {
+        let outcome = match self.choose(&mut held, wishes, binding.or(self.address), &table, cluster).await {
             Ok(chosen) => write_down(chosen),
             Err(failure) => Err(failure),
         };
         if outcome.is_err() {
             // What was held for it is given back. Where that fails, the next pass does it.
-            let wanted = held_by(&table, &self.mesh().granted);
+            let wanted = self.held_by(&table, &self.mesh().granted);
             let _ = self.tell(&mut held, wanted).await;
         }
         outcome
@@ -119,14 +138,15 @@ impl Ports {
         wishes: &[Publication],
         address: Option<IpAddr>,
         table: &Table,
+        cluster: &[ClusterPort],
     ) -> Result<Vec<PublishedPort>, Failure> {
         let free = free_ports();
         let mesh = self.mesh().granted.clone();
-        let host = Host { address, free, mesh: &mesh, begin: free.first() + random() % (free.last() - free.first()).max(1) };
+        let host = Host { address, free, mesh: &mesh, cluster, begin: free.first() + random() % (free.last() - free.first()).max(1) };
         let mut busy: Vec<Refused> = Vec::new();
         for _ in 0..CHOICES {
-            let chosen = choose(&host, wishes, table, &busy).map_err(|unavailable| explain(&unavailable, table, &mesh, &busy))?;
-            let mut wanted = held_by(table, &mesh);
+            let chosen = choose(&host, wishes, table, &busy).map_err(|unavailable| explain(&unavailable, table, &host, &busy))?;
+            let mut wanted = self.held_by(table, &mesh);
             wanted.extend(chosen.iter().map(HeldPort::from));
             let refused = self.tell(held, wanted).await?;
             // Another container's port may be refused as well, long after it was given: that is the next pass's business.
@@ -149,7 +169,7 @@ impl Ports {
     pub async fn hold(&self) -> Result<(), Failure> {
         let mut held = self.held.lock().await;
         let mesh = self.mesh().granted.clone();
-        let wanted = self.attachments.read(|table| held_by(table, &mesh));
+        let wanted = self.attachments.read(|table| self.held_by(table, &mesh));
         let known = held.as_ref() == Some(&wanted);
         if wanted.is_empty() && (known || !self.relay.answers().await) {
             *held = Some(wanted);
@@ -203,19 +223,18 @@ async fn ask(stream: UnixStream, request: &RelayRequest) -> io::Result<RelayRepl
     Ok(serde_json::from_slice(&line)?)
 }
 
-/// What is to be held for the containers in `table`, and for the routing mesh.
-fn held_by(table: &Table, mesh: &[PublishedPort]) -> BTreeSet<HeldPort> {
-    table.values().flat_map(|networks| &networks.ports).chain(mesh).map(HeldPort::from).collect()
-}
-
 fn is_among(held: &HeldPort, ports: &[PublishedPort]) -> bool {
     ports.iter().any(|port| HeldPort::from(port) == *held)
 }
 
 /// Whose the port is that somebody wants.
-fn explain(unavailable: &Unavailable, table: &Table, mesh: &[PublishedPort], busy: &[Refused]) -> Failure {
+fn explain(unavailable: &Unavailable, table: &Table, host: &Host<'_>, busy: &[Refused]) -> Failure {
     let Unavailable { wish, by } = unavailable;
     let protocol = wish.container.protocol;
+    let is_only_choice = |(own, port): (Protocol, u16)| own == protocol && wish.host.is_some_and(|range| range.ports().eq([port]));
+    if let Some(port) = host.cluster.iter().find(|port| is_only_choice(port.key())) {
+        return port.refusal();
+    }
     let asked = match (wish.host, wish.address) {
         (Some(range), Some(address)) if address.is_ipv6() => format!("port [{address}]:{range}/{protocol}"),
         (Some(range), Some(address)) => format!("port {address}:{range}/{protocol}"),
@@ -229,7 +248,7 @@ fn explain(unavailable: &Unavailable, table: &Table, mesh: &[PublishedPort], bus
     };
     let by = match by.and_then(|container| table.get(&container)) {
         Some(networks) => format!("is published by container `{}`", networks.name),
-        None if mesh.iter().any(is_asked) => "is published by a service (see `rconctl service ls`)".to_owned(),
+        None if host.mesh.iter().any(is_asked) => "is published by a service (see `rconctl service ls`)".to_owned(),
         None => {
             let refused = busy.iter().find(|refused| wish.host.is_some_and(|range| range.ports().contains(&refused.port.port)));
             match refused.map(|refused| holder::find(&refused.port)) {

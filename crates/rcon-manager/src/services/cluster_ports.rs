@@ -1,0 +1,68 @@
+//! Keeps the ports of services and those of the cluster apart, whichever changes. Pure.
+
+use rcon_proto::{cluster_ports::ClusterPort, v1};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind};
+
+/// Refuses a specification that publishes a port which the cluster uses on every node. A node refuses a control port of its own itself.
+pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
+    let Some(cluster) = state.cluster() else { return Ok(()) };
+    let mut of_nodes = state.nodes().map(|(_, node)| ClusterPort::of_node(node, cluster.data_path_port, cluster.encrypted_port));
+    let mut taken = of_nodes.next().unwrap_or_default();
+    taken.retain(|own| spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| own.is_published_by(port)));
+    if !taken.is_empty() {
+        of_nodes.for_each(|ports| taken.retain(|port| ports.contains(port)));
+    }
+    let Some(port) = taken.first() else { return Ok(()) };
+    let mut refusal = port.refusal();
+    (refusal.kind, refusal.message) = (FailureKind::InvalidArgument, format!("--publish: {}", refusal.message));
+    Err(refusal)
+}
+
+/// Refuses to move a port of the cluster to one that a service publishes.
+pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
+    let ports = |cluster: &v1::Cluster| ClusterPort::of_node(&v1::Node::default(), cluster.data_path_port, cluster.encrypted_port);
+    for moved in ports(new).into_iter().filter(|port| !ports(old).contains(port)) {
+        let publishes = |service: &&v1::Service| service.ports.iter().any(|port| moved.is_published_by(port));
+        if let Some(spec) = state.services().map(|(_, service)| service).find(publishes).and_then(|service| service.spec.as_ref()) {
+            let failure = Failure::new(FailureKind::FailedPrecondition, format!("port {moved} is published by service `{}`", spec.name));
+            return Err(failure.hint("choose another port"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{Fixture, service_spec};
+
+    fn publishing(port: u32, protocol: &str, mode: v1::PublishMode) -> v1::ServiceSpec {
+        let mut spec = service_spec("vpn", &[], Some(port));
+        let port = &mut spec.endpoint.as_mut().unwrap().ports[0];
+        (port.protocol, port.mode) = (protocol.to_owned(), mode.into());
+        spec
+    }
+
+    #[test]
+    fn a_service_cannot_publish_a_port_of_the_cluster_in_either_mode() {
+        let state = Fixture::new().state;
+        for mode in [v1::PublishMode::Ingress, v1::PublishMode::Host] {
+            for (port, protocol, other) in [(51820, "udp", "tcp"), (4789, "udp", "tcp"), (2377, "tcp", "udp")] {
+                let message = check_service(&state, &publishing(port, protocol, mode)).unwrap_err().message;
+                assert!(message.starts_with(&format!("--publish: the cluster uses port {port}/{protocol} for ")), "{message}");
+                assert_eq!(check_service(&state, &publishing(port, other, mode)), Ok(()));
+            }
+        }
+    }
+
+    #[test]
+    fn the_cluster_cannot_move_to_a_port_of_a_service() {
+        let mut fixture = Fixture::new();
+        fixture.create_service(publishing(5000, "udp", v1::PublishMode::Ingress));
+        let old = fixture.state.cluster().unwrap();
+        let moved = |encrypted_port| check_cluster(&fixture.state, old, &v1::Cluster { encrypted_port, ..old.clone() });
+        assert_eq!(moved(5000).unwrap_err().message, "port 5000/udp is published by service `vpn`");
+        assert_eq!(moved(5001), Ok(()));
+    }
+}
