@@ -6,6 +6,7 @@ mod arguments;
 mod authority;
 mod backups;
 mod closed;
+mod cluster_ports;
 mod compatibility;
 mod compose;
 mod containers;

@@ -2,6 +2,7 @@
 
 mod comparison;
 mod containers;
+mod redaction;
 mod resources;
 mod sockets;
 mod swarm;

@@ -12,7 +12,7 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use tower::ServiceExt;
 
 use crate::{
@@ -20,44 +20,54 @@ use crate::{
     limits::MAX_READ_ONLY_FILTERS,
 };
 
-/// The paths that may be read; `*` is one segment. Any other path is refused, so a new route is closed until it is listed.
-const READABLE: [&str; 19] = [
-    "/_ping",
-    "/version",
-    "/info",
-    "/events",
-    "/containers/json",
-    "/containers/*/json",
-    "/containers/*/stats",
-    "/images/json",
-    "/networks",
-    "/networks/*",
-    "/volumes",
-    "/volumes/*",
-    "/nodes",
-    "/nodes/*",
-    "/services",
-    "/services/*",
-    "/tasks",
-    "/tasks/*",
-    "/plugins",
+/// The paths that may be read, each with the type of its documents in `shown.txt`. `*` is one segment. Any other path is refused,
+/// so a new route is closed until it is listed.
+const READABLE: [(&str, &str); 19] = [
+    ("/_ping", "Numbers"),
+    ("/version", "Version"),
+    ("/info", "Info"),
+    ("/events", redact::EVENT),
+    ("/containers/json", "ContainerSummary"),
+    ("/containers/*/json", "Container"),
+    ("/containers/*/stats", "Stats"),
+    ("/images/json", "Image"),
+    ("/networks", "Network"),
+    ("/networks/*", "Network"),
+    ("/volumes", "Volumes"),
+    ("/volumes/*", "Volume"),
+    ("/nodes", "Node"),
+    ("/nodes/*", "Node"),
+    ("/services", "Service"),
+    ("/services/*", "Service"),
+    ("/tasks", "Task"),
+    ("/tasks/*", "Task"),
+    ("/plugins", "Named"),
 ];
 
 /// Answers a request if it only lists or watches.
 pub async fn respond(router: Router, request: Request) -> ApiResult {
-    if !is_allowed(request.method(), request.uri().path()) {
+    let Some(kind) = document_type(request.method(), request.uri().path()) else {
         let message = "this socket is read-only: it lists and inspects containers, networks, volumes, nodes, services and tasks";
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
-    }
+    };
+    let is_ping = request.uri().path() == "/_ping";
     check_cost(request.uri().query().unwrap_or_default())?;
     let (mut head, body) = router.oneshot(request).await.into_response().into_parts();
     // Only the answer to a ping is not JSON.
-    if head.headers.get(CONTENT_TYPE).is_none_or(|kind| kind != "application/json") {
+    if is_ping {
         return Ok(Response::from_parts(head, body));
     }
+    let is_json = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let kind = match (head.status.is_success(), is_json) {
+        (true, _) => kind,
+        (false, true) => "Error",
+        // axum's own refusals of a malformed request.
+        (false, false) => return Ok(Response::from_parts(head, body)),
+    };
     head.headers.remove(CONTENT_LENGTH);
     // Handlers send one document a chunk. A chunk that is none ends the response.
-    let documents = body.into_data_stream().map(|chunk| redact::document(&chunk?).map_err(axum::Error::new));
+    let documents = body.into_data_stream().map(move |chunk| redact::document(&chunk?, kind).map_err(axum::Error::new));
+    let documents = documents.try_filter(|document| std::future::ready(!document.is_empty()));
     Ok(Response::from_parts(head, Body::from_stream(documents)))
 }
 
@@ -75,17 +85,22 @@ fn check_cost(query: &str) -> ApiResult<()> {
     Ok(())
 }
 
-fn is_allowed(method: &Method, path: &str) -> bool {
-    let matches = |pattern: &&str| {
+/// `None` for a request that is not allowed.
+fn document_type(method: &Method, path: &str) -> Option<&'static str> {
+    let matches = |pattern: &str| {
         let same_length = pattern.split('/').count() == path.split('/').count();
         same_length && pattern.split('/').zip(path.split('/')).all(|(expected, segment)| expected == "*" || expected == segment)
     };
-    matches!(*method, Method::GET | Method::HEAD) && READABLE.iter().any(matches)
+    READABLE.iter().find(|(pattern, _)| matches!(*method, Method::GET | Method::HEAD) && matches(pattern)).map(|(_, kind)| *kind)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn is_allowed(method: &Method, path: &str) -> bool {
+        document_type(method, path).is_some()
+    }
 
     #[test]
     fn a_request_has_a_limited_number_of_filters() {

@@ -1,4 +1,4 @@
-//! Which nodes may read the cluster, and what they are not shown. Pure.
+//! Which nodes may read the cluster. Pure.
 //!
 //! An administrator grants it by binding the read-only API socket in a service's specification. It lasts while the node has an
 //! unfinished task of that specification.
@@ -18,47 +18,15 @@ pub fn require(state: &State, node: NodeId) -> Result<(), Failure> {
         .hint("run the client as a service that binds /var/run/docker-ro.sock"))
 }
 
-/// Removes environment, command lines, health commands, and options of volume, log and network drivers.
-pub fn redact(response: &mut v1::ReadClusterResponse) {
-    let services = response.services.iter_mut().flat_map(|view| &mut view.service);
-    for spec in services.flat_map(|service| service.spec.iter_mut().chain(&mut service.previous_spec)) {
-        spec.docker_spec.clear();
-        spec.task.iter_mut().for_each(redact_task);
-    }
-    response.templates.iter_mut().flat_map(|template| &mut template.task).for_each(redact_task);
-    let networks = response.networks.iter_mut().chain(response.network.iter_mut().flat_map(|view| &mut view.network));
-    for spec in networks.flat_map(|network| &mut network.spec) {
-        spec.options.clear();
-        spec.ipam_options.clear();
-    }
-}
-
-fn redact_task(task: &mut v1::TaskSpec) {
-    task.entrypoint_args.clear();
-    let Some(container) = &mut task.container else { return };
-    container.env.clear();
-    container.command.clear();
-    container.declared_options.clear();
-    container.entrypoint = None;
-    if let Some(health) = &mut container.health {
-        health.command.clear();
-    }
-    if let Some(log) = &mut container.log {
-        *log = v1::LogSettings { driver: std::mem::take(&mut log.driver), ..v1::LogSettings::default() };
-    }
-    for mount in &mut container.mounts {
-        if let Some(Source::Volume(volume)) = &mut mount.source {
-            volume.options.clear();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use rcon_types::Role;
 
     use super::*;
-    use crate::fixture::{Fixture, service_spec};
+    use crate::{
+        cluster_read::redact::redact,
+        fixture::{Fixture, service_spec},
+    };
 
     fn binding(name: &str, source: &str) -> v1::ServiceSpec {
         let mut spec = service_spec(name, &[], None);
@@ -93,6 +61,7 @@ mod tests {
             command: vec![secret()],
             entrypoint: Some(secret()),
             declared_options: vec![secret()],
+            security: Some(v1::Security { annotations: options(), ..Default::default() }),
             health: Some(v1::HealthCheck { command: vec![secret()], ..Default::default() }),
             log: Some(v1::LogSettings { tag: secret(), ..Default::default() }),
             mounts: vec![v1::Mount { source: Some(volume), ..Default::default() }],
@@ -100,11 +69,15 @@ mod tests {
         };
         let task = Some(v1::TaskSpec { container: Some(container), entrypoint_args: vec![secret()], ..Default::default() });
         let spec = Some(v1::ServiceSpec { task: task.clone(), docker_spec: secret(), ..Default::default() });
-        let service = Some(v1::Service { spec: spec.clone(), previous_spec: spec, ..Default::default() });
+        let update = Some(v1::UpdateStatus { message: secret(), ..Default::default() });
+        let status = Some(v1::ServiceStatus { update, ..Default::default() });
+        let failed = Some(v1::TaskStatus { error: secret(), hint: secret(), ..Default::default() });
+        let service = Some(v1::Service { spec: spec.clone(), previous_spec: spec, status, ..Default::default() });
         let network_spec = v1::NetworkSpec { options: options(), ipam_options: options(), ..Default::default() };
         let network = v1::Network { spec: Some(network_spec), ..Default::default() };
         let mut response = v1::ReadClusterResponse {
             services: vec![v1::ServiceView { service, ..Default::default() }],
+            tasks: vec![v1::TaskView { task: Some(v1::Task { status: failed, ..Default::default() }), ..Default::default() }],
             templates: vec![v1::Template { task, ..Default::default() }],
             networks: vec![network.clone()],
             network: Some(v1::NetworkView { network: Some(network), ..Default::default() }),

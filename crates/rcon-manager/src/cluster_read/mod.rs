@@ -1,6 +1,7 @@
 //! `ReadCluster`: nodes, services, tasks or networks, together with the objects that they refer to.
 
 mod grant;
+mod redact;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -43,7 +44,7 @@ pub async fn read_as_node(shared: &Arc<Shared>, node: NodeId, request: v1::ReadC
     // A linearizable read: a manager that lags must neither miss a new grant nor honour one that has ended.
     grant::require(&shared.replica.read().await?, node)?;
     let mut response = read(shared, request).await?;
-    grant::redact(&mut response);
+    redact::redact(&mut response);
     Ok(response)
 }
 
