@@ -1,4 +1,4 @@
-//! Builders of transactions. The time and the random id in one are its proposer's, so that `apply` needs neither clock nor randomness.
+//! Builders of transactions. One carries its time, which the leader sets, and a random id, so that `apply` needs neither clock nor randomness.
 
 use std::time::SystemTime;
 

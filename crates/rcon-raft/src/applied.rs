@@ -6,11 +6,18 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use rcon_proto::v1;
 use rcon_state::State;
 use rcon_types::Revision;
 use tokio::sync::watch;
 
-use crate::{RaftError, digest::Digests, mailbox::Mailboxes, types::LogId};
+use crate::{
+    RaftError,
+    clock::{self, Clock, Reading},
+    digest::Digests,
+    mailbox::Mailboxes,
+    types::LogId,
+};
 
 /// Published states that are remembered. They share all that did not change between them.
 const REMEMBERED: usize = 1_024;
@@ -29,6 +36,7 @@ struct Past {
 pub(crate) struct Applied {
     state: ArcSwap<State>,
     past: Mutex<Past>,
+    clock: Mutex<Clock>,
     revision: watch::Sender<Revision>,
     pub(crate) mailboxes: Mailboxes,
     pub(crate) digests: Mutex<Digests>,
@@ -43,6 +51,7 @@ impl Applied {
         Arc::new(Self {
             state: ArcSwap::from_pointee(State::new()),
             past: Mutex::default(),
+            clock: Mutex::default(),
             revision: watch::Sender::new(Revision(0)),
             mailboxes: Mailboxes::default(),
             digests: Mutex::default(),
@@ -58,6 +67,21 @@ impl Applied {
     /// Looks at the state without cloning it.
     pub(crate) fn with<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.state.load())
+    }
+
+    /// The time by the cluster's clock, if this manager leads.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now_ms(Reading::now())
+    }
+
+    /// Notes the time of an applied transaction.
+    pub(crate) fn observe_time(&self, time_ms: u64) {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner).observe(time_ms, Reading::now());
+    }
+
+    /// Gives a transaction this manager's time. The leader does so last.
+    pub(crate) fn stamp(&self, txn: &mut v1::Txn) {
+        self.with(|state| clock::stamp(txn, state, self.now_ms()));
     }
 
     pub(crate) fn revision(&self) -> watch::Receiver<Revision> {

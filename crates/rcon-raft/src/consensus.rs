@@ -163,12 +163,19 @@ impl Consensus {
     }
 
     /// Applies a transaction, on whichever manager this is: the leader decides, and when this returns, the state here has it too.
-    /// Retried under the same transaction id while the leadership moves, for 5 s; takes effect at most once.
+    /// Retried under the same transaction id while the leadership moves, for 5 s; takes effect at most once. Its time is the leader's.
     ///
     /// # Errors
     /// See [`ProposeError`]; when too few managers answer, within 2 s.
-    pub async fn propose(&self, txn: v1::Txn) -> Result<v1::Applied, ProposeError> {
+    pub async fn propose(&self, mut txn: v1::Txn) -> Result<v1::Applied, ProposeError> {
+        self.manager.context.applied.stamp(&mut txn);
         self.manager.propose(&txn).await
+    }
+
+    /// On the leader: the time that a transaction would get now, in milliseconds since 1970-01-01 UTC.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.manager.context.applied.now_ms()
     }
 
     /// The state, at least as new as any write that was acknowledged anywhere before this call.

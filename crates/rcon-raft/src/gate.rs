@@ -255,7 +255,8 @@ impl RaftService for RaftGate {
     async fn propose(&self, request: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeResponse>, Status> {
         let line = self.open(&request)?;
         line.check_takes_part()?;
-        let txn = request.into_inner().txn.unwrap_or_default();
+        let mut txn = request.into_inner().txn.unwrap_or_default();
+        line.manager.context.applied.stamp(&mut txn);
         let bytes = propose::check(&txn).map_err(status)?;
         let response = match line.manager.write(bytes, Instant::now()).await {
             Ok((result, index)) => {

@@ -83,7 +83,7 @@ impl StateMachine {
     }
 
     fn apply_one(&mut self, entry: &Entry) -> Result<(Reply, Dirty), RaftError> {
-        let applied = apply(&mut self.state, entry)?;
+        let applied = apply(&mut self.state, entry, |time_ms| self.applied.observe_time(time_ms))?;
         if let Payload::Membership(membership) = &entry.payload {
             self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
         }
@@ -109,7 +109,7 @@ impl StateMachine {
 }
 
 /// Applies an entry to a state. What an entry says of the managers is not the state's.
-pub(crate) fn apply(state: &mut State, entry: &Entry) -> Result<(Reply, Dirty), RaftError> {
+pub(crate) fn apply(state: &mut State, entry: &Entry, observe_time: impl FnOnce(u64)) -> Result<(Reply, Dirty), RaftError> {
     let index = entry.log_id.index;
     let stop = |error: ApplyError| match error {
         ApplyError::UnknownOperation { .. } | ApplyError::FeatureLevel { .. } => RaftError::TooOld { why: error.to_string() },
@@ -120,6 +120,7 @@ pub(crate) fn apply(state: &mut State, entry: &Entry) -> Result<(Reply, Dirty), 
         Payload::Normal(Proposal(bytes)) => {
             let undecodable = |e| RaftError::Stopped { why: format!("entry {index} is not a transaction: {e}") };
             let txn = v1::Txn::decode(bytes.clone()).map_err(undecodable)?;
+            observe_time(txn.time_ms);
             let outcome = state.apply(index, &txn).map_err(stop)?;
             Ok((Reply(Some(outcome.result)), outcome.dirty))
         }

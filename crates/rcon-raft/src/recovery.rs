@@ -59,7 +59,7 @@ pub async fn salvage(directory: &Path, node_id: NodeId, lock: &Arc<Lock>) -> Res
             return Err(RaftError::Damaged { path: directory.join("log"), offset: 0, why });
         }
         for entry in &entries {
-            machine::apply(&mut state, entry)?;
+            machine::apply(&mut state, entry, drop)?;
         }
     }
     Ok(state)

@@ -33,6 +33,22 @@ async fn what_is_proposed_on_any_manager_is_read_on_any_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_gets_the_leaders_time_whatever_its_proposer_says() {
+    let cluster = Cluster::new(3).await;
+    for (position, host) in cluster.hosts.iter().enumerate() {
+        let name = format!("s{position}");
+        let spec = Some(v1::ServiceSpec { name: name.clone(), ..Default::default() });
+        let service = v1::Service { id: vec![position as u8 + 1; 16].into(), spec, ..Default::default() };
+        let before_ms = host.consensus().now_ms();
+        let txn = v1::Txn { time_ms: before_ms + 120_000, ..cluster.txn(vec![v1::op::Op::CreateService(service)]) };
+        host.consensus().propose(txn).await.unwrap();
+        let state = host.consensus().state();
+        let created_ms = state.service(state.service_by_name(&name).unwrap()).unwrap().created_ms;
+        assert!((before_ms..before_ms + 60_000).contains(&created_ms), "{created_ms} is not shortly after {before_ms}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejection_reaches_the_proposer_whole() {
     let cluster = Cluster::new(3).await;
     let follower = (cluster.leader().await + 1) % 3;

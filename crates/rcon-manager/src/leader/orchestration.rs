@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use rcon_clock::now_ms;
 use rcon_planner::{CompactOp, Plan, Planner};
 use rcon_raft::Mailbox;
 use rcon_state::{ObjectKey, State};
@@ -28,13 +27,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// A failed proposal may yet be committed, and a leader without a quorum has heard no node for a while. So after any failure the
 /// planner starts as a new leader's does.
 async fn plan_until_failure(shared: &Shared) -> Result<std::convert::Infallible, Failure> {
+    let now_ms = || shared.replica.consensus().now_ms();
     let mailbox = shared.replica.subscribe_to_all();
     let mut state = shared.replica.read().await?;
     let mut worker = Worker { planner: Planner::new(now_ms()), seed: random::id().map_err(RandomError::failure)?, ids: 0 };
     let mut changed = None;
     loop {
         let plan;
-        (worker, plan) = worker.plan(state.clone(), changed).await?;
+        (worker, plan) = worker.plan(state.clone(), changed, now_ms()).await?;
         let revision = shared.replica.propose_in_batches(plan.ops, &state).await?;
         if revision == 0 {
             sleep(PLANNER_PAUSE).await;
@@ -76,14 +76,14 @@ struct Worker {
 
 impl Worker {
     /// On a thread of its own: placing thousands of tasks must not delay heartbeats.
-    async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>) -> Result<(Self, Plan<CompactOp>), Failure> {
+    async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>, now_ms: u64) -> Result<(Self, Plan<CompactOp>), Failure> {
         let planned = tokio::task::spawn_blocking(move || {
             let mut new_id = || {
                 self.ids += 1;
                 let digest = Sha256::new().chain_update(self.seed.to_bytes()).chain_update(self.ids.to_be_bytes()).finalize();
                 TaskId::from_bytes(std::array::from_fn(|index| digest[index]))
             };
-            let plan = self.planner.plan_compact(&state, changed.as_ref(), now_ms(), &mut new_id);
+            let plan = self.planner.plan_compact(&state, changed.as_ref(), now_ms, &mut new_id);
             plan.ops.iter().for_each(|op| log(&state, op));
             (self, plan)
         });
