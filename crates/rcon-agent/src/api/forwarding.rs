@@ -20,7 +20,7 @@ use rcon_rpc::{
         server::NamedService,
     },
 };
-use rcon_types::{Failure, FailureKind};
+use rcon_types::Failure;
 
 use super::remote::PRIVILEGE;
 use crate::{
@@ -49,11 +49,12 @@ impl<S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>> F
     async fn forward(mut self, node: HeaderValue, request: Request<Body>) -> Result<Response<Body>, Failure> {
         let name = String::from_utf8_lossy(node.as_bytes());
         let is_for_volumes = request.uri().path().starts_with("/rcon.v1.NodeVolumes/");
-        let (own, all) = self.peers.members().for_manager(if is_for_volumes { volumes::PRIVILEGE } else { PRIVILEGE }).await?;
+        let privilege = if is_for_volumes { volumes::PRIVILEGE } else { PRIVILEGE };
+        let (own, all) = self.peers.members().for_manager(privilege).await?;
         let member = match members::find(&all, &name) {
-            // It may have joined a moment ago.
-            Err(failure) if failure.kind == FailureKind::NotFound => members::find(&self.peers.members().refreshed().await, &name)?.clone(),
-            found => found?.clone(),
+            Ok(member) if member.is_ready => member.clone(),
+            // It may have joined, or joined again under its name, a moment ago.
+            _ => members::find(&self.peers.members().refreshed_for_manager(privilege).await?, &name)?.clone(),
         };
         if member.id == own.node_id() {
             let Ok(response) = self.local.call(request).await;
@@ -66,7 +67,12 @@ impl<S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>> F
             channel.call(request).await
         };
         let during = format!("could not reach node `{}`", member.hostname);
-        sent.await.map_err(|error| status_to_failure(Status::from_error(Box::new(error))).during(during))
+        let response = sent.await.map_err(|error| status_to_failure(Status::from_error(Box::new(error))).during(during));
+        if response.is_err() {
+            // The node may have a new address or id, which the next call must use.
+            self.peers.members().refreshed().await;
+        }
+        response
     }
 }
 

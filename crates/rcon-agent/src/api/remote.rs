@@ -103,7 +103,7 @@ impl NodeContainersService {
         if request.uri().path() != SAMPLE {
             info!(%manager, call = request.uri().path(), "serving a container call from a manager");
         }
-        let hostname = peers.members().all().await.iter().find(|member| member.id == manager).map(|member| member.hostname.clone());
+        let hostname = peers.members().all_or_last().await.iter().find(|member| member.id == manager).map(|member| member.hostname.clone());
         request.extensions_mut().insert(Origin { node: manager, hostname: hostname.unwrap_or_default() });
         let Ok(response) = local.clone().call(request).await;
         Ok(response)

@@ -15,13 +15,15 @@ use rcon_rpc::{
     tonic::{Request, Response, Status},
 };
 use rcon_types::{Failure, FailureKind, NodeId, NodeState, Role};
-use tokio::{sync::Mutex, time::timeout};
+use tokio::{
+    sync::Mutex,
+    time::{sleep_until, timeout},
+};
 use tracing::debug;
 
+use super::member_cache::{Lookup, MemberCache};
 use crate::{cluster::membership::Membership, session::ledger::Ledger};
 
-/// An answer is good for so long.
-const FRESH: Duration = Duration::from_secs(10);
 /// How long a manager is waited for; without one, nobody is asked.
 const ANSWER: Duration = Duration::from_secs(2);
 
@@ -42,14 +44,14 @@ pub struct Member {
     pub key_digest: Option<[u8; 32]>,
 }
 
-/// What a manager said, and when.
-type Answer = (Instant, Arc<Vec<Member>>);
+/// The list, and the id that this node had when it was requested: the list of a cluster that the host has left is of no use.
+type Known = (Option<NodeId>, MemberCache<Vec<Member>>);
 
 /// Everybody in the cluster.
 #[derive(Clone)]
 pub struct Members {
     membership: Arc<Membership>,
-    known: Arc<Mutex<Option<Answer>>>,
+    known: Arc<Mutex<Known>>,
 }
 
 impl Members {
@@ -67,26 +69,48 @@ impl Members {
 
     /// All members, this node too; nobody while the host is in no cluster or no manager answers.
     pub async fn all(&self) -> Arc<Vec<Member>> {
-        let Some(view) = self.membership.view() else { return Arc::default() };
-        // One question for all who want to know.
-        let mut known = self.known.lock().await;
-        if let Some((_, members)) = known.as_ref().filter(|(asked, _)| asked.elapsed() < FRESH) {
-            return members.clone();
+        self.get(false).await.unwrap_or_default()
+    }
+
+    /// [`Members::all`], or the last list while no manager answers. After a failure it does not wait for a manager again for a while.
+    pub async fn all_or_last(&self) -> Arc<Vec<Member>> {
+        let own = self.own().map(|own| own.node_id());
+        let known = self.known.lock().await;
+        let last = known.1.last().filter(|_| known.0 == own).unwrap_or_default();
+        if known.0 == own && known.1.has_just_failed(Instant::now()) {
+            return last;
         }
+        drop(known);
+        self.get(false).await.unwrap_or(last)
+    }
+
+    /// `None` while the host is in no cluster or no manager answers.
+    async fn get(&self, refresh: bool) -> Option<Arc<Vec<Member>>> {
+        let (since, view) = (Instant::now(), self.membership.view()?);
+        // One request serves all who wait for the lock.
+        let mut known = self.known.lock().await;
+        if known.0 != Some(view.identity.node_id()) {
+            *known = (Some(view.identity.node_id()), MemberCache::default());
+        }
+        match known.1.lookup(since, refresh) {
+            Lookup::Found(members) => return Some(members),
+            Lookup::Failed => return None,
+            Lookup::Request(time) => sleep_until(time.into()).await,
+        }
+        let requested = Instant::now();
         let asking = view.link.ask("for the member list", v1::ListMembersRequest {}, |mut manager, request| async move {
             let mut older = manager.clone();
             collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest {})).await.map(Response::new)
         });
-        let members: Vec<Member> = match timeout(ANSWER, asking).await {
-            Ok(Ok(answer)) => answer.members.into_iter().filter_map(member).collect(),
+        let members: Option<Arc<Vec<Member>>> = match timeout(ANSWER, asking).await {
+            Ok(Ok(answer)) => Some(Arc::new(answer.members.into_iter().filter_map(member).collect())),
             Ok(Err(failure)) => {
                 debug!(%failure, "could not get the member list from a manager");
-                Vec::new()
+                None
             }
-            Err(_) => Vec::new(),
+            Err(_) => None,
         };
-        let members = Arc::new(members);
-        *known = Some((Instant::now(), members.clone()));
+        known.1.record(requested, members.clone());
         members
     }
 
@@ -97,10 +121,7 @@ impl Members {
         if own.own().role != Role::Manager {
             return Err(refused(&managers_only(privilege), "run this on a manager: `rconctl info` lists them"));
         }
-        let all = self.all().await;
-        if all.is_empty() {
-            return Err(Failure::new(FailureKind::Unavailable, "no manager is reachable to list the members of the cluster"));
-        }
+        let all = self.get(false).await.ok_or_else(no_manager)?;
         Ok((own, all.to_vec()))
     }
 
@@ -112,7 +133,7 @@ impl Members {
         let refuse = |why: &str| failure_to_status(Failure::new(FailureKind::PermissionDenied, why));
         let Caller::Node(peer) = caller(request)? else { return Err(refuse("only a node can make this request")) };
         let own_cluster = self.own().map(|own| own.own().cluster_id);
-        if own_cluster != Some(peer.cluster_id) || !self.knows(&peer).await {
+        if own_cluster != Some(peer.cluster_id) || !self.knows(&peer).await.map_err(failure_to_status)? {
             return Err(refuse("the caller is not a member of this cluster"));
         }
         Ok(peer)
@@ -132,22 +153,27 @@ impl Members {
     }
 
     /// Whether a node is a member now. A new one is not known yet, so a no is asked for again.
-    async fn knows(&self, peer: &PeerIdentity) -> bool {
+    async fn knows(&self, peer: &PeerIdentity) -> Result<bool, Failure> {
         let is_it = |member: &Member| member.id == peer.node_id && member.key_digest.is_none_or(|key| key == peer.public_key_digest);
         let is_there = |members: &[Member]| members.iter().any(is_it);
-        is_there(&self.all().await) || is_there(&self.refreshed().await)
+        Ok(is_there(&self.get(false).await.ok_or_else(no_manager)?) || is_there(&self.get(true).await.ok_or_else(no_manager)?))
     }
 
-    /// [`Members::all`], without an answer that is older than a moment.
+    /// [`Members::all`], as a manager says after this call has begun.
     pub async fn refreshed(&self) -> Arc<Vec<Member>> {
-        let mut known = self.known.lock().await;
-        // Not for each stranger's every request.
-        if known.as_ref().is_some_and(|(asked, _)| asked.elapsed() > ANSWER / 4) {
-            *known = None;
-        }
-        drop(known);
-        self.all().await
+        self.get(true).await.unwrap_or_default()
     }
+
+    /// [`Members::for_manager`], as a manager says after this call has begun.
+    pub async fn refreshed_for_manager(&self, privilege: &str) -> Result<Vec<Member>, Failure> {
+        self.for_manager(privilege).await?;
+        Ok(self.get(true).await.ok_or_else(no_manager)?.to_vec())
+    }
+}
+
+fn no_manager() -> Failure {
+    Failure::new(FailureKind::Unavailable, "no manager is reachable to list the members of the cluster")
+        .hint("try again when `rconctl node ls` on a manager shows a leader")
 }
 
 /// A node by its host name, its id or the start of that.

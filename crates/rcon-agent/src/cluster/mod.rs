@@ -5,6 +5,7 @@ pub mod cluster_side;
 pub mod control;
 mod duplicate;
 mod keys;
+mod member_cache;
 pub mod members;
 pub mod membership;
 mod moving;

@@ -54,7 +54,7 @@ impl ClusterVolumes {
     /// # Errors
     /// When this host is no manager, or a filter is none.
     pub async fn list(&self, asked: &v1::ListVolumesRequest) -> Result<v1::ListVolumesResponse, Failure> {
-        let (_, members) = self.peers.members().for_manager(PRIVILEGE).await?;
+        let members = self.peers.members().refreshed_for_manager(PRIVILEGE).await?;
         let (answers, recorded) = tokio::join!(self.volumes_on(members, asked), self.control.recorded_volumes(""));
         let mut all = v1::ListVolumesResponse::default();
         for (member, answer) in answers {
@@ -77,11 +77,10 @@ impl ClusterVolumes {
     /// # Errors
     /// When it is not where it should be, another container uses it, or it cannot be written there: it stays where it was then.
     pub async fn relocate(&self, asked: &v1::MoveVolumeRequest) -> Result<v1::VolumeView, Failure> {
-        self.peers.members().for_manager(PRIVILEGE).await?;
-        let members = self.peers.members().refreshed().await;
+        let members = self.peers.members().refreshed_for_manager(PRIVILEGE).await?;
         let plan = self.control.begin_volume_move(asked, true).await?;
         match plan.phase() {
-            v1::VolumeMovePhase::Unrecorded => self.relocate_unused(asked, members.to_vec()).await,
+            v1::VolumeMovePhase::Unrecorded => self.relocate_unused(asked, members).await,
             _ => Box::pin(slot_move::run(self, asked, &plan, &members)).await,
         }
     }

@@ -41,7 +41,7 @@ impl Colleagues {
     /// Has every node look for these names. What a silent one has is told by the others.
     pub async fn find(&self, names: Vec<String>) -> Found {
         let members = self.peers.members();
-        let (own_id, all) = (members.own().map(|own| own.node_id()), members.all().await);
+        let (own_id, all) = (members.own().map(|own| own.node_id()), members.refreshed().await);
         let translated = all.iter().find(|member| Some(member.id) == own_id).and_then(|member| member.translated);
         // Also who is counted as down: perhaps only the managers do not hear it.
         let others: Vec<Member> = all.iter().filter(|member| Some(member.id) != own_id).cloned().collect();

@@ -40,8 +40,6 @@ pub struct ClusterImages {
     duties: Duties,
     silent: Mutex<HashMap<NodeId, Instant>>,
     sources: Mutex<Sources>,
-    /// The last list of members. It stands in while no manager answers.
-    members: Mutex<Arc<Vec<Member>>>,
     /// Names the managers.
     ledger: Option<Arc<Ledger>>,
 }
@@ -54,7 +52,7 @@ impl ClusterImages {
     /// The images of whatever cluster this host is in.
     #[must_use]
     pub fn new(peers: Peers, service: BlobsService, duties: Duties) -> Self {
-        Self { peers, service, duties, silent: Mutex::default(), sources: Mutex::default(), members: Mutex::default(), ledger: None }
+        Self { peers, service, duties, silent: Mutex::default(), sources: Mutex::default(), ledger: None }
     }
 
     /// Always asks the managers too: images are usually imported or loaded there.
@@ -82,11 +80,7 @@ impl ClusterImages {
     /// This node, and the others that managers hear.
     async fn ready(&self) -> Option<(Arc<Identity>, Vec<Member>)> {
         let own = self.peers.members().own()?;
-        let told = self.peers.members().all().await;
-        let mut known = lock(&self.members);
-        if !told.is_empty() || known.iter().all(|member| member.id != own.node_id()) {
-            *known = told;
-        }
+        let known = self.peers.members().all_or_last().await;
         let others = known.iter().filter(|member| member.is_ready && member.id != own.node_id()).cloned().collect();
         Some((own, others))
     }
