@@ -118,10 +118,13 @@ impl State {
             networks: BTreeSet::new(),
             backends: BTreeMap::new(),
             services_with_changed_tasks: BTreeSet::new(),
+            released_secrets: BTreeSet::new(),
         };
         let mut written = Vec::new();
         for (position, op) in txn.ops.iter().enumerate() {
-            match transition.operation(op, position) {
+            let done = transition.operation(op, position);
+            transition.collect_released_secrets();
+            match done {
                 Ok(None) => {}
                 Ok(object) => {
                     // Only now: tasks come in large batches, and record nothing.
@@ -194,6 +197,8 @@ struct Transition {
     backends: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     /// Services of which a task has ended or is to stop. Their addresses are checked once, at the end.
     services_with_changed_tasks: BTreeSet<ServiceId>,
+    /// Secrets that may have unused versions. Each is checked once for an operation, however many services that changes.
+    released_secrets: BTreeSet<rcon_proto::secrets::SecretId>,
 }
 
 type Done = Result<v1::written::Object, Halt>;

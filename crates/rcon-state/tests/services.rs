@@ -188,6 +188,20 @@ fn mesh_ports_are_unique_and_automatic_ones_survive_an_update() {
 }
 
 #[test]
+fn all_automatic_ports_are_allocated_in_order_and_survive_a_reordering() {
+    let mut world = world();
+    let automatic = |name: &str, targets: Vec<u32>| spec(name, |_, ports| ports.extend(targets.into_iter().map(|target| port(0, target))));
+    let published = |world: &World, service| world.service(service).ports.iter().map(|port| port.published).collect::<Vec<_>>();
+    for (number, count, first) in [(1, 1_024, 30_000), (2, 1_024, 31_024), (3, 720, 32_048)] {
+        world.run([create(number, automatic(&format!("s{number}"), (1..=count).collect()))]);
+        assert_eq!(published(&world, number), (first..first + count).collect::<Vec<_>>());
+    }
+    assert_eq!(world.refuse(create(4, automatic("s4", vec![1]))).message, "--publish: all ports from 30000 to 32767 are in use");
+    world.run([world.change(2, ServiceChange::Update, Some(automatic("s2", (1..=1_024).rev().collect())))]);
+    assert_eq!(published(&world, 2), (31_024..32_048).rev().collect::<Vec<_>>());
+}
+
+#[test]
 fn a_rollback_finds_the_old_template_and_templates_go_with_their_last_reference() {
     let mut world = world();
     let templates = |world: &World| world.state.snapshot().templates.len();

@@ -1,6 +1,6 @@
 //! Assigns a task to a node, with its endpoints. What the scheduler relied on is checked again, since its decision may be late.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_proto::{
     convert,
@@ -90,8 +90,10 @@ impl Transition {
         let replicas = active().filter(|other| other.service_id == task.service_id && !is_in_slot(other) && !other.is_meant_to_stop());
         let holders = active().filter(|other| !is_in_slot(other) || task.desired_state() != TaskState::Ready);
         let mut taken = holders.filter_map(|other| self.state.template_of(other)).flat_map(host_ports);
+        let mut wanted: BTreeMap<u32, Vec<&v1::ServicePort>> = BTreeMap::new();
+        host_ports(template).for_each(|port| wanted.entry(port.published).or_default().push(port));
         (limit == 0 || (replicas.count() as u64) < limit)
-            && !taken.any(|taken| host_ports(template).any(|port| ports_conflict(port, taken)))
+            && !taken.any(|taken| wanted.get(&taken.published).into_iter().flatten().any(|port| ports_conflict(port, taken)))
     }
 
     /// An endpoint for each network of the template, or the status that says why the task stays pending.

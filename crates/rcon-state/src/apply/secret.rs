@@ -52,7 +52,8 @@ impl Transition {
         let data = v1::SecretData { secret_id: secret.id.clone(), data_version: secret.data_version, ..data.clone() };
         self.state.workloads.secrets.write_version(id, secret.data_version, Some(data));
         self.update_users(id, &secret, put)?;
-        self.collect_versions(id);
+        self.released_secrets.insert(id);
+        self.collect_released_secrets();
         Ok(self.check_capacity()?)
     }
 
@@ -82,6 +83,11 @@ impl Transition {
         Err(refusal.hint(format!("create the {noun} again, and add it with `rconctl service update --{noun}-add`")))
     }
 
+    /// Removes the unused versions of the secrets whose services have changed.
+    pub(super) fn collect_released_secrets(&mut self) {
+        std::mem::take(&mut self.released_secrets).into_iter().for_each(|id| self.collect_versions(id));
+    }
+
     /// Removes the versions of a secret that are neither current nor in a service's current or previous specification.
     ///
     /// Tasks do not count: a node fetches a version before its task starts, and tasks of other specifications are not started.
@@ -99,9 +105,13 @@ impl Transition {
     /// Updates the services that use a secret to its current version.
     fn update_users(&mut self, id: SecretId, secret: &v1::Secret, put: &v1::PutSecret) -> Result<(), Halt> {
         let users: Vec<ServiceId> = self.state.services_of_secret(id).map(|(user, _)| user).collect();
+        let skipped: BTreeSet<_> = put.skipped_services.iter().collect();
+        // Reversed, so that the first of several entries for a service counts.
+        let statuses = put.updated_services.iter().rev().map(|set| ((set.service_id.clone(), set.spec_version), set));
+        let statuses: std::collections::BTreeMap<_, _> = statuses.collect();
         for user in users {
-            let Some(service) = self.state.service(user).filter(|service| !put.skipped_services.contains(&service.id)) else { continue };
-            let listed = put.updated_services.iter().find(|set| set.service_id == service.id && set.spec_version == service.spec_version);
+            let Some(service) = self.state.service(user).filter(|service| !skipped.contains(&service.id)) else { continue };
+            let listed = statuses.get(&(service.id.clone(), service.spec_version));
             let update = v1::UpdateService {
                 service_id: service.id.clone(),
                 spec_version: service.spec_version,

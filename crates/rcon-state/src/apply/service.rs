@@ -229,9 +229,7 @@ impl Transition {
         if was_in_mesh || self.state.workloads.index.in_mesh.contains(&id) {
             self.dirty.address(key, Audience::Everyone);
         }
-        for secret in old.iter().flat_map(|old| references(old)).filter_map(v1::SecretReference::id) {
-            self.collect_versions(secret);
-        }
+        self.released_secrets.extend(old.iter().flat_map(|old| references(old)).filter_map(v1::SecretReference::id));
         if let Some(template) = old.and_then(|old| TemplateId::from_slice(&old.template_id).ok()) {
             self.collect_template(id, template);
         }
