@@ -2,13 +2,13 @@
 
 use std::{fmt, str::FromStr};
 
+use rcon_types::registry::{DOCKER_HUB, split_host};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::reference::ReferenceError;
 
 /// The host that a name without one means.
-pub(crate) const DEFAULT_HOST: &str = "docker.io";
-const DEFAULT_HOST_ALIAS: &str = "index.docker.io";
+pub(crate) const DEFAULT_HOST: &str = DOCKER_HUB;
 const OFFICIAL: &str = "library";
 
 /// A host and a path on it, e.g. `docker.io/library/busybox`.
@@ -80,17 +80,6 @@ impl Serialize for Repository {
 impl<'de> Deserialize<'de> for Repository {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-    }
-}
-
-/// The first component is a host when it has a dot or a colon, is `localhost`, or has an upper-case letter (Docker's rule).
-fn split_host(name: &str) -> (&str, &str) {
-    match name.split_once('/') {
-        Some((DEFAULT_HOST_ALIAS, rest)) => (DEFAULT_HOST, rest),
-        Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" || first.bytes().any(|b| b.is_ascii_uppercase()) => {
-            (first, rest)
-        }
-        _ => (DEFAULT_HOST, name),
     }
 }
 

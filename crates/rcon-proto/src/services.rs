@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+pub use rcon_types::registry::registry_host;
 use rcon_types::{EndpointId, NetworkId, NodeId, TaskId};
 
 use crate::v1::{self, TaskState};
@@ -133,15 +134,6 @@ impl v1::TaskSpec {
 #[must_use]
 pub fn endpoint_id(task: TaskId, network: NetworkId) -> EndpointId {
     EndpointId::from_bytes((u128::from_be_bytes(task.to_bytes()) ^ u128::from_be_bytes(network.to_bytes())).to_be_bytes())
-}
-
-/// The registry of an image reference, as `RegistryLogin.host` names it.
-#[must_use]
-pub fn registry_host(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((host, _)) if (host.contains(['.', ':']) || host == "localhost") && host != "index.docker.io" => host,
-        _ => "docker.io",
-    }
 }
 
 /// The `mode=host` ports that have a fixed number.

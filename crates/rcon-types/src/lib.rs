@@ -15,6 +15,7 @@ pub mod mount;
 pub mod name;
 pub mod net;
 pub mod port;
+pub mod registry;
 pub mod size;
 pub mod ssh;
 pub mod system_paths;

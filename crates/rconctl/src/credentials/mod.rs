@@ -6,6 +6,7 @@ mod file;
 mod helper;
 
 use rcon_proto::v1::RegistryCredentials;
+use rcon_types::registry::registry_host;
 
 use crate::report::{Report, invalid};
 use file::DockerConfig;
@@ -24,6 +25,11 @@ pub async fn find(host: &str) -> Result<Option<RegistryCredentials>, Report> {
         return helper::get(&helper, key).await;
     }
     config.entry(key)
+}
+
+/// The credentials for the registry of an image.
+pub async fn for_image(image: &str) -> Result<Option<RegistryCredentials>, Report> {
+    find(registry_host(image)).await
 }
 
 /// The variables for proxies that every new container gets. A configuration that cannot be read keeps nobody from making one.
@@ -65,14 +71,6 @@ pub async fn forget(host: &str) -> Result<bool, Report> {
     Ok(was_there)
 }
 
-/// The registry's host of an image's name, by Docker's rule: the first part, if it looks like one.
-pub fn host_of(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" || first.bytes().any(|b| b.is_ascii_uppercase()) => first,
-        _ => "docker.io",
-    }
-}
-
 /// The host that a user typed, without what people add to it.
 pub fn host(text: &str) -> Result<&str, Report> {
     let host = bare(text);
@@ -105,18 +103,6 @@ fn same(key: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_host_of_a_name_is_dockers() {
-        for (image, host) in [
-            ("busybox", "docker.io"),
-            ("team/web:1", "docker.io"),
-            ("localhost/web", "localhost"),
-            ("registry.lan:5000/a/b@sha256:0", "registry.lan:5000"),
-        ] {
-            assert_eq!(host_of(image), host);
-        }
-    }
 
     #[test]
     fn keys_mean_the_same_registry_however_they_are_written() {

@@ -54,10 +54,9 @@ impl Search {
         if limit > MAX_RESULTS {
             return Err(invalid(format!("limit {limit} is outside the range of [1, {MAX_RESULTS}]")));
         }
-        let (host, term) = match term.split_once('/').filter(|(first, _)| first.contains(['.', ':']) || *first == "localhost") {
-            Some(("docker.io" | "index.docker.io", rest)) => ("index.docker.io", rest.strip_prefix("library/").unwrap_or(rest)),
-            Some(named) => named,
-            None => ("index.docker.io", term.strip_prefix("library/").unwrap_or(term)),
+        let (host, term) = match rcon_types::registry::split_host(term) {
+            (rcon_types::registry::DOCKER_HUB, rest) => ("index.docker.io", rest.strip_prefix("library/").unwrap_or(rest)),
+            named => named,
         };
         let filters = Filters::parse(filters, &Self::FILTERS)?;
         let stars = |text: &str| text.parse::<i64>().map_err(|_| invalid(format!("invalid filter 'stars={text}'")));

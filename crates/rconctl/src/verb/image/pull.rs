@@ -42,7 +42,7 @@ async fn all_tags(agent: &Agent, repository: &str) -> Result<Vec<String>, Report
     if repository.rsplit('/').next().is_some_and(|name| name.contains([':', '@'])) {
         return Err(invalid("with --all-tags the name must have no tag or digest"));
     }
-    let credentials = credentials::find(credentials::host_of(repository)).await?;
+    let credentials = credentials::for_image(repository).await?;
     let listed = answer(agent.images().list_tags(v1::ListTagsRequest { repository: repository.to_owned(), credentials })).await?;
     if listed.tags.is_empty() {
         return Err(invalid(format!("the repository `{repository}` has no tags")));
@@ -64,7 +64,7 @@ pub struct Wanted<'words> {
 /// Pulls an image and says how that went.
 pub async fn pull_image(agent: &Agent, wanted: Wanted<'_>, to: To) -> Result<v1::TransferDone, Report> {
     let Wanted { image, platform, cluster_first } = wanted;
-    let credentials = credentials::find(credentials::host_of(image)).await?;
+    let credentials = credentials::for_image(image).await?;
     let asked = v1::PullImageRequest { image: image.to_owned(), platform: platform.to_owned(), credentials, cluster_first };
     let done = follow(answer(agent.images().pull(asked)).await?, to).await?;
     let name = done.reference.strip_prefix("docker.io/").map_or(done.reference.as_str(), |name| name.trim_start_matches("library/"));

@@ -30,7 +30,7 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let names = if args.all_tags { tags(agent, &args.image).await? } else { vec![args.image.clone()] };
-    let credentials = credentials::find(credentials::host_of(&args.image)).await?;
+    let credentials = credentials::for_image(&args.image).await?;
     for image in names {
         super::platform::require(agent, &image, args.platform.as_slice()).await?;
         let asked = v1::PushImageRequest { image, credentials: credentials.clone() };

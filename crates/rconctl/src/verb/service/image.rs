@@ -46,8 +46,7 @@ impl ImageFlags {
         if self.no_resolve_image {
             return Ok(unpinned);
         }
-        let request =
-            v1::ResolveImageRequest { image: image.to_owned(), credentials: credentials::find(credentials::host_of(image)).await? };
+        let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: credentials::for_image(image).await? };
         match answer(agent.images().resolve(request)).await {
             Ok(resolved) => {
                 if !resolved.warning.is_empty() {
