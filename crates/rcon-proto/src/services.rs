@@ -10,6 +10,8 @@ use crate::v1::{self, TaskState};
 
 /// The feature level that brought services.
 pub const SERVICES_LEVEL: u32 = 3;
+/// The feature level from which a registry login belongs to one service.
+pub const SERVICE_LOGINS_LEVEL: u32 = 6;
 /// From this feature level on, addresses follow the running tasks, tasks have their host names in DNS, and nodes withdraw their own tasks.
 pub const TRAFFIC_LEVEL: u32 = 6;
 

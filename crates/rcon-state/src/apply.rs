@@ -5,6 +5,7 @@ mod assign;
 mod claim;
 mod cluster;
 mod endpoint;
+mod login;
 mod network;
 mod node;
 mod port;
@@ -136,6 +137,7 @@ impl State {
             }
         }
         transition.release_unused_addresses();
+        transition.migrate_logins();
         transition.tell_mesh(self);
         *self = transition.state;
         transition.dirty.nodes.extend(transition.networks.iter().flat_map(|network| self.nodes_of_network(*network)));

@@ -15,6 +15,7 @@ mod error;
 mod index;
 mod key;
 pub mod limits;
+mod logins;
 mod lookup;
 mod mesh;
 mod recent;

@@ -81,7 +81,7 @@ pub const MESH_BACKENDS: usize = 32;
 pub const MAX_SERVICE_PORTS: usize = 1_024;
 /// The longest error or hint in a task's status, in bytes.
 pub const MAX_STATUS_TEXT: usize = 1_024;
-/// The most registries that a cluster keeps a login for.
+/// The most registries that a cluster keeps a shared login for, below feature level 6.
 pub const MAX_LOGINS: usize = 256;
 /// The largest registry login in bytes. Some clouds' tokens have several kilobytes.
 pub const MAX_LOGIN_BYTES: usize = 32 << 10;

@@ -111,7 +111,7 @@ impl State {
             templates: self.workloads.templates.values().map(|template| template.as_ref().clone()).collect(),
             tasks: Vec::new(),
             pins: pins.collect(),
-            logins: self.workloads.logins.values().map(|login| login.as_ref().clone()).collect(),
+            logins: self.workloads.logins.all().cloned().collect(),
             secrets: self.secrets().map(|(_, secret)| secret.clone()).collect(),
             secret_data: self.workloads.secrets.all_versions().cloned().collect(),
             volumes: self.workloads.volumes.snapshot(),
@@ -197,7 +197,9 @@ impl State {
             let service = Id::from_slice(&pin.service_id).map_err(|e| malformed("pins", position, e))?;
             workloads.pins.insert((service, pin.slot), Id::from_slice(&pin.node_id).map_err(|e| malformed("pins", position, e))?);
         }
-        workloads.logins = snapshot.logins.into_iter().map(|login| (login.host.clone(), Arc::new(login))).collect();
+        for (position, login) in snapshot.logins.into_iter().enumerate() {
+            workloads.logins.put(login).map_err(|e| malformed("logins", position, e))?;
+        }
         for (id, secret) in keyed("secrets", snapshot.secrets, |secret: &v1::Secret| &secret.id)? {
             workloads.secrets.write(id, Some(secret));
         }

@@ -9,6 +9,7 @@ use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 
 use crate::{
+    logins::Logins,
     secrets::{Secrets, references},
     volumes::Volumes,
 };
@@ -61,7 +62,7 @@ pub(crate) struct Workloads {
     pub(crate) templates: OrdMap<TemplateId, Arc<v1::Template>>,
     pub(crate) tasks: OrdMap<TaskId, Arc<v1::Task>>,
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
-    pub(crate) logins: OrdMap<String, Arc<v1::RegistryLogin>>,
+    pub(crate) logins: Logins,
     pub(crate) secrets: Secrets,
     pub(crate) volumes: Volumes,
     pub(crate) index: WorkloadIndex,

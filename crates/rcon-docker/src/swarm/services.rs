@@ -75,7 +75,7 @@ pub async fn update(
     let based_on = version(&query, "service")?;
     let service = find(&api, &id).await?.0.service.unwrap_or_default();
     let (id, current) = (id_text::<ServiceKind>(&service.id), service.spec.unwrap_or_default());
-    // The cluster has one login for each registry, so both sources mean the same.
+    // A service keeps a login for the repository of each of its two specifications, so the image chooses the source.
     if !["", "spec", "previous-spec"].contains(&query.text("registryAuthFrom").as_str()) {
         return Err(ApiError::bad_request("unsupported registryAuthFrom value"));
     }
@@ -152,5 +152,5 @@ fn without_status(mut document: Value) -> Value {
 fn login(headers: &HeaderMap, spec: &v1::ServiceSpec) -> Option<v1::RegistryLogin> {
     let credentials = AuthConfig::from_header(headers.get("x-registry-auth")?.to_str().ok()?).credentials()?;
     let host = registry_host(&spec.task.as_ref()?.container.as_ref()?.image).to_owned();
-    Some(v1::RegistryLogin { host, user: credentials.user, secret: credentials.secret })
+    Some(v1::RegistryLogin { host, user: credentials.user, secret: credentials.secret, ..Default::default() })
 }

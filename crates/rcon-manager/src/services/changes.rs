@@ -4,11 +4,11 @@ use std::time::SystemTime;
 
 use rcon_proto::{
     convert,
-    services::SERVICES_LEVEL,
+    services::{SERVICE_LOGINS_LEVEL, SERVICES_LEVEL},
     v1::{self, ServiceChange, op::Op},
 };
 use rcon_state::{ObjectKey, State};
-use rcon_types::{Failure, FailureKind, ServiceId};
+use rcon_types::{Failure, FailureKind, ServiceId, registry::ImageParts};
 
 use super::{spec::normalise, views};
 use crate::{
@@ -31,11 +31,9 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
         let spec = normalise(state, asked.clone())?;
         let status = rcon_planner::status_after(None, &spec, ServiceChange::Create, milliseconds(SystemTime::now()));
         let relies_on = secret_keys(&spec);
+        let login = login_op(state, id, Some(&spec), request.login.as_ref());
         let service = v1::Service { id: convert::id_bytes(id), spec: Some(spec), status: Some(status), ..v1::Service::default() };
-        Ok(Some(Change {
-            ops: login_op(state, request.login.as_ref()).into_iter().chain([Op::CreateService(service)]).collect(),
-            relies_on,
-        }))
+        Ok(Some(Change { ops: [Op::CreateService(service)].into_iter().chain(login).collect(), relies_on }))
     };
     shared.replica.change(decide).await?;
     tracing::info!(service = %id, name = asked.name, "a service was created");
@@ -94,9 +92,10 @@ async fn change(
     next: impl Fn(&State, &v1::Service) -> Result<Option<v1::ServiceSpec>, Failure>,
 ) -> Result<v1::ServiceView, Failure> {
     let decide = |state: &State| {
-        let (_, service) = state.service_by_reference(reference)?;
-        let login = login_op(state, login.as_ref());
-        let Some(spec) = next(state, service)? else { return Ok(login.map(|login| Change::new(vec![login]))) };
+        let (id, service) = state.service_by_reference(reference)?;
+        let spec = next(state, service)?;
+        let login = login_op(state, id, spec.as_ref().or(service.spec.as_ref()), login.as_ref());
+        let Some(spec) = spec else { return Ok(login.map(|login| Change::new(vec![login]))) };
         let relies_on = secret_keys(&spec);
         let update = v1::UpdateService {
             service_id: service.id.clone(),
@@ -105,7 +104,7 @@ async fn change(
             status: Some(rcon_planner::status_after(Some(service), &spec, kind, milliseconds(SystemTime::now()))),
             spec: (kind == ServiceChange::Update).then_some(spec),
         };
-        Ok(Some(Change { ops: login.into_iter().chain([Op::UpdateService(update)]).collect(), relies_on }))
+        Ok(Some(Change { ops: [Op::UpdateService(update)].into_iter().chain(login).collect(), relies_on }))
     };
     let changed = shared.replica.change(decide).await?;
     let (id, before) = changed.before.service_by_reference(reference)?;
@@ -122,9 +121,19 @@ fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId)
     Ok(v1::ServiceView { warnings, ..views::of(state, &id.to_string())? })
 }
 
-/// The operation that stores a login, unless it is stored already.
-fn login_op(state: &State, login: Option<&v1::RegistryLogin>) -> Option<Op> {
-    login.filter(|login| state.registry_login(&login.host) != Some(*login)).cloned().map(Op::PutRegistryLogin)
+/// The operation that stores a login for the image of `spec`, unless it is stored already or is for another registry. It must follow the
+/// operation that stores `spec`.
+fn login_op(state: &State, id: ServiceId, spec: Option<&v1::ServiceSpec>, login: Option<&v1::RegistryLogin>) -> Option<Op> {
+    let image = &spec?.task.as_ref()?.container.as_ref()?.image;
+    let parts = ImageParts::of(image);
+    let login = login.filter(|login| login.host == parts.host)?.clone();
+    let (service_id, repository) = if state.feature_level() >= SERVICE_LOGINS_LEVEL {
+        (convert::id_bytes(id), parts.repository.to_owned())
+    } else {
+        Default::default()
+    };
+    let login = v1::RegistryLogin { service_id, repository, ..login };
+    (state.service_login(id, image) != Some(&login)).then_some(Op::PutRegistryLogin(login))
 }
 
 /// If one of these gets a new version in between, the specification has to be pinned again.

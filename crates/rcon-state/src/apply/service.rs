@@ -15,7 +15,6 @@ use crate::{
     Audience, ObjectKey,
     error::Refusal,
     index::{first, last},
-    limits::{MAX_LOGIN_BYTES, MAX_LOGINS},
     secrets::references,
     validate,
     workloads::service_name,
@@ -128,19 +127,6 @@ impl Transition {
         }
     }
 
-    pub(super) fn put_registry_login(&mut self, login: &v1::RegistryLogin) -> Result<(), Halt> {
-        validate::text("host", &login.host)?;
-        if login.host.is_empty() || login.encoded_len() > MAX_LOGIN_BYTES {
-            return Err(Refusal::invalid(format!("a registry login needs a host, and has at most {MAX_LOGIN_BYTES} bytes")).into());
-        }
-        let logins = &mut self.state.workloads.logins;
-        logins.insert(login.host.clone(), Arc::new(login.clone()));
-        if logins.len() > MAX_LOGINS {
-            return Err(Refusal::exhausted(format!("a cluster keeps logins for at most {MAX_LOGINS} registries")).into());
-        }
-        Ok(())
-    }
-
     /// Removes a template that neither its service nor a task refers to.
     pub(super) fn collect_template(&mut self, service: ServiceId, id: TemplateId) {
         let is_current = self.state.service(service).is_some_and(|service| service.template_id[..] == id.to_bytes());
@@ -223,6 +209,7 @@ impl Transition {
         let key = ObjectKey::Service(id);
         let was_in_mesh = self.state.workloads.index.in_mesh.contains(&id);
         let old = self.state.workloads.write_service(id, service);
+        self.update_logins(id, old.as_deref());
         let addresses = old.as_deref().into_iter().chain(self.state.service(id)).flat_map(|service| &service.addresses);
         self.networks.extend(addresses.filter_map(|address| NetworkId::from_slice(&address.network_id).ok()));
         self.dirty.keys.insert(key);

@@ -145,12 +145,6 @@ impl State {
         self.workloads.pins.iter().map(|((service, slot), node)| (*service, *slot, *node))
     }
 
-    /// The cluster's login for a registry.
-    #[must_use]
-    pub fn registry_login(&self, host: &str) -> Option<&v1::RegistryLogin> {
-        self.workloads.logins.get(host).map(Arc::as_ref)
-    }
-
     fn tasks_of_slots(&self, service: ServiceId, from: Slot, to: Slot) -> impl DoubleEndedIterator<Item = (TaskId, &v1::Task)> {
         self.workloads.index.slots.range((service, from, 0)..=(service, to, u64::MAX)).filter_map(|(_, id)| self.keyed_task(*id))
     }

@@ -78,7 +78,7 @@ impl ImageFlags {
                 printable(host)
             )]);
         }
-        Ok(found.map(|found| v1::RegistryLogin { host: host.to_owned(), user: found.user, secret: found.secret }))
+        Ok(found.map(|found| v1::RegistryLogin { host: host.to_owned(), user: found.user, secret: found.secret, ..Default::default() }))
     }
 }
 
