@@ -1,10 +1,10 @@
 //! How the image of a service reaches its nodes: from peers, or from a registry.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use rcon_tests::{
     Cluster, IMAGE, machine_can,
-    registry::{Layout, Registry, Security},
+    registry::{Layout, Registry, Security, Troublemaker},
 };
 
 use crate::services::{SERVER, nodes};
@@ -123,4 +123,83 @@ fn a_private_image_needs_with_registry_auth_and_then_outlives_its_registry() {
     let created = h1.finish(&["service", "create", "-d", "--name", "second", "--replicas", "0", &name]).unwrap();
     assert!(created.stderr.contains("using the cluster's copy"), "{created:?}");
     assert_eq!(h1.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} second").unwrap(), image);
+}
+
+/// Pushes an image with this page to a registry's `app:latest`, removes it from the node, and returns its digest.
+fn publish(cluster: &Cluster, registry: &Registry, page: &str) -> String {
+    let (h1, name) = (cluster.rconctl("h1"), format!("{}/app:latest", registry.address));
+    fs::write(cluster.lab.directory().join("rootfs/www/index.html"), page).unwrap();
+    cluster.import_image("h1");
+    h1.run(&["tag", IMAGE, &name]).unwrap();
+    h1.run(&["push", &name]).unwrap();
+    let digest = h1.run(&["image", "inspect", "--format", "{{index .RepoDigests 0}}", &name]).unwrap();
+    h1.run(&["rmi", &name, IMAGE]).unwrap();
+    digest.split_once('@').unwrap().1.to_owned()
+}
+
+#[test]
+fn a_tag_means_what_its_registry_says_however_slow_it_is_and_whatever_a_node_has() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    let proxy = Troublemaker::before(&cluster.lab, "h1", &registry.address, "127.0.0.1");
+    let (h1, name) = (cluster.rconctl("h1"), format!("{}/app:latest", proxy.address));
+    let digest_of = |service: &str| {
+        let image = h1.run(&["service", "inspect", "--format", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", service]).unwrap();
+        image.split_once('@').unwrap().1.to_owned()
+    };
+    cluster.import_image("h1");
+    h1.run(&["tag", IMAGE, &name]).unwrap();
+    let file = cluster.lab.directory().join("compose.yaml");
+    fs::write(&file, format!("services: {{app: {{image: '{name}', deploy: {{replicas: 0}}}}}}")).unwrap();
+    let deploy = ["stack", "deploy", "-c", file.to_str().unwrap(), "shop"];
+
+    let first = publish(&cluster, &registry, "first");
+    h1.run(&deploy).unwrap();
+    assert_eq!(digest_of("shop_app"), first, "the imported copy hides the registry");
+    proxy.requests();
+    h1.run(&deploy).unwrap();
+    assert_eq!(Vec::from_iter(proxy.requests().into_iter().filter(|request| request.contains("/app/"))), ["HEAD /v2/app/manifests/latest"]);
+
+    let second = publish(&cluster, &registry, "second");
+    proxy.delay(Duration::from_millis(1100));
+    let update = ["service", "update", "-d", "--image", &name, "shop_app"];
+    h1.run(&update).unwrap();
+    assert_eq!(digest_of("shop_app"), second);
+
+    proxy.delay(Duration::ZERO);
+    let fail_once = || (0..6).for_each(|_| proxy.refuse("GET /v2/", 503));
+    fail_once();
+    let deployed = h1.finish(&deploy).unwrap();
+    assert!(deployed.status.success() && deployed.stderr.contains("keeps the image that it has"), "{deployed:?}");
+    h1.run(&["rmi", &name]).unwrap();
+    fail_once();
+    assert!(h1.fail(&update).unwrap().contains("the service was not updated"));
+    assert_eq!(digest_of("shop_app"), second);
+}
+
+#[test]
+fn a_task_without_a_digest_asks_the_registry_and_uses_its_copy_when_that_is_down() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    // Another name for the same registry, so that a push leaves this node's tag alone.
+    let (h1, name) = (cluster.rconctl("h1"), "localhost:5000/app:latest");
+    cluster.import_image("h1");
+    h1.run(&["tag", IMAGE, name]).unwrap();
+    let page = || h1.line("service exec app.1 cat /www/index.html").unwrap();
+
+    // The registry has no such name yet.
+    h1.line(&format!("service create -q --no-resolve-image --update-monitor 0s --stop-signal KILL --name app {name} sleep 1000")).unwrap();
+    assert_eq!(page(), "a page");
+    publish(&cluster, &registry, "moved");
+    h1.line("service update -q --force app").unwrap();
+    assert_eq!(page(), "moved");
+    drop(registry);
+    h1.line("service update -q --force app").unwrap();
+    assert_eq!(page(), "moved");
 }

@@ -66,10 +66,17 @@ pub const TAGS: usize = 10_000;
 pub const MOUNT_SOURCES: usize = 3;
 /// Most memory of an xz decoder, in KiB. `xz -9` needs 65 MiB.
 pub const XZ_MEMORY_KIB: u32 = 256 * 1024;
-/// How long a registry may take to resolve a name that the cluster has an image for.
-pub const RESOLVE_KNOWN: Duration = Duration::from_secs(3);
-/// The same for a name that no node has.
-pub const RESOLVE_UNKNOWN: Duration = Duration::from_secs(10);
+/// How long a command waits for a name's digest, all addresses and retries together. One that is silent has [`REGISTRY_CONNECT`] or
+/// [`REGISTRY_SILENCE`].
+pub const RESOLVE_REGISTRY: Duration = Duration::from_secs(150);
+/// How long it then waits for the image's platforms.
+pub const RESOLVE_PLATFORMS: Duration = Duration::from_secs(60);
+/// How long a task waits for a tag's digest before a copy in the cluster stands in.
+pub const TASK_TAG_LOOKUP: Duration = Duration::from_secs(60);
+/// Most manifests and configurations that are kept in memory for names that were resolved.
+pub const CACHED_DOCUMENTS: usize = 2048;
+/// Most bytes in all of them.
+pub const CACHED_DOCUMENT_BYTES: usize = 16 << 20;
 /// How long the other nodes are searched for a name that is being resolved.
 pub const RESOLVE_PEERS: Duration = Duration::from_secs(15);
 /// How long another node may take to send a manifest, an index or a configuration.

@@ -18,6 +18,8 @@ const RAFT: Duration = Duration::from_secs(2);
 const MEMBERSHIP: Duration = Duration::from_secs(60);
 /// A container's start or end as the engine does it.
 const CONTAINER: Duration = Duration::from_secs(120);
+/// Longer than the daemon waits for a registry and then for the other nodes.
+const RESOLVE: Duration = Duration::from_secs(300);
 /// A whole snapshot or image.
 const BULK: Duration = Duration::from_secs(3600);
 /// A whole volume, of terabytes perhaps. In milliseconds it has the eight digits that the header allows.
@@ -47,7 +49,8 @@ pub fn of(path: &str) -> Option<Duration> {
         | "CertificateAuthority/Join" => Some(MEMBERSHIP),
         "Control/UpdateNode" | "Control/RemoveNode" | "Control/TransferLeader" | "NodeSession/Leave" => Some(MEMBERSHIP),
         // Registries may be far away; an answer's first byte comes before the first of the image.
-        "Images/LogIn" | "Images/ListTags" | "Images/Resolve" => Some(MEMBERSHIP),
+        "Images/LogIn" | "Images/ListTags" => Some(MEMBERSHIP),
+        "Images/Resolve" => Some(RESOLVE),
         // They wait for whoever brings content, and remove much at once.
         "Images/Remove" | "Images/Prune" | "Images/StreamPrune" => Some(CONTAINER),
         // Many ways, each with its probes.

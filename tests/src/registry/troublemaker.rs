@@ -6,6 +6,7 @@ use std::{
     net::{Shutdown, TcpListener, TcpStream},
     sync::{Arc, Mutex, MutexGuard, mpsc},
     thread,
+    time::Duration,
 };
 
 use nix::sched::{CloneFlags, setns};
@@ -38,6 +39,7 @@ struct Shared {
     troubles: Mutex<Vec<Trouble>>,
     requests: Mutex<Vec<String>>,
     refusals: Mutex<Vec<(String, u16)>>,
+    delay: Mutex<Duration>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -79,6 +81,11 @@ impl Troublemaker {
         lock(&self.shared.refusals).push((request.to_owned(), status));
     }
 
+    /// Holds every request from now on for so long.
+    pub fn delay(&self, delay: Duration) {
+        *lock(&self.shared.delay) = delay;
+    }
+
     /// The refusals that no request has met yet.
     pub fn pending_refusals(&self) -> Vec<(String, u16)> {
         lock(&self.shared.refusals).clone()
@@ -107,6 +114,8 @@ fn serve(client: TcpStream, registry: &str, shared: &Shared) -> io::Result<()> {
         head.first().map(|line| line.rsplit_once(' ').map_or(line.as_str(), |(request, _)| request).to_owned()).unwrap_or_default();
     let range = head.iter().find(|line| line.to_ascii_lowercase().starts_with("range:")).map_or("", |line| line.trim());
     lock(&shared.requests).push(format!("{request} {range}").trim().to_owned());
+    let delay = *lock(&shared.delay);
+    thread::sleep(delay);
     let refusal = {
         let mut refusals = lock(&shared.refusals);
         refusals.iter().position(|(start, _)| request.starts_with(start)).map(|at| refusals.remove(at))

@@ -2,6 +2,7 @@
 
 mod lookup;
 mod names;
+mod tags;
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use rcon_clock::now_ms;
 use rcon_compat::image::Shown;
 use rcon_engine::Engine;
 use rcon_image::{
-    Image, ImageName, ImportRequest, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository, Transfers,
+    Image, ImageName, ImportRequest, Platform, PruneFilter, PullRequest, Reference, RegistryError, Removed, Repository, TagLookup,
+    Transfers,
 };
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
@@ -101,7 +103,7 @@ impl Images {
             // Other nodes fetch an image by its manifest, under any name.
             let name = image.references.first().map_or_else(|| format!("{}:latest", image.id.short()), ToString::to_string);
             let reference = format!("{name}@{}", image.manifest);
-            return Ok(v1::ResolveImageResponse { reference, platforms: vec![image.platform.to_string()], warning: String::new() });
+            return Ok(v1::ResolveImageResponse { reference, platforms: vec![image.platform.to_string()], ..Default::default() });
         }
         let name: ImageName = asked.image.parse().map_err(bad_name)?;
         let resolved = self.transfers.resolve(&name, transfers::credentials(asked.credentials).as_ref()).await;
@@ -112,12 +114,23 @@ impl Images {
         };
         let warning = resolved.registry_error.map(|error| {
             let Failure { message, causes, .. } = error.failure();
-            let outcome =
-                if resolved.digest.is_some() { "using the cluster's copy" } else { "no node has it, so its digest is not pinned" };
+            let outcome = match (resolved.digest, name.digest) {
+                (Some(_), _) => "using the cluster's copy",
+                (None, Some(_)) => "no node has it either",
+                (None, None) => "its digest is not pinned, so each task asks the registry",
+            };
             format!("{}; {outcome}", [vec![message], causes].concat().join(": "))
         });
         let platforms = resolved.platforms.iter().map(ToString::to_string).collect();
-        Ok(v1::ResolveImageResponse { reference, platforms, warning: warning.unwrap_or_default() })
+        let unasked = || format!("`{}` was loaded or imported, so Docker Hub was not asked; using the cluster's copy", name.reference);
+        let warning = warning.or_else(|| (resolved.is_local_build && name.digest.is_none()).then(unasked));
+        let lookup = match resolved.lookup {
+            TagLookup::Settled => v1::TagLookup::Settled,
+            TagLookup::Denied => v1::TagLookup::Denied,
+            TagLookup::Failed => v1::TagLookup::Failed,
+        };
+        let (warning, is_local_build) = (warning.unwrap_or_default(), resolved.is_local_build);
+        Ok(v1::ResolveImageResponse { reference, platforms, warning, lookup: lookup.into(), is_local_build })
     }
 
     /// Makes sure that this node has a task's image, and returns the reference to create the container from. A missing image is fetched
@@ -133,7 +146,12 @@ impl Images {
             credentials: transfers::credentials(credentials),
             cluster_first: true,
         };
-        if self.transfers.ensure(&request).await.map_err(|error| unavailable(&request.name, &error))?.is_some() {
+        let mut pulled = self.transfers.ensure(&request).await;
+        if request.credentials.is_some() && pulled.as_ref().is_err_and(|error| is_denied(error)) {
+            // An expired login must not block a public image.
+            pulled = self.transfers.ensure(&PullRequest { credentials: None, ..request.clone() }).await.or(pulled);
+        }
+        if pulled.map_err(|error| unavailable(&request.name, &error))?.is_some() {
             self.record_event("pull", request.name.to_string(), &request.name);
         }
         Ok(image.to_owned())
@@ -273,6 +291,10 @@ impl Images {
         let answer = tokio::task::spawn_blocking(move || question(&images)).await;
         answer.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?.map_err(|error| error.failure())
     }
+}
+
+fn is_denied(error: &rcon_image::ImageError) -> bool {
+    matches!(error, rcon_image::ImageError::Pull { source: RegistryError::Denied(_), .. })
 }
 
 /// Why a task's image could not be fetched, with a remedy that applies to services.

@@ -60,8 +60,20 @@ impl Executor {
         }
     }
 
-    /// Fetches the image unless this host has it, and returns the reference to create the container from. May be cancelled.
+    /// Fetches the image unless this host has it, and returns the reference to create the container from. A tag without a digest means
+    /// what its registry says now. May be cancelled.
     pub async fn fetch_image(&self, task: TaskId, image: &str, platform: &str) -> Result<String, Failure> {
+        let images = &self.operations.images;
+        if let Some(tag) = Box::pin(images.tag_to_check(image)).await
+            && let Some(pinned) = Box::pin(images.pin_tag(&tag, self.registry_login(task).await)).await
+        {
+            Box::pin(self.fetch_missing_image(task, &pinned, platform)).await?;
+            images.move_tag(image, &pinned).await?;
+        }
+        Box::pin(self.fetch_missing_image(task, image, platform)).await
+    }
+
+    async fn fetch_missing_image(&self, task: TaskId, image: &str, platform: &str) -> Result<String, Failure> {
         let images = &self.operations.images;
         let lock = self.image_lock(image);
         let _image = lock.lock().await;
@@ -111,7 +123,7 @@ impl Executor {
         self.with_markers(move |markers| markers.remove(task)).await
     }
 
-    /// The cluster's login for the task's registry. Without an answer the image may still come from a peer, or be public.
+    /// The login of the task's service. Without an answer the image may still come from a peer, or be public.
     async fn registry_login(&self, task: TaskId) -> Option<v1::RegistryCredentials> {
         let link = self.membership.view()?.link;
         let asked = v1::GetRegistryLoginRequest { task_id: id_bytes(task) };

@@ -47,12 +47,59 @@ impl Inner {
         credentials: Option<&Credentials>,
         first: usize,
     ) -> Result<NamedDocument, ImageError> {
+        // A manifest is downloaded only if this node does not have it: registries count downloads against their rate limits.
+        let ask = |registry: Registry| async move {
+            if let Some(digest) = registry.manifest_digest(which(name)).await?
+                && let Some(bytes) = self.local_document(digest).await
+            {
+                return Ok((bytes, digest));
+            }
+            registry.manifest(which(name)).await
+        };
+        let (position, registry, (bytes, digest)) = self.first_answer(name, credentials, first, ask).await?;
+        Ok(NamedDocument { registry, position, bytes, digest })
+    }
+
+    /// The same for a name that will not be pulled. The document may also come from a peer, and is kept in memory for the next time.
+    pub(super) async fn resolved_document(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<NamedDocument, ImageError> {
+        let ask = |registry: Registry| async move {
+            if let Some(digest) = registry.manifest_digest(which(name)).await?
+                && let Some(bytes) = self.known_document(digest).await
+            {
+                return Ok((bytes, digest));
+            }
+            registry.manifest(which(name)).await
+        };
+        let (position, registry, (bytes, digest)) = self.first_answer(name, credentials, 0, ask).await?;
+        self.documents.put(digest, bytes.clone());
+        Ok(NamedDocument { registry, position, bytes, digest })
+    }
+
+    /// A document that is cached, or that this node or a peer has.
+    pub(super) async fn known_document(&self, digest: Digest) -> Option<Bytes> {
+        match self.documents.get(digest) {
+            Some(bytes) => Some(bytes),
+            None => self.cluster_document(digest).await,
+        }
+    }
+
+    /// Asks the mirrors and the registry of a name, from the position `first` on. Returns the first answer, after who gave it.
+    pub(super) async fn first_answer<T, Answer: Future<Output = Result<T, RegistryError>>>(
+        &self,
+        name: &ImageName,
+        credentials: Option<&Credentials>,
+        first: usize,
+        ask: impl Fn(Registry) -> Answer,
+    ) -> Result<(usize, Registry, T), ImageError> {
         let repository = name.reference.repository();
-        let which = name.digest.as_ref().map_or(Which::Tag(name.reference.tag()), Which::Digest);
         let mut last = RegistryError::Unreachable("it has no address".into());
         for (position, registry) in self.registries(repository, credentials).await?.into_iter().enumerate().skip(first) {
-            match self.document_at(&registry, which).await {
-                Ok((bytes, digest)) => return Ok(NamedDocument { registry, position, bytes, digest }),
+            let answer = match registry.connect().await {
+                Ok(()) => ask(registry.clone()).await,
+                Err(error) => Err(error),
+            };
+            match answer {
+                Ok(answer) => return Ok((position, registry, answer)),
                 Err(error) => last = error,
             }
             if registry.endpoint().mirror {
@@ -63,17 +110,10 @@ impl Inner {
         }
         Err(ImageError::Pull { image: name.to_string(), host: repository.host().to_owned(), source: last })
     }
+}
 
-    /// Downloads a manifest only if this node does not have it: registries count downloads against their rate limits.
-    async fn document_at(&self, registry: &Registry, which: Which<'_>) -> Result<(Bytes, Digest), RegistryError> {
-        registry.connect().await?;
-        if let Some(digest) = registry.manifest_digest(which).await?
-            && let Some(bytes) = self.local_document(digest).await
-        {
-            return Ok((bytes, digest));
-        }
-        registry.manifest(which).await
-    }
+fn which(name: &ImageName) -> Which<'_> {
+    name.digest.as_ref().map_or(Which::Tag(name.reference.tag()), Which::Digest)
 }
 
 /// Reads a stream to its end. Returns none if it fails, exceeds [`DOCUMENT_BYTES`] or has another digest.

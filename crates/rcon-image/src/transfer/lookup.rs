@@ -32,7 +32,7 @@ impl Transfers {
     /// # Errors
     /// When the registry cannot be reached, refuses, or does not have the name.
     pub async fn remote_manifest(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<RemoteManifest, ImageError> {
-        let NamedDocument { registry, bytes, digest, .. } = self.inner.named_document(name, credentials, 0).await?;
+        let NamedDocument { registry, bytes, digest, .. } = self.inner.resolved_document(name, credentials).await?;
         let platforms = self.inner.platforms_of(&bytes, Some(&registry)).await.unwrap_or_default();
         let document: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
         // Only OCI documents may leave their type out.

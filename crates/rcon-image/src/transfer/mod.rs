@@ -4,6 +4,7 @@
 //! before all of it is here and has the digests that its name promises.
 
 mod certificates;
+mod document_cache;
 mod documents;
 mod endpoint;
 mod ensure;
@@ -17,6 +18,7 @@ mod registry;
 mod registry_error;
 mod resolve;
 mod sink;
+mod tag_lookup;
 
 use std::{
     fmt,
@@ -36,7 +38,7 @@ pub use registry::BlobStream;
 #[cfg(fuzzing)]
 pub use registry::fuzzing;
 pub use registry_error::RegistryError;
-pub use resolve::Resolved;
+pub use resolve::{Resolved, TagLookup};
 
 use crate::{
     error::ImageError, limits::TRANSFERS, reference::ReferenceError, repository::Repository, store::ImageStore,
@@ -76,6 +78,9 @@ struct Inner {
     writing: Turns<std::sync::Mutex<()>>,
     /// Calls of [`Transfers::ensure`] in progress, by a hash of their request.
     ensuring: Turns<ensure::SharedPull>,
+    /// Calls of [`Transfers::current_digest`] in progress, by a hash of their request.
+    tag_lookups: Turns<Mutex<Option<tag_lookup::Lookup>>>,
+    documents: document_cache::DocumentCache,
     /// Other nodes that are asked before registries.
     peers: OnceLock<Arc<dyn Peers>>,
     duties: Duties,
@@ -97,6 +102,8 @@ impl Transfers {
                 fetching: Turns::default(),
                 writing: Turns::default(),
                 ensuring: Turns::default(),
+                tag_lookups: Turns::default(),
+                documents: document_cache::DocumentCache::default(),
                 peers: OnceLock::new(),
                 duties: Duties::default(),
                 transfers: Semaphore::new(TRANSFERS),

@@ -10,9 +10,10 @@ use crate::{
     digest::Digest,
     documents::{parse, parse_digest},
     error::ImageError,
-    limits::{RESOLVE_KNOWN, RESOLVE_PEERS, RESOLVE_UNKNOWN},
+    limits::{RESOLVE_PEERS, RESOLVE_PLATFORMS, RESOLVE_REGISTRY},
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
+    repository::DEFAULT_HOST,
     store::is_index,
     transfer::{
         Credentials, Inner, Reach, RegistryError, Transfers,
@@ -30,6 +31,21 @@ pub struct Resolved {
     pub platforms: Vec<Platform>,
     /// Why the registry's answer is missing, if one was needed.
     pub registry_error: Option<ImageError>,
+    /// Whether the registry could say what the tag means.
+    pub lookup: TagLookup,
+    /// The digest is that of a copy that was imported, loaded or committed, and never pulled or pushed.
+    pub is_local_build: bool,
+}
+
+/// Whether a registry could say what a tag means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TagLookup {
+    /// It gave a digest or has no such name, or it was not needed.
+    Settled,
+    /// It denied access, and no node has the tag.
+    Denied,
+    /// It did not answer, or it denied access to a tag that a node has.
+    Failed,
 }
 
 /// An image that this node or a peer has under a name.
@@ -44,55 +60,99 @@ impl ClusterImage {
         let own = digests.iter().filter(|known| known.repository == *name.reference.repository());
         Self { manifest, registry_digests: own.map(|known| known.digest).collect() }
     }
+
+    fn is_local_build(&self) -> bool {
+        self.registry_digests.is_empty()
+    }
 }
 
 impl Transfers {
     /// Finds the digest and the platforms of an image.
     ///
-    /// An image that was imported, loaded or committed in the cluster is pinned without waiting for a registry. For any other the
-    /// registry decides, and the cluster's copy is used if the registry fails or is slow. This node's image wins over those of peers.
+    /// A tag means what its registry says. The cluster's copy stands in if the registry has no such name or cannot be reached, and then
+    /// this node's image wins over those of peers. The registry is not asked for a digest that the cluster has, or for an image that
+    /// was built for the cluster under a bare name such as `web`.
     pub async fn resolve(&self, name: &ImageName, credentials: Option<&Credentials>) -> Resolved {
         let inner = &self.inner;
-        // The cluster is asked first, so that no registry learns the name of an image that is the cluster's own.
-        let known = match inner.store.resolve(&name.canonical()) {
-            Ok(image) => Some(ClusterImage::new(name, image.manifest, &image.digests)),
-            Err(_) => inner.resolve_on_peers(name).await,
+        if (name.digest.is_some() || inner.is_bare(name))
+            && let Some(image) = inner.cluster_image(name).await
+            && (name.digest.is_some() || image.is_local_build())
+        {
+            return inner.resolve_in_cluster(name, &image).await;
+        }
+        let error = match inner.resolve_at_registry(name, credentials).await {
+            Ok(resolved) => return resolved,
+            Err(error) => error,
         };
-        if let Some(image) = known.as_ref().filter(|image| image.registry_digests.is_empty()) {
-            return inner.resolve_in_cluster(name, image, None).await;
+        let copy = if name.digest.is_some() { None } else { inner.cluster_image(name).await };
+        let (stands_in, lookup) = judge(name, &error, copy.as_ref());
+        let registry_error = Some(error);
+        match copy.filter(|_| stands_in) {
+            Some(image) => Resolved { registry_error, lookup, ..inner.resolve_in_cluster(name, &image).await },
+            None => Resolved { digest: None, platforms: Vec::new(), registry_error, lookup, is_local_build: false },
         }
-        let patience = if known.is_some() { RESOLVE_KNOWN } else { RESOLVE_UNKNOWN };
-        let answer = timeout(patience, inner.resolve_at_registry(name, credentials)).await;
-        match (answer.unwrap_or_else(|_| Err(too_slow(name, patience))), known) {
-            (Ok(resolved), _) => resolved,
-            (Err(error), Some(image)) => inner.resolve_in_cluster(name, &image, Some(error)).await,
-            (Err(error), None) => Resolved { digest: None, platforms: Vec::new(), registry_error: Some(error) },
+    }
+
+    /// Whether the cluster has a copy of a tag that the registry may have replaced.
+    pub async fn may_have_outdated_copy(&self, name: &ImageName) -> bool {
+        self.inner.cluster_image(name).await.is_some_and(|image| !(image.is_local_build() && self.inner.is_bare(name)))
+    }
+}
+
+/// Whether the cluster's copy may stand in after a registry's error, and how much is known of the tag.
+fn judge(name: &ImageName, error: &ImageError, copy: Option<&ClusterImage>) -> (bool, TagLookup) {
+    // Docker Hub denies access to a repository that does not exist.
+    let may_not_exist = name.reference.repository().host() == DEFAULT_HOST && copy.is_some_and(ClusterImage::is_local_build);
+    match error {
+        _ if name.digest.is_some() => (true, TagLookup::Settled),
+        ImageError::Pull { source: RegistryError::Denied(_), .. } if may_not_exist => (true, TagLookup::Settled),
+        ImageError::Pull { source: RegistryError::Missing(_), .. } => (true, TagLookup::Settled),
+        ImageError::Pull { source: RegistryError::Denied(_), .. } => {
+            (false, if copy.is_some() { TagLookup::Failed } else { TagLookup::Denied })
         }
+        _ => (true, TagLookup::Failed),
     }
 }
 
 impl Inner {
-    async fn resolve_on_peers(&self, name: &ImageName) -> Option<ClusterImage> {
+    /// Whether a name means one of Docker Hub's official images, where no user can push. With a mirror, the operator can.
+    fn is_bare(&self, name: &ImageName) -> bool {
+        let repository = name.reference.repository();
+        repository.host() == DEFAULT_HOST && repository.path().starts_with("library/") && self.settings.mirrors.is_empty()
+    }
+
+    async fn cluster_image(&self, name: &ImageName) -> Option<ClusterImage> {
+        if let Ok(image) = self.store.resolve(&name.canonical()) {
+            return Some(ClusterImage::new(name, image.manifest, &image.digests));
+        }
         let image = timeout(RESOLVE_PEERS, self.peers.get()?.image(name, None, Reach::All)).await.ok()??;
         Some(ClusterImage::new(name, image.manifest, &image.digests))
     }
 
     async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {
-        let NamedDocument { registry, bytes, digest, .. } = self.named_document(name, credentials, 0).await?;
-        let platforms = self.platforms_of(&bytes, Some(&registry)).await.unwrap_or_default();
-        Ok(Resolved { digest: Some(digest), platforms, registry_error: None })
+        let answer = timeout(RESOLVE_REGISTRY, self.resolved_document(name, credentials)).await;
+        let NamedDocument { registry, bytes, digest, .. } = answer.unwrap_or_else(|_| Err(too_slow(name, RESOLVE_REGISTRY)))?;
+        // The digest stands even if the platforms do not come.
+        let platforms = timeout(RESOLVE_PLATFORMS, self.platforms_of(&bytes, Some(&registry))).await.ok().flatten().unwrap_or_default();
+        Ok(Resolved { digest: Some(digest), platforms, registry_error: None, lookup: TagLookup::Settled, is_local_build: false })
     }
 
     /// Prefers the digest that the registry gave before, so that an outage of the registry does not change a service's image.
-    async fn resolve_in_cluster(&self, name: &ImageName, image: &ClusterImage, registry_error: Option<ImageError>) -> Resolved {
+    async fn resolve_in_cluster(&self, name: &ImageName, image: &ClusterImage) -> Resolved {
+        let resolved = |digest, platforms| Resolved {
+            digest: Some(digest),
+            platforms,
+            registry_error: None,
+            lookup: TagLookup::Settled,
+            is_local_build: image.is_local_build(),
+        };
         let preferred = name.digest.or(image.registry_digests.first().copied());
         for digest in preferred.into_iter().chain(Some(image.manifest).filter(|_| name.digest.is_none())) {
             if let Some(document) = self.cluster_document(digest).await {
-                let platforms = self.platforms_of(&document, None).await.unwrap_or_default();
-                return Resolved { digest: Some(digest), platforms, registry_error };
+                return resolved(digest, self.platforms_of(&document, None).await.unwrap_or_default());
             }
         }
-        Resolved { digest: Some(name.digest.unwrap_or(image.manifest)), platforms: Vec::new(), registry_error }
+        resolved(name.digest.unwrap_or(image.manifest), Vec::new())
     }
 
     /// The platforms of an index's entries, or the one in a manifest's configuration.
@@ -103,16 +163,44 @@ impl Inner {
         }
         let manifest: ImageManifest = parse(document, String::new).ok()?;
         let digest = parse_digest(manifest.config().digest()).ok()?;
-        let bytes = match registry {
-            Some(registry) => read_document(registry.blob(&digest, 0).await.ok()?.1, digest).await?,
-            None => self.cluster_document(digest).await?,
+        let bytes = match self.known_document(digest).await {
+            Some(bytes) => bytes,
+            None => read_document(registry?.blob(&digest, 0).await.ok()?.1, digest).await?,
         };
+        self.documents.put(digest, bytes.clone());
         let configuration: ImageConfiguration = parse(&bytes, String::new).ok()?;
         Some(vec![Platform::of_configuration(&configuration)])
     }
 }
 
-fn too_slow(name: &ImageName, patience: Duration) -> ImageError {
+pub(super) fn too_slow(name: &ImageName, patience: Duration) -> ImageError {
     let source = RegistryError::Unreachable(format!("timed out after {} s", patience.as_secs()));
     ImageError::Pull { image: name.to_string(), host: name.reference.repository().host().to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_stands_in_only_if_the_registry_lacks_the_name_or_cannot_be_reached() {
+        let digest = Digest::of(b"");
+        let loaded = ClusterImage { manifest: digest, registry_digests: Vec::new() };
+        let pulled = ClusterImage { manifest: digest, registry_digests: vec![digest] };
+        let (missing, denied) = (RegistryError::Missing(String::new()), RegistryError::Denied(String::new()));
+        let silent = RegistryError::Unreachable(String::new());
+        for (name, source, copy, expected) in [
+            ("r.lan/web", &missing, Some(&loaded), (true, TagLookup::Settled)),
+            ("r.lan/web", &silent, Some(&loaded), (true, TagLookup::Failed)),
+            ("r.lan/web", &denied, Some(&loaded), (false, TagLookup::Failed)),
+            ("r.lan/web", &denied, None, (false, TagLookup::Denied)),
+            ("team/web", &denied, Some(&loaded), (true, TagLookup::Settled)),
+            ("team/web", &silent, Some(&loaded), (true, TagLookup::Failed)),
+            ("team/web", &denied, Some(&pulled), (false, TagLookup::Failed)),
+            ("team/web", &silent, Some(&pulled), (true, TagLookup::Failed)),
+        ] {
+            let error = ImageError::Pull { image: name.to_owned(), host: String::new(), source: source.clone() };
+            assert_eq!(judge(&name.parse().unwrap(), &error, copy), expected, "{name}: {source}");
+        }
+    }
 }

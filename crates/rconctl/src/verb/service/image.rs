@@ -3,7 +3,7 @@
 use clap::Args;
 use rcon_compat::text::printable;
 use rcon_proto::{services::registry_host, v1};
-use rcon_types::FailureKind;
+use rcon_types::{Failure, FailureKind, registry::ImageParts};
 
 use crate::{
     connect::{Agent, answer},
@@ -24,13 +24,36 @@ pub struct ImageFlags {
 }
 
 /// An image as a specification names it.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default)]
 pub struct Image {
     pub reference: String,
     pub platforms: Vec<String>,
+    /// Whether its registry could say what the tag means.
+    pub lookup: v1::TagLookup,
+    /// It is a copy in the cluster that was never pulled or pushed.
+    pub is_local_build: bool,
+    /// Why the registry's answer is missing, and what stands in.
+    pub warning: Option<String>,
 }
 
 impl Image {
+    /// Whether an update from `current` to this image may leave the service on an outdated build of the tag: the registry has not said
+    /// what the tag means, and nobody has loaded another build.
+    pub fn may_be_outdated(&self, current: &str) -> bool {
+        let (new, old) = (ImageParts::of(&self.reference), ImageParts::of(current));
+        let is_unchanged = new.digest == old.digest && (new.digest.is_some() || new.has_tag_of(&old));
+        match self.lookup {
+            v1::TagLookup::Settled => false,
+            v1::TagLookup::Denied => is_unchanged,
+            v1::TagLookup::Failed => is_unchanged || (new.has_tag_of(&old) && !self.is_local_build),
+        }
+    }
+
+    /// Why the registry's answer is missing, without what stands in.
+    pub fn registry_error(&self) -> &str {
+        self.warning.as_deref().map_or("", |warning| warning.rsplit_once("; ").map_or(warning, |(error, _)| error))
+    }
+
     /// Makes it the image of a service.
     pub fn apply(&self, spec: &mut v1::ServiceSpec) {
         let task = spec.task.get_or_insert_default();
@@ -40,27 +63,47 @@ impl Image {
 }
 
 impl ImageFlags {
-    /// The image with its digest; without one if that is not wanted or cannot be found.
+    /// The image with its digest; without one if that is not wanted or cannot be found. Prints its warning.
     pub async fn resolve(&self, agent: &Agent, image: &str) -> Result<Image, Report> {
-        let unpinned = Image { reference: with_default_tag(image), platforms: Vec::new() };
+        let found = self.look_up(agent, image).await?;
+        warnings(found.warning.as_slice());
+        Ok(found)
+    }
+
+    /// The same for a service that runs `current`. Fails if the update might not deploy what the tag means now.
+    pub async fn resolve_update(&self, agent: &Agent, image: &str, current: &str) -> Result<Image, Report> {
+        let found = self.look_up(agent, image).await?;
+        if found.may_be_outdated(current) {
+            let failure = Failure::new(FailureKind::Unavailable, found.registry_error())
+                .during(format!("the service was not updated, because the registry did not say what `{image}` means now"))
+                .hint("try again when the registry answers, with `rconctl login` if it denies access; or name a digest, as NAME@sha256:…");
+            return Err(failure.into());
+        }
+        warnings(found.warning.as_slice());
+        Ok(found)
+    }
+
+    /// As [`ImageFlags::resolve`], and leaves the warning to the caller.
+    pub async fn look_up(&self, agent: &Agent, image: &str) -> Result<Image, Report> {
+        let unpinned = Image { reference: with_default_tag(image), ..Image::default() };
         if self.no_resolve_image {
             return Ok(unpinned);
         }
         let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: credentials::for_image(image).await? };
         match answer(agent.images().resolve(request)).await {
-            Ok(resolved) => {
-                if !resolved.warning.is_empty() {
-                    warnings(&[printable(&resolved.warning)]);
-                }
-                Ok(Image { reference: resolved.reference, platforms: resolved.platforms })
-            }
+            Ok(resolved) => Ok(Image {
+                lookup: resolved.lookup(),
+                is_local_build: resolved.is_local_build,
+                warning: (!resolved.warning.is_empty()).then(|| printable(&resolved.warning)),
+                reference: resolved.reference,
+                platforms: resolved.platforms,
+            }),
             Err(report) if report.kind() == FailureKind::InvalidArgument => Err(report),
             Err(report) => {
-                warnings(&[format!(
-                    "image {} could not be pinned to a digest, so nodes may run different versions of it\n  caused by: {report}",
-                    printable(image)
-                )]);
-                Ok(unpinned)
+                let (name, cause) = (printable(image), printable(report.summary()));
+                let warning = format!("image {name} could not be pinned to a digest: {cause}; nodes may run different versions of it");
+                let lookup = if image.contains('@') { v1::TagLookup::Settled } else { v1::TagLookup::Failed };
+                Ok(Image { lookup, warning: Some(warning), ..unpinned })
             }
         }
     }
@@ -92,6 +135,27 @@ pub fn with_default_tag(image: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_update_that_the_registry_has_not_confirmed_needs_another_tag_or_a_loaded_build() {
+        use v1::TagLookup::{Denied, Failed, Settled};
+        for (current, found, lookup, is_local_build, is_refused) in [
+            ("web:1@sha256:a", "web:1@sha256:a", Settled, false, false),
+            ("web:1@sha256:a", "web:1@sha256:a", Failed, false, true),
+            ("web:1@sha256:a", "web:1@sha256:a", Failed, true, true),
+            ("web:1@sha256:a", "web:2@sha256:a", Failed, false, true),
+            ("web:1@sha256:a", "web:1@sha256:b", Failed, false, true),
+            ("docker.io/library/web:1@sha256:a", "web:1", Failed, false, true),
+            ("web:1@sha256:a", "web:1@sha256:b", Failed, true, false),
+            ("web:1@sha256:a", "web:2@sha256:b", Failed, false, false),
+            ("web:1", "web:2", Failed, false, false),
+            ("web:1@sha256:a", "web:1", Denied, false, false),
+            ("web:1", "web:1", Denied, false, true),
+        ] {
+            let image = Image { reference: found.to_owned(), lookup, is_local_build, ..Image::default() };
+            assert_eq!(image.may_be_outdated(current), is_refused, "{current} to {image:?}");
+        }
+    }
 
     #[test]
     fn only_a_bare_name_gets_the_default_tag() {

@@ -56,11 +56,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return rollback::roll_back(agent, args.service, &args.wait).await;
     }
     secret::client::require_support(agent, &edited).await?;
+    let current_image = edited.task.and_then(|task| task.container).unwrap_or_default().image;
     let image = match &args.image {
-        Some(image) => Some(args.resolution.resolve(agent, image).await?),
+        Some(image) => Some(args.resolution.resolve_update(agent, image, &current_image).await?),
         None => None,
     };
-    let current_image = edited.task.and_then(|task| task.container).unwrap_or_default().image;
     let login = args.resolution.login(args.image.as_ref().unwrap_or(&current_image)).await?;
     let edit = |view: &v1::ServiceView| {
         let mut spec = args.edit(view)?;

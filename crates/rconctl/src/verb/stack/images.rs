@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{Args, ValueEnum};
 use rcon_compose::{Cluster, Diagnostics, Service, Stack};
 use rcon_proto::{services::registry_host, v1};
-use rcon_types::FailureKind;
+use rcon_types::{FailureKind, registry::ImageParts};
 
 use super::apply::{Logins, concurrently};
 use crate::{
     connect::Agent,
+    output::warnings,
     report::Report,
-    verb::service::image::{Image, ImageFlags, with_default_tag},
+    verb::service::image::{Image, ImageFlags},
 };
 
 /// How images are found, by this command and by the nodes.
@@ -42,25 +43,35 @@ impl ImageOptions {
         let is_looked_up = |service: &&Service| self.resolve_image == Resolve::Always || current_image(cluster, service).is_none();
         let names: BTreeSet<String> = stack.services.iter().filter(is_looked_up).map(|service| service.image().to_owned()).collect();
         let lookups = names.iter().map(|name| async move {
-            match flags.resolve(agent, name).await {
+            match flags.look_up(agent, name).await {
                 Err(failure) if failure.kind() != FailureKind::InvalidArgument => Err(failure),
                 outcome => Ok((name.as_str(), outcome)),
             }
         });
         let found: BTreeMap<&str, Result<Image, Report>> = concurrently(lookups).await?.into_iter().collect();
+        let mut notes = BTreeSet::new();
         for service in &mut stack.services {
             let current = current_image(cluster, service);
             let looked_up = found.get(service.image()).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
-            let image = match looked_up {
-                Some(Ok(image)) if image.reference.contains('@') || current.is_none() => Some(image),
-                Some(Err(refusal)) => {
+            let image = match (looked_up, current) {
+                (Some(Err(refusal)), _) => {
                     diagnostics.errors.insert(service.position_of("--image").refusal(refusal.failure()));
-                    None
+                    continue;
                 }
-                _ => current.as_ref(),
+                (Some(Ok(found)), Some(current)) if !replaces(agent, flags, found, &current).await? => {
+                    if found.warning.is_some() {
+                        notes.insert(format!("{}; service {} keeps the image that it has", found.registry_error(), service.spec.name));
+                    }
+                    current
+                }
+                (Some(Ok(found)), _) => found.clone(),
+                (None, Some(current)) => current,
+                (None, None) => continue,
             };
-            image.into_iter().for_each(|image| apply(image, &mut service.spec));
+            notes.extend(image.warning.clone());
+            apply(&image, &mut service.spec);
         }
+        warnings(&Vec::from_iter(notes));
         Ok(())
     }
 
@@ -81,15 +92,28 @@ impl ImageOptions {
 fn current_image(cluster: &Cluster, service: &Service) -> Option<Image> {
     let task = cluster.service(&service.spec.name)?.task.as_ref()?;
     let reference = &task.container.as_ref()?.image;
-    let is_same =
-        reference.strip_prefix(&with_default_tag(service.image())).is_some_and(|digest| digest.is_empty() || digest.starts_with('@'));
+    let (wanted, has) = (ImageParts::of(service.image()), ImageParts::of(reference));
+    let is_same = wanted.has_tag_of(&has) && (wanted.digest.is_none() || wanted.digest == has.digest);
     let platforms = task.placement.as_ref().map(|placement| placement.platforms.clone()).unwrap_or_default();
-    is_same.then(|| Image { reference: reference.clone(), platforms })
+    is_same.then(|| Image { reference: reference.clone(), platforms, ..Image::default() })
+}
+
+/// Whether what was found for a tag replaces the image that a service has under that tag.
+async fn replaces(agent: &Agent, flags: &ImageFlags, found: &Image, current: &Image) -> Result<bool, Report> {
+    if !found.reference.contains('@') || (found.reference == current.reference && found.platforms.is_empty()) {
+        return Ok(false);
+    }
+    if found.lookup == v1::TagLookup::Settled {
+        return Ok(true);
+    }
+    // A node's copy may be older than what the registry gave the service. A loaded build replaces only another loaded one.
+    let is_candidate = found.is_local_build && found.reference != current.reference;
+    Ok(is_candidate && flags.look_up(agent, &current.reference).await?.is_local_build)
 }
 
 /// A `platform` in the file wins over those that the image has.
 fn apply(image: &Image, spec: &mut v1::ServiceSpec) {
     let asked = spec.task.as_ref().and_then(|task| task.placement.as_ref()).map(|placement| placement.platforms.clone());
     let platforms = asked.filter(|platforms| !platforms.is_empty()).unwrap_or_else(|| image.platforms.clone());
-    Image { reference: image.reference.clone(), platforms }.apply(spec);
+    Image { reference: image.reference.clone(), platforms, ..Image::default() }.apply(spec);
 }
