@@ -88,4 +88,4 @@ pub use set_aside::{SetAside, read_set_aside};
 pub use signal::{parse_signal, signal_name};
 pub use stream::{InputFrame, IoSession, LogEntry, LogStream, OutputFrame, StreamKind};
 pub use usage::Usage;
-pub use volume::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary, volume_drivers};
+pub use volume::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary, VolumeUse, volume_drivers};

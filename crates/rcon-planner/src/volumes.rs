@@ -8,6 +8,7 @@ mod advice;
 mod commands;
 mod inventory;
 mod listing;
+mod lost_history;
 mod mounts;
 mod moves;
 mod needs;

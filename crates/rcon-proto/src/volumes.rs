@@ -12,6 +12,9 @@ pub const VOLUMES_LEVEL: u32 = 6;
 /// The most named volumes that a node reports.
 pub const MAX_REPORTED_VOLUMES: usize = 8_192;
 
+/// The most uses in one report, of all volumes together.
+pub const MAX_REPORTED_USES: usize = 8_192;
+
 /// The `VolumeView.condition` of the destination of a move that has not been committed.
 pub const UNFINISHED_MOVE: &str = "unfinished move";
 

@@ -235,7 +235,15 @@ impl State {
     pub fn is_copy_closed(&self, copy: &v1::VolumeCopy) -> bool {
         let inventory = copy.node().and_then(|node| self.current_inventory(node));
         let may_have_files = inventory.is_none_or(|inventory| inventory.truncated || inventory.volumes.contains_key(&copy.name));
-        !copy.is_mountable() && (copy.is_current() || may_have_files || self.is_move_destination(copy))
+        !copy.is_mountable() && (copy.is_current() || may_have_files || copy.awaits_report || self.is_move_destination(copy))
+    }
+
+    /// The obsolete copies that the node's next report settles, as no unfinished task can create them any more.
+    pub fn copies_awaiting_report(&self, node: NodeId) -> impl Iterator<Item = &v1::VolumeCopy> {
+        let is_mounted = move |name: &str| {
+            self.tasks_of_node(node).any(|(_, task)| task.is_active() && task.volumes.iter().any(|volume| volume.name == name))
+        };
+        self.volume_copies_on(node).filter(move |copy| copy.awaits_report && !is_mounted(&copy.name))
     }
 
     /// Whether a volume of this name is being moved to the copy's node.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use rcon_engine::{Engine, Event, EventKind, VolumeContent, VolumeSummary};
+use rcon_engine::{Engine, Event, EventKind, VolumeContent, VolumeSummary, VolumeUse};
 use rcon_proto::{
     Bytes, v1,
-    volumes::{MAX_REPORTED_VOLUMES, settings_hash},
+    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, settings_hash},
 };
 use rcon_types::{Failure, FailureKind};
 use tokio::{
@@ -135,7 +135,7 @@ fn may_change_volumes(event: &Result<Event, RecvError>) -> bool {
 
 /// The report, with the newest volumes if there are too many.
 fn to_wire(summaries: Vec<VolumeSummary>) -> v1::ReportVolumesRequest {
-    let volume = |VolumeSummary { name, record, content }| {
+    let volume = |VolumeSummary { name, record, content, uses }| {
         let content = match content {
             VolumeContent::Empty => v1::VolumeContent::Empty,
             VolumeContent::Data => v1::VolumeContent::Data,
@@ -145,13 +145,18 @@ fn to_wire(summaries: Vec<VolumeSummary>) -> v1::ReportVolumesRequest {
             VolumeContent::Lost => v1::VolumeContent::Lost,
         };
         let (created_ms, settings) = record.map_or((0, 0), |record| (record.created_ms, settings_hash(&record.driver, &record.options)));
-        v1::NodeVolume { name: name.to_string(), created_ms, content: content.into(), settings }
+        let uses = uses.into_iter().map(|VolumeUse { service, slot, claimed_ms }| v1::VolumeUse { service, slot, claimed_ms }).collect();
+        v1::NodeVolume { name: name.to_string(), created_ms, content: content.into(), settings, uses }
     };
     let mut volumes: Vec<v1::NodeVolume> = summaries.into_iter().map(volume).collect();
     let truncated = volumes.len() > MAX_REPORTED_VOLUMES;
     if truncated {
         volumes.sort_by_key(|volume| std::cmp::Reverse(volume.created_ms));
         volumes.truncate(MAX_REPORTED_VOLUMES);
+    }
+    if volumes.iter().map(|volume| volume.uses.len()).sum::<usize>() > MAX_REPORTED_USES {
+        let each = MAX_REPORTED_USES / volumes.len();
+        volumes.iter_mut().for_each(|volume| volume.uses.truncate(each));
     }
     v1::ReportVolumesRequest { volumes, truncated }
 }

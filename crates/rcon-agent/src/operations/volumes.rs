@@ -113,6 +113,11 @@ impl Volumes {
         Ok(self.engine.volume_content(name).await?.is_some_and(|content| content != VolumeContent::Lost))
     }
 
+    /// Stores with a volume that a slot is started with it.
+    pub(crate) async fn record_use(&self, name: &str, used: rcon_engine::VolumeUse) -> Result<(), Failure> {
+        Ok(self.engine.record_volume_use(name, used).await?)
+    }
+
     /// Whether a volume of this host has a plugin or driver options.
     pub(crate) fn is_external(&self, name: &str) -> bool {
         self.engine.volume(name).is_ok_and(|volume| rcon_proto::volumes::is_external(&volume.record.driver, &volume.record.options))

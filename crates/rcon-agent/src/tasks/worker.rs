@@ -257,6 +257,7 @@ impl Worker {
         }
         if let Some(assigned) = self.assigned() {
             self.executor.require_volumes(&assigned.task).await?;
+            self.executor.record_claims(&assigned.template.service_name, &assigned.task).await;
         }
         self.executor.record_start(self.id).await?;
         self.observed.started = Started::ThisBoot;

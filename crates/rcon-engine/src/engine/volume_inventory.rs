@@ -12,7 +12,7 @@ use crate::{
     error::EngineError,
     mounts::MountPoint,
     unrecorded::names,
-    volume::{Driver, Volume, VolumeContent, VolumeInfo, VolumeRecord, VolumeSummary, size_until},
+    volume::{Driver, Volume, VolumeContent, VolumeInfo, VolumeRecord, VolumeSummary, VolumeUse, size_until, uses},
 };
 
 impl Engine {
@@ -42,6 +42,18 @@ impl Engine {
     pub async fn volume_content(&self, name: &str) -> Result<Option<VolumeContent>, EngineError> {
         let (inner, name) = (self.inner.clone(), name.parse::<VolumeName>().ok());
         blocking(move || Ok(name.and_then(|name| inner.summary(name)).map(|summary| summary.content))).await
+    }
+
+    /// Stores with a volume that a slot is started with it. Does nothing unless the volume is a directory of this host.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub async fn record_volume_use(&self, name: &str, used: VolumeUse) -> Result<(), EngineError> {
+        let _changing = self.inner.volumes.changing.lock().await;
+        let volume = name.parse::<VolumeName>().ok().and_then(|name| self.inner.volumes.table.get(&name));
+        let Some(volume) = volume.filter(|volume| is_directory(&volume.record)) else { return Ok(()) };
+        let dir = self.inner.volumes.paths.dir(&volume.record.name);
+        blocking(move || uses::add(&dir, used).map_err(EngineError::io("write to", dir))).await
     }
 
     /// The room that each of these volumes takes. None for one whose files are elsewhere, or that was not measured within `limit`.
@@ -97,16 +109,16 @@ impl Inner {
 
     /// Blocks.
     fn summary(&self, name: VolumeName) -> Option<VolumeSummary> {
-        let marks = self.volumes.paths.marks(&name);
+        let (marks, uses) = (self.volumes.paths.marks(&name), uses::read(&self.volumes.paths.dir(&name)));
         let Some(volume) = self.volumes.table.get(&name) else {
-            return self.is_volume_set_aside(&name).then(|| VolumeSummary { content: marks.content(), record: None, name });
+            return self.is_volume_set_aside(&name).then(|| VolumeSummary { content: marks.content(), record: None, name, uses });
         };
         let content = match is_directory(&volume.record).then(|| marks.content()) {
             None => VolumeContent::External,
             Some(VolumeContent::Empty | VolumeContent::Unused) if self.may_be_written(&volume) => VolumeContent::InUse,
             Some(content) => content,
         };
-        Some(VolumeSummary { name, record: Some(volume.record.clone()), content })
+        Some(VolumeSummary { name, record: Some(volume.record.clone()), content, uses })
     }
 
     /// Whether a task runs with it, or another container has it. An export or an import is no container.

@@ -13,6 +13,7 @@ mod paths;
 mod record;
 mod size;
 mod table;
+pub(crate) mod uses;
 
 pub(crate) use copy::copy_content;
 pub(crate) use driver::Driver;
@@ -25,6 +26,7 @@ pub(crate) use record::LOCAL;
 pub use record::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary};
 pub(crate) use size::{size_of, size_until};
 pub(crate) use table::{Volume, VolumeTable};
+pub use uses::VolumeUse;
 
 #[cfg(test)]
 pub(crate) mod tests {

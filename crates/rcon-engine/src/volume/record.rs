@@ -66,6 +66,8 @@ pub struct VolumeSummary {
     pub record: Option<VolumeRecord>,
     /// What is in it.
     pub content: VolumeContent,
+    /// The slots that were last started with it, newest first.
+    pub uses: Vec<super::VolumeUse>,
 }
 
 /// A volume as it is now.

@@ -3,7 +3,7 @@
 use rcon_planner::volumes::inventory_update;
 use rcon_proto::{
     v1,
-    volumes::{MAX_REPORTED_VOLUMES, VOLUMES_LEVEL},
+    volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, VOLUMES_LEVEL},
 };
 use rcon_types::{Failure, FailureKind, NodeId};
 
@@ -13,6 +13,9 @@ use crate::{feature_level::require_level, replica::Change, shared::Shared};
 pub(super) async fn report(shared: &Shared, node: NodeId, report: v1::ReportVolumesRequest) -> Result<v1::ReportVolumesResponse, Failure> {
     if report.volumes.len() > MAX_REPORTED_VOLUMES {
         return Err(Failure::new(FailureKind::InvalidArgument, format!("a node reports at most {MAX_REPORTED_VOLUMES} volumes")));
+    }
+    if report.volumes.iter().map(|volume| volume.uses.len()).sum::<usize>() > MAX_REPORTED_USES {
+        return Err(Failure::new(FailureKind::InvalidArgument, format!("a node reports at most {MAX_REPORTED_USES} uses of volumes")));
     }
     require_level(&shared.replica.state(), VOLUMES_LEVEL, "record volumes")?;
     let mut state = shared.replica.read().await?;

@@ -69,6 +69,13 @@ impl Advice<'_> {
                     self.name(name, *nodes.first()?)
                 )
             }
+            Obstacle::Unconfirmed { name, claimed, nodes } => format!(
+                "the cluster was restored, and waits for {} to report whether the copy of volume `{name}` on node {} was replaced after \
+                 the backup; `rconctl node ls` shows the nodes",
+                node_list(self.state, name, nodes),
+                self.name(name, *claimed)
+            ),
+            Obstacle::Outdated { name, claimed, later } => self.on_outdated(name, *claimed, *later),
             Obstacle::Ambiguous { name, nodes } => format!(
                 "no suitable node (volume `{name}` exists on {}, and the right copy is not known); choose one, as with \
                  `rconctl volume adopt {name} {}`",
@@ -120,6 +127,14 @@ impl Advice<'_> {
             };
         }
         None
+    }
+
+    fn on_outdated(&self, name: &str, claimed: Option<NodeId>, later: NodeId) -> String {
+        let (host, option) = (self.name(name, later), claimed.map(|node| format!(" --from {}", self.name(name, node))).unwrap_or_default());
+        format!(
+            "no suitable node (the cluster was restored, and after its backup volume `{name}` was used on node {host}); go on with that \
+             copy with `rconctl volume adopt{option} {name} {host}`"
+        )
     }
 
     fn on_lost_node(&self, name: &str, node: NodeId) -> String {
@@ -195,6 +210,12 @@ impl Advice<'_> {
             return format!(
                 "no suitable node (the slot needs a new volume `{name}`, and node {host} may still have an old one); upgrade rcond there, \
                  so that it reports its volumes: `rconctl node ls` shows its version"
+            );
+        }
+        if self.state.reported_volume(name, node).is_none() && self.state.volume_copy(name, node).is_some_and(|copy| copy.awaits_report) {
+            return format!(
+                "the slot needs a new volume `{name}`, and waits for node {host} to report whether it has an old one; \
+                 `rconctl volume ls --cluster` lists the copies"
             );
         }
         if let Some(old) = former_node(self.state, name, node) {

@@ -212,6 +212,7 @@ pub(super) fn obsolete(state: &State, copy: &v1::VolumeCopy) -> v1::VolumeCopy {
         hostname: copy.hostname.clone(),
         state: VolumeCopyState::Obsolete.into(),
         created_ms: reported.map_or(copy.created_ms, |volume| volume.created_ms),
+        awaits_report: reported.is_none() && copy.created_ms == 0 && (copy.is_current() || copy.awaits_report),
         ..v1::VolumeCopy::default()
     }
 }

@@ -17,7 +17,8 @@ pub fn inventory_update(state: &State, node: NodeId, report: &v1::ReportVolumesR
     let mut changed: Vec<v1::NodeVolume> =
         reported.into_values().filter(|volume| state.reported_volume(&volume.name, node) != Some(volume)).cloned().collect();
     let count = removed.len() + changed.len();
-    if count == 0 && stored.is_some_and(|stored| (stored.epoch, stored.truncated) == (state.epoch(), report.truncated)) {
+    let is_awaited = state.copies_awaiting_report(node).next().is_some();
+    if count == 0 && !is_awaited && stored.is_some_and(|stored| (stored.epoch, stored.truncated) == (state.epoch(), report.truncated)) {
         return None;
     }
     removed.truncate(MAX_INVENTORY_CHANGES);

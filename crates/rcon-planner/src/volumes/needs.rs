@@ -58,6 +58,18 @@ pub(crate) enum Obstacle {
         name: String,
         nodes: Vec<NodeId>,
     },
+    /// The cluster was restored, and these nodes may have a copy that has replaced the one on `claimed`.
+    Unconfirmed {
+        name: String,
+        claimed: NodeId,
+        nodes: Vec<NodeId>,
+    },
+    /// The cluster was restored, and after its backup the slot has run on `later`. Its claim is on `claimed`, or waits for a new volume.
+    Outdated {
+        name: String,
+        claimed: Option<NodeId>,
+        later: NodeId,
+    },
     /// Any of these nodes may have the right data.
     Ambiguous {
         name: String,

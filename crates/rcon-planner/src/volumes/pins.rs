@@ -75,7 +75,15 @@ fn migrate_pin(state: &State, service: ServiceId, slot: u64, node: NodeId, edit:
             creator: service.clone(),
             ..v1::VolumeCopy::default()
         });
-        edit.claims.push(v1::VolumeClaim { service, slot, name, node_id, started: true, reset: 0, pattern: volume.pattern });
+        edit.claims.push(v1::VolumeClaim {
+            service,
+            slot,
+            name,
+            node_id,
+            started: true,
+            pattern: volume.pattern,
+            ..v1::VolumeClaim::default()
+        });
     }
 }
 

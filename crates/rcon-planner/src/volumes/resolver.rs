@@ -1,7 +1,7 @@
 //! Decides which copy of each of its volumes a slot gets.
 //!
-//! 1. A slot keeps the copy that it has claimed.
-//! 2. Otherwise it gets a copy that exists: that of the same slot of another service, any that other services use, or data that no slot
+//! 1. A slot keeps the copy that it has claimed, unless a restore has lost a later claim.
+//! 2. Otherwise it gets a copy that exists: the one that it has run with, that of the same slot of another service, any that other services use, or data that no slot
 //!    has claimed. Only the further replicas of the service for which the volume was created get new ones beside those.
 //! 3. Otherwise it gets a new volume, once every node has reported that it has none.
 
@@ -12,6 +12,7 @@ use rcon_state::{Slot, State};
 use rcon_types::{NodeId, ServiceId};
 
 use super::{
+    lost_history,
     mounts::{self, SlotVolume},
     needs::{Effect, Need, Needs, Obstacle, Place},
     pins,
@@ -65,7 +66,8 @@ impl<'a> Resolver<'a> {
     fn place(&mut self, slot: u64, volume: &SlotVolume) -> Placed {
         let state = self.state;
         let claim = volume.claim(state, &self.template.service_name, slot);
-        if let Some((node, copy)) = claim.and_then(|claim| Some((claim.node()?, state.volume_copy(&claim.name, claim.node()?)?))) {
+        let claimed = claim.and_then(|claim| Some((claim, claim.node()?, state.volume_copy(&claim.name, claim.node()?)?)));
+        if let Some((claim, node, copy)) = claimed {
             let is_replaced = volume.declared_external && (copy.external || state.is_copy_missing(copy));
             return match (is_replaced, copy.external) {
                 (true, _) => Ok(self.anywhere(slot, volume)),
@@ -74,6 +76,7 @@ impl<'a> Resolver<'a> {
                 }
                 (false, _) => self
                     .check_name(slot, volume, node, copy)
+                    .and_then(|()| if volume.pattern.is_empty() { lost_history::check_claim(state, claim, node) } else { Ok(()) })
                     .and_then(|()| self.check_copy(copy))
                     .and_then(|()| self.check_first_use(slot, node, copy))
                     .map(|()| (Place::Claimed(node), Effect::Nobody)),
@@ -86,7 +89,7 @@ impl<'a> Resolver<'a> {
             return Ok(self.anywhere(slot, volume));
         }
         let (place, effect) = match claim {
-            Some(claim) => (self.after_reset(&volume.name, claim.reset)?, Effect::AllSlots),
+            Some(claim) => (self.after_reset(claim)?, Effect::AllSlots),
             None => self.first_place(slot, volume)?,
         };
         self.without_unusable(&volume.name, place).map(|place| (place, effect))
@@ -111,9 +114,9 @@ impl<'a> Resolver<'a> {
     }
 
     /// After `volume forget`: the new volume that the slots which shared the old one have got, data that was imported since, or a new one.
-    fn after_reset(&mut self, name: &str, reset: u64) -> Result<Place, Obstacle> {
+    fn after_reset(&mut self, claim: &v1::VolumeClaim) -> Result<Place, Obstacle> {
         // If the cluster was restored since, the slot may have started already. A later `forget` ends the wait.
-        let state = self.state;
+        let (state, name, reset) = (self.state, claim.name.as_str(), claim.reset);
         if state.cluster().is_some_and(|cluster| reset < cluster.version) {
             let nodes: Vec<NodeId> = state.nodes_without_inventory().collect();
             if nodes.iter().any(|node| state.volume_inventory(*node).is_some()) {
@@ -121,6 +124,12 @@ impl<'a> Resolver<'a> {
             }
         }
         let survey = self.survey(name);
+        let mut waiting = [claim].into_iter().chain(state.claims_on(name, None).filter(|other| other.reset == reset));
+        match waiting.find_map(|claim| lost_history::later_node(state, claim)) {
+            Some(later) if survey.copies.contains_key(&later) => return Ok(Place::Among { nodes: [later].into(), most: 1 }),
+            Some(later) => return Err(Obstacle::Outdated { name: name.to_owned(), claimed: None, later }),
+            None => {}
+        }
         let shared = survey.nodes(|copy| copy.is_recorded && copy.reset == reset && !copy.is_own);
         let imported = survey.nodes(|copy| !copy.is_recorded);
         Ok(if !shared.is_empty() {
@@ -154,8 +163,17 @@ impl<'a> Resolver<'a> {
             }
             return Err(Obstacle::Ambiguous { name: name.clone(), nodes: survey.copies.keys().chain(&survey.external).copied().collect() });
         }
+        // The cluster has found this data, and so does not know whose it is.
+        let is_found =
+            |node: &NodeId| survey.copies.contains_key(node) && state.volume_copy(name, *node).is_none_or(|copy| copy.creator.is_empty());
+        let last_node = lost_history::last_use(state, name, &template.service_name, slot).map(|(_, node)| node);
+        if let Some(node) = last_node.filter(is_found) {
+            return Ok((Place::Among { nodes: [node].into(), most: 1 }, Effect::AllSlots));
+        }
         let is_shared = !survey.is_creator && survey.copies.values().any(|copy| !copy.foreign_slots.is_empty());
-        let same_slot = survey.nodes(|copy| copy.foreign_slots.contains(&slot) && !(survey.is_creator && copy.is_own));
+        let same_slot = survey.nodes(|copy| {
+            copy.removed_slots.contains(&slot) || (copy.foreign_slots.contains(&slot) && !(survey.is_creator && copy.is_own))
+        });
         let effect = if same_slot.len() == 1 { Effect::OtherServices } else { Effect::AllSlots };
         let free = || survey.nodes(|copy| !copy.is_own && if is_shared { !copy.foreign_slots.is_empty() } else { !copy.has_foreign_user });
         let nodes = if same_slot.is_empty() { free() } else { same_slot };

@@ -36,6 +36,8 @@ pub(super) struct Candidate {
     /// The slots of other services that have claimed it, and whether one of those slots still exists.
     pub foreign_slots: BTreeSet<u64>,
     pub has_foreign_user: bool,
+    /// Those of them whose service was removed.
+    pub removed_slots: BTreeSet<u64>,
 }
 
 impl Survey {
@@ -53,6 +55,7 @@ impl Survey {
             for claim in state.claims_on(name, Some(node)) {
                 if claim.service != service {
                     candidate.foreign_slots.insert(claim.slot);
+                    candidate.removed_slots.extend(state.service_by_name(&claim.service).is_none().then_some(claim.slot));
                     candidate.has_foreign_user |= !state.is_claim_idle(claim);
                 } else if !state.is_claim_idle(claim) {
                     candidate.is_own = true;

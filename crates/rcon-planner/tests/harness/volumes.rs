@@ -14,7 +14,7 @@ impl Cluster {
     /// Gives a node a new volume, as `volume create`, `import` or `run` do.
     pub fn put_volume(&mut self, node: u16, name: &str, content: VolumeContent) {
         self.skip(1);
-        let volume = v1::NodeVolume { name: name.to_owned(), created_ms: self.log.now_ms, content: content.into(), settings: 0 };
+        let volume = v1::NodeVolume { name: name.to_owned(), created_ms: self.log.now_ms, content: content.into(), ..Default::default() };
         self.disks.entry(node).or_default().insert(name.to_owned(), volume);
         self.report_volumes();
     }
@@ -70,7 +70,12 @@ impl Cluster {
     pub fn copy(&mut self, moved: &mut v1::VolumeMove, to: u16) {
         for volume in &mut moved.volumes {
             (volume.generation, volume.created_ms) = (Some(7), moved.id);
-            let copy = v1::NodeVolume { name: volume.name.clone(), created_ms: moved.id, content: VolumeContent::Data.into(), settings: 0 };
+            let copy = v1::NodeVolume {
+                name: volume.name.clone(),
+                created_ms: moved.id,
+                content: VolumeContent::Data.into(),
+                ..Default::default()
+            };
             self.disks.entry(to).or_default().insert(volume.name.clone(), copy);
         }
         self.report_volumes();

@@ -36,6 +36,8 @@ pub struct Data {
     unclaimed: BTreeSet<u64>,
     /// The tasks that were assigned before a command gave their slot another copy. Their node may not have heard of that.
     excused: BTreeSet<(TaskId, String)>,
+    /// The slots that have not run since a command gave them files. Only the cluster knows of that command, and a restore undoes it.
+    redirected: BTreeSet<Use>,
     /// How many commands have changed which copy of a volume is the right one.
     commands: BTreeMap<String, u64>,
     last_id: u64,
@@ -86,6 +88,7 @@ impl Data {
                     }
                     if let Some(files) = volume.files.filter(|_| !is_excused) {
                         self.keep(name, files);
+                        self.redirected.remove(&key);
                         self.expected.insert(key, Expected::Exactly(files));
                         if is_new_run {
                             self.unclaimed.remove(&files.id);
@@ -158,6 +161,7 @@ impl Data {
     pub fn redirect(&mut self, name: &str, slots: &[String], files: Option<Files>) {
         self.count_command(name);
         for slot in slots {
+            self.redirected.insert((name.to_owned(), slot.clone()));
             self.expected.insert((name.to_owned(), slot.clone()), files.map_or(Expected::Anything, Expected::Exactly));
         }
         files.into_iter().for_each(|files| self.keep(name, files));
@@ -187,7 +191,10 @@ impl Data {
         for (key, expected) in &mut self.expected {
             let Expected::Exactly(files) = *expected else { continue };
             let was_the_same = matches!(backup.expected.get(key), Some(Expected::Exactly(then)) if then.id == files.id);
-            if changed.contains(&key.0) || !was_the_same {
+            let had_files = matches!(backup.expected.get(key), Some(Expected::Exactly(_) | Expected::Something(_)));
+            if self.redirected.contains(key) && !had_files {
+                *expected = Expected::Anything;
+            } else if changed.contains(&key.0) || !was_the_same {
                 *expected = Expected::Something(files.id);
             }
         }

@@ -31,6 +31,8 @@ pub struct Volume {
     pub generation: u64,
     pub is_unused: bool,
     pub is_lost: bool,
+    /// The time of the last claim under which each slot was started with it.
+    pub uses: BTreeMap<(String, u64), u64>,
     /// Whether a command has told the operator that no slot mounts it again. Only the invariants read this.
     pub is_given_up: bool,
 }
@@ -63,7 +65,15 @@ pub struct Host {
 
 impl Volume {
     pub const fn new(created_ms: u64) -> Self {
-        Self { created_ms, files: None, generation: created_ms, is_unused: false, is_lost: false, is_given_up: false }
+        Self {
+            created_ms,
+            files: None,
+            generation: created_ms,
+            is_unused: false,
+            is_lost: false,
+            uses: BTreeMap::new(),
+            is_given_up: false,
+        }
     }
 }
 
@@ -192,7 +202,8 @@ impl Host {
                 None if volume.is_unused => VolumeContent::Unused,
                 None => VolumeContent::Empty,
             };
-            v1::NodeVolume { name: name.clone(), created_ms: volume.created_ms, content: content.into(), settings: 0 }
+            let uses = volume.uses.clone().into_iter().map(|((service, slot), claimed_ms)| v1::VolumeUse { service, slot, claimed_ms });
+            v1::NodeVolume { name: name.clone(), created_ms: volume.created_ms, content: content.into(), settings: 0, uses: uses.collect() }
         };
         v1::ReportVolumesRequest { volumes: self.volumes.iter().map(summary).collect(), truncated: false }
     }

@@ -217,3 +217,63 @@ fn adopt_from_a_copy_that_has_been_replaced_is_refused() {
     assert!(cluster.adopt("data", 3, "h1").unwrap_err().message.contains("any more"));
     assert_eq!(cluster.adopt("data", 3, "h2").unwrap().slots, ["web.1"]);
 }
+
+/// Stores with a node's volume that a slot of `web` was started with it under its current claim, as the node does.
+fn record_use(cluster: &mut Cluster, node: u16, slot: u64) {
+    let claimed_ms = cluster.log.state.volume_claim("web", slot, "data").unwrap().claimed_ms;
+    cluster.disks.get_mut(&node).unwrap().get_mut("data").unwrap().uses.push(v1::VolumeUse { service: "web".into(), slot, claimed_ms });
+}
+
+#[test]
+fn after_a_restore_a_slot_does_not_go_back_to_a_copy_that_was_replaced_since_the_backup() {
+    let mut cluster = Cluster::running(2, db());
+    record_use(&mut cluster, 1, 1);
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.adopt("data", 2, "").unwrap();
+    cluster.run(20);
+    record_use(&mut cluster, 2, 1);
+    cluster.log.restore(&backup);
+    cluster.log.change(v1::ServiceChange::Update, db().image("v2").into());
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    let pending: Vec<_> = cluster.log.state.pending_tasks().map(|(id, _)| id).collect();
+    let reasons = rcon_planner::pending_reasons(&cluster.log.state, &pending);
+    assert!(reasons[&pending[0]].ends_with("`rconctl volume adopt --from h1 data h2`"), "{reasons:?}");
+    cluster.adopt("data", 2, "h1").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [2]);
+}
+
+#[test]
+fn replicas_find_their_own_volumes_after_a_restore_of_a_backup_that_is_older_than_those() {
+    for swapped in [false, true] {
+        let mut cluster = Cluster::new(2);
+        cluster.run(1);
+        let backup = cluster.log.state.clone();
+        cluster.create(web(2).volume("local"));
+        cluster.run(20);
+        let mut nodes = cluster.nodes_of("web");
+        if swapped {
+            nodes.reverse();
+        }
+        record_use(&mut cluster, nodes[0], 1);
+        record_use(&mut cluster, nodes[1], 2);
+        cluster.log.restore(&backup);
+        cluster.create(web(2).volume("local"));
+        cluster.run(20);
+        assert_eq!(cluster.nodes_of("web"), nodes);
+    }
+}
+
+#[test]
+fn a_copy_that_is_given_up_before_its_node_has_reported_it_stays_closed() {
+    let mut cluster = just_assigned();
+    let request = v1::ForgetVolumeRequest { volume: "data".into(), ..Default::default() };
+    let edit = rcon_planner::volumes::forget(&cluster.log.state, &request).unwrap().edit;
+    cluster.log.apply(vec![v1::op::Op::EditVolumes(edit)]);
+    let state = &cluster.log.state;
+    assert!(state.is_copy_closed(state.volume_copies("data").next().unwrap().1));
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web").len(), 1);
+}

@@ -208,6 +208,11 @@ impl Worker {
 
     fn start(&mut self, around: &mut Surroundings<'_>) -> Result<(), &'static str> {
         self.require_volumes(around)?;
+        for claimed in &self.task.volumes {
+            let uses = &mut around.volumes.get_mut(&claimed.name).unwrap().uses;
+            let claimed_ms = uses.entry((self.template.service_name.clone(), self.task.slot)).or_default();
+            *claimed_ms = claimed.claimed_ms.max(*claimed_ms);
+        }
         self.observed.started = Started::ThisBoot;
         if around.faults && around.random.one_in(15) {
             let run = TaskRun::Exited { exit: exit(125, "could not start"), duration_ms: None, stopped: false };

@@ -197,7 +197,8 @@ impl World {
             return;
         }
         let report = host.sent_report.take().unwrap_or_else(|| host.inventory());
-        if host.stored_report.as_ref() == Some(&report) {
+        // It repeats even an acknowledged report from time to time.
+        if host.stored_report.as_ref() == Some(&report) && !self.steps.is_multiple_of(120) {
             return;
         }
         host.stored_report = None;

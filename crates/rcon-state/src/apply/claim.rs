@@ -54,9 +54,14 @@ impl Transition {
             old.iter().for_each(|old| self.release_claim(old));
             return None;
         }
-        if let Some(copy) = kept {
-            return Some(v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists });
+        if let Some((must_exist, mut claim)) = kept.map(|copy| copy.used && copy.exists).zip(old.clone()) {
+            if claim.epoch != self.state.epoch() {
+                claim = self.dated(claim);
+                self.volumes_mut().put_claim(claim.clone());
+            }
+            return Some(v1::TaskVolume { name: name.clone(), must_exist, claimed_ms: claim.claimed_ms });
         }
+        let claim = self.dated(v1::VolumeClaim { service: service.to_owned(), slot, name: name.clone(), ..v1::VolumeClaim::default() });
         let reset = old.as_ref().map_or(0, |old| old.reset);
         let copy = self.state.volume_copy(name, node).filter(|copy| copy.is_current()).cloned().unwrap_or_else(|| {
             self.new_copy(claimant, name, reported.as_ref(), old.as_ref().map_or_else(|| self.awaited_reset(name), |old| old.reset))
@@ -70,21 +75,21 @@ impl Transition {
         let replaced: Vec<v1::VolumeClaim> = self.state.claims_on(name, Some(node)).filter(is_replaced).cloned().collect();
         replaced.iter().for_each(|other| self.volumes_mut().remove_claim(other));
         old.iter().for_each(|old| self.release_claim(old));
-        let claimed = v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists };
+        let claimed = v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists, claimed_ms: claim.claimed_ms };
         // Such a claim must not end with a task that never starts: it may be the only record of which copy is the right one.
         let started = !replaced.is_empty() || (copy.external && old.is_some_and(|old| old.started));
         let (node_id, pattern) = (copy.node_id.clone(), volume.pattern.clone());
         self.volumes_mut().write_copy(name, node, Some(copy));
-        self.volumes_mut().put_claim(v1::VolumeClaim {
-            service: service.to_owned(),
-            slot,
-            name: name.clone(),
-            node_id,
-            started,
-            reset,
-            pattern,
-        });
+        self.volumes_mut().put_claim(v1::VolumeClaim { node_id, started, reset, pattern, ..claim });
         Some(claimed)
+    }
+
+    /// The claim with the current epoch, and a time after that of every earlier claim of its slot, whatever the managers' clocks say.
+    pub(super) fn dated(&self, claim: v1::VolumeClaim) -> v1::VolumeClaim {
+        let stored = self.state.volume_claim(&claim.service, claim.slot, &claim.name).map(|old| old.claimed_ms);
+        let uses = self.state.reported_volumes(&claim.name).flat_map(|(_, volume)| &volume.uses);
+        let last_ms = uses.filter(|used| used.slot == claim.slot).map(|used| used.claimed_ms).chain(stored).max().unwrap_or(0);
+        v1::VolumeClaim { claimed_ms: self.time_ms.max(last_ms.saturating_add(1)), epoch: self.state.epoch(), ..claim }
     }
 
     /// The `reset` of the slots that wait for a volume of which no copy is left. They share the next one, whichever slot gets it first.
@@ -134,7 +139,7 @@ impl Transition {
         }
     }
 
-    /// Stops the tasks that are not known to run, and would create a volume. After a restore their slots may have run elsewhere.
+    /// Stops the tasks that have a claim and are not known to have run. After a restore their slots may have run elsewhere.
     ///
     /// The claims on a copy that is being moved, or may have been used, outlast that, so such a copy has to exist from now on. Below feature
     /// level 6 there are no copies and tasks have no `volumes`, so it does nothing there.
@@ -144,8 +149,7 @@ impl Transition {
         for (node, copy) in copies.map(|(node, copy)| (node, copy.clone())).collect::<Vec<_>>() {
             self.volumes_mut().write_copy(&copy.name.clone(), node, Some(v1::VolumeCopy { used: true, exists: true, ..copy }));
         }
-        let is_first_use =
-            |task: &v1::Task| task.is_active() && task.running_ms == 0 && task.volumes.iter().any(|volume| !volume.must_exist);
+        let is_first_use = |task: &v1::Task| task.is_active() && task.running_ms == 0 && !task.volumes.is_empty();
         let ids: Vec<TaskId> = self.state.tasks().filter(|(_, task)| is_first_use(task)).map(|(id, _)| id).collect();
         ids.into_iter().try_for_each(|id| self.advance_desired_state(id, TaskState::Shutdown))
     }

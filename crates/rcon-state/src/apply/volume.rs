@@ -36,6 +36,9 @@ impl Transition {
             self.state.workloads.volumes.write_reported(node, &volume.name, Some(volume.clone()));
             self.volume_reported(volume, node);
         }
+        if update.is_last {
+            self.confirm_obsolete_copies(node);
+        }
         let epoch = if update.is_last { self.state.epoch() } else { epoch };
         let inventory = self.state.workloads.volumes.inventories.entry(node).or_default();
         (inventory.version, inventory.epoch, inventory.truncated) = (self.index, epoch, update.truncated);
@@ -74,7 +77,8 @@ impl Transition {
         }
         for claim in &edit.claims {
             check_name(&claim.name)?;
-            self.volumes_mut().put_claim(claim.clone());
+            let claim = self.dated(claim.clone());
+            self.volumes_mut().put_claim(claim);
         }
         let edited = edit.copies.iter().chain(&edit.removed_copies).flat_map(|copy| self.state.claims_on(&copy.name, copy.node()));
         let is_bound = |claim: &v1::VolumeClaim| {
@@ -142,6 +146,13 @@ impl Transition {
         if copy != old {
             self.volumes_mut().write_copy(&volume.name, node, Some(copy));
             self.decide_again(self.claimants(&volume.name, node).filter(|_| old.external != volume.is_external()).collect());
+        }
+    }
+
+    /// From this report on, the inventory tells whether the node has these copies.
+    fn confirm_obsolete_copies(&mut self, node: NodeId) {
+        for copy in self.state.copies_awaiting_report(node).cloned().collect::<Vec<_>>() {
+            self.volumes_mut().write_copy(&copy.name.clone(), node, Some(v1::VolumeCopy { awaits_report: false, ..copy }));
         }
     }
 

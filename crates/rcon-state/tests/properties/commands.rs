@@ -246,7 +246,7 @@ fn inventory(state: &State, node: u8, volumes: &[Option<(i32, u64)>], is_stale: 
     let mut update = v1::UpdateVolumeInventory { node_id: id(node), version, is_last: true, truncated, ..Default::default() };
     for (name, volume) in VOLUMES.iter().map(ToString::to_string).zip(volumes) {
         match *volume {
-            Some((content, created_ms)) => update.changed.push(v1::NodeVolume { name, created_ms, content, settings: 0 }),
+            Some((content, created_ms)) => update.changed.push(v1::NodeVolume { name, created_ms, content, ..Default::default() }),
             None if state.reported_volume(&name, node_id).is_some() => update.removed.push(name),
             None => {}
         }
