@@ -1,8 +1,9 @@
-//! The ports, mounts and secrets of services, as users type them.
+//! The ports, mounts, secrets and container options of services, as users type them.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use rcon_compat::{
+    container::{names, options},
     secret::reference,
     service::{mounts, ports},
 };
@@ -15,6 +16,12 @@ fuzz_target!(|text: &str| {
     }
     if let Ok(used) = reference::parse(SecretKind::Secret, text) {
         assert!(used.path().starts_with('/') && used.mode() <= 0o777);
+    }
+    if let Ok(device) = options::device(text) {
+        assert!(device.host.starts_with('/'));
+    }
+    if let Some(host) = names::stored_host(text) {
+        assert_eq!(names::extra_host(&host), names::extra_host(text));
     }
     if let Ok(mount) = mounts::parse(text) {
         assert!(mount.target.starts_with('/'));

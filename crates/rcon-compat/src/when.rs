@@ -57,6 +57,12 @@ fn seconds_ms(text: &str) -> Option<u64> {
 
 pub use rcon_types::duration::duration_ms;
 
+/// The value of a flag or key that takes a duration, in ms. As in Go, 0 needs no unit.
+#[must_use]
+pub fn setting_ms(text: &str) -> Option<u64> {
+    if text == "0" { Some(0) } else { duration_ms(text) }
+}
+
 /// A time span in one unit, in Docker's words.
 pub fn span_text(seconds: u64) -> String {
     let (minutes, hours) = (seconds / 60, (seconds + 1800) / 3600);

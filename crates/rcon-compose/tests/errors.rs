@@ -25,6 +25,10 @@ fn an_error_gives_file_line_key_and_remedy() {
         ("healthcheck: {interval: 5}", "healthcheck.interval", ["not a duration", "unit"]),
         ("healthcheck: {test: [curl, x]}", "healthcheck.test", ["CMD", "shell"]),
         ("logging: {driver: gelf}", "logging.driver", ["`gelf`", "journald"]),
+        ("logging: {options: {max-file: 0}}", "logging.options", ["max-file: `0`", "1000"]),
+        ("security_opt: [privileged]", "security_opt[0]", ["`privileged` is unknown", "no-new-privileges"]),
+        ("devices: [fuse]", "devices[0]", ["`fuse`", "/dev/fuse"]),
+        ("extra_hosts: ['a b:10.0.0.1']", "extra_hosts[0]", ["`a b:10.0.0.1`", "NAME=ADDRESS"]),
         ("user: !secret x", "user", ["unknown tag", "!override"]),
         ("image: b", "image", ["already on line 2", "remove"]),
     ] {
@@ -119,4 +123,12 @@ fn what_expands_without_bounds_is_refused() {
 fn control_characters_of_a_file_do_not_reach_the_terminal() {
     let shown = lines(&web(r#""\e[2J": 1, tty: "a\nerror: \e""#).diagnostics().errors);
     assert!(shown.len() == 2 && shown.iter().all(|error| !error.contains('\u{1b}') && error.lines().count() == 2), "{shown:?}");
+}
+
+#[test]
+fn a_seccomp_profile_that_is_no_json_object_is_refused_as_by_the_flag() {
+    for profile in ["", " \n", "unconfined"] {
+        let error = web("security_opt: ['seccomp=profile.json']").file("profile.json", profile).error();
+        assert_has(&error, &["security_opt[0]", "`profile.json` is empty or not a JSON object", "seccomp=builtin"]);
+    }
 }

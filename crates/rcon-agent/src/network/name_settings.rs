@@ -6,6 +6,7 @@ use std::{
 };
 
 use nix::net::if_::if_nametoindex;
+use rcon_compat::container::names::{self, HOST_GATEWAY};
 use rcon_engine::NetworkFiles;
 use rcon_netplan::DNS_ADDRESS;
 use rcon_proto::{convert, v1};
@@ -16,12 +17,8 @@ use crate::network::{dns_settings::DnsSettings, host_routes};
 
 /// The host's resolvers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
-/// The word for the host's address in `--add-host`.
-const HOST_GATEWAY: &str = "host-gateway";
 /// The port of DNS (RFC 1035 §4.2).
 pub const DNS: u16 = 53;
-/// Entries that one container may have of each kind.
-const MOST: usize = 256;
 
 /// What a user asked for beside what the networks say.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,33 +121,12 @@ impl NameSettings {
     /// # Errors
     /// When a name or an address is none.
     pub fn parse(wire: v1::NameSettings, resolve: impl Fn(Link) -> Result<Link, Failure>) -> Result<Self, Failure> {
-        let invalid = |message: String| Failure::new(FailureKind::InvalidArgument, message);
-        if [wire.servers.len(), wire.search.len(), wire.options.len(), wire.extra_hosts.len(), wire.links.len()]
-            .iter()
-            .any(|count| *count > MOST)
-        {
-            return Err(invalid(format!("a container has at most {MOST} DNS servers, search domains, DNS options, hosts and links each")));
-        }
-        let server =
-            |bytes| convert::ip("resolver", bytes).ok().flatten().ok_or_else(|| invalid("a DNS server must be an IP address".to_owned()));
-        let host = |text: &String| {
-            let (name, address) = text.split_once(['=', ':']).ok_or_else(|| invalid(format!("host `{text}` is not NAME:ADDRESS")))?;
-            let address = address.trim_start_matches('[').trim_end_matches(']');
-            let known = if address == HOST_GATEWAY { Some(None) } else { address.parse().ok().map(Some) };
-            let known =
-                known.ok_or_else(|| invalid(format!("host `{text}`: `{address}` is neither an IP address nor `{HOST_GATEWAY}`")))?;
-            if !is_word(name) {
-                return Err(invalid(format!("host `{text}` has no name")));
-            }
-            Ok((name.to_owned(), known))
-        };
-        if let Some(word) = wire.search.iter().chain(&wire.options).find(|word| !is_word(word)) {
-            return Err(invalid(format!("`{word}` is not a single word")));
-        }
+        names::check(&wire)?;
+        let host = |text: &String| names::extra_host(text).map(|(name, address)| (name.to_owned(), address));
         Ok(Self {
             hostname: String::new(),
             domainname: String::new(),
-            servers: wire.servers.iter().map(|bytes| server(bytes)).collect::<Result<_, _>>()?,
+            servers: wire.servers.iter().map(|bytes| names::server(bytes)).collect::<Result<_, _>>()?,
             search: wire.search,
             options: wire.options,
             extra_hosts: wire.extra_hosts.iter().map(host).collect::<Result<_, _>>()?,
@@ -273,10 +249,6 @@ impl Resolvers {
         };
         self.servers.iter().filter(is_open).map(SocketAddr::ip).collect()
     }
-}
-
-fn is_word(text: &str) -> bool {
-    !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
 #[cfg(test)]

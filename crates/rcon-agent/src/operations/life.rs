@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use rcon_compat::container::options::check_log_driver;
 use rcon_engine::{ContainerRecord, Health, HealthCheck, HealthRequest, LogDriver, LogSettings, Probe, RestartPolicy, Rotation};
 use rcon_proto::v1::{self, restart_policy::Kind};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::Failure;
 
 /// What was asked for; nothing is Docker's `no`.
 pub fn restart_policy(wire: Option<v1::RestartPolicy>) -> RestartPolicy {
@@ -60,15 +61,12 @@ fn health_view(health: &Health) -> v1::Health {
 /// When there is no such log driver.
 pub fn log_settings(wire: Option<v1::LogSettings>) -> Result<LogSettings, Failure> {
     let wire = wire.unwrap_or_default();
+    check_log_driver(&wire.driver)?;
     let driver = match wire.driver.as_str() {
-        // Docker's `local` is what ours does anyway: files that are rotated.
-        "" | "json-file" | "local" => LogDriver::JsonFile,
         "journald" => LogDriver::Journald,
         "none" => LogDriver::None,
-        other => {
-            let failure = Failure::new(FailureKind::InvalidArgument, format!("unknown log driver `{other}`"));
-            return Err(failure.hint("valid drivers: json-file (the default), journald and none"));
-        }
+        // Docker's `local` is what ours does anyway: files that are rotated.
+        _ => LogDriver::JsonFile,
     };
     let usual = Rotation::default();
     let rotation = Rotation {

@@ -6,6 +6,7 @@ pub mod detach_keys;
 mod filter;
 mod health;
 pub mod host_config;
+pub mod names;
 pub mod options;
 pub mod ports;
 mod view;

@@ -1,4 +1,4 @@
-//! The log and security options of a container, which the command line and the Docker Engine API spell alike.
+//! The log, security and device options of a container, which flags, Compose files and the Docker Engine API spell alike.
 
 use rcon_proto::v1;
 use rcon_types::{ByteSize, Failure};
@@ -7,6 +7,21 @@ use crate::invalid;
 
 /// How much waits for a log that is slow, unless it is said: Docker's default, bytes.
 const BUFFER_BYTES: u64 = 1024 * 1024;
+
+/// The log drivers that nodes have. The first is the default.
+pub const LOG_DRIVERS: [&str; 4] = ["json-file", "local", "journald", "none"];
+
+/// Checks the name of a log driver; the empty one means the default.
+///
+/// # Errors
+/// When there is no such driver.
+pub fn check_log_driver(driver: &str) -> Result<(), Failure> {
+    if driver.is_empty() || LOG_DRIVERS.contains(&driver) {
+        return Ok(());
+    }
+    Err(invalid(format!("unknown log driver `{}`", driver.escape_debug()))
+        .hint("valid drivers: json-file (the default), journald and none"))
+}
 
 /// The settings for a log driver and its options.
 ///
@@ -61,7 +76,7 @@ fn size(key: &str, value: &str) -> Result<u64, Failure> {
 /// Applies one security option. `seccomp_profile` turns the value of `seccomp=` into the text of a profile.
 ///
 /// # Errors
-/// When the option is unknown or not supported, or `seccomp_profile` fails.
+/// When the option is unknown or not supported, or `seccomp_profile` fails or returns no JSON object.
 pub fn security_option<E: From<Failure>>(
     option: &str,
     security: &mut v1::Security,
@@ -74,7 +89,7 @@ pub fn security_option<E: From<Failure>>(
         ("no-new-privileges", "false") => security.no_new_privileges = false,
         ("seccomp", "builtin") => security.seccomp.clear(),
         ("seccomp", "unconfined") => security.seccomp = "unconfined".to_owned(),
-        ("seccomp", profile) if !profile.is_empty() => security.seccomp = seccomp_profile(profile)?,
+        ("seccomp", profile) if !profile.is_empty() => security.seccomp = json_profile(profile, seccomp_profile(profile)?)?,
         ("apparmor", profile) if !profile.is_empty() => security.apparmor = profile.to_owned(),
         ("systempaths", "unconfined") => security.system_paths_unconfined = true,
         // There are no labels that could be disabled.
@@ -86,4 +101,42 @@ pub fn security_option<E: From<Failure>>(
         }
     }
     Ok(())
+}
+
+/// Anything but a JSON object is refused here, because to a node an empty text means the default profile.
+fn json_profile(named: &str, text: String) -> Result<String, Failure> {
+    if text.trim_start().starts_with('{') {
+        return Ok(text);
+    }
+    let failure = invalid(format!("the seccomp profile `{}` is empty or not a JSON object", named.escape_debug()));
+    Err(failure.hint("`seccomp=builtin` is the default profile, and `seccomp=unconfined` allows every system call"))
+}
+
+/// A capability as Docker stores it: `ALL`, or its name in upper case after `CAP_`.
+#[must_use]
+pub fn capability(text: &str) -> String {
+    match text.trim().to_ascii_uppercase() {
+        name if name == "ALL" || name.starts_with("CAP_") => name,
+        name => format!("CAP_{name}"),
+    }
+}
+
+/// Parses `HOST[:CONTAINER][:rwm]`. Of two parts, the second is the permissions if it has only those letters.
+///
+/// # Errors
+/// When there are more parts, or the first is no absolute path.
+pub fn device(text: &str) -> Result<v1::DeviceMapping, Failure> {
+    let is_access = |text: &str| !text.is_empty() && text.chars().all(|letter| "rwm".contains(letter));
+    let parts: Vec<&str> = text.split(':').collect();
+    let (host, inside, access) = match parts[..] {
+        [host] => (host, "", ""),
+        [host, access] if is_access(access) => (host, "", access),
+        [host, inside] => (host, inside, ""),
+        [host, inside, access] => (host, inside, access),
+        _ => return Err(invalid(format!("--device: `{text}` is not HOST[:CONTAINER][:rwm]"))),
+    };
+    if !host.starts_with('/') {
+        return Err(invalid(format!("--device: `{text}` does not begin with the path of a device")));
+    }
+    Ok(v1::DeviceMapping { host: host.to_owned(), inside: inside.to_owned(), access: access.to_owned() })
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::spec::nanos;
 use crate::{
-    container::{check_object, host_config::security_options},
+    container::{check_object, host_config::security_options, names::split_host},
     text::ip_text,
 };
 
@@ -63,7 +63,7 @@ pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]
 
 /// `NAME:ADDRESS` as Swarm stores it: `ADDRESS NAME`.
 fn hosts_line(host: &str) -> String {
-    host.split_once(['=', ':']).map_or_else(|| host.to_owned(), |(name, address)| format!("{} {name}", address.trim_matches(['[', ']'])))
+    split_host(host).map_or_else(|| host.to_owned(), |(name, address)| format!("{address} {name}"))
 }
 
 fn mount(mount: &v1::Mount) -> Value {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use rcon_compat::task_template;
+use rcon_compat::{container::names::stored_host, task_template};
 use rcon_proto::{convert::ip_bytes, v1};
 
 use super::{field::Field, logging, security};
@@ -133,16 +133,15 @@ fn limits(service: Field<'_>) -> v1::ResourceLimits {
 
 fn names(service: Field<'_>) -> v1::NameSettings {
     let server = |item: Field<'_>| item.parse("an IP address", |text| text.parse::<IpAddr>().ok()).map(ip_bytes);
-    let host = |line: &str| {
-        let (name, address) = line.split_once('=').or_else(|| line.split_once(':'))?;
-        let address = address.trim().trim_matches(['[', ']']);
-        (!name.is_empty() && (address == "host-gateway" || address.parse::<IpAddr>().is_ok())).then(|| format!("{name}:{address}"))
-    };
     v1::NameSettings {
         servers: service.get("dns").items().filter_map(server).collect(),
         search: service.get("dns_search").strings(),
         options: service.get("dns_opt").strings(),
-        extra_hosts: service.get("extra_hosts").items().filter_map(|item| item.parse("NAME=ADDRESS, such as db=10.0.0.5", host)).collect(),
+        extra_hosts: service
+            .get("extra_hosts")
+            .items()
+            .filter_map(|item| item.parse("NAME=ADDRESS, such as db=10.0.0.5", stored_host))
+            .collect(),
         ..Default::default()
     }
 }

@@ -3,7 +3,7 @@
 use std::{cell::RefCell, collections::BTreeMap, str::FromStr};
 
 use rcon_compat::when::duration_ms;
-use rcon_types::ByteSize;
+use rcon_types::{ByteSize, Failure};
 
 use crate::{Diagnostics, Position, node::Node};
 
@@ -133,6 +133,13 @@ impl<'a> Field<'a> {
     pub fn error(self, message: impl Into<String>, hint: impl Into<String>) {
         self.mark_reported();
         self.record.diagnostics.borrow_mut().errors.insert(self.position.problem(message, hint));
+    }
+
+    /// Records the failure of a parser that is shared with a flag, without the flag's name. `hint` is for a failure that has none.
+    pub fn refuse(self, failure: Failure, hint: &str) {
+        let message =
+            failure.message.split_once(": ").filter(|(flag, _)| flag.starts_with("--")).map_or(&*failure.message, |(_, rest)| rest);
+        self.error(message, failure.hint.as_deref().unwrap_or(hint));
     }
 
     /// Warns of a value that is used all the same.

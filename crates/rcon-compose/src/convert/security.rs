@@ -1,6 +1,8 @@
 //! The keys of a service that confine its containers, or give them more.
 
+use rcon_compat::container::options;
 use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
 
 use super::field::Field;
 use crate::{Host, path};
@@ -27,11 +29,7 @@ pub fn settings(service: Field<'_>, host: &dyn Host) -> v1::Security {
 
 /// As Docker stores them: sorted, in upper case, and with `CAP_`.
 fn capabilities(list: Field<'_>) -> Vec<String> {
-    let canonical = |name: String| match name.trim().to_ascii_uppercase() {
-        name if name == "ALL" || name.starts_with("CAP_") => name,
-        name => format!("CAP_{name}"),
-    };
-    let mut names: Vec<String> = list.strings().into_iter().map(canonical).collect();
+    let mut names: Vec<String> = list.strings().iter().map(|name| options::capability(name)).collect();
     names.sort();
     names.dedup();
     names
@@ -43,40 +41,21 @@ fn ulimit(name: &str, limit: Field<'_>) -> Option<v1::Ulimit> {
 }
 
 fn device(item: Field<'_>) -> Option<v1::DeviceMapping> {
-    let text = |key: &str| item.get(key).text().unwrap_or_default();
-    let parts: Vec<&str> =
-        item.text().map_or_else(|| vec![text("source"), text("target"), text("permissions")], |short| short.split(':').collect());
-    let is_access = |text: &str| text.chars().all(|letter| "rwm".contains(letter));
-    let (host, inside, access) = match parts[..] {
-        [host] => (host, "", ""),
-        [host, access] if is_access(access) => (host, "", access),
-        [host, inside] => (host, inside, ""),
-        [host, inside, access] => (host, inside, access),
-        _ => ("", "", ""),
-    };
-    if !host.starts_with('/') || !(inside.is_empty() || inside.starts_with('/')) || !is_access(access) {
-        item.error("this is not the path of a device", "write HOST[:CONTAINER][:rwm], such as /dev/fuse");
-        return None;
-    }
-    Some(v1::DeviceMapping { host: host.to_owned(), inside: inside.to_owned(), access: access.to_owned() })
+    let long = || ["source", "target", "permissions"].map(|key| item.get(key).string()).join(":");
+    let parsed = options::device(&item.text().map_or_else(long, str::to_owned));
+    parsed.map_err(|failure| item.refuse(failure, "write HOST[:CONTAINER][:rwm], such as /dev/fuse")).ok()
 }
 
 fn option(item: Field<'_>, host: &dyn Host, security: &mut v1::Security) {
     let text = item.text().unwrap_or_default();
-    match text.split_once(['=', ':']).unwrap_or((text, "")) {
-        ("no-new-privileges", value @ ("" | "true" | "false")) => security.no_new_privileges = value != "false",
-        ("seccomp", "builtin") => security.seccomp.clear(),
-        ("seccomp", "unconfined") => "unconfined".clone_into(&mut security.seccomp),
-        ("seccomp", file) => match path::resolve(host, item.position, file).and_then(|file| path::read_text(host, item.position, &file)) {
-            Ok(profile) => security.seccomp = profile,
-            Err(problem) => item.error(problem.message, problem.hint),
-        },
-        ("apparmor", profile) if !profile.is_empty() => profile.clone_into(&mut security.apparmor),
-        ("systempaths", "unconfined") => security.system_paths_unconfined = true,
-        ("label", _) => item.ignore("containers have no SELinux labels"),
-        _ => item.error(
-            format!("unknown option `{text}`"),
-            "use no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined",
-        ),
+    if text.split(['=', ':']).next() == Some("label") {
+        return item.ignore("containers have no SELinux labels");
+    }
+    let read = |file: &str| {
+        let profile = path::resolve(host, item.position, file).and_then(|file| path::read_text(host, item.position, &file));
+        profile.map_err(|problem| Failure::new(FailureKind::InvalidArgument, problem.message).hint(problem.hint))
+    };
+    if let Err(failure) = options::security_option(text, security, read) {
+        item.refuse(failure, "correct or remove the option");
     }
 }

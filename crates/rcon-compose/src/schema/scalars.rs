@@ -1,6 +1,6 @@
 //! Checks a scalar, and writes it as `docker stack config` does. With or without quotes it means the same, except for a file mode.
 
-use rcon_compat::when::duration_ms;
+use rcon_compat::when::setting_ms;
 use rcon_types::ByteSize;
 
 use crate::{
@@ -41,8 +41,8 @@ pub fn ports(_: &Node, text: &str) -> Checked {
 }
 
 pub fn duration(node: &Node, text: &str) -> Checked {
-    let ms = if text == "0" { Some(0) } else { duration_ms(text) };
-    ms.map(|ms| Value::Text(duration_text(ms)))
+    setting_ms(text)
+        .map(|ms| Value::Text(duration_text(ms)))
         .ok_or_else(|| wrong(node, text, "a duration", "give it a unit, as in 500ms, 10s, 1m30s or 2h"))
 }
 

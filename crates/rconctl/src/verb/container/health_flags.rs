@@ -37,7 +37,7 @@ impl HealthFlags {
     pub fn check(self) -> Result<v1::HealthCheck, Report> {
         let time = |flag: &str, text: Option<String>| {
             let parse = |text: String| {
-                when::duration_ms(&text).ok_or_else(|| invalid(format!("{flag}: `{text}` is not a duration such as 30s or 1m30s")))
+                when::setting_ms(&text).ok_or_else(|| invalid(format!("{flag}: `{text}` is not a duration such as 30s or 1m30s")))
             };
             text.map(parse).transpose()
         };

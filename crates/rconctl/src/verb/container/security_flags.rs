@@ -131,15 +131,10 @@ pub fn security_option(option: &str, security: &mut v1::Security) -> Result<(), 
     options::security_option(option, security, seccomp_profile)
 }
 
-/// The text of a profile. Anything but JSON is refused here: to the daemon an empty text means the default profile.
+/// The text of a profile.
 fn seccomp_profile(file: &str) -> Result<String, Report> {
     let text = fs::File::open(file).and_then(|opened| read_text(opened, FILE_LIMIT_BYTES, Comments::None));
-    let text = text.map_err(|error| local(format!("could not read the seccomp profile `{file}`"), &error))?;
-    if !text.trim_start().starts_with('{') {
-        let failure = Failure::new(FailureKind::InvalidArgument, format!("the seccomp profile `{file}` is empty or not a JSON object"));
-        return Err(failure.hint("`seccomp=builtin` is the default profile, and `seccomp=unconfined` allows every system call").into());
-    }
-    Ok(text)
+    text.map_err(|error| local(format!("could not read the seccomp profile `{file}`"), &error))
 }
 
 /// `NAME=SOFT[:HARD]`; -1 is no limit.
@@ -153,19 +148,7 @@ pub fn ulimit(text: &str) -> Result<v1::Ulimit, Report> {
 
 /// `HOST[:INSIDE][:rwm]`; two parts are a path and rights where the second is made of these letters.
 pub fn device(text: &str) -> Result<v1::DeviceMapping, Report> {
-    let is_access = |text: &str| !text.is_empty() && text.chars().all(|letter| "rwm".contains(letter));
-    let parts: Vec<&str> = text.split(':').collect();
-    let (host, inside, access) = match parts[..] {
-        [host] => (host, "", ""),
-        [host, access] if is_access(access) => (host, "", access),
-        [host, inside] => (host, inside, ""),
-        [host, inside, access] => (host, inside, access),
-        _ => return Err(invalid(format!("--device: `{text}` is not HOST[:CONTAINER][:rwm]"))),
-    };
-    if !host.starts_with('/') {
-        return Err(invalid(format!("--device: `{text}` does not begin with the path of a device")));
-    }
-    Ok(v1::DeviceMapping { host: host.to_owned(), inside: inside.to_owned(), access: access.to_owned() })
+    Ok(options::device(text)?)
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Parsers of single flag values. clap puts the flag and the value before their messages.
 
-use std::net::IpAddr;
-
 use rcon_compat::{
+    container::{names, options},
     secret::reference,
     service::{mounts, ports, words},
     when,
@@ -25,7 +24,7 @@ pub fn service_name(text: &str) -> Result<String, &'static str> {
 
 /// A duration in milliseconds.
 pub fn duration(text: &str) -> Result<u64, &'static str> {
-    if text == "0" { Ok(0) } else { when::duration_ms(text).ok_or("expected a duration such as 500ms, 10s or 1m30s") }
+    when::setting_ms(text).ok_or("expected a duration such as 500ms, 10s or 1m30s")
 }
 
 /// A number from 0 to 1, in millionths.
@@ -96,20 +95,15 @@ pub fn generic_resource(text: &str) -> Result<(String, u64), &'static str> {
 
 /// `NAME:ADDRESS` or `NAME=ADDRESS`, in the first form.
 pub fn host(text: &str) -> Result<String, &'static str> {
-    let (name, address) = text.split_once(['=', ':']).unwrap_or_default();
-    let address = address.trim_matches(['[', ']']);
-    if name.is_empty() || (address != "host-gateway" && address.parse::<IpAddr>().is_err()) {
-        return Err("expected NAME:ADDRESS, such as db:10.0.0.5");
-    }
-    Ok(format!("{name}:{address}"))
+    names::stored_host(text).ok_or("expected NAME:ADDRESS, such as db:10.0.0.5")
 }
 
 /// A capability as Docker stores it: `ALL`, `RESET`, or its name in upper case after `CAP_`.
 pub fn capability(text: &str) -> Result<String, &'static str> {
     match text.trim().to_ascii_uppercase() {
         name if name.is_empty() => Err("expected a capability such as NET_ADMIN"),
-        name if name == "ALL" || name == "RESET" || name.starts_with("CAP_") => Ok(name),
-        name => Ok(format!("CAP_{name}")),
+        name if name == "RESET" => Ok(name),
+        name => Ok(options::capability(&name)),
     }
 }
 
