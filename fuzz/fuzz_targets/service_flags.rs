@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use rcon_compat::{
-    container::{names, options},
+    container::{command_line, names, options},
     secret::reference,
     service::{mounts, ports},
 };
@@ -16,6 +16,9 @@ fuzz_target!(|text: &str| {
     }
     if let Ok(used) = reference::parse(SecretKind::Secret, text) {
         assert!(used.path().starts_with('/') && used.mode() <= 0o777);
+    }
+    if let Some(words) = command_line::split(text) {
+        assert_eq!(words.concat().matches('#').count(), text.matches('#').count());
     }
     if let Ok(device) = options::device(text) {
         assert!(device.host.starts_with('/'));

@@ -141,3 +141,20 @@ fn ports_in_host_mode_are_kept_on_the_hosts_network() {
     let files = web("network_mode: host, ports: [80, {target: 9100, published: 9100, mode: host}]");
     assert_eq!(files.spec("web").endpoint.unwrap().ports.iter().map(|port| port.published).collect::<Vec<_>>(), [9100]);
 }
+
+#[test]
+fn the_device_of_a_local_bind_volume_is_relative_to_its_file() {
+    for (definition, device) in [
+        ("driver: local, driver_opts: {type: none, o: bind, device: ./data}", "/app/data"),
+        ("driver_opts: {type: none, o: 'ro,rbind', device: data}", "/app/data"),
+        ("driver_opts: {type: none, o: bind, device: ~/data}", "/home/ada/data"),
+        ("driver_opts: {type: none, o: bind, device: '{{.Service.Labels.dir}}'}", "{{.Service.Labels.dir}}"),
+        ("driver_opts: {type: tmpfs, device: tmpfs}", "tmpfs"),
+        ("driver: plugin, driver_opts: {o: bind, device: data}", "data"),
+    ] {
+        let files =
+            compose(format!("services: {{web: {{image: nginx, volumes: ['files:/files']}}}}\nvolumes: {{files: {{{definition}}}}}"));
+        let Some(Source::Volume(volume)) = files.container().mounts.remove(0).source else { panic!("not a volume") };
+        assert_eq!(volume.options["device"], device, "{definition}");
+    }
+}

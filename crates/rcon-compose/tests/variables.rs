@@ -64,3 +64,24 @@ fn without_interpolation_the_output_can_be_deployed_later() {
     files.options.skip_interpolation = true;
     assert_eq!(compose(files.yaml()).variable("P", "8").variable("D", "/data").spec("web"), expected);
 }
+
+#[test]
+fn an_env_file_sees_the_projects_variables_and_then_those_of_its_service() {
+    let files =
+        web("environment: {HOST: db, PORT: 1}, env_file: app.env").file("app.env", "URL=pg://${HOST}:${PORT}").variable("PORT", "2");
+    assert_eq!(files.container().env, ["HOST=db", "PORT=1", "URL=pg://db:2"]);
+    assert!(files.diagnostics().warnings.is_empty());
+}
+
+#[test]
+fn a_value_that_starts_with_a_hash_does_not_end_a_command() {
+    let files = web("command: 'serve --password ${PASSWORD} --tls', entrypoint: 'run #1'").variable("PASSWORD", "#k9x");
+    assert_eq!(files.container().command, ["serve", "--password", "#k9x", "--tls"]);
+    assert_eq!(files.spec("web").task.unwrap().entrypoint_args, ["#1"]);
+}
+
+#[test]
+fn empty_dns_settings_are_left_out() {
+    let names = web("dns: '${DNS:-}', dns_search: ['${DOMAIN:-}', lan], dns_opt: ''").container().names.unwrap();
+    assert_eq!((names.servers.len(), names.search, names.options.len()), (0, vec!["lan".to_owned()], 0));
+}

@@ -1,6 +1,7 @@
 //! Containers: the inspect document, the row of `ps`, and its filters.
 
 pub mod api;
+pub mod command_line;
 mod declared;
 pub mod detach_keys;
 mod filter;

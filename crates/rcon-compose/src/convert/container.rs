@@ -133,10 +133,12 @@ fn limits(service: Field<'_>) -> v1::ResourceLimits {
 
 fn names(service: Field<'_>) -> v1::NameSettings {
     let server = |item: Field<'_>| item.parse("an IP address", |text| text.parse::<IpAddr>().ok()).map(ip_bytes);
+    // `dns: ${DNS:-}` means none.
+    let given = |key: &str| service.get(key).items().filter(|item| item.text() != Some(""));
     v1::NameSettings {
-        servers: service.get("dns").items().filter_map(server).collect(),
-        search: service.get("dns_search").strings(),
-        options: service.get("dns_opt").strings(),
+        servers: given("dns").filter_map(server).collect(),
+        search: given("dns_search").map(Field::string).collect(),
+        options: given("dns_opt").map(Field::string).collect(),
         extra_hosts: service
             .get("extra_hosts")
             .items()

@@ -38,6 +38,24 @@ impl Loader<'_> {
         for section in ["networks", "volumes", "secrets", "configs"] {
             root.get_mut(section).into_iter().flat_map(Node::entries_mut).for_each(|(key, object)| complete_object(key, object));
         }
+        for (_, volume) in root.get_mut("volumes").into_iter().flat_map(Node::entries_mut) {
+            let result = self.resolve_device(volume);
+            self.diagnostics.check(result);
+        }
+        Ok(())
+    }
+
+    /// Makes the `device` of a local volume absolute if the volume binds a directory.
+    fn resolve_device(&self, volume: &mut Node) -> Result<(), Problem> {
+        let is_local = ["", "local"].contains(&volume.text_of("driver"));
+        let is_bind = |options: &&mut Node| is_local && options.text_of("o").split(',').any(|option| ["bind", "rbind"].contains(&option));
+        let Some(device) = volume.get_mut("driver_opts").filter(is_bind).and_then(|options| options.get_mut("device")) else {
+            return Ok(());
+        };
+        // A placeholder, or a variable that is left for later, may expand to an absolute path.
+        if let Some(text) = device.text().filter(|text| !text.is_empty() && !text.starts_with(['/', '{', '$'])) {
+            device.value = Value::Text(path::resolve(self.host, &device.position, text)?.display().to_string());
+        }
         Ok(())
     }
 
@@ -51,8 +69,9 @@ impl Loader<'_> {
         }
         for (files, key) in [("env_file", "environment"), ("label_file", "labels")] {
             let mut variables = Map::new();
+            let environment = service.get("environment").filter(|_| files == "env_file");
             for entry in service.items_of(files) {
-                self.read_variable_file(entry, &mut variables)?;
+                self.read_variable_file(entry, environment, &mut variables)?;
             }
             if !variables.is_empty() {
                 service.set_default(key, Value::Map(Map::new()));
@@ -65,7 +84,8 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn read_variable_file(&mut self, entry: &Node, variables: &mut Map) -> Result<(), Problem> {
+    /// A variable in the file is looked up in the project, then in the service's `environment`, as in Compose.
+    fn read_variable_file(&mut self, entry: &Node, environment: Option<&Node>, variables: &mut Map) -> Result<(), Problem> {
         let (host, position) = (self.host, &entry.position);
         let name = entry.text().unwrap_or_else(|| entry.text_of("path"));
         let source = Source { path: path::resolve(host, position, name)?, name: name.to_owned(), named_at: position.clone() };
@@ -75,7 +95,7 @@ impl Loader<'_> {
             path::read_text(host, position, &source.path)?
         };
         self.budget.spend(text.len(), position)?;
-        let lookup = |name: &str| position.scope.variable(host, name);
+        let lookup = |name: &str| position.scope.variable(host, name).or_else(|| environment?.get(name)?.text().map(str::to_owned));
         let mut reader = DotenvReader { lookup: &lookup, budget: &mut self.budget, diagnostics: self.diagnostics };
         let file = Position::of_file(name, &position.scope);
         match entry.text_of("format") {

@@ -1,6 +1,6 @@
 //! Expands the short syntax of a key into the long one.
 
-use rcon_compat::{service::ports, text::ip_text};
+use rcon_compat::{container::command_line, service::ports, text::ip_text};
 use rcon_types::mount::Propagation;
 
 use super::scalars::Checked;
@@ -31,7 +31,7 @@ pub fn health_test(node: &Node, text: &str) -> Checked {
 }
 
 pub fn words(node: &Node, text: &str) -> Checked {
-    let words = shlex::split(text).ok_or_else(|| {
+    let words = command_line::split(text).ok_or_else(|| {
         node.position.problem("a quote is not closed, or a backslash ends the command", "close it, or write the command as a list")
     })?;
     Ok(Value::List(words.into_iter().map(|word| node.derive_text(word)).collect()))

@@ -1,7 +1,7 @@
 //! Parsers of single flag values. clap puts the flag and the value before their messages.
 
 use rcon_compat::{
-    container::{names, options},
+    container::{command_line, names, options},
     secret::reference,
     service::{mounts, ports, words},
     when,
@@ -35,7 +35,7 @@ pub fn ratio(text: &str) -> Result<u32, &'static str> {
 
 /// Words, quoted as in a shell.
 pub fn words(text: &str) -> Result<Words, &'static str> {
-    shlex::split(text).ok_or("a quote is not closed, or a backslash ends the text")
+    command_line::split(text).ok_or("a quote is not closed, or a backslash ends the text")
 }
 
 /// `--mode`
