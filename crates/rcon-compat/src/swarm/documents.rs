@@ -18,8 +18,8 @@ pub fn service_document(view: &v1::ServiceView, networks: &[v1::Network], insert
     let mut object = service_object(view, networks);
     let Some(service) = &view.service else { return object };
     let mut spec = service.spec.as_ref().map(ServiceSpec::shown).unwrap_or_default();
-    if insert_defaults {
-        spec.insert_defaults();
+    if let Some(stored) = service.spec.as_ref().filter(|_| insert_defaults) {
+        spec.insert_defaults(stored);
     }
     object["Spec"] = spec.to_json();
     object["Endpoint"] = omit_empty::to_json(&object["Endpoint"]);

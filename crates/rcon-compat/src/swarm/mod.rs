@@ -6,6 +6,7 @@ mod container;
 mod documents;
 mod node;
 mod omit_empty;
+mod own_fields;
 mod secret;
 mod service;
 mod shown;

@@ -5,6 +5,7 @@ use rcon_types::{Failure, FailureKind, id::NetworkKind};
 
 use super::{
     choose, container, omit_empty,
+    own_fields::keep_own_fields,
     spec::{EndpointSpec, Mode, Placement, Reservations, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig},
     update,
 };
@@ -52,7 +53,7 @@ impl ServiceSpec {
         update::keep_newer_fields(&mut self, Self::shown(current), minor);
         let mut converted = self.create(networks)?;
         let shown = Self::of_fields(current).convert().map(|shown| shown.spec).unwrap_or_default();
-        update::keep_own_fields(&mut converted.spec, shown, current.clone());
+        keep_own_fields(&mut converted.spec, shown, current.clone());
         Ok(converted)
     }
 

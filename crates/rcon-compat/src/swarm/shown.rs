@@ -35,8 +35,8 @@ impl ServiceSpec {
         shown
     }
 
-    /// What `insertDefaults` adds.
-    pub(super) fn insert_defaults(&mut self) {
+    /// What `insertDefaults` adds to the shown form of `stored`.
+    pub(super) fn insert_defaults(&mut self, stored: &v1::ServiceSpec) {
         let task = &mut self.task_template;
         if let Some(container) = &mut task.container_spec {
             container.stop_grace_period.get_or_insert(STOP_GRACE_PERIOD);
@@ -50,11 +50,11 @@ impl ServiceSpec {
         if self.mode.replicated_job.is_some() || self.mode.global_job.is_some() {
             return;
         }
-        for config in [&mut self.update_config, &mut self.rollback_config] {
+        for (config, stored) in [(&mut self.update_config, stored.update), (&mut self.rollback_config, stored.rollback)] {
             let (failure_action, order) = ("pause".to_owned(), "stop-first".to_owned());
             let config = config.get_or_insert(UpdateConfig { parallelism: 1, failure_action, order, ..Default::default() });
             if config.monitor == 0 {
-                config.monitor = DEFAULT_MONITOR_MS * 1_000_000;
+                config.monitor = stored.and_then(|stored| stored.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS).saturating_mul(1_000_000);
             }
         }
     }

@@ -96,6 +96,27 @@ fn writing_back_what_was_read_changes_nothing_and_keeps_rcons_own_fields() {
 }
 
 #[test]
+fn a_monitor_time_of_0_survives_updates_that_do_not_name_another() {
+    let monitors = |spec: &v1::ServiceSpec| [spec.update, spec.rollback].map(|config| config.unwrap().monitor_ms);
+    let mut spec = own();
+    [&mut spec.update, &mut spec.rollback].into_iter().flatten().for_each(|config| config.monitor_ms = Some(0));
+    for insert_defaults in [false, true, false] {
+        spec = request(inspect(&spec, insert_defaults)).update(&spec, &networks(), 50).unwrap().spec;
+        assert_eq!(monitors(&spec), [Some(0), Some(0)]);
+    }
+    let mut changed = inspect(&spec, false);
+    changed["UpdateConfig"]["Monitor"] = 2_000_000.into();
+    assert_eq!(monitors(&request(changed).update(&spec, &networks(), 50).unwrap().spec), [Some(2), Some(0)]);
+}
+
+#[test]
+fn a_jobs_limit_that_equals_its_completions_survives_an_update() {
+    let mut job = v1::ServiceSpec { replicas: Some(3), max_concurrent: Some(3), update: None, rollback: None, ..own() };
+    job.set_mode(v1::ServiceMode::ReplicatedJob);
+    assert_eq!(request(inspect(&job, false)).update(&job, &networks(), 50).unwrap().spec.max_concurrent, Some(3));
+}
+
+#[test]
 fn a_client_removes_only_the_restrictions_that_its_api_version_has() {
     let kept = |minor| {
         let bare = request(json!({"TaskTemplate": {"ContainerSpec": {"Image": "web:2"}}}));
