@@ -14,6 +14,12 @@ use crate::{invalid, template::Template};
 /// The longest template, and the longest result: what Linux allows for one environment variable (`MAX_ARG_STRLEN`).
 const MAX_TEXT_BYTES: usize = 128 * 1024;
 
+/// The most that all templates of one container may expand to.
+const MAX_EXPANDED_BYTES: usize = 1 << 20;
+
+/// What all templates of one container may produce on the way. It bounds the time that their expansion takes.
+const BUDGET_BYTES: usize = 32 << 20;
+
 const HINT: &str = "the placeholders are .Service.ID, .Service.Name, .Service.Labels, .Node.ID, .Node.Hostname, .Node.Platform.OS, \
                     .Node.Platform.Architecture, .Task.ID, .Task.Name and .Task.Slot; write {{\"{{\"}} for literal braces";
 
@@ -59,6 +65,16 @@ impl TaskContext {
         }
     }
 
+    /// Values that stand for any task of the service `service_name`, which has no labels. Those that vary are as short as they can be.
+    #[must_use]
+    pub fn sample(service_name: &str, has_slots: bool) -> Self {
+        let description = v1::NodeDescription { hostname: "n".into(), architecture: "x86_64".into(), ..Default::default() };
+        let node = v1::Node { id: vec![1; 16].into(), description: Some(description), ..Default::default() };
+        let template = v1::Template { service_id: vec![2; 16].into(), service_name: service_name.into(), ..Default::default() };
+        let task = v1::Task { id: vec![3; 16].into(), slot: has_slots.into(), node_id: node.id.clone(), ..Default::default() };
+        Self::new(&template, &task, &node)
+    }
+
     pub(crate) fn to_value(&self) -> Value {
         let platform = json!({ "OS": "linux", "Architecture": self.node_architecture });
         json!({
@@ -72,19 +88,19 @@ impl TaskContext {
 /// `container` with its placeholders replaced.
 ///
 /// # Errors
-/// A malformed template, or an unknown field or function. The message names the flag.
+/// A malformed template, an unknown field or function, or too large a result. The message names the flag.
 pub fn expand(container: &v1::CreateContainerRequest, context: &TaskContext) -> Result<v1::CreateContainerRequest, Failure> {
     let mut expanded = container.clone();
-    let values = context.to_value();
-    expand_text(&mut expanded.hostname, &values, "--hostname")?;
+    let mut expansion = Expansion::new(context);
+    expansion.text(&mut expanded.hostname, "--hostname")?;
     for variable in &mut expanded.env {
         let Some((name, value)) = variable.split_once('=') else { continue };
         let mut value = value.to_owned();
-        expand_text(&mut value, &values, &format!("--env {}", name.escape_debug()))?;
+        expansion.text(&mut value, &format!("--env {}", name.escape_debug()))?;
         *variable = format!("{name}={value}");
     }
     for mount in &mut expanded.mounts {
-        expand_mount(mount, &values)?;
+        expansion.mount(mount)?;
     }
     Ok(expanded)
 }
@@ -101,7 +117,7 @@ pub fn local_volumes(template: &v1::Template, task: &v1::Task, node: &v1::Node) 
 pub fn hostname(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> String {
     let container = template.task.as_ref().and_then(|spec| spec.container.as_ref());
     let mut name = container.map(|container| container.hostname.clone()).unwrap_or_default();
-    if name.contains("{{") && expand_text(&mut name, &TaskContext::new(template, task, node).to_value(), "--hostname").is_err() {
+    if name.contains("{{") && Expansion::new(&TaskContext::new(template, task, node)).text(&mut name, "--hostname").is_err() {
         return String::new();
     }
     if rcon_types::ContainerName::parse_long(&name).is_ok() { name } else { String::new() }
@@ -111,7 +127,7 @@ pub fn hostname(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> St
 #[must_use]
 pub fn volume_name(source: &str, context: &TaskContext) -> String {
     let mut text = source.to_owned();
-    expand_text(&mut text, &context.to_value(), "--mount source").map_or_else(|_| source.to_owned(), |()| text)
+    Expansion::new(context).text(&mut text, "--mount source").map_or_else(|_| source.to_owned(), |()| text)
 }
 
 /// Expands `container` with sample values, to find mistakes before any task runs.
@@ -119,10 +135,7 @@ pub fn volume_name(source: &str, context: &TaskContext) -> String {
 /// # Errors
 /// As [`expand`].
 pub fn check(container: &v1::CreateContainerRequest) -> Result<(), Failure> {
-    let node = v1::Node { id: vec![1; 16].into(), ..Default::default() };
-    let template = v1::Template { service_id: vec![2; 16].into(), service_name: "service".into(), ..Default::default() };
-    let task = v1::Task { id: vec![3; 16].into(), slot: 1, ..Default::default() };
-    let mut sample = TaskContext::new(&template, &task, &node);
+    let mut sample = TaskContext::sample("service", true);
     // The service's labels are not known here, so each `.Service.Labels.KEY` that the container names counts as present.
     sample.service_labels = label_keys(&format!("{container:?}")).map(|key| (key.to_owned(), "value".to_owned())).collect();
     expand(container, &sample).map(drop)
@@ -132,30 +145,56 @@ fn label_keys(text: &str) -> impl Iterator<Item = &str> {
     text.split(".Labels.").skip(1).filter_map(|rest| rest.split(|character: char| !character.is_alphanumeric() && character != '_').next())
 }
 
-fn expand_mount(mount: &mut v1::Mount, values: &Value) -> Result<(), Failure> {
-    expand_text(&mut mount.target, values, "--mount target")?;
-    match &mut mount.source {
-        Some(Source::Volume(volume)) => {
-            expand_text(&mut volume.name, values, "--mount source")?;
-            volume.labels.values_mut().try_for_each(|label| expand_text(label, values, "--mount volume-label"))?;
-            volume.options.values_mut().try_for_each(|option| expand_text(option, values, "--mount volume-opt"))
-        }
-        Some(Source::Bind(bind)) => expand_text(&mut bind.source, values, "--mount source"),
-        Some(Source::Tmpfs(_)) | None => Ok(()),
-    }
+/// Whether a template has a condition, so that its result for one task says little about that for another.
+#[must_use]
+pub fn has_condition(text: &str) -> bool {
+    text.split("{{").skip(1).any(|action| action.trim_start_matches(|c: char| c == '-' || c.is_whitespace()).starts_with("if"))
 }
 
-fn expand_text(text: &mut String, values: &Value, flag: &str) -> Result<(), Failure> {
-    if !text.contains("{{") {
-        return Ok(());
+/// The expansion of one container, whose templates share their limits.
+struct Expansion {
+    values: Value,
+    budget_bytes: usize,
+    expanded_bytes: usize,
+}
+
+impl Expansion {
+    fn new(context: &TaskContext) -> Self {
+        Self { values: context.to_value(), budget_bytes: BUDGET_BYTES, expanded_bytes: 0 }
     }
-    let limited = |text: String| match text.len() {
-        ..=MAX_TEXT_BYTES => Ok(text),
-        length => Err(invalid(format!("it has {length} bytes, and the limit is {MAX_TEXT_BYTES}"))),
-    };
-    let rendered = limited(std::mem::take(text)).and_then(|text| Template::parse_verbatim(&text)?.render(values)).and_then(limited);
-    *text = rendered.map_err(|failure| failure.during(format!("could not expand the template in {flag}")).hint(HINT))?;
-    Ok(())
+
+    fn mount(&mut self, mount: &mut v1::Mount) -> Result<(), Failure> {
+        self.text(&mut mount.target, "--mount target")?;
+        match &mut mount.source {
+            Some(Source::Volume(volume)) => {
+                self.text(&mut volume.name, "--mount source")?;
+                volume.labels.values_mut().try_for_each(|label| self.text(label, "--mount volume-label"))?;
+                volume.options.values_mut().try_for_each(|option| self.text(option, "--mount volume-opt"))
+            }
+            Some(Source::Bind(bind)) => self.text(&mut bind.source, "--mount source"),
+            Some(Source::Tmpfs(_)) | None => Ok(()),
+        }
+    }
+
+    fn text(&mut self, text: &mut String, flag: &str) -> Result<(), Failure> {
+        if !text.contains("{{") {
+            return Ok(());
+        }
+        let limited = |text: String| match text.len() {
+            ..=MAX_TEXT_BYTES => Ok(text),
+            length => Err(invalid(format!("it has {length} bytes, and the limit is {MAX_TEXT_BYTES}"))),
+        };
+        let during = || format!("could not expand the template in {flag}");
+        let template = limited(std::mem::take(text)).and_then(|text| Template::parse_verbatim(&text));
+        let rendered = template.and_then(|template| template.render_within(&self.values, &mut self.budget_bytes)).and_then(limited);
+        *text = rendered.map_err(|failure| failure.during(during()).hint(HINT))?;
+        self.expanded_bytes += text.len();
+        if self.expanded_bytes > MAX_EXPANDED_BYTES {
+            let failure = invalid(format!("the templates expand to more than {MAX_EXPANDED_BYTES} bytes together"));
+            return Err(failure.during(during()).hint("mount a config for large values"));
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -215,6 +254,18 @@ mod tests {
         let unclosed = v1::CreateContainerRequest { hostname: "{{.Node.ID".into(), ..Default::default() };
         assert!(check(&unclosed).unwrap_err().message.ends_with("--hostname"));
         assert!(check(&with_env(&format!("A={{{{.Task.ID}}}}{}", "x".repeat(MAX_TEXT_BYTES)))).is_err());
+    }
+
+    #[test]
+    fn the_templates_of_a_container_share_their_limits() {
+        let many = |value: &str, count| v1::CreateContainerRequest { env: vec![format!("A={value}"); count], ..Default::default() };
+        let large = r#"{{range 120}}{{printf "%1000s" ""}}{{end}}"#;
+        let costly = r#"{{range 500}}{{$unused := printf "%1000s" ""}}{{end}}"#;
+        for (value, reason) in [(large, "more than 1048576 bytes together"), (costly, "too much data together")] {
+            assert_eq!(check(&many(value, 4)), Ok(()));
+            assert!(check(&many(value, 2000)).unwrap_err().causes.concat().contains(reason), "{value}");
+        }
+        assert_eq!(check(&many("{{.Service.Name}}.{{.Task.Slot}}", 2000)), Ok(()));
     }
 
     #[test]

@@ -12,6 +12,10 @@ impl Budget {
         Self(Cell::new(bytes))
     }
 
+    pub const fn left(&self) -> usize {
+        self.0.get()
+    }
+
     pub fn spend(&self, bytes: usize) -> Result<(), String> {
         let left = self.0.get().checked_sub(bytes).ok_or("the template produces too much data; make it simpler")?;
         self.0.set(left);

@@ -43,7 +43,7 @@ impl From<String> for Problem {
 }
 
 /// What the tree makes of `value`.
-pub fn render(tree: &Tree, value: &Value, budget: Budget, style: Style<'_>) -> Result<String, Problem> {
+pub fn render(tree: &Tree, value: &Value, budget: &Budget, style: Style<'_>) -> Result<String, Problem> {
     let root = Data { value: value.clone(), kind: Type::of_document(value) };
     let mut walk = Walk { tree, style, out: String::new(), budget, depth: 0, variables: vec![(String::new(), root.clone())] };
     walk.nodes(&tree.nodes, &root)?;
@@ -62,7 +62,7 @@ struct Walk<'t> {
     tree: &'t Tree,
     style: Style<'t>,
     out: String,
-    budget: Budget,
+    budget: &'t Budget,
     depth: usize,
     /// In order of their declaration; the first is the whole value.
     variables: Vec<(String, Data)>,
@@ -200,7 +200,7 @@ impl Walk<'_> {
                 Ok(self.budget.spend(text.len()).map(|()| Data::plain(text))?)
             }
             ("secret" | "config" | "env", ..) => Err(format!("`{name}` takes one argument, and works only in a secret or config").into()),
-            _ => Ok(functions::call(name, &arguments, &self.budget)?),
+            _ => Ok(functions::call(name, &arguments, self.budget)?),
         }
     }
 
@@ -217,7 +217,7 @@ impl Walk<'_> {
     fn operand(&self, operand: &Operand, dot: &Data) -> Result<Data, Problem> {
         let result = match operand {
             Operand::Constant(value) => Ok(value.clone()),
-            Operand::Function(name) => Ok(functions::call(name, &[], &self.budget)?),
+            Operand::Function(name) => Ok(functions::call(name, &[], self.budget)?),
             Operand::Path(start, way) => self.down(start, way, dot),
         };
         match &result {

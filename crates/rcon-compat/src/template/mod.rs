@@ -88,7 +88,18 @@ impl Template {
     /// # Errors
     /// As [`Template::render`].
     pub fn render_as(&self, value: &Value, style: Style<'_>) -> Result<String, Failure> {
-        evaluate::render(&self.tree, value, Budget::new(self.budget_bytes), style).map_err(|problem| invalid(problem.to_string()))
+        evaluate::render(&self.tree, value, &Budget::new(self.budget_bytes), style).map_err(|problem| invalid(problem.to_string()))
+    }
+
+    /// As [`Self::render`], and takes the cost from `shared_bytes`, the budget of several templates.
+    pub(crate) fn render_within(&self, value: &Value, shared_bytes: &mut usize) -> Result<String, Failure> {
+        let (shared, own) = (Budget::new(*shared_bytes), Budget::new(self.budget_bytes));
+        let text = evaluate::render(&self.tree, value, &own, Style::Exact).map_err(|problem| invalid(problem.to_string()))?;
+        // Each rendering copies the value.
+        let spent = shared.spend_on(value).and_then(|()| shared.spend(self.budget_bytes - own.left()));
+        spent.map_err(|_| invalid("the templates produce too much data together; make them simpler"))?;
+        *shared_bytes = shared.left();
+        Ok(text)
     }
 }
 
