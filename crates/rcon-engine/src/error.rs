@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io, path::PathBuf};
 
 use rcon_image::ImageError;
-use rcon_oci::SpecError;
+use rcon_oci::{SpecError, rules};
 use rcon_types::{Failure, FailureKind, NameError};
 use thiserror::Error;
 
@@ -358,6 +358,12 @@ fn describe(options: &BTreeMap<String, String>) -> String {
 const DISK_FULL: &str = "No space left on device";
 /// The same for EDQUOT.
 const OVER_QUOTA: &str = "Disk quota exceeded";
+
+impl From<rules::Invalid> for EngineError {
+    fn from(rules::Invalid { what, reason }: rules::Invalid) -> Self {
+        Self::Invalid { what, reason }
+    }
+}
 
 impl From<EngineError> for Failure {
     fn from(error: EngineError) -> Self {

@@ -76,9 +76,7 @@ impl HealthCheck {
         let time = |asked: Option<u64>, image: Option<u64>, usual_s: u64| {
             Duration::from_millis(asked.or(image).filter(|ms| *ms > 0).unwrap_or(usual_s * 1000))
         };
-        if command.iter().any(|word| word.contains('\0')) {
-            return Err(EngineError::Invalid { what: "health check", reason: "it contains a NUL byte".into() });
-        }
+        rcon_oci::rules::check_words("health check", &command)?;
         Ok(Some(Self {
             command,
             interval: time(asked.interval_ms, image.interval_ms, INTERVAL_S),

@@ -20,11 +20,6 @@ pub const STORE_QUEUE: usize = 256;
 pub const ARCHIVE_PIECES: usize = 16;
 /// Most bytes of `/etc/passwd` or `/etc/group` of an image.
 pub const ACCOUNT_FILE_BYTES: u64 = 4 * 1024 * 1024;
-/// Most bytes of arguments and environment together: a quarter of the kernel's `ARG_MAX` of 2 MiB would be too little for real use,
-/// half of the shim's longest message is enough.
-pub const COMMAND_BYTES: usize = 512 * 1024;
-/// Most mounts of one container.
-pub const MOUNTS: usize = 1024;
 /// Most containers on a host.
 pub const CONTAINERS: usize = 16 * 1024;
 /// Most volumes on a host.

@@ -82,11 +82,8 @@ impl MountWishes<'_> {
     pub(crate) fn plan(self, mut fresh_name: impl FnMut() -> Result<VolumeName, EngineError>) -> Result<MountPlan, EngineError> {
         let mut plan = MountPlan::default();
         let mut points: BTreeMap<String, MountPoint> = self.inherited.into_iter().map(|point| (point.target.clone(), point)).collect();
-        let mut asked = std::collections::BTreeSet::new();
+        rcon_oci::rules::check_mount_targets(self.asked.iter().map(|mount| mount.target.as_str()))?;
         for Mount { target, read_only, source } in self.asked {
-            if !asked.insert(target.clone()) {
-                return Err(invalid(format!("Duplicate mount point: {target}")));
-            }
             let source = match source {
                 MountSource::Volume(volume) => plan.volume(&target, volume, &mut fresh_name)?,
                 MountSource::Bind(bind) => MountPointSource::Bind(bind),

@@ -6,14 +6,18 @@ use std::{
 };
 
 use rcon_image::{Defaults, Image};
-use rcon_oci::{ContainerSpec, EtcFiles, Namespace, resolve_links, user::ResolvedUser};
+use rcon_oci::{
+    ContainerSpec, EtcFiles, Namespace, resolve_links,
+    rules::{self, HOSTNAME_BYTES},
+    user::ResolvedUser,
+};
 use rcon_types::{ContainerId, ContainerName};
 
 use crate::{
     confine::cgroup,
     error::EngineError,
     health::{Health, HealthCheck, HealthRequest},
-    limits::{COMMAND_BYTES, STOP_TIMEOUT_S},
+    limits::STOP_TIMEOUT_S,
     paths::ContainerPaths,
     record::{ContainerRecord, ContainerState},
     request::CreateRequest,
@@ -21,9 +25,6 @@ use crate::{
     root::Storage,
     signal::parse_signal,
 };
-
-/// Longest host name (sethostname(2): HOST_NAME_MAX).
-const HOSTNAME_BYTES: usize = 64;
 
 /// What a container calls itself unless it is told: the name that people gave it, or else the start of its id.
 fn default_hostname(name: &str, id: ContainerId) -> String {
@@ -42,20 +43,13 @@ pub(crate) fn record(
     let defaults = &image.defaults;
     let (args, entrypoint_length) = args(&request, defaults)?;
     let env = env(&defaults.env, &request.env)?;
-    let invalid = |what, reason: &str| EngineError::Invalid { what, reason: reason.to_owned() };
-    check_command_size(&args, &env)?;
+    rules::check_command_size(&args, &env)?;
     let name_for_host = if request.hostname_from_id { "" } else { request.name.as_str() };
     let hostname = if request.hostname.is_empty() { default_hostname(name_for_host, id) } else { request.hostname };
-    if hostname.len() > HOSTNAME_BYTES || hostname.bytes().any(|b| !b.is_ascii_alphanumeric() && !matches!(b, b'-' | b'.' | b'_')) {
-        return Err(invalid("host name", "it must have at most 64 letters, digits, `-`, `_` and `.`"));
-    }
-    if request.domainname.len() > HOSTNAME_BYTES || request.domainname.contains(char::is_whitespace) {
-        return Err(invalid("domain name", "it must have at most 64 characters and no whitespace"));
-    }
+    rules::check_hostname(&hostname)?;
+    rules::check_domainname(&request.domainname)?;
     let mut workdir = first_set([&request.workdir, &defaults.workdir], "/");
-    if !workdir.starts_with('/') || workdir.contains('\0') {
-        return Err(invalid("working directory", "it must be an absolute path"));
-    }
+    rules::check_workdir(&workdir)?;
     if workdir.contains("..") {
         // Docker drops `..` from the text, before it follows any link.
         workdir = resolve_links(Path::new(&workdir), |_| None).unwrap_or_default().display().to_string();
@@ -133,9 +127,7 @@ fn args(request: &CreateRequest, defaults: &Defaults) -> Result<(Vec<String>, us
     if args.first().is_none_or(String::is_empty) {
         return Err(EngineError::Invalid { what: "command", reason: "neither the request nor the image has one".into() });
     }
-    if args.iter().any(|text| text.contains('\0')) {
-        return Err(EngineError::Invalid { what: "command", reason: "it contains a NUL byte".into() });
-    }
+    rules::check_words("command", &args)?;
     Ok((args, entrypoint_length))
 }
 
@@ -144,10 +136,8 @@ fn env(of_image: &[String], of_request: &[String]) -> Result<Vec<String>, Engine
     let mut env: Vec<&String> = Vec::new();
     let mut positions: HashMap<&str, usize> = HashMap::new();
     for text in of_image.iter().chain(of_request) {
+        rules::check_variable(text)?;
         let key = env_key(text);
-        if key.is_empty() || text.contains('\0') {
-            return Err(EngineError::Invalid { what: "environment", reason: format!("`{}` is not KEY=VALUE", text.escape_debug()) });
-        }
         match *positions.entry(key).or_insert(env.len()) {
             position if position < env.len() => env[position] = text,
             _ => env.push(text),
@@ -159,18 +149,6 @@ fn env(of_image: &[String], of_request: &[String]) -> Result<Vec<String>, Engine
 /// The name in `KEY=VALUE` or `KEY`.
 pub(crate) fn env_key(text: &str) -> &str {
     text.split_once('=').map_or(text, |(key, _)| key)
-}
-
-/// Refuses arguments and variables beyond [`COMMAND_BYTES`].
-pub(crate) fn check_command_size(args: &[String], env: &[String]) -> Result<(), EngineError> {
-    let bytes: usize = args.iter().chain(env).map(String::len).sum();
-    if bytes > COMMAND_BYTES {
-        let reason = format!(
-            "arguments and environment are too long together: {bytes} bytes, at most {COMMAND_BYTES}; mount a file for large values"
-        );
-        return Err(EngineError::Invalid { what: "command", reason });
-    }
-    Ok(())
 }
 
 /// What the runtime is told.
@@ -285,7 +263,7 @@ mod tests {
             CreateRequest { hostname: "two words".into(), ..request.clone() },
             CreateRequest { stop_signal: "SIGNOPE".into(), ..request.clone() },
             CreateRequest { command: words(&["a\0b"]), ..request.clone() },
-            CreateRequest { command: vec!["x".repeat(COMMAND_BYTES + 1)], ..request },
+            CreateRequest { command: vec!["x".repeat(rules::COMMAND_BYTES + 1)], ..request },
         ] {
             assert!(matches!(planned(bad, &image(&[], &[])), Err(EngineError::Invalid { .. })));
         }

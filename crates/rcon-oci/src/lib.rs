@@ -20,8 +20,10 @@ mod spec;
 mod sysctl;
 
 pub mod log;
+pub mod rules;
 pub mod seccomp;
 pub mod shim;
+pub mod signal;
 pub mod user;
 
 pub use assemble::{DEFAULT_PATH, runtime_spec};

@@ -22,7 +22,7 @@ use crate::{
     },
     error::EngineError,
     idmapped::{Remap, Tree},
-    limits::{MOUNTS, VOLUME_PATIENCE},
+    limits::VOLUME_PATIENCE,
     mounts::{MountPlan, MountPoint, MountPointSource, MountWishes, parse_volumes_from},
     paths::ContainerPaths,
     private_mounts::with_private_mounts,
@@ -74,9 +74,7 @@ impl Inner {
             return Ok(Claimed::default());
         }
         let inherited = self.inherited(volumes_from)?;
-        if asked.len() + inherited.len() + image_volumes.len() > MOUNTS {
-            return Err(EngineError::Invalid { what: "mounts", reason: format!("a container has at most {MOUNTS}") });
-        }
+        rcon_oci::rules::check_mount_count(asked.len() + inherited.len() + image_volumes.len())?;
         let binds: Vec<String> = asked.iter().filter_map(needed_source).filter(|source| self.api_socket(source).is_none()).collect();
         blocking(move || binds.into_iter().try_for_each(check_source)).await?;
         let mut plan = MountWishes { asked, inherited, image_volumes }.plan(random_name)?;

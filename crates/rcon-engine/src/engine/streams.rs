@@ -114,7 +114,7 @@ impl Inner {
         let Some(command) = request.command.first().filter(|command| !command.is_empty()).cloned() else {
             return Err(invalid("command", "it is empty"));
         };
-        crate::plan::check_command_size(&request.command, &request.env)?;
+        rcon_oci::rules::check_command_size(&request.command, &request.env)?;
         if !request.workdir.is_empty() && !request.workdir.starts_with('/') {
             return Err(invalid("working directory", "it must be an absolute path"));
         }
