@@ -117,6 +117,12 @@ impl SpecError {
 }
 
 /// The kernel's word for no limit is its largest number.
+impl From<SpecError> for Failure {
+    fn from(error: SpecError) -> Self {
+        error.failure()
+    }
+}
+
 fn limit_text(limit: u64) -> String {
     if limit == u64::MAX { "unlimited".to_owned() } else { limit.to_string() }
 }

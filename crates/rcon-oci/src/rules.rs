@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use rcon_types::{Failure, FailureKind};
 use thiserror::Error;
 
 /// The most bytes of arguments and environment together: half of the shim's longest message.
@@ -19,6 +20,12 @@ pub struct Invalid {
     pub what: &'static str,
     /// The rule that it breaks.
     pub reason: String,
+}
+
+impl From<Invalid> for Failure {
+    fn from(error: Invalid) -> Self {
+        Self::from_error(FailureKind::InvalidArgument, &error)
+    }
 }
 
 /// Checks a host name.

@@ -40,4 +40,6 @@ fn a_task_has_the_devices_privileges_security_options_and_shared_memory_of_its_s
     assert_eq!(exec(&cluster, &task, PROBE).unwrap().replace('\n', " "), "NoNewPrivs:0 Seccomp:2 16384");
     let refusal = h1.fail(&["service", "create", "-d", "--no-resolve-image", "--cap-add", "nonsense", IMAGE]).unwrap();
     assert!(refusal.contains("--cap-add: unknown capability `CAP_NONSENSE`"), "{refusal}");
+    let refusal = h1.fail(&["service", "update", "-d", "--limit-memory", "512", "device"]).unwrap();
+    assert!(refusal.contains("--limit-memory: invalid memory limit: it must be at least 6"), "{refusal}");
 }

@@ -23,7 +23,7 @@ use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 
 use self::exec_table::ExecTable;
 use super::{
-    confinement, life, places, ports,
+    life, places, ports,
     starter::{Cause, Starter},
 };
 use crate::{
@@ -95,7 +95,7 @@ impl Containers {
             Some(_) => notes.networks.iter_mut().for_each(tasks::set_reach),
             None => self.networking.check(&mut notes.networks).await?,
         }
-        let security = confinement::security(asked.security, &self.engine)?;
+        let security = rcon_request::security(asked.security, |name| self.resolve(name))?;
         (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
         notes.names.hostname.clone_from(&asked.hostname);
         notes.names.domainname.clone_from(&asked.domainname);
@@ -135,7 +135,7 @@ impl Containers {
                 restart: life::restart_policy(asked.restart),
                 mounts,
                 volumes_from: asked.volumes_from,
-                resources: confinement::resources(asked.resources)?,
+                resources: rcon_request::resources(asked.resources)?,
                 security,
                 host_network: notes.mode == NetworkMode::Host,
                 size_bytes: asked.storage_bytes,
@@ -196,7 +196,7 @@ impl Containers {
         if asked.restart.is_some() {
             self.refuse_task(id, "change the restart policy of", "--restart-condition CONDITION")?;
         }
-        let changes = confinement::resources(asked.resources)?;
+        let changes = rcon_request::resources(asked.resources)?;
         let restart = asked.restart.map(|policy| life::restart_policy(Some(policy)));
         Ok(v1::UpdateContainerResponse { warnings: self.engine.update(id, changes, restart).await? })
     }

@@ -85,10 +85,7 @@ pub fn refuse_settings(notes: &Notes, sysctls: &BTreeMap<String, String>) -> Res
         NetworkMode::Host => "the host's",
         NetworkMode::Container(_) => "another container's",
     };
-    match sysctls.keys().find(|key| key.starts_with("net.") || key.starts_with("net/")) {
-        Some(key) => Err(Failure::new(FailureKind::InvalidArgument, format!("`{key}` would change {whose} network"))),
-        None => Ok(()),
-    }
+    rcon_request::check_shared_network(sysctls, whose)
 }
 
 /// Ports belong to whoever has the network, too: those of the host are open without being published.

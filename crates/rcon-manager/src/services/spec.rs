@@ -36,10 +36,10 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     secrets::normalise(state, task)?;
     let container = task.container.get_or_insert_default();
     container_settings(container)?;
-    process::validate(container)?;
     networks(state, &mut container.networks)?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
     super::cluster_ports::check_service(state, &spec)?;
+    process::validate(state, &spec)?;
     rcon_planner::validate(&spec)?;
     Ok(spec)
 }
@@ -138,7 +138,7 @@ fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), 
     }
     // Stable, so that the last of two equal names still wins.
     container.env.sort_by(|a, b| a.split('=').next().cmp(&b.split('=').next()));
-    rcon_compat::task_template::check(container)
+    Ok(())
 }
 
 /// Replaces the names of overlays by their ids.

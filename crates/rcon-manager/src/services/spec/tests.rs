@@ -70,3 +70,41 @@ fn a_task_on_the_hosts_network_may_have_ports_in_host_mode() {
     port(&mut spec).set_mode(v1::PublishMode::Host);
     assert_eq!(normalise(&Fixture::new().state, spec).unwrap().endpoint.unwrap().ports.len(), 1);
 }
+
+#[test]
+fn a_container_is_checked_with_its_placeholders_expanded() {
+    let fixture = Fixture::new();
+    let refusal = |hostname: &str, source: &str| {
+        let mut spec = service_spec("web", &[], None);
+        spec.labels.insert("dir".to_owned(), "/srv".to_owned());
+        let source = Some(v1::mount::Source::Bind(v1::BindMount { source: source.to_owned(), ..Default::default() }));
+        container(&mut spec).mounts = vec![v1::Mount { target: "/data".to_owned(), read_only: false, source }];
+        container(&mut spec).hostname = hostname.to_owned();
+        normalise(&fixture.state, spec).err().map(|failure| failure.message)
+    };
+    assert_eq!(refusal("{{.Node.Hostname}}-{{.Task.Slot}}", "{{.Service.Labels.dir}}/{{.Task.Slot}}"), None);
+    assert_eq!(refusal("", r#"{{if eq .Node.Hostname "h7"}}/srv{{end}}"#), None);
+    for (hostname, source, flag) in [
+        ("{{.Task.ID}}{{.Task.ID}}{{.Task.ID}}", "/srv", "--hostname"),
+        ("", "{{.Service.Name}}/data", "--mount"),
+        ("", "/{{.Service.Labels.absent}}", "--mount"),
+    ] {
+        assert!(refusal(hostname, source).is_some_and(|message| message.contains(flag)), "{hostname} {source}");
+    }
+}
+
+#[test]
+fn a_stored_container_that_nodes_reject_does_not_block_other_changes() {
+    let mut fixture = Fixture::new();
+    let mut stored = normalise(&fixture.state, service_spec("web", &[], None)).unwrap();
+    container(&mut stored).hostname = "a b".to_owned();
+    assert!(normalise(&fixture.state, stored.clone()).is_err());
+    fixture.create_service(stored.clone());
+
+    let mut scaled = v1::ServiceSpec { replicas: Some(0), ..stored };
+    assert_eq!(normalise(&fixture.state, scaled.clone()), Ok(scaled.clone()));
+    container(&mut scaled).image = "nginx:2".to_owned();
+    assert!(normalise(&fixture.state, scaled.clone()).unwrap_err().message.starts_with("--hostname"));
+    container(&mut scaled).hostname.clear();
+    assert!(normalise(&fixture.state, scaled).is_ok());
+}
