@@ -28,7 +28,7 @@ pub const VOLUMES: usize = 64 * 1024;
 pub const PENDING_ATTACHMENTS: usize = 16;
 
 /// Seconds between a stop signal and SIGKILL, as Docker's.
-pub const STOP_TIMEOUT_S: u32 = 10;
+pub const STOP_TIMEOUT_S: u32 = rcon_types::duration::DEFAULT_STOP_TIMEOUT_S;
 /// Probes of a container's health that are remembered.
 pub const HEALTH_PROBES: usize = 5;
 /// Bytes that are remembered of what a probe wrote.

@@ -1,5 +1,8 @@
 //! Durations as Go writes them, such as `1m30s`.
 
+/// The default time between a container's stop signal and SIGKILL, as in Docker.
+pub const DEFAULT_STOP_TIMEOUT_S: u32 = 10;
+
 /// Go's durations: numbers with `h`, `m`, `s` or `ms`, one after the other; in ms.
 pub fn duration_ms(text: &str) -> Option<u64> {
     let mut rest = text;

@@ -1,6 +1,7 @@
 //! Docker's `ContainerSpec`. `Privileged`, `SecurityOpt`, `ShmSize` and `Devices` are additions, named as in a container's `HostConfig`.
 
 use rcon_proto::v1::{self, mount::Source};
+use rcon_types::duration::DEFAULT_STOP_TIMEOUT_S;
 use serde_json::{Value, json};
 
 use super::spec::nanos;
@@ -8,9 +9,6 @@ use crate::{
     container::{check_object, host_config::security_options, names::split_host},
     text::ip_text,
 };
-
-/// Default of `--stop-grace-period`.
-const STOP_GRACE_PERIOD_S: u32 = 10;
 
 pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]) -> Value {
     let security = container.security.clone().unwrap_or_default();
@@ -29,7 +27,7 @@ pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]
         "Groups": security.group_add,
         "Init": container.init,
         "StopSignal": container.stop_signal,
-        "StopGracePeriod": nanos(u64::from(container.stop_timeout_s.unwrap_or(STOP_GRACE_PERIOD_S)) * 1000),
+        "StopGracePeriod": nanos(u64::from(container.stop_timeout_s.unwrap_or(DEFAULT_STOP_TIMEOUT_S)) * 1000),
         "TTY": container.tty,
         "OpenStdin": container.open_stdin,
         "ReadOnly": security.read_only,

@@ -5,7 +5,7 @@ use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESTART_DELAY_MS},
     v1,
 };
-use rcon_types::go_json;
+use rcon_types::{duration::DEFAULT_STOP_TIMEOUT_S, go_json};
 use serde_json::{Value, json};
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
 use crate::service::service_spec;
 
 /// The default of `StopGracePeriod`, in nanoseconds.
-const STOP_GRACE_PERIOD: u64 = 10_000_000_000;
+const STOP_GRACE_PERIOD: u64 = DEFAULT_STOP_TIMEOUT_S as u64 * 1_000_000_000;
 
 impl ServiceSpec {
     /// What inspect shows.

@@ -22,7 +22,7 @@ use crate::{
 pub const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 
 /// Defaults of `--stop-signal` and `--stop-grace-period`.
-const DEFAULT_STOP: (i32, u32) = (nix::sys::signal::Signal::SIGTERM as i32, 10);
+const DEFAULT_STOP: (i32, u32) = (nix::sys::signal::Signal::SIGTERM as i32, rcon_types::duration::DEFAULT_STOP_TIMEOUT_S);
 
 /// The state of a task's container.
 #[derive(Debug, Clone, PartialEq, Eq)]
