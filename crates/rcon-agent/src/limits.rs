@@ -114,7 +114,7 @@ pub const TASK_PULLS: usize = 4;
 /// How long the managers have to log the end of a task before its node restarts it in place.
 pub const LOCAL_RESTART_AFTER: Duration = Duration::from_secs(3);
 /// The longest default restart delay; a run of this length resets it.
-pub const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
+pub const MAX_RESTART_DELAY: Duration = Duration::from_millis(rcon_proto::services::MAX_RESTART_DELAY_MS);
 /// How long a task without a health check may take to listen on one of its service's ports before it gets traffic all the same.
 pub const TASK_LISTEN: Duration = Duration::from_secs(3);
 /// How long a node waits for the managers to withdraw a task that it stops on its own account. The leader waits up to 2 s for other nodes.

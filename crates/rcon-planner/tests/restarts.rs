@@ -91,3 +91,11 @@ fn attempts_count_only_within_the_window() {
         assert_eq!(!cluster.run(seconds).is_empty(), restarts);
     }
 }
+
+#[test]
+fn the_default_delay_does_not_outgrow_the_window_of_attempts() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(web(1).image("crash").restart(|policy| (policy.max_attempts, policy.window_ms) = (2, 18_000)));
+    assert_eq!(seconds_of(&cluster.run(200), "up"), [1.0, 9.0, 17.0]);
+    assert_eq!(cluster.view().exhausted_slots, 1);
+}

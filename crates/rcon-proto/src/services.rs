@@ -26,6 +26,8 @@ pub const MESH_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(100, 112, 0, 
 pub const DEFAULT_RESCHEDULE_AFTER_MS: u64 = 15_000;
 /// Default of `TaskRestartPolicy.delay_ms`, before it doubles.
 pub const DEFAULT_RESTART_DELAY_MS: u64 = 5_000;
+/// The longest default restart delay. A task that ran for this long also ends the doubling.
+pub const MAX_RESTART_DELAY_MS: u64 = 60_000;
 /// Default of `UpdateConfig.monitor_ms`.
 pub const DEFAULT_MONITOR_MS: u64 = 5_000;
 /// Default of `UpdateConfig.deadline_ms`.
@@ -121,6 +123,17 @@ impl v1::Task {
             }
             state => state.is_finished() && state != TaskState::Remove,
         }
+    }
+}
+
+impl v1::TaskRestartPolicy {
+    /// The delay before a restart, after this many earlier crashes in a row.
+    ///
+    /// The default does not double where attempts are counted in a window: it would outgrow the window, and the limit would never be reached.
+    #[must_use]
+    pub fn delay_after_ms(&self, crashes: u32) -> u64 {
+        let doublings = if self.max_attempts > 0 && self.window_ms > 0 { 0 } else { crashes };
+        self.delay_ms.unwrap_or_else(|| DEFAULT_RESTART_DELAY_MS.saturating_mul(2_u64.saturating_pow(doublings)).min(MAX_RESTART_DELAY_MS))
     }
 }
 

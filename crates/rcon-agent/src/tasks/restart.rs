@@ -5,10 +5,7 @@
 
 use std::time::Duration;
 
-use rcon_proto::{
-    services::DEFAULT_RESTART_DELAY_MS,
-    v1::{self, RestartCondition},
-};
+use rcon_proto::v1::{self, RestartCondition};
 
 use crate::limits::{LOCAL_RESTART_AFTER, MAX_RESTART_DELAY};
 
@@ -33,13 +30,9 @@ pub fn local_restart_delay(template: &v1::Template, run: EndedRun) -> Option<Dur
     };
     let outlasted_window = policy.window_ms != 0 && run.duration >= Duration::from_millis(policy.window_ms);
     let has_attempts = policy.max_attempts == 0 || u64::from(run.restarts) < policy.max_attempts || outlasted_window;
-    let delay = policy.delay_ms.map_or_else(|| default_delay(run), Duration::from_millis);
+    let crashes = if run.duration < MAX_RESTART_DELAY { run.restarts } else { 0 };
+    let delay = Duration::from_millis(policy.delay_after_ms(crashes));
     (is_wanted && has_attempts).then(|| delay.max(LOCAL_RESTART_AFTER))
-}
-
-fn default_delay(run: EndedRun) -> Duration {
-    let doublings = if run.duration < MAX_RESTART_DELAY { run.restarts } else { 0 };
-    Duration::from_millis(DEFAULT_RESTART_DELAY_MS).saturating_mul(2_u32.saturating_pow(doublings)).min(MAX_RESTART_DELAY)
 }
 
 #[cfg(test)]

@@ -1,14 +1,12 @@
 //! Applies the restart policy to a task that has failed or exited.
 
 use rcon_proto::{
-    services::DEFAULT_RESTART_DELAY_MS,
+    services::MAX_RESTART_DELAY_MS,
     v1::{self, RestartCondition, TaskCause, TaskState},
 };
 
 use super::{Context, task};
 
-/// The longest default restart delay. A task that ran for this long also ends the doubling.
-const MAX_DEFAULT_DELAY_MS: u64 = 60_000;
 /// The least time between the creations of a task that never ran and of its successor, whatever the delay.
 const MIN_RETRY_INTERVAL_MS: u64 = 500;
 
@@ -41,13 +39,12 @@ pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
             origin.restart_times_ms.push(ended_ms);
         }
     }
-    let was_stable = task.running_ms != 0 && ended_ms.saturating_sub(task.running_ms) >= MAX_DEFAULT_DELAY_MS;
+    let was_stable = task.running_ms != 0 && ended_ms.saturating_sub(task.running_ms) >= MAX_RESTART_DELAY_MS;
     let crashes = if was_stable { 0 } else { origin.crashes };
-    let doubled_ms = DEFAULT_RESTART_DELAY_MS.saturating_mul(2_u64.saturating_pow(crashes)).min(MAX_DEFAULT_DELAY_MS);
     let held_until_ms = task::origin(task).start_after_ms;
     origin.set_cause(TaskCause::Restart);
     origin.crashes = crashes.saturating_add(1);
-    origin.start_after_ms = ended_ms.max(held_until_ms).saturating_add(policy.delay_ms.unwrap_or(doubled_ms));
+    origin.start_after_ms = ended_ms.max(held_until_ms).saturating_add(policy.delay_after_ms(crashes));
     let create_at_ms = if task.running_ms == 0 { held_until_ms.max(task.created_ms.saturating_add(MIN_RETRY_INTERVAL_MS)) } else { 0 };
     Some(Restart { create_at_ms, origin })
 }
