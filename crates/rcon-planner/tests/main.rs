@@ -7,6 +7,7 @@ mod nodes;
 mod parsing;
 mod pins;
 mod restarts;
+mod rollback_target;
 mod scaling;
 mod scheduling;
 mod simulation;

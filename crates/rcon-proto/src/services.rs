@@ -14,6 +14,8 @@ pub const SERVICES_LEVEL: u32 = 3;
 pub const SERVICE_LOGINS_LEVEL: u32 = 6;
 /// From this feature level on, addresses follow the running tasks, tasks have their host names in DNS, and nodes withdraw their own tasks.
 pub const TRAFFIC_LEVEL: u32 = 6;
+/// The feature level from which an unfinished update keeps its rollback target, and a new task may have an earlier template.
+pub const SAFE_UPDATES_LEVEL: u32 = 6;
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");

@@ -111,6 +111,18 @@ impl Spec {
         self.container(|container| container.mounts.push(v1::Mount { target: "/data".into(), source: Some(source), ..Default::default() }))
     }
 
+    pub fn label(self) -> Self {
+        self.with(|spec| drop(spec.labels.insert("owner".into(), "ops".into())))
+    }
+
+    pub fn forced(self) -> Self {
+        self.task(|task| task.force_update += 1)
+    }
+
+    pub fn monitor(self, monitor_ms: u64) -> Self {
+        self.update(|update| update.monitor_ms = Some(monitor_ms))
+    }
+
     pub fn on_small_network(self) -> Self {
         self.container(|container| {
             container.networks.push(v1::NetworkAttachment { network: SMALL_NETWORK.to_string(), ..Default::default() })

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     Message, convert,
-    services::{INGRESS_NETWORK, INGRESS_SUBNET},
+    services::{INGRESS_NETWORK, INGRESS_SUBNET, SAFE_UPDATES_LEVEL},
     v1::{self, ServiceChange, TaskState},
 };
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
@@ -50,6 +50,9 @@ impl Transition {
             return Err(Refusal::conflict(format!("service `{name}` was modified concurrently")).hint("read it again and retry").into());
         }
         let (spec, previous_spec) = match update.change() {
+            ServiceChange::Update if self.state.feature_level() >= SAFE_UPDATES_LEVEL && keeps_rollback_target(&old, update.spec.as_ref()) => {
+                (update.spec.clone(), old.previous_spec.clone())
+            }
             ServiceChange::Update => (update.spec.clone(), old.spec.clone()),
             ServiceChange::Rollback => (old.previous_spec.clone(), old.spec.clone()),
             ServiceChange::Rebalance => (old.spec.clone(), old.previous_spec.clone()),
@@ -232,5 +235,22 @@ impl Transition {
         for (slot, _) in self.state.pins(id).collect::<Vec<_>>() {
             self.state.workloads.pins.remove(&(id, slot));
         }
+    }
+}
+
+/// Whether an update leaves the previous specification alone, because the current one is not known to work.
+///
+/// That holds after a failed update, and during an update that `new` only continues: with the same tasks, but for their secrets' versions.
+fn keeps_rollback_target(old: &v1::Service, new: Option<&v1::ServiceSpec>) -> bool {
+    let tasks = |spec: &v1::ServiceSpec| {
+        let mut task = spec.task.clone().unwrap_or_default();
+        task.secrets.iter_mut().for_each(|used| used.data_version = 0);
+        (task, spec.endpoint.clone())
+    };
+    let is_update = old.change() == ServiceChange::Update && old.previous_spec.is_some();
+    match old.status.as_ref().and_then(|status| status.update.as_ref()).filter(|_| is_update).map(v1::UpdateStatus::state) {
+        Some(v1::UpdateState::Paused) => true,
+        Some(v1::UpdateState::Updating) => old.spec.as_ref().map(tasks) == new.map(tasks),
+        _ => false,
     }
 }

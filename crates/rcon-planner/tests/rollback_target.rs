@@ -1,0 +1,73 @@
+//! Which specification a rollback restores after several changes.
+
+use rcon_planner::status_after;
+use rcon_proto::{
+    convert::id_bytes,
+    secrets::SecretId,
+    v1::{self, FailureAction, ServiceChange, UpdateState, op::Op},
+};
+
+use crate::harness::{Cluster, specs::*};
+
+const SECRET: SecretId = SecretId::from_bytes([5; 16]);
+
+fn with_secret(spec: Spec) -> Spec {
+    let secret = v1::SecretReference { name: "password".into(), secret_id: id_bytes(SECRET), data_version: 1, ..Default::default() };
+    spec.task(|task| task.secrets.push(secret))
+}
+
+fn put_secret(cluster: &mut Cluster) {
+    let state = &cluster.log.state;
+    let secret = state.secret(SECRET).cloned().unwrap_or_else(|| v1::Secret { id: id_bytes(SECRET), name: "password".into(), ..Default::default() });
+    let update = |(_, service): (_, &v1::Service)| {
+        let spec = service.spec.as_ref().unwrap().with_secret_version(SECRET, secret.data_version + 1);
+        let status = Some(status_after(Some(service), &spec, ServiceChange::Update, cluster.log.now_ms));
+        v1::SetServiceStatus { service_id: service.id.clone(), spec_version: service.spec_version, status }
+    };
+    let updated_services = state.services_of_secret(SECRET).map(update).collect();
+    let data = Some(v1::SecretData { data: "data".into(), ..Default::default() });
+    cluster.log.apply(vec![Op::PutSecret(v1::PutSecret { secret: Some(secret), data, updated_services, skipped_services: Vec::new() })]);
+}
+
+#[test]
+fn a_new_secret_during_an_unfinished_update_keeps_the_rollback_target() {
+    for (seconds, state) in [(1, UpdateState::Updating), (10, UpdateState::Paused)] {
+        let mut cluster = Cluster::new(1);
+        put_secret(&mut cluster);
+        cluster.create(with_secret(web(3)));
+        cluster.run(10);
+        cluster.update(with_secret(web(3)).image("crash"));
+        cluster.run(seconds);
+        assert_eq!(cluster.update_state(), state);
+        put_secret(&mut cluster);
+        cluster.run(20);
+        cluster.roll_back();
+        cluster.run(20);
+        assert_eq!(cluster.service().spec, Some(with_secret(web(3)).0));
+        assert!(cluster.view().converged);
+    }
+}
+
+#[test]
+fn a_failed_specification_is_no_rollback_target_from_feature_level_6_on() {
+    for (level, expected) in [(5, web(2).image("missing")), (6, web(2))] {
+        let mut cluster = Cluster::at_level(1, level);
+        cluster.create(web(2));
+        cluster.run(10);
+        cluster.update(web(2).image("missing"));
+        cluster.run(10);
+        cluster.update(web(2).image("v3"));
+        assert_eq!(cluster.service().previous_spec, Some(expected.0), "level {level}");
+    }
+}
+
+#[test]
+fn a_bad_update_is_rolled_back_although_the_service_was_relabelled_during_it() {
+    let bad = web(3).image("crash").on_failure(FailureAction::Rollback);
+    let mut cluster = Cluster::running(1, web(3));
+    cluster.update(bad.clone());
+    cluster.run(1);
+    cluster.update(bad.label());
+    cluster.run(30);
+    assert_eq!((cluster.update_state(), &cluster.service().spec), (UpdateState::RollbackCompleted, &Some(web(3).0)));
+}
