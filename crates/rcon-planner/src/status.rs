@@ -2,7 +2,7 @@
 
 use rcon_proto::v1::{self, ServiceChange, UpdateState};
 
-use crate::spec::update_state;
+use crate::spec::{has_same_work, update_state};
 
 /// The status to store with a user's change. `before` is `None` on creation; `spec` is the specification that will be current.
 #[must_use]
@@ -30,15 +30,16 @@ fn may_replace_tasks(before: &v1::Service, spec: &v1::ServiceSpec) -> bool {
     !was_finished || before.spec.as_ref().is_none_or(|old| old.task != spec.task || old.endpoint != spec.endpoint)
 }
 
-/// An update runs a job again, unless it has a schedule: then a run in progress continues with the new specification.
+/// A change of its tasks runs a job again, unless it has a schedule: then a run in progress continues with the new specification.
 fn job_after(before: Option<&v1::Service>, spec: &v1::ServiceSpec, change: ServiceChange, now_ms: u64) -> v1::JobStatus {
     let job = before.and_then(|before| before.status.as_ref()?.job).unwrap_or_default();
-    let old_schedule = before.and_then(|before| before.spec.as_ref()).map_or("", |old| &old.schedule);
-    if change == ServiceChange::Rebalance {
+    let old = before.and_then(|before| before.spec.as_ref());
+    let is_same_job = old.is_some_and(|old| old.schedule == spec.schedule && has_same_work(spec, old.task.as_ref(), old.endpoint.as_ref()));
+    if change == ServiceChange::Rebalance || is_same_job {
         job
     } else if spec.schedule.is_empty() {
         v1::JobStatus { iteration: job.iteration + 1, started_ms: now_ms, ..v1::JobStatus::default() }
-    } else if spec.schedule == old_schedule {
+    } else if old.is_some_and(|old| old.schedule == spec.schedule) {
         job
     } else {
         v1::JobStatus { schedule_from_ms: now_ms, ..job }

@@ -40,11 +40,11 @@ fn a_failed_job_task_restarts_until_its_attempts_are_used_up() {
 }
 
 #[test]
-fn every_update_runs_a_job_again_and_stops_the_last_run() {
+fn a_change_of_its_tasks_runs_a_job_again_and_stops_the_last_run() {
     let mut cluster = Cluster::running(1, job(2).image("v1"));
     cluster.update(job(1));
     assert_eq!(cluster.run(10), ["1 down 1 v1", "1 down 2 v1", "2 up 1 batch", "4 down 1 batch"]);
-    cluster.update(job(1));
+    cluster.update(job(1).forced());
     assert_eq!(counts(&cluster), (1, 0, 1, false));
     assert_eq!(starts(cluster.run(10)), ["1 up 1 batch"]);
 }

@@ -78,7 +78,7 @@ fn update_config(prefix: &str, config: Option<v1::UpdateConfig>, mode: ServiceMo
     let mut config = config.unwrap_or_default();
     let flag = |name: &str| format!("{prefix}-{name}");
     if mode.is_job() {
-        check(config == v1::UpdateConfig::default(), &flag("*"), "a job has no such settings: every update runs it again")?;
+        check(config == v1::UpdateConfig::default(), &flag("*"), "a job has no such settings: a change of its tasks runs it again")?;
         return Ok(None);
     }
     config.parallelism.get_or_insert(1);

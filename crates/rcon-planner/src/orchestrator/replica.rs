@@ -48,7 +48,7 @@ impl<'a> SlotPlanner<'a> {
     /// Gives a slot without a live task its next one. Nothing runs in it, so this needs no permit.
     fn refill(&mut self, last: &v1::Task) {
         let context = self.context;
-        let is_outdated = !context.is_current(last);
+        let is_outdated = context.supersedes(last);
         if task::end(last).is_some_and(|end| end.by_itself) && (!is_outdated || context.is_paused()) {
             match restart::after(context, last) {
                 Some(restart) if self.reached(restart.create_at_ms) => self.create_replica(TaskCause::Restart, restart.origin, false),

@@ -50,14 +50,23 @@ pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
 }
 
 pub(super) fn ended_before_update(context: &Context<'_>, task: &v1::Task) -> bool {
-    task.spec_version != context.service.spec_version && task::end(task).is_some_and(|end| end.time_ms <= context.service.updated_ms)
+    starts_afresh(context, task) && task::end(task).is_some_and(|end| end.time_ms <= context.service.updated_ms)
 }
 
-/// The restart accounting that a task passes on. It starts afresh with each change of the service.
+/// Whether a change of the service since the task's creation gives its slot a new start.
+///
+/// Any change does for a service that is meant to run for ever. Work that may finish starts again only if it is other work now.
+fn starts_afresh(context: &Context<'_>, task: &v1::Task) -> bool {
+    let condition = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
+    let runs_for_ever = condition == RestartCondition::Any && !context.spec.mode().is_job();
+    task.spec_version != context.service.spec_version && (runs_for_ever || context.supersedes(task))
+}
+
+/// The restart accounting that a task passes on.
 pub(super) fn inherit(context: &Context<'_>, task: &v1::Task) -> v1::TaskOrigin {
     let old = task::origin(task);
     let fresh = v1::TaskOrigin { job_iteration: old.job_iteration, ..v1::TaskOrigin::default() };
-    if task.spec_version != context.service.spec_version {
+    if starts_afresh(context, task) {
         return fresh;
     }
     v1::TaskOrigin { restarts: old.restarts, restart_times_ms: old.restart_times_ms.clone(), crashes: old.crashes, ..fresh }

@@ -56,6 +56,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return rollback::roll_back(agent, args.service, &args.wait).await;
     }
     secret::client::require_support(agent, &edited).await?;
+    if edited.mode().is_job() && edited.schedule.is_empty() && args.image.is_none() && edited == client::spec(&current) {
+        crate::output::warnings(&["nothing has changed, so the job does not run again; add --force to run it".to_owned()]);
+    }
     let current_image = edited.task.and_then(|task| task.container).unwrap_or_default().image;
     let image = match &args.image {
         Some(image) => Some(args.resolution.resolve_update(agent, image, &current_image).await?),

@@ -1,0 +1,58 @@
+//! Jobs and one-off services run again only when their tasks change.
+
+use rcon_proto::v1::{Availability, RestartCondition};
+
+use crate::harness::{Cluster, specs::*};
+
+/// Each kind of work that ends, with success and after its last attempt.
+fn kinds() -> Vec<Spec> {
+    let once = |condition| web(1).image("batch").restart(|policy| policy.set_condition(condition));
+    let failing = |spec: Spec| spec.image("crash").restart(|policy| (policy.max_attempts, policy.delay_ms) = (1, Some(0)));
+    let successful = [once(RestartCondition::None), once(RestartCondition::OnFailure), job(1)];
+    successful.iter().cloned().map(failing).chain(successful.clone()).collect()
+}
+
+fn runs_slot_1(cluster: &mut Cluster) -> bool {
+    cluster.run(30).iter().any(|event| event.contains("up 1 "))
+}
+
+#[test]
+fn finished_work_stays_finished_through_changes_that_leave_its_tasks_alone() {
+    for spec in kinds() {
+        let mut cluster = Cluster::running(2, spec.clone());
+        let scaled = spec.clone().with(|spec| spec.replicas = Some(2));
+        for (name, next) in
+            [("nothing", spec.clone()), ("label", spec.clone().label()), ("placement", spec.clone().spread("node.labels.zone")), ("scale", scaled)]
+        {
+            cluster.update(next);
+            assert!(!runs_slot_1(&mut cluster), "{name}: {:?}", spec.0);
+        }
+        assert!(cluster.tasks().iter().any(|task| task.slot == 2 && task.running_ms != 0), "the added slot runs");
+        cluster.roll_back();
+        cluster.run(1);
+        cluster.rebalance();
+        cluster.set_availability(1, Availability::Drain);
+        assert!(!runs_slot_1(&mut cluster), "{:?}", spec.0);
+    }
+}
+
+#[test]
+fn finished_work_runs_again_when_it_is_forced_or_its_tasks_change() {
+    for spec in kinds() {
+        for next in [spec.clone().forced(), spec.clone().container(|container| container.env.push("A=1".into()))] {
+            let mut cluster = Cluster::running(1, spec.clone());
+            cluster.update(next);
+            assert!(runs_slot_1(&mut cluster), "{:?}", spec.0);
+        }
+    }
+}
+
+#[test]
+fn a_completed_task_does_not_run_again_when_its_node_stops_matching_a_later_constraint() {
+    let spec = web(1).image("batch").restart(|policy| policy.set_condition(RestartCondition::None));
+    let mut cluster = Cluster::running(2, spec.clone());
+    cluster.update(spec.constraint("node.labels.disk!=slow"));
+    cluster.run(10);
+    cluster.label(1, "disk", "slow");
+    assert!(!runs_slot_1(&mut cluster));
+}
