@@ -12,6 +12,7 @@ mod rollback_target;
 mod scaling;
 mod scheduling;
 mod simulation;
+mod update_progress;
 mod updates;
 mod volume_commands;
 mod volumes;

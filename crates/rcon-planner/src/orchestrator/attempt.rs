@@ -7,7 +7,7 @@ use super::{
     slot::SlotPlanner,
     task::{self, is_rolling, origin},
 };
-use crate::scheduler::lacks_address;
+use crate::scheduler::{check_node, lacks_address};
 
 /// How much longer than the update delay the last monitor period lasts at least.
 const MONITOR_MARGIN_MS: u64 = 1_000;
@@ -33,8 +33,9 @@ impl Attempt {
     /// The outcome of the current update in the slot whose newest task this is. `None` if the update has not touched the slot.
     pub fn in_update(context: &Context<'_>, newest: &v1::Task) -> Option<Self> {
         let origin = origin(newest);
-        let own = (is_rolling(origin.cause()) && origin.update_settled_ms == 0).then(|| Self::of(context, newest));
-        if origin.update_version == context.service.spec_version {
+        let is_in_update = origin.update_version == context.service.spec_version;
+        let own = ((is_in_update || is_rolling(origin.cause())) && origin.update_settled_ms == 0).then(|| Self::of(context, newest));
+        if is_in_update {
             return own.or(Some(Self { settled_ms: Some(origin.update_settled_ms), failed: origin.update_failed }));
         }
         // An update that supersedes another adopts the replacements in flight that suit it.
@@ -71,12 +72,13 @@ impl SlotPlanner<'_> {
     pub fn summarize_progress(&mut self) {
         let (context, rollout) = (self.context, self.context.rollout);
         let Some(newest) = self.newest() else { return };
-        // A drained task that has nowhere to go must not hold up the others. One that waits for its predecessor's address does.
-        let has_no_node = newest.state() == TaskState::Pending && !lacks_address(newest);
-        let is_stranded = origin(newest).cause() == TaskCause::Drain && has_no_node && self.live.len() == 1;
         let is_live = self.live.last().is_some_and(|(_, task)| task.id == newest.id);
+        if is_live && self.is_stranded(newest) {
+            self.decision.summary.unsettled |= self.decision.has_operations() || self.live.len() > 1;
+            return;
+        }
         let is_starting = is_live && newest.running_ms == 0 && is_rolling(origin(newest).cause()) && context.is_current(newest);
-        let mut busy = self.live.len() > 1 || (is_starting && !is_stranded && !self.is_overdue(newest));
+        let mut busy = self.live.len() > 1 || (is_starting && !self.is_overdue(newest));
         let mut unsettled = self.decision.has_operations();
         if let Some(attempt) = Attempt::in_update(context, newest).filter(|_| context.is_updating()) {
             let period_ms = rollout.monitor_ms.max(rollout.delay_ms.saturating_add(MONITOR_MARGIN_MS));
@@ -92,8 +94,27 @@ impl SlotPlanner<'_> {
         self.decision.summary.busy |= busy;
         self.decision.summary.unsettled |= unsettled;
     }
+
+    /// Whether the newest task has no node for a reason other than an update. It then neither holds a permit nor fails the update.
+    fn is_stranded(&self, newest: &v1::Task) -> bool {
+        let (context, is_alone) = (self.context, self.live.len() == 1);
+        let has_lost_node = |old: &v1::Task| {
+            context.node_of(old).zip(context.state.template_of(old)).is_none_or(|(node, template)| check_node(template, node).is_err())
+        };
+        // One that waits for its predecessor's address has a node to go to.
+        let has_no_node = newest.state() == TaskState::Pending && !lacks_address(newest);
+        has_no_node
+            && match origin(newest).cause() {
+                TaskCause::New => true,
+                TaskCause::Drain => is_alone || context.rollout.start_first,
+                TaskCause::Update => is_alone && self.tasks.iter().rfind(|(_, old)| old.assigned_ms != 0).is_some_and(|(_, old)| has_lost_node(old)),
+                TaskCause::Restart | TaskCause::Eviction | TaskCause::Rebalance => false,
+            }
+    }
 }
 
 fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
-    context.rollout.deadline_ms.map(|deadline| task.created_ms.saturating_add(deadline).saturating_add(origin(task).stop_wait_ms))
+    // A task that replaces none may wait for a node however long it takes.
+    let start_ms = if origin(task).cause() == TaskCause::New { Some(task.assigned_ms).filter(|time_ms| *time_ms != 0)? } else { task.created_ms };
+    context.rollout.deadline_ms.map(|deadline| start_ms.saturating_add(deadline).saturating_add(origin(task).stop_wait_ms))
 }

@@ -42,6 +42,8 @@ pub(crate) enum Urgency {
     NotRunning,
     Draining,
     Normal,
+    /// Its node is paused or down, so the replacement may find no place, and would keep the others waiting.
+    NodeUnavailable,
     /// An earlier replacement failed.
     Retry,
 }

@@ -58,12 +58,12 @@ impl<'a> SlotPlanner<'a> {
             return;
         }
         let was_replacing = is_rolling(origin(last).cause()) && last.running_ms == 0;
-        // A slot that found no node before the update may find none after it, and must not hold the update up.
-        let joins_update = context.is_updating() && (was_replacing || (is_outdated && last.assigned_ms != 0));
-        let cause = match (joins_update, last.assigned_ms) {
-            (true, _) => TaskCause::Update,
-            (false, 0) => TaskCause::New,
-            (false, _) => TaskCause::Eviction,
+        let joins_update = context.is_updating() && (was_replacing || is_outdated);
+        // A slot that found no node before the update may find none after it. As a new task, its next one does not hold the update up.
+        let cause = match (joins_update, last.assigned_ms, origin(last).cause()) {
+            (true, 1.., _) | (true, _, TaskCause::Update) => TaskCause::Update,
+            (_, 0, _) => TaskCause::New,
+            (false, ..) => TaskCause::Eviction,
         };
         self.create_replica(cause, restart::inherit(context, last), joins_update);
     }
@@ -77,6 +77,7 @@ impl<'a> SlotPlanner<'a> {
         let wanted = match task.state() {
             _ if context.is_draining(task) => Some((Urgency::Draining, TaskCause::Drain)),
             _ if !is_outdated || context.is_paused() || !can_be_placed => None,
+            TaskState::Running if !context.node_of(task).is_some_and(takes_tasks) => Some((Urgency::NodeUnavailable, TaskCause::Update)),
             TaskState::Running => Some((Urgency::Normal, TaskCause::Update)),
             _ => Some((Urgency::NotRunning, TaskCause::Update)),
         };
