@@ -18,7 +18,7 @@ mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use census::Census;
+use census::{Census, Urgency};
 pub(crate) use census::Summary;
 pub(crate) use context::{Clock, Context};
 use rcon_proto::v1::{self, TaskCause};
@@ -109,9 +109,20 @@ impl Orchestrator {
     /// Lets the most urgent waiting slots begin, as far as the parallelism or a job's concurrency allows.
     fn admit_candidates(&mut self, context: &Context<'_>) {
         let free = usize::try_from(self.free_permits(context)).unwrap_or(usize::MAX);
-        for (slot, cause) in self.census.candidates().take(free).collect::<Vec<_>>() {
-            self.record(slot, decide(context, slot, Some(cause)));
+        let is_on_trial = self.is_on_trial(context);
+        for (urgency, slot, cause) in self.census.candidates().take(free).collect::<Vec<_>>() {
+            if !is_on_trial || cause == TaskCause::Drain || urgency == Urgency::NotRunning {
+                self.record(slot, decide(context, slot, Some(cause)));
+            }
         }
+    }
+
+    /// Whether the update must spare the tasks that run, because no whole batch of new ones has survived the monitor time yet.
+    ///
+    /// Replacing a task takes a fraction of that time, so all would be gone before the first new one could fail.
+    fn is_on_trial(&self, context: &Context<'_>) -> bool {
+        let counts = &self.census.counts;
+        context.rollout.monitor_ms > 0 && counts.on_trial > 0 && counts.survived < context.rollout.parallelism
     }
 
     fn free_permits(&self, context: &Context<'_>) -> u64 {

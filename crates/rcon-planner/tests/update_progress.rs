@@ -1,6 +1,6 @@
 //! What an update waits for, and what must not hold it up.
 
-use rcon_proto::v1::{Availability, UpdateState};
+use rcon_proto::v1::{Availability, FailureAction, UpdateState};
 
 use crate::harness::{Cluster, specs::*};
 
@@ -35,4 +35,61 @@ fn a_slot_that_gets_a_node_through_an_update_is_monitored() {
     cluster.update(web(1).image("crash"));
     cluster.run(10);
     assert_eq!(cluster.update_state(), UpdateState::Paused);
+}
+
+fn seconds_of_starts(events: Vec<String>) -> Vec<String> {
+    events.iter().filter(|event| event.contains(" up ")).map(|event| event.split(' ').next().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn the_second_batch_begins_when_the_first_has_survived_the_monitor_time() {
+    for (spec, expected) in [
+        (web(4), ["2", "9", "11", "13"]),
+        (web(4).parallelism(2), ["2", "2", "9", "9"]),
+        (web(4).start_first(), ["1", "7", "8", "9"]),
+        (web(4).parallelism(0), ["2"; 4]),
+        (web(4).monitor(0), ["2", "4", "6", "8"]),
+        (global(), ["2", "9", "11", "13"]),
+    ] {
+        let mut cluster = Cluster::running(4, spec.clone());
+        cluster.update(spec.clone().image("v2"));
+        assert_eq!(seconds_of_starts(cluster.run(30)), expected, "{:?}", spec.0.update);
+    }
+}
+
+#[test]
+fn a_version_that_crashes_within_the_monitor_time_costs_only_the_first_batch() {
+    let stopped = |events: &[String]| events.iter().filter(|event| event.contains(" down ") && event.ends_with("v1")).count();
+    for (spec, lost) in [(web(6), 1), (web(6).start_first(), 1), (web(6).parallelism(2), 2), (web(6).update(|update| update.max_failure_ppm = 200_000), 2)] {
+        for is_scaled_meanwhile in [false, true] {
+            let mut cluster = Cluster::running(2, spec.clone());
+            cluster.update(spec.clone().image("crash"));
+            let mut events = cluster.run(2);
+            if is_scaled_meanwhile {
+                cluster.update(spec.clone().image("crash").with(|spec| spec.replicas = Some(7)));
+            }
+            events.extend(cluster.run(60));
+            assert_eq!((stopped(&events), cluster.update_state()), (lost, UpdateState::Paused), "{events:?}");
+        }
+    }
+}
+
+#[test]
+fn a_rollback_monitors_its_first_batch_too() {
+    let mut cluster = Cluster::running(1, web(3).image("crash"));
+    cluster.update(web(3).on_failure(FailureAction::Continue));
+    cluster.run(30);
+    cluster.roll_back();
+    cluster.run(30);
+    assert_eq!(cluster.update_state(), UpdateState::RollbackPaused);
+    assert_eq!(cluster.view().up_to_date_tasks + 2, cluster.view().running_tasks, "two slots keep the version that works");
+}
+
+#[test]
+fn a_drain_does_not_wait_for_the_first_batch() {
+    let mut cluster = Cluster::running(3, web(3));
+    cluster.update(web(3).image("v2").monitor(600_000));
+    cluster.run(5);
+    cluster.set_availability(3, Availability::Drain);
+    assert_eq!(cluster.run(10), ["1 down 3 v1", "2 up 3 v2"]);
 }

@@ -24,7 +24,7 @@ fn order_parallelism_and_delay_set_the_pace() {
         ("stop-first, memory taken", web(2).memory(3), STOP_FIRST),
     ] {
         let mut cluster = Cluster::running(2, spec.clone());
-        cluster.update(spec.image("v2"));
+        cluster.update(spec.image("v2").monitor(0));
         assert_eq!(cluster.run(30), expected, "{name}");
         assert_eq!(
             (cluster.update_state(), cluster.view().converged, cluster.spread()),
@@ -38,7 +38,7 @@ fn order_parallelism_and_delay_set_the_pace() {
 fn start_first_uses_a_free_node_before_it_gives_up_its_order() {
     let spec = web(2).start_first().host_port(80);
     let mut cluster = Cluster::running(4, spec.clone());
-    cluster.update(spec.image("v2"));
+    cluster.update(spec.image("v2").monitor(0));
     assert_eq!(cluster.run(30), START_FIRST);
 }
 
@@ -46,7 +46,7 @@ fn start_first_uses_a_free_node_before_it_gives_up_its_order() {
 fn start_first_on_a_full_network_goes_stop_first() {
     let spec = web(12).start_first().on_small_network();
     let mut cluster = Cluster::running(2, spec.clone());
-    cluster.update(spec.image("v2"));
+    cluster.update(spec.image("v2").monitor(0));
     assert_eq!(cluster.run(40)[..2], STOP_FIRST[..2]);
     assert!(cluster.view().converged);
 }
@@ -148,11 +148,11 @@ fn continue_visits_every_slot_and_retries_by_the_restart_policy() {
 
 #[test]
 fn automatic_rollback_restores_the_previous_specification_and_quotes_the_error() {
-    for (image, error, events) in [("missing", "no such image", 1), ("crash", "exited with code 1", 7)] {
+    for (image, error, events) in [("missing", "no such image", 1), ("crash", "exited with code 1", 4)] {
         let mut cluster = Cluster::running(1, web(3));
         cluster.update(web(3).image(image).on_failure(FailureAction::Rollback));
         let seen = cluster.run(30);
-        assert!(seen.len() >= events && !seen.iter().any(|event| event.contains("down 3")), "{seen:?}");
+        assert!(seen.len() >= events && !seen.iter().any(|event| event.contains("down 2")), "{seen:?}");
         let status = cluster.update_status();
         assert_eq!(status.state(), UpdateState::RollbackCompleted);
         assert!(status.message.ends_with(&format!("failed: {error}; rollback completed")), "{status:?}");
@@ -193,7 +193,7 @@ fn a_later_update_supersedes_a_running_one() {
     let mut cluster = Cluster::running(1, web(2));
     cluster.update(web(2).start_first().image("unhealthy"));
     cluster.run(5);
-    cluster.update(web(2).start_first().image("v2"));
+    cluster.update(web(2).start_first().image("v2").monitor(0));
     assert_eq!(cluster.run(20), ["1 down 1 unhealthy", "1 up 1 v2", "2 down 1 v1", "2 up 2 v2", "3 down 2 v1"]);
     assert_eq!(cluster.update_state(), UpdateState::Completed);
 }
@@ -204,13 +204,13 @@ fn scaling_during_an_update_keeps_its_replacement_in_flight() {
     cluster.update(web(2).image("v2"));
     cluster.run(1);
     cluster.update(web(3).image("v2"));
-    assert_eq!(cluster.run(20), ["1 up 1 v2", "1 up 3 v2", "2 down 2 v1", "3 up 2 v2"]);
+    assert_eq!(cluster.run(20), ["1 up 1 v2", "1 up 3 v2", "7 down 2 v1", "8 up 2 v2"]);
 }
 
 #[test]
 fn a_replica_without_a_node_does_not_hold_up_an_update() {
     let mut cluster = Cluster::running(2, web(3).memory(3));
-    cluster.update(web(3).memory(3).image("v2"));
+    cluster.update(web(3).memory(3).image("v2").monitor(0));
     assert_eq!(cluster.run(20), STOP_FIRST);
     assert_eq!(cluster.update_state(), UpdateState::Completed);
 }

@@ -38,8 +38,11 @@ impl Attempt {
         if is_in_update {
             return own.or(Some(Self { settled_ms: Some(origin.update_settled_ms), failed: origin.update_failed }));
         }
-        // An update that supersedes another adopts the replacements in flight that suit it.
-        let was_in_flight = |own: &Self| own.settled_ms.is_none_or(|time_ms| time_ms >= context.service.updated_ms);
+        // An update that supersedes another adopts the replacements that suit it, and are starting or still being monitored.
+        let updated_ms = context.service.updated_ms;
+        let was_live = task::end(newest).is_none_or(|end| end.time_ms > updated_ms);
+        let was_monitored = was_live && newest.running_ms.saturating_add(context.rollout.monitor_ms) > updated_ms;
+        let was_in_flight = |own: &Self| was_monitored || own.settled_ms.is_none_or(|time_ms| time_ms >= updated_ms);
         own.filter(|own| origin.cause() == TaskCause::Update && was_in_flight(own) && context.is_current(newest))
     }
 }
@@ -87,6 +90,10 @@ impl SlotPlanner<'_> {
                 Some(time_ms) => !self.reached(time_ms.saturating_add(period_ms)),
                 None => !self.is_overdue(newest),
             };
+            let is_monitored = attempt.settled_ms.is_none_or(|time_ms| !self.reached(time_ms.saturating_add(rollout.monitor_ms)));
+            let has_run = newest.running_ms != 0 || origin(newest).update_settled_ms != 0;
+            self.decision.summary.on_trial = !attempt.failed && is_monitored && newest.assigned_ms != 0;
+            self.decision.summary.survived = !attempt.failed && !is_monitored && has_run;
             self.decision.summary.in_update = true;
             self.decision.summary.failed = attempt.failed;
             self.decision.summary.movable = false;

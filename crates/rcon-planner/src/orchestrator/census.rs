@@ -31,6 +31,10 @@ pub(crate) struct Summary {
     pub in_update: bool,
     /// A task of the current update failed in it.
     pub failed: bool,
+    /// Its task of the current update has a node, and has neither failed nor run for the monitor time.
+    pub on_trial: bool,
+    /// That task has run for the monitor time.
+    pub survived: bool,
     /// It keeps the current update, or the job's run, from completing.
     pub unsettled: bool,
 }
@@ -54,6 +58,8 @@ pub(super) struct Counts {
     pub occupied: u64,
     pub busy: u64,
     pub in_update: u64,
+    pub on_trial: u64,
+    pub survived: u64,
     pub unsettled: u64,
 }
 
@@ -75,6 +81,8 @@ impl Census {
         recount(&mut self.counts.occupied, |slot| slot.occupied);
         recount(&mut self.counts.busy, |slot| slot.busy);
         recount(&mut self.counts.in_update, |slot| slot.in_update);
+        recount(&mut self.counts.on_trial, |slot| slot.on_trial);
+        recount(&mut self.counts.survived, |slot| slot.survived);
         recount(&mut self.counts.unsettled, |slot| slot.unsettled);
         if new.failed {
             self.failed.insert(slot);
@@ -91,8 +99,8 @@ impl Census {
     }
 
     /// The slots that wait for a permit, most urgent first.
-    pub fn candidates(&self) -> impl Iterator<Item = (Slot, TaskCause)> {
-        self.candidates.iter().map(|(_, slot, cause)| (*slot, *cause))
+    pub fn candidates(&self) -> impl Iterator<Item = (Urgency, Slot, TaskCause)> {
+        self.candidates.iter().copied()
     }
 
     pub fn tasks_on(&self, node: NodeId) -> u64 {
