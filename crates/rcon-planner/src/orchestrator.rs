@@ -10,6 +10,7 @@ mod handover;
 mod job;
 mod progress;
 mod rebalance;
+mod rejection;
 mod replica;
 mod restart;
 mod scale;

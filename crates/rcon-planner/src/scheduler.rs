@@ -90,7 +90,9 @@ impl Group<'_> {
                     if best.is_none() && class == Class::New && !may_be_bound {
                         cursor.skip_rest();
                     }
-                    best.or_else(|| self.place_in_slot(batch, &task, None, &Needs::default()))
+                    let in_place = best.filter(|best| self.is_better_in_place(batch, &task, *best));
+                    let in_place = in_place.and_then(|_| self.place_in_slot(batch, &task, None, &Needs::default()));
+                    in_place.or(best).or_else(|| self.place_in_slot(batch, &task, None, &Needs::default()))
                 }
             };
             if let Some(node) = node {
@@ -108,6 +110,14 @@ impl Group<'_> {
         if let Some(placer) = placer {
             placer.keep(self.id, batch.tables);
         }
+    }
+
+    /// Whether the only nodes with room are `failing` ones, while the task that this update replaces is on a node that is not.
+    fn is_better_in_place(&self, batch: &Batch<'_>, task: &v1::Task, failing: NodeId) -> bool {
+        let is_failing = |node| batch.tables.failing_until_ms(self.id, node).is_some_and(|time_ms| time_ms > self.now_ms);
+        task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Update)
+            && is_failing(failing)
+            && binding::predecessors(batch.state, task).last().and_then(|(_, old)| old.node()).is_some_and(|node| !is_failing(node))
     }
 
     /// Tries the `required` node, or else that of the task which this one replaces. The slot's own tasks must not keep it out.

@@ -7,6 +7,7 @@ mod jobs;
 mod nodes;
 mod parsing;
 mod pins;
+mod rejections;
 mod restarts;
 mod rollback_target;
 mod scaling;

@@ -65,6 +65,10 @@ impl SlotPlanner<'_> {
 
     /// Follows up on a task that ended without completing. The slot keeps its permit meanwhile.
     fn retry(&mut self, task: &v1::Task, may_create: bool) {
+        if may_create && self.relocate_rejected() {
+            self.decision.summary.busy = true;
+            return;
+        }
         let successor = if task::end(task).is_some_and(|end| end.by_itself) {
             restart::after(self.context, task)
         } else {

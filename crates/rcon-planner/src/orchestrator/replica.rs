@@ -29,6 +29,9 @@ impl<'a> SlotPlanner<'a> {
         let evicted = self.evict();
         self.hand_over();
         self.decision.summary.occupied = self.is_open() || self.live.iter().any(|(_, task)| !self.context.is_down(task));
+        if self.relocate_rejected() {
+            return self.summarize_relocation(newest);
+        }
         match self.live[..] {
             [] if self.is_open() => self.refill(evicted.unwrap_or_else(|| self.last_to_end(newest))),
             [only] => self.keep_or_replace(only, newest),
@@ -37,6 +40,14 @@ impl<'a> SlotPlanner<'a> {
         self.summarize_live_task();
         self.decision.summary.movable = self.decision.summary.up_to_date && self.pin().is_none();
         self.summarize_progress();
+    }
+
+    /// The new task takes over the permit of the rejected one, and its part in the update.
+    fn summarize_relocation(&mut self, rejected: &v1::Task) {
+        let in_update = self.context.is_updating() && Attempt::in_update(self.context, rejected).is_some();
+        let summary = &mut self.decision.summary;
+        (summary.busy, summary.unsettled) = (is_rolling(origin(rejected).cause()), true);
+        (summary.in_update, summary.on_trial, summary.failed) = (in_update, in_update, in_update && origin(rejected).update_failed);
     }
 
     /// The task whose end left the slot empty. That is an older one if it outlived an attempt to replace it.

@@ -14,7 +14,7 @@ use super::{
     usage::{Load, Usage},
 };
 
-/// A node ranks last for a template when this many of its tasks failed there within [`FAILURE_WINDOW_MS`].
+/// A node ranks last for a template when this many of its tasks failed there within [`FAILURE_WINDOW_MS`], or it rejected one.
 const MAX_FAILURES: usize = 5;
 const FAILURE_WINDOW_MS: u64 = 5 * 60_000;
 
@@ -24,8 +24,8 @@ pub(crate) struct Tables {
     pub rankings: Rankings,
     entries: BTreeMap<TaskId, Entry>,
     nodes: BTreeMap<NodeId, NodeEntry>,
-    /// When each failed task in the slots' histories ended.
-    failures: BTreeMap<(TemplateId, NodeId), Vec<u64>>,
+    /// The failed tasks in the slots' histories.
+    failures: BTreeMap<(TemplateId, NodeId), Vec<Failure>>,
     /// The tasks whose entries anticipate operations that are not yet applied.
     assumed: BTreeSet<TaskId>,
 }
@@ -42,8 +42,14 @@ struct Entry {
 enum Phase {
     Pending(Box<v1::Task>),
     Active { node: NodeId, usage: Usage, meant_to_run: bool },
-    Failed { node: NodeId, time_ms: u64 },
+    Failed { node: NodeId, failure: Failure },
     Ended,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Failure {
+    time_ms: u64,
+    is_rejection: bool,
 }
 
 #[derive(Default)]
@@ -92,9 +98,10 @@ impl Tables {
 
     /// Until when a node ranks last for a template, if it ever did.
     pub(super) fn failing_until_ms(&self, template: TemplateId, node: NodeId) -> Option<u64> {
-        let mut times = self.failures.get(&(template, node)).filter(|times| times.len() >= MAX_FAILURES)?.clone();
-        times.sort_unstable();
-        Some(times[times.len() - MAX_FAILURES].saturating_add(FAILURE_WINDOW_MS))
+        let mut failures = self.failures.get(&(template, node))?.clone();
+        failures.sort_unstable();
+        let (_, decisive) = failures.iter().rev().enumerate().find(|(later, failure)| failure.is_rejection || later + 1 == MAX_FAILURES)?;
+        Some(decisive.time_ms.saturating_add(FAILURE_WINDOW_MS))
     }
 
     /// The load of a node if these of its tasks, all of the template's service, had ended.
@@ -144,7 +151,7 @@ impl Tables {
                     *node.replicas.entry(entry.service).or_default() += 1;
                 }
             }
-            Phase::Failed { node, time_ms } => self.failures.entry((entry.template, *node)).or_default().push(*time_ms),
+            Phase::Failed { node, failure } => self.failures.entry((entry.template, *node)).or_default().push(*failure),
             Phase::Ended => {}
         }
     }
@@ -168,9 +175,9 @@ impl Tables {
                 }
                 self.queue.wake_all();
             }
-            Phase::Failed { node, time_ms } => {
+            Phase::Failed { node, failure } => {
                 let mut times = self.failures.remove(&(entry.template, *node)).unwrap_or_default();
-                if let Some(position) = times.iter().position(|other| other == time_ms) {
+                if let Some(position) = times.iter().position(|other| other == failure) {
                     times.swap_remove(position);
                 }
                 if !times.is_empty() {
@@ -186,7 +193,9 @@ impl Entry {
     fn of(state: &State, task: &v1::Task) -> Option<Self> {
         let phase = match (task.state(), task.node()) {
             (TaskState::Pending, _) if !task.is_meant_to_stop() => Phase::Pending(Box::new(task.clone())),
-            (TaskState::Failed | TaskState::Rejected, Some(node)) => Phase::Failed { node, time_ms: task.status.as_ref()?.time_ms },
+            (state @ (TaskState::Failed | TaskState::Rejected), Some(node)) => {
+                Phase::Failed { node, failure: Failure { time_ms: task.status.as_ref()?.time_ms, is_rejection: state == TaskState::Rejected } }
+            }
             (_, Some(node)) if task.is_active() => Phase::Active {
                 node,
                 usage: state.template_of(task).map(Usage::of).unwrap_or_default(),

@@ -3,6 +3,7 @@
 //! | image | behaviour |
 //! |---|---|
 //! | `missing` | is rejected |
+//! | `not-on-h1` | is rejected by that node |
 //! | `unhealthy` | never gets beyond starting |
 //! | `crash` | exits with 1 after two seconds |
 //! | `batch` | exits with 0 after two seconds |
@@ -49,6 +50,9 @@ impl Container {
         }
         match (self.status.state(), self.image.as_str(), now_ms - self.since_ms) {
             (TaskState::Unspecified, "missing", _) => Some(v1::TaskStatus { error: "no such image".into(), ..status(TaskState::Rejected) }),
+            (TaskState::Unspecified, "not-on-h1", _) if self.task.node() == Some(node_id(1)) => {
+                Some(v1::TaskStatus { error: "no space left on device".into(), ..status(TaskState::Rejected) })
+            }
             (TaskState::Unspecified, ..) => Some(status(TaskState::Ready)),
             (TaskState::Ready, ..) if self.task.desired_state() > TaskState::Ready => Some(status(TaskState::Starting)),
             (TaskState::Starting, image, 1_000..) if image != "unhealthy" => Some(status(TaskState::Running)),

@@ -1,0 +1,38 @@
+//! Sends a task that its node has rejected to another node at once.
+//!
+//! The cause may well be the node's, such as a full disk, and the task never ran. So neither the restart policy nor an update counts
+//! the rejection while other nodes are left to try.
+
+use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_state::Slot;
+
+use super::{slot::SlotPlanner, task::origin};
+use crate::scheduler::check_node;
+
+/// The most rejections in a row that are followed by another try at once. Where all nodes reject a task, the cause is not theirs.
+const MAX_RELOCATIONS: usize = 4;
+
+impl SlotPlanner<'_> {
+    /// Creates the newest task once more if it was just rejected and may succeed elsewhere. The scheduler ranks its node last.
+    pub fn relocate_rejected(&mut self) -> bool {
+        let Some(task) = self.newest().filter(|task| self.may_succeed_elsewhere(task)) else { return false };
+        self.create(origin(task).clone());
+        true
+    }
+
+    fn may_succeed_elsewhere(&self, task: &v1::Task) -> bool {
+        let context = self.context;
+        let is_rejected = |task: &v1::Task| task.state() == TaskState::Rejected && task.template_id == context.service.template_id;
+        // An acknowledged rejection has been decided, so a node that joins later revives nothing. A rebalance chose its node itself.
+        let is_open = is_rejected(task) && !task.is_meant_to_stop() && origin(task).cause() != TaskCause::Rebalance;
+        if !is_open || matches!(self.slot, Slot::Node(_)) || self.pin().is_some() || self.live.len() > 1 {
+            return false;
+        }
+        let tries: Vec<&v1::Task> = self.tasks.iter().rev().map(|(_, task)| *task).take_while(|task| is_rejected(task)).collect();
+        // Tries that were trimmed from the history cannot be counted.
+        let before = self.tasks.iter().rev().nth(tries.len()).map_or(0, |(_, task)| task.sequence);
+        let is_untried = |id| tries.iter().all(|task| task.node() != Some(id));
+        task.sequence - before <= MAX_RELOCATIONS as u64
+            && context.state.nodes().any(|(id, node)| is_untried(id) && check_node(context.template, node).is_ok())
+    }
+}
