@@ -42,11 +42,12 @@ impl From<CompactOp> for Op {
 }
 
 impl Batch<'_> {
-    /// Gives the task an id and creates it from the service's current template.
+    /// Gives the task an id and creates it, from the service's current template unless it names another.
     pub fn create(&mut self, service: &v1::Service, task: v1::Task) -> TaskId {
         let id = (self.new_id)();
         let task = v1::Task { id: id_bytes(id), service_id: service.id.clone(), spec_version: service.spec_version, ..task };
-        self.tables.assume(self.state, id, &v1::Task { template_id: service.template_id.clone(), ..task.clone() });
+        let template_id = if task.template_id.is_empty() { &service.template_id } else { &task.template_id }.clone();
+        self.tables.assume(self.state, id, &v1::Task { template_id, ..task.clone() });
         self.ops.push(CompactOp::CreateTask(Box::new(task)));
         id
     }

@@ -13,6 +13,14 @@ const MAX_DEPENDENCIES: usize = 128;
 
 /// Why the pending tasks of a template must wait, if they must.
 pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<String> {
+    awaited(state, template)?.iter().find_map(|dependency| {
+        let goal = unmet(state, dependency)?;
+        Some(format!("waiting for service {} to {goal}", dependency.service))
+    })
+}
+
+/// The dependencies of a template, met or not, as long as its first start is still to come.
+pub(crate) fn awaited<'a>(state: &'a State, template: &v1::Template) -> Option<&'a [v1::ServiceDependency]> {
     let id = ServiceId::from_slice(&template.service_id).ok()?;
     let service = state.service(id).filter(|service| service.template_id == template.id)?;
     let dependencies = &service.spec.as_ref()?.depends_on;
@@ -21,13 +29,8 @@ pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<S
     }
     let follows_a_run =
         |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| !matches!(origin.cause(), TaskCause::New | TaskCause::Update));
-    if current_tasks(state, id, service).any(|task| task.assigned_ms != 0 || follows_a_run(task)) {
-        return None;
-    }
-    dependencies.iter().find_map(|dependency| {
-        let goal = unmet(state, dependency)?;
-        Some(format!("waiting for service {} to {goal}", dependency.service))
-    })
+    let has_begun = current_tasks(state, id, service).any(|task| task.assigned_ms != 0 || follows_a_run(task));
+    (!has_begun).then_some(dependencies)
 }
 
 /// Checks the dependencies of a specification.

@@ -7,6 +7,7 @@ mod attempt;
 mod census;
 mod context;
 mod handover;
+mod held;
 mod job;
 mod progress;
 mod rebalance;
@@ -49,6 +50,8 @@ pub(crate) struct Orchestrator {
     dirty: Option<BTreeSet<Slot>>,
     /// The decisions of the current plan that have operations. A later decision about a slot replaces an earlier one.
     decisions: BTreeMap<Slot, Decision>,
+    /// Whether the slots were decided while the update waited for its dependencies.
+    was_held: bool,
 }
 
 impl Orchestrator {
@@ -65,6 +68,9 @@ impl Orchestrator {
 
     /// Adds the service's operations to the batch, and returns when to plan it again.
     pub fn plan(&mut self, context: &Context<'_>, batch: &mut Batch<'_>) -> Option<u64> {
+        if std::mem::replace(&mut self.was_held, context.is_held()) != context.is_held() {
+            self.dirty = None;
+        }
         let mut dirty = self.dirty.replace(BTreeSet::new()).unwrap_or_else(|| context.slots());
         dirty.extend(std::iter::from_fn(|| self.timers.pop_due(context.clock.now_ms)));
         for slot in dirty {
@@ -109,10 +115,12 @@ impl Orchestrator {
 
     /// Lets the most urgent waiting slots begin, as far as the parallelism or a job's concurrency allows.
     fn admit_candidates(&mut self, context: &Context<'_>) {
-        let free = usize::try_from(self.free_permits(context)).unwrap_or(usize::MAX);
+        // A drain may use the permits of held tasks.
+        let counts = &self.census.counts;
+        let free = usize::try_from(context.concurrency().saturating_sub(counts.busy - counts.held)).unwrap_or(usize::MAX);
         let is_on_trial = self.is_on_trial(context);
         for (urgency, slot, cause) in self.census.candidates().take(free).collect::<Vec<_>>() {
-            if !is_on_trial || cause == TaskCause::Drain || urgency == Urgency::NotRunning {
+            if cause == TaskCause::Drain || (self.free_permits(context) > 0 && (!is_on_trial || urgency == Urgency::NotRunning)) {
                 self.record(slot, decide(context, slot, Some(cause)));
             }
         }

@@ -193,8 +193,8 @@ impl Cache {
             let context = state.service(id).and_then(|service| Context::new(state, service, clock));
             let Some((context, orchestrator)) = context.zip(self.services.get_mut(&id)) else { continue };
             self.service_timers.set(id, orchestrator.plan(&context, &mut batch));
-            // Whether a move is possible depends on the tasks of all services.
-            if context.is_rebalancing() {
+            // Whether a move is possible depends on the tasks of all services, and so does whether an update is held.
+            if context.is_rebalancing() || crate::dependencies::awaited(state, context.template).is_some() {
                 self.dirty.insert(id);
             }
         }

@@ -1,6 +1,6 @@
 //! `depends_on`.
 
-use rcon_proto::v1::{self, DependencyCondition};
+use rcon_proto::v1::{self, Availability, DependencyCondition, RestartCondition};
 
 use crate::harness::{Cluster, specs::*};
 
@@ -74,4 +74,46 @@ fn a_service_cannot_depend_on_itself_or_on_what_is_no_name() {
     for name in ["web", "a b", ""] {
         assert!(rcon_planner::validate(&after(name, DependencyCondition::Started, web(1)).0).is_err(), "{name}");
     }
+}
+
+/// Runs the service on `h1` and `h2`, and updates it to `v2` while its database on `h3` does not become healthy.
+fn held_update(spec: Spec) -> Cluster {
+    let spec = after("db", DependencyCondition::Healthy, spec.constraint("node.hostname!=h3"));
+    let mut cluster = Cluster::new(3);
+    cluster.create(database("postgres").constraint("node.hostname==h3"));
+    cluster.create(spec.clone());
+    cluster.run(10);
+    cluster.update(database("unhealthy").constraint("node.hostname==h3"));
+    cluster.update(spec.image("v2"));
+    cluster.run(10);
+    cluster
+}
+
+#[test]
+fn slots_go_on_with_their_own_version_while_an_update_is_held() {
+    let crash: fn(&mut Cluster, u16) = |cluster, slot| cluster.exit(slot.into(), 1);
+    let drain: fn(&mut Cluster, u16) = |cluster, node| cluster.set_availability(node, Availability::Drain);
+    let power_off: fn(&mut Cluster, u16) = |cluster, node| cluster.disconnect(node);
+    for (name, fault) in [("crash", crash), ("drain", drain), ("power off", power_off)] {
+        // The held task is in slot 1, whose old task is on h1.
+        for (spec, number) in [(web(2), 1), (web(2), 2), (web(2).start_first(), 1), (web(2).start_first(), 2)] {
+            let mut cluster = held_update(spec);
+            fault(&mut cluster, number);
+            let starts: Vec<String> = cluster.run(30).into_iter().filter(|event| event.contains(" up ")).collect();
+            assert!(matches!(&starts[..], [only] if only.ends_with(&format!("up {number} v1"))), "{name} {number}: {starts:?}");
+            assert_eq!((cluster.view().running_tasks, cluster.pending_reasons().len()), (2, 1), "{name} {number}");
+
+            cluster.update(database("postgres").constraint("node.hostname==h3"));
+            cluster.run(30);
+            assert!(cluster.view().converged, "{name} {number}");
+        }
+    }
+}
+
+#[test]
+fn a_held_update_restarts_nothing_that_the_restart_policy_would_not() {
+    let mut cluster = held_update(web(2).restart(|policy| policy.set_condition(RestartCondition::OnFailure)));
+    cluster.exit(1, 0);
+    cluster.exit(2, 0);
+    assert!(cluster.run(30).is_empty());
 }

@@ -80,7 +80,7 @@ impl SlotPlanner<'_> {
             self.decision.summary.unsettled |= self.decision.has_operations() || self.live.len() > 1;
             return;
         }
-        let is_starting = is_live && newest.running_ms == 0 && is_rolling(origin(newest).cause()) && context.is_current(newest);
+        let is_starting = is_live && newest.running_ms == 0 && is_rolling(origin(newest).cause()) && context.is_wanted(newest);
         let mut busy = self.live.len() > 1 || (is_starting && !self.is_overdue(newest));
         let mut unsettled = self.decision.has_operations();
         if let Some(attempt) = Attempt::in_update(context, newest).filter(|_| context.is_updating()) {
@@ -98,6 +98,7 @@ impl SlotPlanner<'_> {
             self.decision.summary.failed = attempt.failed;
             self.decision.summary.movable = false;
         }
+        self.decision.summary.held = busy && is_live && self.is_held_task(newest);
         self.decision.summary.busy |= busy;
         self.decision.summary.unsettled |= unsettled;
     }

@@ -27,6 +27,8 @@ pub(crate) struct Summary {
     pub candidate: Option<(Urgency, TaskCause)>,
     /// It holds a permit.
     pub busy: bool,
+    /// It does so for a task that waits for the service's dependencies.
+    pub held: bool,
     /// The current update has replaced its task, or has yet to.
     pub in_update: bool,
     /// A task of the current update failed in it.
@@ -57,6 +59,7 @@ pub(crate) enum Urgency {
 pub(super) struct Counts {
     pub occupied: u64,
     pub busy: u64,
+    pub held: u64,
     pub in_update: u64,
     pub on_trial: u64,
     pub survived: u64,
@@ -80,6 +83,7 @@ impl Census {
         let recount = |count: &mut u64, flag: fn(&Summary) -> bool| *count = *count + u64::from(flag(&new)) - u64::from(flag(&old));
         recount(&mut self.counts.occupied, |slot| slot.occupied);
         recount(&mut self.counts.busy, |slot| slot.busy);
+        recount(&mut self.counts.held, |slot| slot.held);
         recount(&mut self.counts.in_update, |slot| slot.in_update);
         recount(&mut self.counts.on_trial, |slot| slot.on_trial);
         recount(&mut self.counts.survived, |slot| slot.survived);

@@ -1,16 +1,16 @@
 //! What all decisions about one service read: its specification, the state and the time.
 
-use std::collections::BTreeSet;
+use std::{cell::OnceCell, collections::BTreeSet};
 
 use rcon_proto::{
-    services::{DEFAULT_RESCHEDULE_AFTER_MS, SERVICES_LEVEL},
+    services::{DEFAULT_RESCHEDULE_AFTER_MS, SAFE_UPDATES_LEVEL, SERVICES_LEVEL},
     v1::{self, Availability, NodeState, UpdateState},
 };
 use rcon_state::{Slot, State};
 use rcon_types::{ServiceId, TemplateId};
 
 use crate::{
-    constraint,
+    constraint, dependencies,
     spec::{self, Rollout},
     volumes,
 };
@@ -42,13 +42,14 @@ pub(crate) struct Context<'a> {
     pub template: &'a v1::Template,
     pub rollout: Rollout,
     pub clock: Clock,
+    held: OnceCell<bool>,
 }
 
 impl<'a> Context<'a> {
     pub fn new(state: &'a State, service: &'a v1::Service, clock: Clock) -> Option<Self> {
         let id = ServiceId::from_slice(&service.id).ok()?;
         let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
-        Some(Self { state, id, service, spec: service.spec.as_ref()?, template, rollout: Rollout::of(service), clock })
+        Some(Self { state, id, service, spec: service.spec.as_ref()?, template, rollout: Rollout::of(service), clock, held: OnceCell::new() })
     }
 
     /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
@@ -82,6 +83,18 @@ impl<'a> Context<'a> {
 
     pub fn is_paused(&self) -> bool {
         matches!(spec::update_state(self.service), UpdateState::Paused | UpdateState::RollbackPaused)
+    }
+
+    /// Whether the current specification waits for its dependencies, so that the slots go on with earlier ones.
+    pub fn is_held(&self) -> bool {
+        let may_be_held = self.state.feature_level() >= SAFE_UPDATES_LEVEL && !self.spec.mode().is_job();
+        may_be_held && *self.held.get_or_init(|| dependencies::waiting_reason(self.state, self.template).is_some())
+    }
+
+    /// Whether a task that has yet to start may do so: it is current, or keeps its slot going while the update is held.
+    pub fn is_wanted(&self, task: &v1::Task) -> bool {
+        let cause = super::task::origin(task).cause();
+        self.is_current(task) || (matches!(cause, v1::TaskCause::Restart | v1::TaskCause::Eviction | v1::TaskCause::Drain) && self.is_held())
     }
 
     pub fn is_rebalancing(&self) -> bool {

@@ -25,7 +25,7 @@ impl<'a> SlotPlanner<'a> {
         let [(old_id, old), (new_id, new)] = self.live[..] else { return };
         let context = self.context;
         let new_state = if context.is_down(new) { TaskState::Assigned } else { new.state() };
-        if !context.is_current(new) {
+        if !context.is_wanted(new) {
             // A later update or a rollback has superseded the replacement.
             self.stop(if new_state == TaskState::Running && !context.is_current(old) { old_id } else { new_id });
         } else if new_state == TaskState::Running || old.state() != TaskState::Running || self.needs_address_of(new, old) {

@@ -27,6 +27,7 @@ impl<'a> SlotPlanner<'a> {
         };
         self.acknowledge_ended_tasks();
         let evicted = self.evict();
+        self.withdraw_held_task();
         self.hand_over();
         self.decision.summary.occupied = self.is_open() || self.live.iter().any(|(_, task)| !self.context.is_down(task));
         if self.relocate_rejected() {
@@ -59,6 +60,9 @@ impl<'a> SlotPlanner<'a> {
     /// Gives a slot without a live task its next one. Nothing runs in it, so this needs no permit.
     fn refill(&mut self, last: &v1::Task) {
         let context = self.context;
+        if self.refill_while_held() {
+            return;
+        }
         let is_outdated = context.supersedes(last);
         if task::end(last).is_some_and(|end| end.by_itself) && (!is_outdated || context.is_paused()) {
             match restart::after(context, last) {
@@ -90,6 +94,7 @@ impl<'a> SlotPlanner<'a> {
             _ if !is_outdated || context.is_paused() || !can_be_placed => None,
             TaskState::Running if !context.node_of(task).is_some_and(takes_tasks) => Some((Urgency::NodeUnavailable, TaskCause::Update)),
             TaskState::Running => Some((Urgency::Normal, TaskCause::Update)),
+            _ if context.is_held() => None,
             _ => Some((Urgency::NotRunning, TaskCause::Update)),
         };
         let has_failed = newest.id != task.id && newest.spec_version == context.service.spec_version && Attempt::of(context, newest).failed;
@@ -99,6 +104,10 @@ impl<'a> SlotPlanner<'a> {
                 self.stop(id);
             }
             let origin = retry.flatten().map(|restart| v1::TaskOrigin { start_after_ms: 0, ..restart.origin }).unwrap_or_default();
+            if cause == TaskCause::Drain && self.can_repeat(task) {
+                self.decision.summary.busy = true;
+                return self.create_like(task, v1::TaskOrigin { cause: cause.into(), ..origin });
+            }
             return self.create_replica(cause, origin, is_outdated || cause == TaskCause::Rebalance);
         }
         self.start_when_clear((id, task));

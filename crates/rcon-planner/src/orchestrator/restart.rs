@@ -19,7 +19,8 @@ pub(super) struct Restart {
 
 /// `None` if the slot is exhausted.
 pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
-    let policy = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default();
+    let spec = context.state.template_of(task).filter(|_| context.is_held()).map_or(&context.spec.task, |template| &template.task);
+    let policy = spec.as_ref().and_then(|task| task.restart).unwrap_or_default();
     let ended_ms = task::end(task).map_or(context.clock.now_ms, |end| end.time_ms);
     let mut origin = inherit(context, task);
     origin.restart_times_ms.retain(|time_ms| time_ms.saturating_add(policy.window_ms) > ended_ms);

@@ -102,6 +102,15 @@ impl<'a> SlotPlanner<'a> {
         self.decision.create = Some(v1::Task { sequence, desired_state: desired.into(), origin: Some(origin), ..v1::Task::default() });
     }
 
+    /// Creates a task from the template of another. It is held at READY, since what may start beside it depends on that template.
+    pub fn create_like(&mut self, model: &v1::Task, origin: v1::TaskOrigin) {
+        self.create(origin);
+        if let Some(task) = &mut self.decision.create {
+            task.template_id.clone_from(&model.template_id);
+            task.set_desired_state(TaskState::Ready);
+        }
+    }
+
     /// Sets the desired state of tasks that ended by themselves to SHUTDOWN, as Swarm shows them.
     pub fn acknowledge_ended_tasks(&mut self) {
         for position in 0..self.tasks.len() {
@@ -162,7 +171,7 @@ impl<'a> SlotPlanner<'a> {
 
     fn must_leave(&self, task: &v1::Task) -> bool {
         let context = self.context;
-        if task.state() == TaskState::Pending && !context.is_current(task) {
+        if task.state() == TaskState::Pending && !context.is_wanted(task) {
             return true;
         }
         let Some(node) = context.node_of(task) else { return false };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     convert,
-    services::{DEFAULT_TASK_HISTORY, endpoint_id},
+    services::{DEFAULT_TASK_HISTORY, SAFE_UPDATES_LEVEL, endpoint_id},
     v1::{self, TaskState},
 };
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId};
@@ -35,9 +35,13 @@ impl Transition {
         if asked.sequence != newest + 1 || lost_node || self.state.task(id).is_some() {
             return Ok(());
         }
+        let names_template = !asked.template_id.is_empty() && self.state.feature_level() >= SAFE_UPDATES_LEVEL;
+        if names_template && self.state.template_of(asked).is_none_or(|template| template.service_id != service.id) {
+            return Ok(());
+        }
         let task = v1::Task {
             created_ms: self.time_ms,
-            template_id: service.template_id.clone(),
+            template_id: if names_template { &asked.template_id } else { &service.template_id }.clone(),
             desired_ms: self.time_ms,
             status: Some(self.status(TaskState::Pending)),
             assigned_ms: 0,
