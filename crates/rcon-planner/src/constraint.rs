@@ -101,9 +101,33 @@ pub(crate) fn satisfied(task: Option<&v1::TaskSpec>, node: &v1::Node) -> bool {
 }
 
 /// The constraints of a task that a node does not satisfy.
-pub(crate) fn violated<'a>(task: Option<&'a v1::TaskSpec>, node: &'a v1::Node) -> impl Iterator<Item = &'a String> {
+fn violated<'a>(task: Option<&'a v1::TaskSpec>, node: &'a v1::Node) -> impl Iterator<Item = &'a String> {
     let constraints = task.into_iter().flat_map(|task| &task.placement).flat_map(|placement| &placement.constraints);
     constraints.filter(|text| !Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node)))
+}
+
+/// The flags of `service update` that remove the constraints which a node does not satisfy, each after a space.
+pub(crate) fn removal_flags(task: Option<&v1::TaskSpec>, node: &v1::Node) -> String {
+    violated(task, node).flat_map(|text| [" --constraint-rm ".to_owned(), quoted(text)]).collect()
+}
+
+/// The flags of `node update` with which a node satisfies all constraints, each after a space. `None` if new labels are not enough.
+pub(crate) fn label_flags(task: Option<&v1::TaskSpec>, node: &v1::Node) -> Option<String> {
+    let (mut labelled, mut flags) = (node.clone(), Vec::new());
+    for text in violated(task, node) {
+        let Ok(Constraint { attribute: Attribute::Label(Label::Node(key)), equal: true, value }) = Constraint::parse(text) else { return None };
+        // Another value of an existing label could drive other services away.
+        if labelled.labels.insert(key.to_owned(), value.to_owned()).is_some() {
+            return None;
+        }
+        flags.push(format!(" --label-add {}", quoted(&format!("{key}={value}"))));
+    }
+    satisfied(task, &labelled).then(|| flags.concat())
+}
+
+/// A text as one word of a shell.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace(char::is_control, " ").replace('\'', "'\\''"))
 }
 
 /// The addresses that a node advertises for control and for overlay traffic.

@@ -15,7 +15,12 @@ const MAX_DEPENDENCIES: usize = 128;
 pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<String> {
     awaited(state, template)?.iter().find_map(|dependency| {
         let goal = unmet(state, dependency)?;
-        Some(format!("waiting for service {} to {goal}", dependency.service))
+        let name = &dependency.service;
+        let remedy = match state.service_by_name(name) {
+            Some(_) => format!("`rconctl service ps --no-trunc {name}` shows its tasks"),
+            None => format!("deploy it, or run `rconctl service create --name {name} IMAGE`"),
+        };
+        Some(format!("waiting for service {name} to {goal}; {remedy}"))
     })
 }
 

@@ -11,6 +11,7 @@ mod placer;
 mod queue;
 mod ranking;
 mod rankings;
+mod remedies;
 mod tables;
 mod usage;
 

@@ -21,6 +21,7 @@ mod warnings;
 pub(crate) use advice::Advice;
 pub use commands::{Decision, adopt, forget};
 pub use inventory::inventory_update;
+pub(crate) use listing::node_name;
 pub use listing::recorded_copies;
 pub(crate) use mounts::{has_named_volumes, writes_local_volumes};
 pub use moves::{begin_move, end_move};

@@ -18,10 +18,10 @@ fn a_service_waits_visibly_until_its_dependency_exists_and_is_healthy() {
     let mut cluster = Cluster::new(1);
     cluster.create(after("db", DependencyCondition::Healthy, web(1)));
     assert!(cluster.run(10).is_empty());
-    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be created"]);
+    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be created; deploy it, or run `rconctl service create --name db IMAGE`"]);
     cluster.create(database("unhealthy"));
     assert!(cluster.run(10).is_empty());
-    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be healthy"]);
+    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be healthy; `rconctl service ps --no-trunc db` shows its tasks"]);
     cluster.log.change_leader();
     cluster.update(database("postgres"));
     let events = cluster.run(20);
@@ -66,7 +66,7 @@ fn an_update_waits_but_restarts_and_further_replicas_do_not() {
     assert_eq!(cluster.view().running_tasks, 2);
     cluster.update(spec(2).image("v2"));
     assert!(cluster.run(20).is_empty());
-    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be healthy"]);
+    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be healthy; `rconctl service ps --no-trunc db` shows its tasks"]);
 }
 
 #[test]

@@ -24,7 +24,9 @@ fn each_filter_explains_itself() {
         (global().memory(5).constraint("node.hostname==h1"), 0, "insufficient resources on 1 node"),
     ] {
         let cluster = Cluster::running(2, spec);
-        assert_eq!((cluster.view().running_tasks, cluster.pending_reasons()), (running, vec![format!("no suitable node ({explanation})")]));
+        let reasons = cluster.pending_reasons();
+        let parts: Vec<_> = reasons.iter().map(|reason| reason.split_once("); ").map(|(cause, remedy)| (cause, remedy.contains("`rconctl ")))).collect();
+        assert_eq!((cluster.view().running_tasks, parts), (running, vec![Some((format!("no suitable node ({explanation}").as_str(), true))]));
         assert_eq!(cluster.log.wake_at_ms, None, "an unplaceable task sleeps");
     }
 }
@@ -39,7 +41,8 @@ fn a_node_counts_against_its_first_failure_and_the_largest_count_comes_first() {
     cluster.create(web(1).memory(1).constraint("node.labels.disk==ssd"));
     cluster.run(1);
     let reason = "no suitable node (scheduling constraints not satisfied on 3 nodes; insufficient resources on 2 nodes; \
-                  1 node not available for new tasks)";
+                  1 node not available for new tasks); run `rconctl node update --label-add 'disk=ssd' h4`, or \
+                  run `rconctl service update --constraint-rm 'node.labels.disk==ssd' web`";
     assert_eq!(cluster.pending_reasons(), [reason]);
 }
 
@@ -62,7 +65,9 @@ fn an_older_node_gets_no_tasks_and_the_reason_says_so() {
     cluster.create(web(1));
     cluster.create(global().named("agent"));
     assert!(cluster.run(5).is_empty());
-    assert_eq!(cluster.pending_reasons(), ["no suitable node (rcond is too old for services on 1 node: upgrade it)"]);
+    let reason = "no suitable node (rcond is too old for services on 1 node: upgrade it); upgrade rcond on node h1 (`rconctl node ls` shows \
+                  its version)";
+    assert_eq!(cluster.pending_reasons(), [reason]);
     cluster.log.describe_node(1, |description| description.feature_level = 3);
     assert_eq!(cluster.run(5), ["1 up 1 v1", "1 up h1 v1"]);
 }
@@ -163,7 +168,9 @@ fn a_task_without_an_address_says_so_and_is_retried_slowly_or_when_one_is_freed(
     let mut cluster = Cluster::running(1, web(2).named("other").on_small_network());
     cluster.create(web(10).on_small_network());
     cluster.run(1);
-    assert_eq!(cluster.pending_reasons(), ["network `small` has no free address"]);
+    let reason = "network `small` has no free address; run fewer tasks with `rconctl service scale web=9`, or create a larger network with \
+                  `rconctl network create --driver overlay --subnet SUBNET NAME` and move the service to it";
+    assert_eq!(cluster.pending_reasons(), [reason]);
     let before = cluster.log.planned;
     cluster.run(60);
     assert_eq!(cluster.log.planned - before, 6);
@@ -183,5 +190,30 @@ fn many_assignments_are_written_node_by_node_unless_addresses_may_run_out() {
         assert_eq!(nodes.len(), 600);
         nodes.dedup();
         assert_eq!(nodes.len(), runs_of_one_node);
+    }
+}
+
+#[test]
+fn a_remedy_removes_every_obstacle_of_one_node() {
+    let large = |spec: Spec| spec.memory(3 << 30).reserve(|resources| resources.nano_cpus = 1_500_000_000);
+    let ports = "--publish-rm target=80,protocol=tcp,mode=host --publish-add target=80,protocol=tcp,mode=host";
+    let activate = "run `rconctl node update --availability active h2`";
+    for (spec, expected) in [
+        (web(2).one_per_node(), format!("{activate}, or run `rconctl service update --replicas-max-per-node 2 web`")),
+        (web(2).host_port(80), format!("{activate}, or run `rconctl service update {ports} web`")),
+        (large(web(2)), format!("{activate}, or run `rconctl service update --reserve-cpu 1.00 --reserve-memory 2048m web`")),
+        (global().memory(5 << 30), "run `rconctl service update --reserve-memory 4096m web`".to_owned()),
+        (
+            web(1).memory(5 << 30).constraint("node.hostname==it's"),
+            r"run `rconctl service update --constraint-rm 'node.hostname==it'\''s' --reserve-memory 4096m web`".to_owned(),
+        ),
+    ] {
+        let mut cluster = Cluster::new(2);
+        let capacity = v1::Resources { nano_cpus: 2_000_000_000, memory_bytes: 4 << 30, ..Default::default() };
+        [1, 2].into_iter().for_each(|node| cluster.log.describe_node(node, |description| description.resources = Some(capacity.clone())));
+        cluster.set_availability(2, Availability::Drain);
+        cluster.create(spec);
+        cluster.run(5);
+        assert_eq!(cluster.pending_reasons()[0].split_once("); ").unwrap().1, expected);
     }
 }

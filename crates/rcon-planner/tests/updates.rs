@@ -174,7 +174,8 @@ fn a_rollback_uses_the_restored_rollback_settings_and_is_never_rolled_back() {
 
 #[test]
 fn a_task_that_misses_the_deadline_has_failed() {
-    let reason = ": no suitable node (scheduling constraints not satisfied on 1 node)";
+    let reason = ": no suitable node (scheduling constraints not satisfied on 1 node); \
+                  run `rconctl service update --constraint-rm 'node.hostname==h9' web`";
     for (spec, suffix) in [(web(2).image("unhealthy"), ""), (web(2).constraint("node.hostname==h9"), reason)] {
         let mut cluster = Cluster::running(1, web(2));
         cluster.update(spec.start_first().update(|update| update.deadline_ms = Some(20_000)));

@@ -38,7 +38,7 @@ pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -
         let status = task.status.get_or_insert_default();
         if let Some(reported) = reported {
             *status = v1::TaskStatus { time_ms: status.time_ms, ..reported };
-        } else if let Some(reason) = reasons.remove(&id).filter(|_| status.error.is_empty()) {
+        } else if let Some(reason) = reasons.remove(&id) {
             status.error = reason;
         }
     }

@@ -11,18 +11,20 @@ use super::{
     binding::{self, Binding},
     filter::{self, Filter},
     queue::lacks_address,
+    remedies::Remedies,
     usage::Load,
 };
 use crate::volumes::{Advice, Needs, Resolver};
 
-/// Why each of these tasks has no node, such as `no suitable node (insufficient resources on 3 nodes)`.
+/// Why each of these tasks has no node, such as `no suitable node (insufficient resources on 3 nodes)`, followed by what to do about it.
 ///
 /// Tasks that are not pending are left out, and so are those that the leader is about to place.
 #[must_use]
 pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, String> {
     let pending = tasks.iter().filter_map(|id| Some((*id, state.task(*id).filter(|task| task.state() == TaskState::Pending)?)));
     let mut tables = None;
-    let mut by_template = BTreeMap::new();
+    let mut by_template: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
+    let mut address_remedies = BTreeMap::new();
     let mut resolvers = BTreeMap::new();
     let mut fitting: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
     let mut held = BTreeMap::new();
@@ -38,15 +40,20 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
             tables: tables.get_or_insert_with(|| active_tasks(state)),
             template,
             fitting: fitting.entry(&task.template_id).or_default(),
+            general_reason: by_template.entry(&task.template_id).or_default(),
         };
         let resolver = resolvers.entry(&task.template_id).or_insert_with(|| Resolver::new(state, template));
         let reason = match binding::of(resolver, task) {
-            _ if lacks_address(task) => task.status.as_ref().map(|status| status.error.clone()),
-            Binding::Free => by_template.entry(&task.template_id).or_insert_with(|| explainer.on_any_node()).clone(),
-            Binding::Node(node) => explainer.on_node(task, node).map(|filter| format!("no suitable node ({})", filter.explain(1))),
-            Binding::Volumes(needs) if needs.is_unrestricted() => {
-                by_template.entry(&task.template_id).or_insert_with(|| explainer.on_any_node()).clone()
+            _ if lacks_address(task) => {
+                let remedy = address_remedies.entry(&task.template_id).or_insert_with(|| explainer.remedies().for_address());
+                task.status.as_ref().map(|status| format!("{}; {remedy}", status.error))
             }
+            Binding::Free => explainer.on_any_node(),
+            Binding::Node(node) => explainer.on_node(task, node).map(|filter| {
+                let remedies = explainer.remedies().for_nodes([(node, explainer.load_for(task, node))].into_iter());
+                format!("no suitable node ({}); {remedies}", filter.explain(1))
+            }),
+            Binding::Volumes(needs) if needs.is_unrestricted() => explainer.on_any_node(),
             Binding::Volumes(needs) => explainer.with_volumes(task, &needs),
             Binding::Blocked(obstacle) => Advice { state, template, fitting: &|| explainer.fitting_nodes() }.on_obstacle(&obstacle),
         };
@@ -69,10 +76,19 @@ struct Explainer<'a> {
     template: &'a v1::Template,
     /// Shared by the tasks of the template.
     fitting: &'a OnceCell<Vec<NodeId>>,
+    general_reason: &'a OnceCell<Option<String>>,
 }
 
 impl Explainer<'_> {
+    const fn remedies(&self) -> Remedies<'_> {
+        Remedies { state: self.state, tables: self.tables, template: self.template }
+    }
+
     fn on_any_node(&self) -> Option<String> {
+        self.general_reason.get_or_init(|| self.count_failures()).clone()
+    }
+
+    fn count_failures(&self) -> Option<String> {
         let mut counts: BTreeMap<Filter, usize> = BTreeMap::new();
         for (id, node) in self.state.nodes() {
             *counts.entry(self.first_failure(node, &self.tables.load_without(id, self.template, &[]))?).or_default() += 1;
@@ -80,14 +96,19 @@ impl Explainer<'_> {
         let mut counts: Vec<(Filter, usize)> = counts.into_iter().collect();
         counts.sort_by_key(|(_, count)| Reverse(*count));
         let explanations: Vec<String> = counts.into_iter().map(|(filter, count)| filter.explain(count)).collect();
-        Some(format!("no suitable node ({})", explanations.join("; ")))
+        let loads = self.state.nodes().map(|(id, _)| (id, self.tables.load_without(id, self.template, &[])));
+        Some(format!("no suitable node ({}); {}", explanations.join("; "), self.remedies().for_nodes(loads)))
     }
 
     fn on_node(&self, task: &v1::Task, id: NodeId) -> Option<Filter> {
         let Some(node) = self.state.node(id) else { return Some(Filter::Available) };
+        self.first_failure(node, &self.load_for(task, id))
+    }
+
+    fn load_for(&self, task: &v1::Task, id: NodeId) -> Load {
         let here: Vec<TaskId> =
             binding::predecessors(self.state, task).filter(|(_, old)| old.node() == Some(id)).map(|(old, _)| old).collect();
-        self.first_failure(node, &self.tables.load_beside(id, self.template, task, &here))
+        self.tables.load_beside(id, self.template, task, &here)
     }
 
     fn with_volumes(&self, task: &v1::Task, needs: &Needs) -> Option<String> {

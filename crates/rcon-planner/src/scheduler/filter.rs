@@ -25,7 +25,34 @@ pub(crate) enum Filter {
     ReplicasPerNode,
 }
 
+const OF_NODE: [Filter; 6] = [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Drivers, Filter::Constraints, Filter::Platform];
+const OF_LOAD: [Filter; 3] = [Filter::Resources, Filter::HostPorts, Filter::ReplicasPerNode];
+
 impl Filter {
+    fn passes(self, template: &v1::Template, node: &v1::Node, load: &Load) -> bool {
+        let (task, description) = (template.task.as_ref(), node.description.as_ref());
+        match self {
+            Self::Available => description.is_some() && takes_tasks(node),
+            Self::FeatureLevel => description.is_none_or(|node| node.feature_level >= SERVICES_LEVEL),
+            Self::Secrets => description.is_none_or(|node| node.feature_level >= template.node_level()),
+            Self::Resources => {
+                let capacity = description.and_then(|description| description.resources.as_ref());
+                task.and_then(|task| task.reservations.as_ref()).is_none_or(|wanted| has_room(wanted, &load.usage.reserved, capacity))
+            }
+            Self::Drivers => {
+                let container = task.and_then(|task| task.container.as_ref()).zip(description);
+                container.is_none_or(|(container, node)| missing_volume_driver(container, node).is_none() && has_log_driver(container, node))
+            }
+            Self::Constraints => constraint::satisfied(task, node),
+            Self::Platform => supports_platform(task, node),
+            Self::HostPorts => !host_ports(template).any(|port| load.usage.ports.iter().any(|taken| ports_conflict(port, taken))),
+            Self::ReplicasPerNode => {
+                let limit = task.and_then(|task| task.placement.as_ref()).map_or(0, |placement| placement.max_replicas_per_node);
+                limit == 0 || load.replicas < limit
+            }
+        }
+    }
+
     /// Swarm's wording, which scripts may look for.
     pub fn explain(self, count: usize) -> String {
         let nodes = if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
@@ -50,28 +77,17 @@ pub(crate) fn takes_tasks(node: &v1::Node) -> bool {
 
 /// The filters that do not depend on the node's tasks.
 pub(crate) fn check_node(template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
-    let task = template.task.as_ref();
-    let description = node.description.as_ref().filter(|_| takes_tasks(node)).ok_or(Filter::Available)?;
-    require(description.feature_level >= SERVICES_LEVEL, Filter::FeatureLevel)?;
-    require(description.feature_level >= template.node_level(), Filter::Secrets)?;
-    require(task.and_then(|task| task.container.as_ref()).is_none_or(|container| has_drivers(container, description)), Filter::Drivers)?;
-    require(constraint::satisfied(task, node), Filter::Constraints)?;
-    require(supports_platform(task, node), Filter::Platform)
+    OF_NODE.into_iter().find(|filter| !filter.passes(template, node, &Load::default())).map_or(Ok(()), Err)
 }
 
 /// The filters that depend on the node's tasks.
 pub(super) fn check_load(template: &v1::Template, node: &v1::Node, load: &Load) -> Result<(), Filter> {
-    let task = template.task.as_ref();
-    let capacity = node.description.as_ref().and_then(|description| description.resources.as_ref());
-    let wanted = task.and_then(|task| task.reservations.as_ref());
-    require(wanted.is_none_or(|wanted| has_room(wanted, &load.usage.reserved, capacity)), Filter::Resources)?;
-    require(!host_ports(template).any(|port| load.usage.ports.iter().any(|taken| ports_conflict(port, taken))), Filter::HostPorts)?;
-    let limit = task.and_then(|task| task.placement.as_ref()).map_or(0, |placement| placement.max_replicas_per_node);
-    require(limit == 0 || load.replicas < limit, Filter::ReplicasPerNode)
+    OF_LOAD.into_iter().find(|filter| !filter.passes(template, node, load)).map_or(Ok(()), Err)
 }
 
-const fn require(holds: bool, filter: Filter) -> Result<(), Filter> {
-    if holds { Ok(()) } else { Err(filter) }
+/// All filters that a node fails.
+pub(super) fn failures(template: &v1::Template, node: &v1::Node, load: &Load) -> Vec<Filter> {
+    OF_NODE.into_iter().chain(OF_LOAD).filter(|filter| !filter.passes(template, node, load)).collect()
 }
 
 fn has_room(wanted: &v1::Resources, reserved: &v1::Resources, capacity: Option<&v1::Resources>) -> bool {
@@ -81,14 +97,15 @@ fn has_room(wanted: &v1::Resources, reserved: &v1::Resources, capacity: Option<&
         && wanted.generic.keys().all(|kind| fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
 }
 
-fn has_drivers(container: &v1::CreateContainerRequest, node: &v1::NodeDescription) -> bool {
-    let has_volume_drivers = container.mounts.iter().all(|mount| match &mount.source {
-        Some(v1::mount::Source::Volume(volume)) => {
-            matches!(volume.driver.as_str(), "" | "local") || node.volume_drivers.contains(&volume.driver)
-        }
-        _ => true,
+/// A volume plugin of the container that the node lacks.
+pub(super) fn missing_volume_driver<'a>(container: &'a v1::CreateContainerRequest, node: &v1::NodeDescription) -> Option<&'a String> {
+    let mut drivers = container.mounts.iter().filter_map(|mount| match &mount.source {
+        Some(v1::mount::Source::Volume(volume)) => Some(&volume.driver),
+        _ => None,
     });
-    let has_log_driver =
-        |log: &v1::LogSettings| matches!(log.driver.as_str(), "" | "json-file" | "none") || node.log_drivers.contains(&log.driver);
-    has_volume_drivers && container.log.as_ref().is_none_or(has_log_driver)
+    drivers.find(|driver| !matches!(driver.as_str(), "" | "local") && !node.volume_drivers.contains(driver))
+}
+
+pub(super) fn has_log_driver(container: &v1::CreateContainerRequest, node: &v1::NodeDescription) -> bool {
+    container.log.as_ref().is_none_or(|log| matches!(log.driver.as_str(), "" | "json-file" | "none") || node.log_drivers.contains(&log.driver))
 }

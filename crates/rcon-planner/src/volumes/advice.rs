@@ -173,9 +173,7 @@ impl Advice<'_> {
         }
         remedies
             .extend(target.map(|target| format!("move the volume with `rconctl volume move{option} {name} {}`", self.name(name, target))));
-        let violated = state.node(node).into_iter().flat_map(|node| constraint::violated(self.template.task.as_ref(), node));
-        let removals: String =
-            violated.map(|text| format!(" --constraint-rm '{}'", text.escape_debug().to_string().replace("\\'", "'\\''"))).collect();
+        let removals = state.node(node).map(|node| constraint::removal_flags(self.template.task.as_ref(), node)).unwrap_or_default();
         if !removals.is_empty() {
             remedies.push(format!("let the service run there with `rconctl service update{removals} {service}`"));
         }

@@ -50,7 +50,9 @@ impl World {
     pub fn follow_advice(&mut self, faults: bool) -> Result<(), Violation> {
         let pending: Vec<TaskId> = self.log.state.pending_tasks().map(|(id, _)| id).collect();
         let messages = pending_reasons(&self.log.state, &pending);
-        let remedies = messages.values().flat_map(|message| remedies(message).into_iter().map(move |remedy| (message, remedy)));
+        // The other remedies change reservations, ports and limits, which the invariants take from the workloads.
+        let about_volumes = messages.values().filter(|message| message.contains("volume `") || message.contains("the slot's last task"));
+        let remedies = about_volumes.flat_map(|message| remedies(message).into_iter().map(move |remedy| (message, remedy)));
         let Some((message, remedy)) = self.random.choose(remedies) else { return Ok(()) };
         self.note(|| format!("told: {message}"));
         let outcome = remedy.iter().try_for_each(|command| self.run_command(command));
