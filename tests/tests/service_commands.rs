@@ -105,6 +105,32 @@ fn a_pending_task_says_why_and_ctrl_c_ends_only_the_waiting() {
 }
 
 #[test]
+fn an_update_that_leaves_a_replica_pending_fails_and_names_commands_that_start_it() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_with_image(1);
+    let h1 = cluster.rconctl("h1");
+    let limits = "--replicas 2 --replicas-max-per-node 1 -p published=8081,target=80,mode=host --update-monitor 0";
+    h1.run(&create(&format!("-d --name web {limits}"), GREETER)).unwrap();
+    h1.wait_for_tasks("web", 1);
+    let needs = "--reserve-memory 9000g --reserve-cpu 9000 --generic-resource gpu=1 --constraint node.labels.disk==ssd --update-monitor 0";
+    h1.run(&create(&format!("-d --name large {needs}"), GREETER)).unwrap();
+
+    let (code, errors) = outcome(&h1, &words("service update -q --env-add WORD=new web"));
+    assert!(code == 1 && errors.contains("1 of 2 tasks") && errors.contains("no suitable node"), "{code}: {errors}");
+    for (service, replicas) in [("large", 1), ("web", 2)] {
+        let tasks = h1.tasks(service).unwrap();
+        let message = &tasks.iter().find(|task| task.state == "Pending").unwrap().error;
+        let remedy = message.split(", or ").next().unwrap();
+        for command in remedy.split('`').skip(1).step_by(2) {
+            cluster.lab.run("h1", &["timeout", "60", "sh", "-c", command]).unwrap().success().unwrap();
+        }
+        h1.wait_for_tasks(service, replicas);
+    }
+}
+
+#[test]
 fn waiting_outlasts_the_loss_of_the_leader() {
     if !machine_can() {
         return;

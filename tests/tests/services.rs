@@ -112,7 +112,7 @@ fn wait_for_completions(cluster: &Cluster, job: &str, count: usize) -> Vec<Task>
 }
 
 #[test]
-fn a_job_runs_to_completion_and_again_with_each_update() {
+fn a_job_runs_to_completion_and_again_only_when_forced() {
     if !machine_can() {
         return;
     }
@@ -127,6 +127,7 @@ fn a_job_runs_to_completion_and_again_with_each_update() {
     h1.line(&format!("service create -q --name batch {flags} {IMAGE} sh -c '{script}'")).unwrap();
     assert_eq!(wait_for_completions(&cluster, "batch", 3).len(), 3);
     assert!(h1.line("service ls --format {{.Replicas}}").unwrap().ends_with("(3/3 completed)"));
+    h1.line("service update -q --label-add owner=ops batch").unwrap();
     h1.line("service update -q --force batch").unwrap();
     assert_eq!(std::fs::read_to_string(shared.join("log")).unwrap().lines().count(), 6);
 

@@ -82,5 +82,7 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
     } else {
         current.clone()
     };
-    Ok((is_changed || !view.converged).then_some(view))
+    let update = view.service.as_ref().and_then(|service| service.status.as_ref()?.update.as_ref());
+    let is_monitored = update.is_some_and(|update| update.state() == v1::UpdateState::Updating);
+    Ok((is_changed || is_monitored || !view.converged).then_some(view))
 }

@@ -19,7 +19,7 @@ pub struct UpdateFlags {
     /// Update order: stop-first (default) or start-first
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
     update_order: Option<v1::UpdateOrder>,
-    /// Time to monitor each new task for failure (default 5s)
+    /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_monitor: Option<u64>,
     /// Time within which a new task must be running; 0 for no deadline (default 10m)
@@ -62,7 +62,7 @@ pub struct RollbackFlags {
     /// Rollback order: stop-first (default) or start-first
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
     rollback_order: Option<v1::UpdateOrder>,
-    /// Time to monitor each new task for failure (default 5s)
+    /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_monitor: Option<u64>,
     /// Time within which a new task must be running; 0 for no deadline (default 10m)

@@ -6,13 +6,13 @@ use rcon_compat::text::printable;
 use rcon_proto::{
     Bytes,
     services::DEFAULT_MONITOR_MS,
-    v1::{self, ServiceChange, UpdateState},
+    v1::{self, ServiceChange, TaskCause, UpdateState},
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::frame::problems;
+use super::{dependencies::is_held, frame::problems};
 
-/// How long a completed update may show no activity before it counts as degraded.
+/// How long a completed update may show no progress before the wait ends.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
 
 /// The state of a change.
@@ -24,7 +24,7 @@ pub enum Verdict {
     Verifying(Option<Duration>),
     /// The change has succeeded.
     Converged,
-    /// The update has completed, but it tolerated failures; with a warning that says so.
+    /// All replicas run, but the update tolerated failures and left some outdated; with a warning that says so.
     Degraded(String),
     /// The change will not succeed without the user.
     Failed(Failure),
@@ -40,16 +40,19 @@ impl Verdict {
 /// Follows one change of a service.
 pub struct Convergence {
     spec_version: u64,
+    template_id: Bytes,
     /// Since when the service has been converged, and with which tasks.
     stable: Option<(Duration, Vec<Bytes>)>,
-    /// When tasks were last seen starting or stopping, and how many ran then.
-    activity: Option<(Duration, u64)>,
+    /// When tasks were last seen making progress, and the least difference between running and desired tasks so far.
+    progress: Option<(Duration, u64)>,
 }
 
 impl Convergence {
     /// Starts from the service as it was right after the change.
     pub fn new(changed: &v1::ServiceView) -> Self {
-        Self { spec_version: changed.service.as_ref().map_or(0, |service| service.spec_version), stable: None, activity: None }
+        let (spec_version, template_id) =
+            changed.service.as_ref().map(|service| (service.spec_version, service.template_id.clone())).unwrap_or_default();
+        Self { spec_version, template_id, stable: None, progress: None }
     }
 
     /// The verdict after one more view, taken at `now`.
@@ -60,13 +63,14 @@ impl Convergence {
         else {
             return Verdict::Converging;
         };
-        let update = service.status.as_ref().and_then(|status| status.update.as_ref());
+        if service.change() == ServiceChange::Rollback && service.template_id != self.template_id {
+            let failure = Failure::new(FailureKind::Conflict, format!("another client has rolled back service `{}`", spec.name));
+            return Verdict::Failed(failure.hint(format!("`rconctl service inspect --pretty {}` shows what it runs now", spec.name)));
+        }
         // Each change resets the status, so this is not the outcome of an earlier update.
-        if let Some(update) = update {
-            return match of_update(view, update, service.change(), &spec.name) {
-                Verdict::Degraded(_) if self.is_settling(view, tasks, now) => Verdict::Converging,
-                verdict => verdict,
-            };
+        let update = service.status.as_ref().and_then(|status| status.update.as_ref());
+        if let Some(verdict) = update.and_then(|update| of_update(view, update, service.change(), &spec.name)) {
+            return verdict;
         }
         if !spec.schedule.is_empty() {
             return Verdict::Converged;
@@ -76,39 +80,50 @@ impl Convergence {
         }
         if !view.converged {
             self.stable = None;
-            return Verdict::Converging;
+            let stalled = update.filter(|_| !self.is_settling(view, tasks, now));
+            return stalled.map_or(Verdict::Converging, |update| of_stalled_update(view, tasks, update, &spec.name));
         }
         if spec.mode().is_job() || view.desired_tasks == 0 {
             return Verdict::Converged;
         }
+        let config = if service.change() == ServiceChange::Rollback { spec.rollback } else { spec.update };
+        let monitor_ms = config.and_then(|config| config.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS);
+        let serving = || tasks.iter().flat_map(|view| &view.task).filter(|task| task.is_serving());
+        // The leader does not wait for added replicas, for restarts, or for slots that had no node.
+        if update.is_some_and(|update| serving().all(|task| task.running_ms.saturating_add(monitor_ms) <= update.completed_ms)) {
+            return Verdict::Converged;
+        }
         // A task may have been replaced between two views.
-        let ids: Vec<Bytes> =
-            tasks.iter().filter_map(|view| view.task.as_ref().filter(|task| task.is_serving())).map(|task| task.id.clone()).collect();
+        let ids: Vec<Bytes> = serving().map(|task| task.id.clone()).collect();
         self.stable.take_if(|(_, known)| *known != ids);
         let (since, _) = self.stable.get_or_insert((now, ids));
-        let config = if service.change() == ServiceChange::Rollback { spec.rollback } else { spec.update };
-        let monitor = Duration::from_millis(config.and_then(|config| config.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS));
-        match monitor.saturating_sub(now.saturating_sub(*since)) {
+        match Duration::from_millis(monitor_ms).saturating_sub(now.saturating_sub(*since)) {
             Duration::ZERO => Verdict::Converged,
             left => Verdict::Verifying(Some(left)),
         }
     }
 
-    /// Whether tasks are still coming or going without errors. An update completes without waiting for added or removed replicas.
+    /// Whether tasks are still coming or going, or wait for their dependencies. Restarts are no progress, or a crash loop would never end.
     fn is_settling(&mut self, view: &v1::ServiceView, tasks: &[v1::TaskView], now: Duration) -> bool {
-        let is_changing = tasks.iter().flat_map(|view| &view.task).any(|task| task.is_active() && !task.is_serving());
-        self.activity.take_if(|(_, running)| is_changing || *running != view.running_tasks);
-        let (since, _) = self.activity.get_or_insert((now, view.running_tasks));
-        problems(tasks).is_empty() && now.saturating_sub(*since) < SETTLING_TIME
+        let is_restart = |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart);
+        let is_changing = |task: &v1::Task| task.is_active() && (task.is_meant_to_stop() || !(task.is_serving() || is_restart(task)));
+        let is_busy = tasks.iter().flat_map(|view| &view.task).any(is_changing) || is_held(view, tasks);
+        let missing = view.desired_tasks.abs_diff(view.running_tasks);
+        let (since, least) = self.progress.get_or_insert((now, missing));
+        if is_busy || missing < *least {
+            (*since, *least) = (now, missing.min(*least));
+        }
+        now.saturating_sub(*since) < SETTLING_TIME
     }
 }
 
-fn of_update(view: &v1::ServiceView, update: &v1::UpdateStatus, change: ServiceChange, name: &str) -> Verdict {
+/// `None` if the update has completed, which does not mean that all replicas run.
+fn of_update(view: &v1::ServiceView, update: &v1::UpdateStatus, change: ServiceChange, name: &str) -> Option<Verdict> {
     let failed = |message: String, hint: String| {
         Verdict::Failed(Failure::new(FailureKind::FailedPrecondition, printable(&update.message)).during(message).hint(hint))
     };
     let see_tasks = format!("`rconctl service ps --no-trunc {name}` shows the failed tasks");
-    match update.state() {
+    Some(match update.state() {
         UpdateState::Paused => failed(
             format!("the update of service `{name}` is paused"),
             format!("fix the cause and update again, or run `rconctl service rollback {name}`"),
@@ -119,9 +134,20 @@ fn of_update(view: &v1::ServiceView, update: &v1::UpdateStatus, change: ServiceC
         }
         UpdateState::Updating | UpdateState::RollbackStarted if view.converged => Verdict::Verifying(None),
         UpdateState::Updating | UpdateState::RollbackStarted => Verdict::Converging,
-        _ if view.converged => Verdict::Converged,
-        _ => Verdict::Degraded(format!("service `{name}` has not converged ({}); {see_tasks}", printable(&update.message))),
+        UpdateState::Unspecified | UpdateState::Completed | UpdateState::RollbackCompleted => return None,
+    })
+}
+
+/// A completed update that has not converged is a success only if all replicas run, and it has reached some of them.
+fn of_stalled_update(view: &v1::ServiceView, tasks: &[v1::TaskView], update: &v1::UpdateStatus, name: &str) -> Verdict {
+    let (outcome, see_tasks) = (printable(&update.message), format!("`rconctl service ps --no-trunc {name}` shows the failed tasks"));
+    if view.running_tasks >= view.desired_tasks && view.up_to_date_tasks > 0 {
+        return Verdict::Degraded(format!("service `{name}` has not converged ({outcome}); {see_tasks}"));
     }
+    let message = format!("service `{name}` has not converged: {} of {} tasks run its specification", view.up_to_date_tasks, view.desired_tasks);
+    let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(see_tasks);
+    failure.causes.push(problems(tasks).first().map_or(outcome, |problem| format!("{}: {}", problem.task, problem.error)));
+    Verdict::Failed(failure)
 }
 
 fn exhausted(view: &v1::ServiceView, tasks: &[v1::TaskView], name: &str) -> Verdict {
@@ -179,18 +205,61 @@ mod tests {
         assert_eq!(verdict(true, UpdateState::RollbackCompleted), Verdict::Converged);
     }
 
+    fn task(state: v1::TaskState, cause: TaskCause, error: &str) -> [v1::TaskView; 1] {
+        let status = Some(v1::TaskStatus { state: state.into(), error: error.into(), ..Default::default() });
+        let origin = Some(v1::TaskOrigin { cause: cause.into(), ..Default::default() });
+        [v1::TaskView { task: Some(v1::Task { status, origin, ..Default::default() }), current: true, name: "web.1".into(), ..Default::default() }]
+    }
+
+    /// The verdicts on one unchanging service at these seconds.
+    fn verdicts<const N: usize>(seen: &v1::ServiceView, tasks: &[v1::TaskView], seconds: [u64; N]) -> [Verdict; N] {
+        let mut convergence = Convergence::new(seen);
+        seconds.map(|second| convergence.observe(seen, tasks, Duration::from_secs(second)))
+    }
+
     #[test]
-    fn a_completed_update_is_awaited_while_tasks_start_and_is_degraded_when_they_do_not() {
+    fn a_completed_update_is_awaited_while_tasks_start_and_fails_when_they_do_not() {
         let seen = view(false, Some(UpdateState::Completed), |_| {});
-        let task = |state: v1::TaskState, error: &str| {
-            let status = Some(v1::TaskStatus { state: state.into(), error: error.into(), ..Default::default() });
-            [v1::TaskView { task: Some(v1::Task { status, ..Default::default() }), current: true, ..Default::default() }]
-        };
-        let mut convergence = Convergence::new(&seen);
-        let mut is_degraded =
-            |tasks: &[_], second| matches!(convergence.observe(&seen, tasks, Duration::from_secs(second)), Verdict::Degraded(_));
-        assert!(!is_degraded(&[], 0) && !is_degraded(&task(v1::TaskState::Preparing, ""), 60) && !is_degraded(&[], 64));
-        assert!(is_degraded(&task(v1::TaskState::Failed, "exit 3"), 64) && is_degraded(&[], 65));
+        assert_eq!(verdicts(&seen, &task(v1::TaskState::Preparing, TaskCause::New, ""), [0, 60]), [const { Verdict::Converging }; 2]);
+        for (tasks, cause) in [
+            (task(v1::TaskState::Pending, TaskCause::New, "no suitable node"), "web.1: no suitable node"),
+            (task(v1::TaskState::Ready, TaskCause::Restart, ""), "web.1: exit 3"),
+        ] {
+            let [_, early, late] = verdicts(&seen, &tasks, [0, 4, 5]);
+            assert_eq!(early, Verdict::Converging);
+            assert!(matches!(&late, Verdict::Failed(failure) if failure.causes == [cause]), "{late:?}");
+        }
+    }
+
+    #[test]
+    fn a_completed_update_is_awaited_while_its_tasks_wait_for_dependencies() {
+        let spec = v1::ServiceSpec { depends_on: vec![v1::ServiceDependency::default()], ..Default::default() };
+        let seen = view(false, Some(UpdateState::Completed), |service| service.spec = Some(spec));
+        let waiting = task(v1::TaskState::Pending, TaskCause::New, "waiting for service db to start");
+        assert_eq!(verdicts(&seen, &waiting, [0, 60])[1], Verdict::Converging);
+    }
+
+    #[test]
+    fn tolerated_failures_are_a_success_only_if_all_replicas_run_and_some_are_updated() {
+        for (running_tasks, up_to_date_tasks, succeeds) in [(3, 2, true), (2, 2, false), (3, 0, false)] {
+            let seen = v1::ServiceView { desired_tasks: 3, running_tasks, up_to_date_tasks, ..view(false, Some(UpdateState::Completed), |_| {}) };
+            let [_, verdict] = verdicts(&seen, &[], [0, 5]);
+            assert!(verdict.is_final() && matches!(verdict, Verdict::Degraded(_)) == succeeds, "{verdict:?}");
+        }
+    }
+
+    #[test]
+    fn a_task_that_the_leader_has_not_monitored_must_still_run_for_the_monitor_time() {
+        let seen = view(true, Some(UpdateState::Completed), |_| {});
+        assert_eq!(verdicts(&seen, &task(v1::TaskState::Running, TaskCause::New, ""), [0, 5]), [verifying(5), Verdict::Converged]);
+    }
+
+    #[test]
+    fn an_update_that_another_client_rolls_back_has_failed() {
+        let seen = view(true, Some(UpdateState::RollbackCompleted), |service| {
+            (service.spec_version, service.template_id, service.change) = (8, vec![1].into(), ServiceChange::Rollback.into());
+        });
+        assert!(matches!(first_verdict(&seen), Verdict::Failed(_)));
     }
 
     #[test]

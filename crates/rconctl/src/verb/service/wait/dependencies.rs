@@ -9,8 +9,13 @@ use super::convergence::Verdict;
 pub fn blocked(view: &v1::ServiceView, tasks: &[v1::TaskView], failed: &[String]) -> Option<Verdict> {
     let spec = view.service.as_ref()?.spec.as_ref()?;
     let dependency = spec.depends_on.iter().find(|dependency| !dependency.optional && failed.contains(&dependency.service))?;
-    let mut new_tasks = tasks.iter().filter(|view| view.current).flat_map(|view| &view.task).peekable();
-    let is_held = new_tasks.peek().is_some() && new_tasks.all(|task| task.assigned_ms == 0);
     let message = format!("service `{}` waits for `{}`, which has failed", spec.name, dependency.service);
-    is_held.then(|| Verdict::Failed(Failure::new(FailureKind::FailedPrecondition, message).hint("fix that service; this one then starts")))
+    is_held(view, tasks).then(|| Verdict::Failed(Failure::new(FailureKind::FailedPrecondition, message).hint("fix that service; this one then starts")))
+}
+
+/// Whether a service has dependencies, and new tasks of which none has a node.
+pub fn is_held(view: &v1::ServiceView, tasks: &[v1::TaskView]) -> bool {
+    let has_dependencies = view.service.iter().flat_map(|service| &service.spec).any(|spec| !spec.depends_on.is_empty());
+    let mut new_tasks = tasks.iter().filter(|view| view.current).flat_map(|view| &view.task).peekable();
+    has_dependencies && new_tasks.peek().is_some() && new_tasks.all(|task| task.assigned_ms == 0)
 }
