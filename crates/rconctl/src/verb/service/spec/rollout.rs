@@ -109,7 +109,7 @@ impl Changes {
             return Ok(());
         }
         if mode.is_job() {
-            return Err(invalid(format!("the {flags} flags cannot be used with a job: each update runs the whole job again")));
+            return Err(invalid(format!("the {flags} flags cannot be used with a job: a change of its tasks runs the whole job again")));
         }
         let config = config.get_or_insert_default();
         config.parallelism = self.parallelism.or(config.parallelism);
