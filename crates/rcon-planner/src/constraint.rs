@@ -115,7 +115,9 @@ pub(crate) fn removal_flags(task: Option<&v1::TaskSpec>, node: &v1::Node) -> Str
 pub(crate) fn label_flags(task: Option<&v1::TaskSpec>, node: &v1::Node) -> Option<String> {
     let (mut labelled, mut flags) = (node.clone(), Vec::new());
     for text in violated(task, node) {
-        let Ok(Constraint { attribute: Attribute::Label(Label::Node(key)), equal: true, value }) = Constraint::parse(text) else { return None };
+        let Ok(Constraint { attribute: Attribute::Label(Label::Node(key)), equal: true, value }) = Constraint::parse(text) else {
+            return None;
+        };
         // Another value of an existing label could drive other services away.
         if labelled.labels.insert(key.to_owned(), value.to_owned()).is_some() {
             return None;

@@ -20,8 +20,8 @@ mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use census::{Census, Urgency};
 pub(crate) use census::Summary;
+use census::{Census, Urgency};
 pub(crate) use context::{Clock, Context};
 use rcon_proto::v1::{self, TaskCause};
 use rcon_state::Slot;

@@ -18,7 +18,10 @@ fn a_service_waits_visibly_until_its_dependency_exists_and_is_healthy() {
     let mut cluster = Cluster::new(1);
     cluster.create(after("db", DependencyCondition::Healthy, web(1)));
     assert!(cluster.run(10).is_empty());
-    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be created; deploy it, or run `rconctl service create --name db IMAGE`"]);
+    assert_eq!(
+        cluster.pending_reasons(),
+        ["waiting for service db to be created; deploy it, or run `rconctl service create --name db IMAGE`"]
+    );
     cluster.create(database("unhealthy"));
     assert!(cluster.run(10).is_empty());
     assert_eq!(cluster.pending_reasons(), ["waiting for service db to be healthy; `rconctl service ps --no-trunc db` shows its tasks"]);

@@ -21,9 +21,12 @@ fn finished_work_stays_finished_through_changes_that_leave_its_tasks_alone() {
     for spec in kinds() {
         let mut cluster = Cluster::running(2, spec.clone());
         let scaled = spec.clone().with(|spec| spec.replicas = Some(2));
-        for (name, next) in
-            [("nothing", spec.clone()), ("label", spec.clone().label()), ("placement", spec.clone().spread("node.labels.zone")), ("scale", scaled)]
-        {
+        for (name, next) in [
+            ("nothing", spec.clone()),
+            ("label", spec.clone().label()),
+            ("placement", spec.clone().spread("node.labels.zone")),
+            ("scale", scaled),
+        ] {
             cluster.update(next);
             assert!(!runs_slot_1(&mut cluster), "{name}: {:?}", spec.0);
         }

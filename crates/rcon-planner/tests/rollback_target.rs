@@ -18,7 +18,8 @@ fn with_secret(spec: Spec) -> Spec {
 
 fn put_secret(cluster: &mut Cluster) {
     let state = &cluster.log.state;
-    let secret = state.secret(SECRET).cloned().unwrap_or_else(|| v1::Secret { id: id_bytes(SECRET), name: "password".into(), ..Default::default() });
+    let secret =
+        state.secret(SECRET).cloned().unwrap_or_else(|| v1::Secret { id: id_bytes(SECRET), name: "password".into(), ..Default::default() });
     let update = |(_, service): (_, &v1::Service)| {
         let spec = service.spec.as_ref().unwrap().with_secret_version(SECRET, secret.data_version + 1);
         let status = Some(status_after(Some(service), &spec, ServiceChange::Update, cluster.log.now_ms));

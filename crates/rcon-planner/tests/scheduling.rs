@@ -25,8 +25,12 @@ fn each_filter_explains_itself() {
     ] {
         let cluster = Cluster::running(2, spec);
         let reasons = cluster.pending_reasons();
-        let parts: Vec<_> = reasons.iter().map(|reason| reason.split_once("); ").map(|(cause, remedy)| (cause, remedy.contains("`rconctl ")))).collect();
-        assert_eq!((cluster.view().running_tasks, parts), (running, vec![Some((format!("no suitable node ({explanation}").as_str(), true))]));
+        let parts: Vec<_> =
+            reasons.iter().map(|reason| reason.split_once("); ").map(|(cause, remedy)| (cause, remedy.contains("`rconctl ")))).collect();
+        assert_eq!(
+            (cluster.view().running_tasks, parts),
+            (running, vec![Some((format!("no suitable node ({explanation}").as_str(), true))])
+        );
         assert_eq!(cluster.log.wake_at_ms, None, "an unplaceable task sleeps");
     }
 }

@@ -16,7 +16,9 @@ fn a_slot_that_has_lost_its_node_holds_up_no_other_slot() {
     let relabel: fn(&mut Cluster) = |cluster| cluster.label(1, "disk", "slow");
     let spec = web(3).one_per_node().constraint("node.labels.disk!=slow");
     for (name, fault) in [("drain", drain), ("pause", pause), ("power off", power_off), ("relabel", relabel)] {
-        for (spec, seconds_before) in [(spec.clone(), 0), (spec.clone(), 30), (spec.clone().start_first(), 0), (spec.clone().start_first(), 30)] {
+        for (spec, seconds_before) in
+            [(spec.clone(), 0), (spec.clone(), 30), (spec.clone().start_first(), 0), (spec.clone().start_first(), 30)]
+        {
             let mut cluster = Cluster::running(3, spec.clone());
             fault(&mut cluster);
             cluster.run(seconds_before);
@@ -60,7 +62,9 @@ fn the_second_batch_begins_when_the_first_has_survived_the_monitor_time() {
 #[test]
 fn a_version_that_crashes_within_the_monitor_time_costs_only_the_first_batch() {
     let stopped = |events: &[String]| events.iter().filter(|event| event.contains(" down ") && event.ends_with("v1")).count();
-    for (spec, lost) in [(web(6), 1), (web(6).start_first(), 1), (web(6).parallelism(2), 2), (web(6).update(|update| update.max_failure_ppm = 200_000), 2)] {
+    for (spec, lost) in
+        [(web(6), 1), (web(6).start_first(), 1), (web(6).parallelism(2), 2), (web(6).update(|update| update.max_failure_ppm = 200_000), 2)]
+    {
         for is_scaled_meanwhile in [false, true] {
             let mut cluster = Cluster::running(2, spec.clone());
             cluster.update(spec.clone().image("crash"));

@@ -115,7 +115,9 @@ impl SlotPlanner<'_> {
             && match origin(newest).cause() {
                 TaskCause::New => true,
                 TaskCause::Drain => is_alone || context.rollout.start_first,
-                TaskCause::Update => is_alone && self.tasks.iter().rfind(|(_, old)| old.assigned_ms != 0).is_some_and(|(_, old)| has_lost_node(old)),
+                TaskCause::Update => {
+                    is_alone && self.tasks.iter().rfind(|(_, old)| old.assigned_ms != 0).is_some_and(|(_, old)| has_lost_node(old))
+                }
                 TaskCause::Restart | TaskCause::Eviction | TaskCause::Rebalance => false,
             }
     }
@@ -123,6 +125,7 @@ impl SlotPlanner<'_> {
 
 fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
     // A task that replaces none may wait for a node however long it takes.
-    let start_ms = if origin(task).cause() == TaskCause::New { Some(task.assigned_ms).filter(|time_ms| *time_ms != 0)? } else { task.created_ms };
+    let start_ms =
+        if origin(task).cause() == TaskCause::New { Some(task.assigned_ms).filter(|time_ms| *time_ms != 0)? } else { task.created_ms };
     context.rollout.deadline_ms.map(|deadline| start_ms.saturating_add(deadline).saturating_add(origin(task).stop_wait_ms))
 }

@@ -49,7 +49,16 @@ impl<'a> Context<'a> {
     pub fn new(state: &'a State, service: &'a v1::Service, clock: Clock) -> Option<Self> {
         let id = ServiceId::from_slice(&service.id).ok()?;
         let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
-        Some(Self { state, id, service, spec: service.spec.as_ref()?, template, rollout: Rollout::of(service), clock, held: OnceCell::new() })
+        Some(Self {
+            state,
+            id,
+            service,
+            spec: service.spec.as_ref()?,
+            template,
+            rollout: Rollout::of(service),
+            clock,
+            held: OnceCell::new(),
+        })
     }
 
     /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
@@ -94,7 +103,8 @@ impl<'a> Context<'a> {
     /// Whether a task that has yet to start may do so: it is current, or keeps its slot going while the update is held.
     pub fn is_wanted(&self, task: &v1::Task) -> bool {
         let cause = super::task::origin(task).cause();
-        self.is_current(task) || (matches!(cause, v1::TaskCause::Restart | v1::TaskCause::Eviction | v1::TaskCause::Drain) && self.is_held())
+        self.is_current(task)
+            || (matches!(cause, v1::TaskCause::Restart | v1::TaskCause::Eviction | v1::TaskCause::Drain) && self.is_held())
     }
 
     pub fn is_rebalancing(&self) -> bool {

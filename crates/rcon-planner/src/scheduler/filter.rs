@@ -25,7 +25,8 @@ pub(crate) enum Filter {
     ReplicasPerNode,
 }
 
-const OF_NODE: [Filter; 6] = [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Drivers, Filter::Constraints, Filter::Platform];
+const OF_NODE: [Filter; 6] =
+    [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Drivers, Filter::Constraints, Filter::Platform];
 const OF_LOAD: [Filter; 3] = [Filter::Resources, Filter::HostPorts, Filter::ReplicasPerNode];
 
 impl Filter {
@@ -41,7 +42,8 @@ impl Filter {
             }
             Self::Drivers => {
                 let container = task.and_then(|task| task.container.as_ref()).zip(description);
-                container.is_none_or(|(container, node)| missing_volume_driver(container, node).is_none() && has_log_driver(container, node))
+                container
+                    .is_none_or(|(container, node)| missing_volume_driver(container, node).is_none() && has_log_driver(container, node))
             }
             Self::Constraints => constraint::satisfied(task, node),
             Self::Platform => supports_platform(task, node),
@@ -107,5 +109,8 @@ pub(super) fn missing_volume_driver<'a>(container: &'a v1::CreateContainerReques
 }
 
 pub(super) fn has_log_driver(container: &v1::CreateContainerRequest, node: &v1::NodeDescription) -> bool {
-    container.log.as_ref().is_none_or(|log| matches!(log.driver.as_str(), "" | "json-file" | "none") || node.log_drivers.contains(&log.driver))
+    container
+        .log
+        .as_ref()
+        .is_none_or(|log| matches!(log.driver.as_str(), "" | "json-file" | "none") || node.log_drivers.contains(&log.driver))
 }

@@ -74,8 +74,12 @@ impl Remedies<'_> {
         }
         let replicas = state.service_by_name(service).and_then(|id| state.service(id)?.spec.as_ref()?.replicas);
         let fitting = replicas.map(|replicas| replicas.saturating_sub(self.waiting_tasks())).filter(|replicas| *replicas > 0);
-        let larger = "create a larger network with `rconctl network create --driver overlay --subnet SUBNET NAME` and move the service to it";
-        fitting.map_or_else(|| larger.to_owned(), |replicas| format!("run fewer tasks with `rconctl service scale {service}={replicas}`, or {larger}"))
+        let larger =
+            "create a larger network with `rconctl network create --driver overlay --subnet SUBNET NAME` and move the service to it";
+        fitting.map_or_else(
+            || larger.to_owned(),
+            |replicas| format!("run fewer tasks with `rconctl service scale {service}={replicas}`, or {larger}"),
+        )
     }
 
     /// With `labels`, the node is made to satisfy the constraints. Without, the service drops them.
@@ -93,7 +97,10 @@ impl Remedies<'_> {
             match obstacle {
                 Filter::Secrets => steps.push(format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)")),
                 Filter::Drivers => {
-                    let Some((container, description)) = task.and_then(|task| task.container.as_ref()).zip(node.description.as_ref()) else { continue };
+                    let Some((container, description)) = task.and_then(|task| task.container.as_ref()).zip(node.description.as_ref())
+                    else {
+                        continue;
+                    };
                     if let Some(driver) = filter::missing_volume_driver(container, description) {
                         let driver = constraint::quoted(driver);
                         steps.push(format!("install the plugin {driver} on node {host} (`rconctl node inspect {host}` lists its plugins)"));
@@ -102,7 +109,9 @@ impl Remedies<'_> {
                 }
                 Filter::Constraints if labels.is_none() => flags.push(constraint::removal_flags(task, node)),
                 Filter::Platform => {
-                    return format!("add a node of the image's platform {ADD_NODE}, or choose an image for node {host} with `rconctl service update --image IMAGE {service}`");
+                    return format!(
+                        "add a node of the image's platform {ADD_NODE}, or choose an image for node {host} with `rconctl service update --image IMAGE {service}`"
+                    );
                 }
                 Filter::Resources => flags.extend(self.reservation_flags(candidate)),
                 Filter::HostPorts => flags.extend(self.port_flags(candidate)),
@@ -137,8 +146,10 @@ impl Remedies<'_> {
         let hundredths = lowered(&|resources| resources.nano_cpus).map(|share| share / 10_000_000);
         let cpus = hundredths.map(|share| format!(" --reserve-cpu {}.{:02}", share / 100, share % 100));
         let memory = lowered(&|resources| resources.memory_bytes).map(|share| share >> 20);
-        let memory = memory.map(|mib| if mib < LEAST_MEMORY_MIB { " --reserve-memory 0".to_owned() } else { format!(" --reserve-memory {mib}m") });
-        let lacking = wanted.generic.keys().filter(|kind| lowered(&|resources| resources.generic.get(*kind).copied().unwrap_or(0)).is_some());
+        let memory =
+            memory.map(|mib| if mib < LEAST_MEMORY_MIB { " --reserve-memory 0".to_owned() } else { format!(" --reserve-memory {mib}m") });
+        let lacking =
+            wanted.generic.keys().filter(|kind| lowered(&|resources| resources.generic.get(*kind).copied().unwrap_or(0)).is_some());
         cpus.into_iter().chain(memory).chain(lacking.map(|kind| format!(" --generic-resource-rm {}", constraint::quoted(kind)))).collect()
     }
 

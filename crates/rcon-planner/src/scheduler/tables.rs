@@ -193,9 +193,10 @@ impl Entry {
     fn of(state: &State, task: &v1::Task) -> Option<Self> {
         let phase = match (task.state(), task.node()) {
             (TaskState::Pending, _) if !task.is_meant_to_stop() => Phase::Pending(Box::new(task.clone())),
-            (state @ (TaskState::Failed | TaskState::Rejected), Some(node)) => {
-                Phase::Failed { node, failure: Failure { time_ms: task.status.as_ref()?.time_ms, is_rejection: state == TaskState::Rejected } }
-            }
+            (state @ (TaskState::Failed | TaskState::Rejected), Some(node)) => Phase::Failed {
+                node,
+                failure: Failure { time_ms: task.status.as_ref()?.time_ms, is_rejection: state == TaskState::Rejected },
+            },
             (_, Some(node)) if task.is_active() => Phase::Active {
                 node,
                 usage: state.template_of(task).map(Usage::of).unwrap_or_default(),

@@ -50,7 +50,9 @@ impl Transition {
             return Err(Refusal::conflict(format!("service `{name}` was modified concurrently")).hint("read it again and retry").into());
         }
         let (spec, previous_spec) = match update.change() {
-            ServiceChange::Update if self.state.feature_level() >= SAFE_UPDATES_LEVEL && keeps_rollback_target(&old, update.spec.as_ref()) => {
+            ServiceChange::Update
+                if self.state.feature_level() >= SAFE_UPDATES_LEVEL && keeps_rollback_target(&old, update.spec.as_ref()) =>
+            {
                 (update.spec.clone(), old.previous_spec.clone())
             }
             ServiceChange::Update => (update.spec.clone(), old.spec.clone()),

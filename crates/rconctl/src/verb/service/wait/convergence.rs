@@ -144,7 +144,8 @@ fn of_stalled_update(view: &v1::ServiceView, tasks: &[v1::TaskView], update: &v1
     if view.running_tasks >= view.desired_tasks && view.up_to_date_tasks > 0 {
         return Verdict::Degraded(format!("service `{name}` has not converged ({outcome}); {see_tasks}"));
     }
-    let message = format!("service `{name}` has not converged: {} of {} tasks run its specification", view.up_to_date_tasks, view.desired_tasks);
+    let message =
+        format!("service `{name}` has not converged: {} of {} tasks run its specification", view.up_to_date_tasks, view.desired_tasks);
     let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(see_tasks);
     failure.causes.push(problems(tasks).first().map_or(outcome, |problem| format!("{}: {}", problem.task, problem.error)));
     Verdict::Failed(failure)
@@ -208,7 +209,12 @@ mod tests {
     fn task(state: v1::TaskState, cause: TaskCause, error: &str) -> [v1::TaskView; 1] {
         let status = Some(v1::TaskStatus { state: state.into(), error: error.into(), ..Default::default() });
         let origin = Some(v1::TaskOrigin { cause: cause.into(), ..Default::default() });
-        [v1::TaskView { task: Some(v1::Task { status, origin, ..Default::default() }), current: true, name: "web.1".into(), ..Default::default() }]
+        [v1::TaskView {
+            task: Some(v1::Task { status, origin, ..Default::default() }),
+            current: true,
+            name: "web.1".into(),
+            ..Default::default()
+        }]
     }
 
     /// The verdicts on one unchanging service at these seconds.
@@ -242,7 +248,8 @@ mod tests {
     #[test]
     fn tolerated_failures_are_a_success_only_if_all_replicas_run_and_some_are_updated() {
         for (running_tasks, up_to_date_tasks, succeeds) in [(3, 2, true), (2, 2, false), (3, 0, false)] {
-            let seen = v1::ServiceView { desired_tasks: 3, running_tasks, up_to_date_tasks, ..view(false, Some(UpdateState::Completed), |_| {}) };
+            let seen =
+                v1::ServiceView { desired_tasks: 3, running_tasks, up_to_date_tasks, ..view(false, Some(UpdateState::Completed), |_| {}) };
             let [_, verdict] = verdicts(&seen, &[], [0, 5]);
             assert!(verdict.is_final() && matches!(verdict, Verdict::Degraded(_)) == succeeds, "{verdict:?}");
         }

@@ -10,7 +10,8 @@ pub fn blocked(view: &v1::ServiceView, tasks: &[v1::TaskView], failed: &[String]
     let spec = view.service.as_ref()?.spec.as_ref()?;
     let dependency = spec.depends_on.iter().find(|dependency| !dependency.optional && failed.contains(&dependency.service))?;
     let message = format!("service `{}` waits for `{}`, which has failed", spec.name, dependency.service);
-    is_held(view, tasks).then(|| Verdict::Failed(Failure::new(FailureKind::FailedPrecondition, message).hint("fix that service; this one then starts")))
+    is_held(view, tasks)
+        .then(|| Verdict::Failed(Failure::new(FailureKind::FailedPrecondition, message).hint("fix that service; this one then starts")))
 }
 
 /// Whether a service has dependencies, and new tasks of which none has a node.
