@@ -67,7 +67,7 @@ impl Args {
         };
         self.settings.apply(&mut spec)?;
         self.lists.add_to(&mut spec, &Default::default())?;
-        check(&spec)?;
+        check(&spec, None)?;
         Ok(spec)
     }
 }

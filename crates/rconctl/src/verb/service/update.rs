@@ -87,7 +87,7 @@ impl Args {
             task.container.get_or_insert_default().command.clone_from(arguments);
         }
         task.force_update = task.force_update.wrapping_add(self.force.into());
-        check(&spec)?;
+        check(&spec, Some(&client::spec(view)))?;
         Ok(spec)
     }
 }

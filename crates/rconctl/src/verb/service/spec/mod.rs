@@ -21,14 +21,17 @@ pub use settings::Settings;
 use crate::report::{Report, invalid};
 
 /// Refuses a specification whose parts contradict each other, naming the flags. The managers check the rest.
-pub fn check(spec: &v1::ServiceSpec) -> Result<(), Report> {
+///
+/// A container that equals that of `stored` is not checked: an older release may have accepted it, and it must not block other changes.
+pub fn check(spec: &v1::ServiceSpec, stored: Option<&v1::ServiceSpec>) -> Result<(), Report> {
     if let Some(endpoint) = &spec.endpoint
         && endpoint.mode() == v1::EndpointMode::Dnsrr
         && endpoint.ports.iter().any(|port| port.mode() == v1::PublishMode::Ingress)
     {
         return Err(invalid("--publish: the routing mesh cannot be used with --endpoint-mode dnsrr; publish with mode=host, or use vip"));
     }
-    Ok(spec.task.iter().flat_map(|task| &task.container).try_for_each(task_template::check)?)
+    let [container, stored] = [Some(spec), stored].map(|spec| spec?.task.as_ref()?.container.as_ref());
+    Ok(container.filter(|_| container != stored).map_or(Ok(()), task_template::check)?)
 }
 
 /// Overwrites a field if its flag was given.

@@ -229,3 +229,13 @@ fn the_host_flag_of_create_does_not_name_the_socket() {
         assert!(format!("{:?}", cli.command).contains("db:10.0.0.5"));
     }
 }
+
+#[test]
+fn a_stored_template_that_fails_blocks_only_changes_of_its_container() {
+    let mut spec = stored();
+    spec.task.as_mut().unwrap().container.as_mut().unwrap().hostname = "{{.Nothing}}".into();
+    assert_eq!(update(spec.clone(), "--replicas 0").unwrap().replicas, Some(0));
+    assert!(update(spec.clone(), "--rollback").is_ok());
+    assert!(update(spec.clone(), "--user nobody").unwrap_err().contains("--hostname"));
+    assert!(update(spec, "--hostname web").is_ok());
+}
