@@ -7,6 +7,7 @@ mod authority;
 mod backups;
 mod closed;
 mod cluster_ports;
+mod combinations;
 mod compatibility;
 mod compose;
 mod containers;
