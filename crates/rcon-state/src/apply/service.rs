@@ -51,7 +51,9 @@ impl Transition {
         }
         let (spec, previous_spec) = match update.change() {
             ServiceChange::Update
-                if self.state.feature_level() >= SAFE_UPDATES_LEVEL && keeps_rollback_target(&old, update.spec.as_ref()) =>
+                if self.state.feature_level() >= SAFE_UPDATES_LEVEL
+                    && keeps_rollback_target(&old, update.spec.as_ref())
+                    && !self.has_proven_itself(&old) =>
             {
                 (update.spec.clone(), old.previous_spec.clone())
             }
@@ -172,7 +174,14 @@ impl Transition {
         let addresses = self.allocate_addresses(&service, &spec)?;
         let earlier = std::mem::replace(&mut service.addresses, addresses);
         service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
-        service.released_addresses.clear();
+        let is_held = |network: &[u8]| service.addresses.iter().any(|address| address.network_id == network && !address.ipv4.is_empty());
+        let previous = service.previous_spec.iter().flat_map(|spec| &spec.task).flat_map(|task| &task.container);
+        let rollback_networks: Vec<NetworkId> =
+            previous.flat_map(|container| &container.networks).filter_map(|attachment| attachment.network.parse().ok()).collect();
+        let is_wanted_back = |old: &&v1::ServiceAddress| {
+            NetworkId::from_slice(&old.network_id).is_ok_and(|network| rollback_networks.contains(&network)) && !is_held(&old.network_id)
+        };
+        service.released_addresses = service.released_addresses.iter().filter(is_wanted_back).cloned().collect();
         self.keep_addresses_in_use(id, &mut service, &earlier);
         (service.version, service.spec_version, service.updated_ms) = (self.index, self.index, self.time_ms);
         if spec.task.iter().flat_map(v1::TaskSpec::local_volumes).next().is_none() {
@@ -227,6 +236,17 @@ impl Transition {
         }
     }
 
+    /// Whether all tasks of a service have run its current template for a while. Nothing ends the pause of an update that recovered.
+    fn has_proven_itself(&self, service: &v1::Service) -> bool {
+        let monitor_ms = service.spec.as_ref().and_then(|spec| spec.update?.monitor_ms).unwrap_or(0).max(PROVEN_AFTER_MS);
+        let tasks = ServiceId::from_slice(&service.id).into_iter().flat_map(|id| self.state.tasks_of_service(id)).map(|(_, task)| task);
+        let mut wanted = tasks.filter(|task| task.is_active() && !task.is_meant_to_stop()).peekable();
+        let is_proven = |task: &v1::Task| {
+            task.template_id == service.template_id && task.is_serving() && task.running_ms.saturating_add(monitor_ms) <= self.time_ms
+        };
+        wanted.peek().is_some() && wanted.all(is_proven)
+    }
+
     /// No node is told of a service's status.
     fn write_status(&mut self, id: ServiceId, old: v1::Service, status: Option<v1::ServiceStatus>) {
         self.state.workloads.services.insert(id, Arc::new(v1::Service { version: self.index, status, ..old }));
@@ -239,6 +259,9 @@ impl Transition {
         }
     }
 }
+
+/// How long the tasks of a paused update must have run, at least, for their version to become the rollback target. Part of `apply`.
+const PROVEN_AFTER_MS: u64 = 10 * 60 * 1_000;
 
 /// Whether an update leaves the previous specification alone, because the current one is not known to work.
 ///
