@@ -10,6 +10,9 @@ pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(),
     let mut of_nodes = state.nodes().map(|(_, node)| ClusterPort::of_node(node, cluster.data_path_port, cluster.encrypted_port));
     let mut taken = of_nodes.next().unwrap_or_default();
     taken.retain(|own| spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| own.is_published_by(port)));
+    // An earlier release may have stored such a service, which must remain changeable.
+    let stored = state.service_by_name(&spec.name).and_then(|id| state.service(id));
+    taken.retain(|own| !stored.iter().flat_map(|service| &service.ports).any(|port| own.is_published_by(port)));
     if !taken.is_empty() {
         of_nodes.for_each(|ports| taken.retain(|port| ports.contains(port)));
     }
@@ -54,6 +57,15 @@ mod tests {
                 assert_eq!(check_service(&state, &publishing(port, other, mode)), Ok(()));
             }
         }
+    }
+
+    #[test]
+    fn a_service_that_was_stored_with_a_port_of_the_cluster_can_be_changed() {
+        let mut fixture = Fixture::new();
+        let stored = publishing(51820, "udp", v1::PublishMode::Host);
+        fixture.create_service(stored.clone());
+        assert_eq!(check_service(&fixture.state, &v1::ServiceSpec { replicas: Some(0), ..stored }), Ok(()));
+        assert!(check_service(&fixture.state, &publishing(4789, "udp", v1::PublishMode::Host)).is_err());
     }
 
     #[test]

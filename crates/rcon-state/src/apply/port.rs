@@ -30,12 +30,18 @@ impl Transition {
             }
             own.insert(port.published, port);
         }
+        let cluster = self.state.cluster().filter(|_| self.has_level(rcon_proto::services::TRAFFIC_LEVEL));
+        let of_cluster = cluster.map_or([0; 2], |cluster| [cluster.data_path_port, cluster.encrypted_port]);
         let mut candidates = Candidates::new(self.state.service(id).map_or(&[][..], |service| &service.ports));
         let allocate = |port: &'a v1::ServicePort| -> Result<v1::ServicePort, Refusal> {
             if !is_automatic(port) {
                 return Ok(port.clone());
             }
-            let is_free = |number: &u32| !own.conflicts(*number, port) && others.owner(*number, port).is_none();
+            let is_free = |number: &u32| {
+                !(port.protocol == "udp" && of_cluster.contains(number))
+                    && !own.conflicts(*number, port)
+                    && others.owner(*number, port).is_none()
+            };
             let published = candidates.take(port, is_free).ok_or_else(|| {
                 let (first, last) = AUTOMATIC_PORTS.into_inner();
                 Refusal::exhausted(format!("--publish: all ports from {first} to {last} are in use")).hint("name a published port")
