@@ -89,6 +89,10 @@ impl Convergence {
         let config = if service.change() == ServiceChange::Rollback { spec.rollback } else { spec.update };
         let monitor_ms = config.and_then(|config| config.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS);
         let serving = || tasks.iter().flat_map(|view| &view.task).filter(|task| task.is_serving());
+        if serving().next().is_none() && tasks.iter().flat_map(|view| &view.task).any(|task| task.state() == v1::TaskState::Running) {
+            self.stable = None;
+            return Verdict::Converging;
+        }
         // The leader does not wait for added replicas, for restarts, or for slots that had no node.
         if update.is_some_and(|update| serving().all(|task| task.running_ms.saturating_add(monitor_ms) <= update.completed_ms)) {
             return Verdict::Converged;
@@ -106,8 +110,13 @@ impl Convergence {
     /// Whether tasks are still coming or going, or wait for their dependencies. Restarts are no progress, or a crash loop would never end.
     fn is_settling(&mut self, view: &v1::ServiceView, tasks: &[v1::TaskView], now: Duration) -> bool {
         let is_restart = |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart);
-        let is_changing = |task: &v1::Task| task.is_active() && (task.is_meant_to_stop() || !(task.is_serving() || is_restart(task)));
-        let is_busy = tasks.iter().flat_map(|view| &view.task).any(is_changing) || is_held(view, tasks);
+        // A task on a node that is down never reports its end, and the view does not count it as running.
+        let all = || tasks.iter().flat_map(|view| &view.task);
+        let awaits_stop = view.running_tasks > all().filter(|task| task.is_serving()).count() as u64;
+        let is_changing = |task: &v1::Task| {
+            task.is_active() && if task.is_meant_to_stop() { awaits_stop } else { !(task.is_serving() || is_restart(task)) }
+        };
+        let is_busy = all().any(is_changing) || is_held(view, tasks);
         let missing = view.desired_tasks.abs_diff(view.running_tasks);
         let (since, least) = self.progress.get_or_insert((now, missing));
         if is_busy || missing < *least {
