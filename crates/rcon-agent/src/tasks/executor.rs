@@ -67,8 +67,10 @@ impl Executor {
         if let Some(tag) = Box::pin(images.tag_to_check(image)).await
             && let Some(pinned) = Box::pin(images.pin_tag(&tag, self.registry_login(task).await)).await
         {
-            Box::pin(self.fetch_missing_image(task, &pinned, platform)).await?;
-            images.move_tag(image, &pinned).await?;
+            match Box::pin(self.fetch_missing_image(task, &pinned, platform)).await {
+                Ok(_) => images.move_tag(image, &pinned).await?,
+                Err(failure) => warn!(%failure, image, "could not pull the tag's current image; using this node's copy if there is one"),
+            }
         }
         Box::pin(self.fetch_missing_image(task, image, platform)).await
     }
