@@ -13,7 +13,8 @@ pub fn settings(logging: Field<'_>) -> v1::LogSettings {
     if driver != "journald" {
         keys.extend(["max-size", "max-file"]);
     }
-    if options.get("mode").text() == Some("non-blocking") {
+    // A size of 0 means the default.
+    if options.get("mode").text() == Some("non-blocking") && options.get("max-buffer-size").text() != Some("0") {
         keys.push("max-buffer-size");
     }
     let given: Vec<_> = keys.into_iter().filter_map(|key| Some((key, options.get(key).text()?))).collect();
