@@ -119,7 +119,7 @@ async fn admit(shared: &Shared, request: &v1::JoinRequest) -> Result<v1::JoinRes
     let mut member = None;
     let propose = |state: &State| {
         let now = SystemTime::now();
-        match decide(state, request, &key.digest(), milliseconds(now))? {
+        match decide(state, request, &key.digest(), shared.replica.consensus().now_ms())? {
             Decision::Member(node) => {
                 member = Some(node);
                 Ok(None)

@@ -2,7 +2,7 @@
 
 use std::{
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use rcon_proto::{convert, v1};
@@ -21,7 +21,6 @@ use crate::{
     rotation,
     shared::{Shared, lock},
     tokens,
-    transaction::milliseconds,
 };
 
 /// The least time between two scans of all nodes; nothing in a cluster of a few.
@@ -121,7 +120,7 @@ async fn carry_out(shared: &Shared, step: &Step) -> Result<(), Failure> {
 pub(super) async fn tokens(shared: Arc<Shared>) {
     loop {
         let state = shared.replica.state();
-        let expired = tokens::expired(&state, milliseconds(SystemTime::now()));
+        let expired = tokens::expired(&state, shared.replica.consensus().now_ms());
         for some in expired.chunks(OPS_PER_TXN) {
             let change = some.iter().fold(Change::default(), |mut change, id| {
                 change.ops.push(v1::op::Op::RemoveToken(convert::id_bytes(*id)));
