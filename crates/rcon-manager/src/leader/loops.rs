@@ -1,9 +1,6 @@
 //! The leader's loops: pure decisions of other modules, carried out.
 
-use std::{
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use rcon_proto::{convert, v1};
 use rcon_state::{ObjectKey, State};

@@ -10,6 +10,7 @@ use rcon_state::State;
 use rcon_types::NodeId;
 
 use super::{
+    commands::is_unavailable,
     listing::{node_list, node_name},
     needs::{Need, Needs, Obstacle, Place},
     survey::former_node,
@@ -131,9 +132,13 @@ impl Advice<'_> {
 
     fn on_outdated(&self, name: &str, claimed: Option<NodeId>, later: NodeId) -> String {
         let (host, option) = (self.name(name, later), claimed.map(|node| format!(" --from {}", self.name(name, node))).unwrap_or_default());
+        let keep = claimed.filter(|node| self.state.volume_copy(name, *node).is_some_and(|copy| !is_unavailable(self.state, copy)));
+        let keep = keep.filter(|node| super::adopt(self.state, name, *node, "").is_ok()).map_or_else(String::new, |node| {
+            format!("keep the one of the backup with `rconctl volume adopt {name} {}`, or ", self.name(name, node))
+        });
         format!(
-            "no suitable node (the cluster was restored, and after its backup volume `{name}` was used on node {host}); go on with that \
-             copy with `rconctl volume adopt{option} {name} {host}`"
+            "no suitable node (the cluster was restored, and after its backup volume `{name}` was used on node {host}); {keep}go on with \
+             the later copy with `rconctl volume adopt{option} {name} {host}`"
         )
     }
 

@@ -166,7 +166,7 @@ impl<'a> Resolver<'a> {
         // The cluster has found this data, and so does not know whose it is.
         let is_found =
             |node: &NodeId| survey.copies.contains_key(node) && state.volume_copy(name, *node).is_none_or(|copy| copy.creator.is_empty());
-        let last_node = lost_history::last_use(state, name, &template.service_name, slot).map(|(_, node)| node);
+        let last_node = lost_history::last_node(state, name, &template.service_name, slot);
         if let Some(node) = last_node.filter(is_found) {
             return Ok((Place::Among { nodes: [node].into(), most: 1 }, Effect::AllSlots));
         }

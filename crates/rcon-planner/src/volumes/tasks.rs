@@ -42,6 +42,7 @@ pub(crate) fn must_stop(state: &State, task: &v1::Task) -> bool {
     let Some((node, template)) = task.node().zip(state.template_of(task)).filter(|_| task.slot > 0) else { return false };
     let is_moving = |volume: &SlotVolume| state.volume_copy(&volume.name, node).is_some_and(|copy| copy.destination().is_some());
     pins::of_slot(state, template, task.slot).is_some_and(|pin| pin != node)
+        || task.volumes.iter().any(|volume| super::lost_history::replacement(state, &volume.name, node).is_some())
         || mounts::of_task(state, task).iter().any(|volume| is_moving(volume) || is_superseded(state, task, volume))
 }
 

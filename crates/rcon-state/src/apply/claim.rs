@@ -56,7 +56,7 @@ impl Transition {
         }
         if let Some((must_exist, mut claim)) = kept.map(|copy| copy.used && copy.exists).zip(old.clone()) {
             if claim.epoch != self.state.epoch() {
-                claim = self.dated(claim);
+                claim.epoch = self.state.epoch();
                 self.volumes_mut().put_claim(claim.clone());
             }
             return Some(v1::TaskVolume { name: name.clone(), must_exist, claimed_ms: claim.claimed_ms });

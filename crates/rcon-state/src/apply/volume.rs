@@ -35,6 +35,15 @@ impl Transition {
             check_name(&volume.name)?;
             self.state.workloads.volumes.write_reported(node, &volume.name, Some(volume.clone()));
             self.volume_reported(volume, node);
+            let is_later = |used: &&v1::VolumeUse| {
+                self.state.volume_claim(&used.service, used.slot, &volume.name).is_some_and(|claim| claim.claimed_ms < used.claimed_ms)
+            };
+            let nodes = volume
+                .uses
+                .iter()
+                .filter(is_later)
+                .filter_map(|used| self.state.volume_claim(&used.service, used.slot, &volume.name)?.node());
+            self.decide_again(nodes.flat_map(|claimed| self.claimants(&volume.name, claimed)).collect());
         }
         if update.is_last {
             self.confirm_obsolete_copies(node);
