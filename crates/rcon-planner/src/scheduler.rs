@@ -91,8 +91,7 @@ impl Group<'_> {
                     if best.is_none() && class == Class::New && !may_be_bound {
                         cursor.skip_rest();
                     }
-                    let in_place = best.filter(|best| self.is_better_in_place(batch, &task, *best));
-                    let in_place = in_place.and_then(|_| self.place_in_slot(batch, &task, None, &Needs::default()));
+                    let in_place = best.and_then(|best| self.instead_of_failing(batch, &task, best));
                     in_place.or(best).or_else(|| self.place_in_slot(batch, &task, None, &Needs::default()))
                 }
             };
@@ -113,12 +112,16 @@ impl Group<'_> {
         }
     }
 
-    /// Whether the only nodes with room are `failing` ones, while the task that this update replaces is on a node that is not.
-    fn is_better_in_place(&self, batch: &Batch<'_>, task: &v1::Task, failing: NodeId) -> bool {
+    /// The node of the task that an update replaces, if tasks keep failing on the `best` other one, and this one fits beside its predecessor.
+    fn instead_of_failing(&self, batch: &Batch<'_>, task: &v1::Task, best: NodeId) -> Option<NodeId> {
         let is_failing = |node| batch.tables.failing_until_ms(self.id, node).is_some_and(|time_ms| time_ms > self.now_ms);
-        task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Update)
-            && is_failing(failing)
-            && binding::predecessors(batch.state, task).last().and_then(|(_, old)| old.node()).is_some_and(|node| !is_failing(node))
+        if task.origin.as_ref()?.cause() != TaskCause::Update || !is_failing(best) {
+            return None;
+        }
+        let (old, predecessor) = binding::predecessors(batch.state, task).last()?;
+        let id = predecessor.node().filter(|id| !is_failing(*id))?;
+        let load = batch.tables.load_beside(id, self.template, task, &[old]);
+        filter::failures(self.template, batch.state.node(id)?, &load).is_empty().then_some(id)
     }
 
     /// Tries the `required` node, or else that of the task which this one replaces. The slot's own tasks must not keep it out.

@@ -17,7 +17,7 @@ fn a_rejected_task_goes_to_another_node_at_once_whatever_the_restart_policy() {
 
 #[test]
 fn a_node_that_rejects_tasks_does_not_fail_an_update() {
-    for spec in [web(2), web(2).start_first(), web(2).one_per_node(), web(2).memory(3)] {
+    for spec in [web(2), web(2).start_first(), web(2).one_per_node(), web(2).host_port(80)] {
         let mut cluster = Cluster::new(3);
         cluster.create(spec.clone().constraint("node.hostname!=h1"));
         cluster.run(10);

@@ -102,7 +102,7 @@ fn a_missing_image_pauses_the_update_and_stops_nothing() {
     for spec in [web(2), web(2).start_first(), web(2).host_port(80)] {
         let mut cluster = Cluster::running(2, spec.clone());
         cluster.update(spec.clone().image("missing"));
-        assert_eq!(cluster.run(120), ["0 rejected 1 missing"; 2], "each node is tried once");
+        assert_eq!(cluster.run(120), ["0 rejected 1 missing"; 2], "the first rejection may be the node's fault");
         let status = cluster.update_status();
         assert_eq!(status.state(), UpdateState::Paused);
         assert!(

@@ -10,7 +10,7 @@ use super::{slot::SlotPlanner, task::origin};
 use crate::scheduler::check_node;
 
 /// The most rejections in a row that are followed by another try at once. Where all nodes reject a task, the cause is not theirs.
-const MAX_RELOCATIONS: usize = 4;
+const MAX_RELOCATIONS: u64 = 4;
 
 impl SlotPlanner<'_> {
     /// Creates the newest task once more if it was just rejected and may succeed elsewhere. The scheduler ranks its node last.
@@ -32,7 +32,10 @@ impl SlotPlanner<'_> {
         // Tries that were trimmed from the history cannot be counted.
         let before = self.tasks.iter().rev().nth(tries.len()).map_or(0, |(_, task)| task.sequence);
         let is_untried = |id| tries.iter().all(|task| task.node() != Some(id));
-        task.sequence - before <= MAX_RELOCATIONS as u64
+        // The scheduler returns to a node only if no other has room.
+        let is_repeated = tries.iter().skip(1).any(|earlier| earlier.node_id == task.node_id);
+        !is_repeated
+            && task.sequence - before <= MAX_RELOCATIONS
             && context.state.nodes().any(|(id, node)| is_untried(id) && check_node(context.template, node).is_ok())
     }
 }
