@@ -72,3 +72,17 @@ fn a_bad_update_is_rolled_back_although_the_service_was_relabelled_during_it() {
     cluster.run(30);
     assert_eq!((cluster.update_state(), &cluster.service().spec), (UpdateState::RollbackCompleted, &Some(web(3).0)));
 }
+
+#[test]
+fn a_paused_update_whose_tasks_have_run_for_long_becomes_the_rollback_target() {
+    for (seconds, target) in [(30, "v1"), (700, "v2")] {
+        let mut cluster = Cluster::running(1, web(1));
+        cluster.update(web(1).image("v2"));
+        cluster.run(4);
+        cluster.exit(1, 1);
+        cluster.run(seconds);
+        assert_eq!(cluster.update_state(), UpdateState::Paused);
+        cluster.update(web(1).image("v3"));
+        assert_eq!(cluster.service().previous_spec.clone().unwrap().task.unwrap().container.unwrap().image, target);
+    }
+}

@@ -97,3 +97,16 @@ fn a_drain_does_not_wait_for_the_first_batch() {
     cluster.set_availability(3, Availability::Drain);
     assert_eq!(cluster.run(10), ["1 down 3 v1", "2 up 3 v2"]);
 }
+
+#[test]
+fn a_task_that_its_node_withdraws_within_the_monitor_time_fails_the_update_before_it_has_ended() {
+    let mut cluster = Cluster::running(1, web(3));
+    cluster.update(web(3).image("v2"));
+    cluster.run(4);
+    let newest = cluster.tasks().into_iter().max_by_key(|task| task.running_ms).unwrap().clone();
+    let withdrawn = rcon_proto::v1::TaskStatus { withdrawn: true, ..newest.status.clone().unwrap() };
+    cluster.log.apply(vec![crate::harness::agent::report(&newest, withdrawn)]);
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    assert_eq!(cluster.update_state(), UpdateState::Paused);
+}

@@ -277,3 +277,24 @@ fn a_copy_that_is_given_up_before_its_node_has_reported_it_stays_closed() {
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web").len(), 1);
 }
+
+#[test]
+fn a_slot_stops_when_a_node_that_was_down_after_a_restore_returns_with_a_later_copy() {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.adopt("data", 2, "").unwrap();
+    cluster.run(20);
+    record_use(&mut cluster, 2, 1);
+    cluster.log.restore(&backup);
+    cluster.disconnect(2);
+    cluster.log.change(v1::ServiceChange::Update, db().image("v2").into());
+    cluster.run(60);
+    assert_eq!(cluster.nodes_of("web"), [1]);
+    cluster.reconnect(2);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    cluster.adopt("data", 1, "").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [1]);
+}

@@ -116,7 +116,9 @@ impl Convergence {
         let is_changing = |task: &v1::Task| {
             task.is_active() && if task.is_meant_to_stop() { awaits_stop } else { !(task.is_serving() || is_restart(task)) }
         };
-        let is_busy = all().any(is_changing) || is_held(view, tasks);
+        let lacks_node = |task: &v1::Task| task.status.as_ref().is_some_and(|status| status.error.starts_with("no suitable node"));
+        let is_busy = all().any(is_changing)
+            || (is_held(view, tasks) && !all().any(|task| task.state() == v1::TaskState::Pending && lacks_node(task)));
         let missing = view.desired_tasks.abs_diff(view.running_tasks);
         let (since, least) = self.progress.get_or_insert((now, missing));
         if is_busy || missing < *least {
@@ -252,6 +254,17 @@ mod tests {
         let seen = view(false, Some(UpdateState::Completed), |service| service.spec = Some(spec));
         let waiting = task(v1::TaskState::Pending, TaskCause::New, "waiting for service db to start");
         assert_eq!(verdicts(&seen, &waiting, [0, 60])[1], Verdict::Converging);
+        let stranded = task(v1::TaskState::Pending, TaskCause::New, "no suitable node (insufficient memory)");
+        assert!(matches!(verdicts(&seen, &stranded, [0, 60])[1], Verdict::Failed(_)));
+    }
+
+    #[test]
+    fn a_stopping_task_is_awaited_only_while_its_node_is_up() {
+        let mut tasks = task(v1::TaskState::Running, TaskCause::New, "");
+        tasks[0].task.as_mut().unwrap().set_desired_state(v1::TaskState::Shutdown);
+        let seen = |running_tasks| v1::ServiceView { desired_tasks: 2, running_tasks, ..view(false, Some(UpdateState::Completed), |_| {}) };
+        assert_eq!(verdicts(&seen(1), &tasks, [0, 60])[1], Verdict::Converging);
+        assert!(matches!(verdicts(&seen(0), &tasks, [0, 60])[1], Verdict::Failed(_)));
     }
 
     #[test]
