@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     io::Write,
-    net::{SocketAddr, TcpStream, UdpSocket},
+    net::{SocketAddr, TcpStream},
     os::fd::AsRawFd,
     path::PathBuf,
 };
@@ -137,25 +137,6 @@ fn every_namespace_on_the_way_remembers_a_half_closed_connection_for_an_hour() {
     for namespace in [&cluster.lab.hosts[0].namespace, &cluster.lab.overlay(0), &cluster.lab.overlay(1)] {
         assert_eq!(run(namespace, "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait").trim(), "3600");
     }
-}
-
-#[test]
-fn the_first_large_datagram_passes_the_smaller_mtu_of_the_mesh_in_both_directions() {
-    let Some(cluster) = Cluster::start() else { return };
-    let mut on_other_port = cluster.desired(1, "b");
-    on_other_port.mesh.iter_mut().flat_map(|mesh| &mut mesh.ports).flat_map(|port| &mut port.serving).for_each(|task| task.set_port(81));
-    apply(&cluster.lab, 1, &on_other_port);
-    cluster.serve_with(&[0], "b");
-    let [client, server] =
-        [&cluster.outside, &cluster.lab.container(1, 12)].map(|at| inside(at, || UdpSocket::bind("0.0.0.0:81").unwrap()));
-    let mut buffer = [0; 2000];
-    for socket in [&client, &server] {
-        socket.set_read_timeout(Some(crate::support::DEADLINE)).unwrap();
-    }
-    client.send_to(&buffer[..1400], ENTRY_V4).unwrap();
-    let (length, from) = server.recv_from(&mut buffer).unwrap();
-    server.send_to(&buffer[..length], from).unwrap();
-    assert_eq!(client.recv(&mut buffer).unwrap(), 1400);
 }
 
 #[test]

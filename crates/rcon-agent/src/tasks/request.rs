@@ -6,6 +6,10 @@ use rcon_types::{Failure, FailureKind, NetworkId};
 
 use crate::operations::SERVICE_NAME_LABEL;
 
+/// Makes IPv4 sockets send without the DF flag, unless they ask for it. With 3, unlike 1, an ICMP error does not drop a path's MTU to the
+/// minimum (`Documentation/networking/ip-sysctl.rst`).
+const ALLOW_FRAGMENTS: (&str, &str) = ("net.ipv4.ip_no_pmtu_disc", "3");
+
 /// The request that creates the container of `task` on `node`.
 pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> Result<v1::CreateContainerRequest, Failure> {
     let missing = || Failure::new(FailureKind::Internal, "the task's template has no container");
@@ -17,6 +21,11 @@ pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::No
     request.command.splice(..0, spec.entrypoint_args.iter().cloned());
     request.labels.extend(swarm_labels(context).map(|(key, value)| (key.to_owned(), value)));
     request.publications = host_ports(template).map(publication).collect();
+    // The mesh's MTU may be below the task's, and no server resends a UDP reply after an ICMP error.
+    if has_udp_in_mesh(template) {
+        let (name, value) = ALLOW_FRAGMENTS;
+        request.security.get_or_insert_default().sysctls.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
     // The service's aliases name its VIP, not its tasks.
     request.networks.iter_mut().for_each(|network| network.aliases.clear());
     if !template.network_ids.is_empty() {
@@ -39,6 +48,11 @@ fn swarm_labels(context: TaskContext) -> impl Iterator<Item = (&'static str, Str
 
 fn host_ports(template: &v1::Template) -> impl Iterator<Item = &v1::ServicePort> {
     template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).filter(|port| port.mode() == v1::PublishMode::Host)
+}
+
+fn has_udp_in_mesh(template: &v1::Template) -> bool {
+    let mut ports = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    !template.network_ids.is_empty() && ports.any(|port| port.mode() == v1::PublishMode::Ingress && port.protocol == "udp")
 }
 
 fn publication(port: &v1::ServicePort) -> v1::PortPublication {
@@ -70,6 +84,23 @@ mod tests {
         assert!(request.name.starts_with("web.2.") && request.labels["com.docker.swarm.task.name"] == request.name);
         assert_eq!(request.labels[SERVICE_NAME_LABEL], "web");
         assert_eq!(request.command, ["-c", "true"]);
+    }
+
+    #[test]
+    fn a_task_with_a_udp_port_in_the_mesh_lets_its_packets_be_fragmented() {
+        let setting = |protocol: &str, mode: v1::PublishMode, own: Option<&str>| {
+            let ports = vec![v1::ServicePort { protocol: protocol.into(), target: 53, mode: mode.into(), ..Default::default() }];
+            let endpoint = Some(v1::EndpointSpec { ports, ..Default::default() });
+            let template = v1::Template { endpoint, network_ids: vec![vec![7; 16].into()], ..Default::default() };
+            let sysctls = own.map(|value| (ALLOW_FRAGMENTS.0.to_owned(), value.to_owned())).into_iter().collect();
+            let security = Some(v1::Security { sysctls, ..Default::default() });
+            let container = Some(v1::CreateContainerRequest { security, ..Default::default() });
+            request(v1::TaskSpec { container, ..Default::default() }, template).security.unwrap().sysctls.remove(ALLOW_FRAGMENTS.0)
+        };
+        assert_eq!(setting("udp", v1::PublishMode::Ingress, None).as_deref(), Some("3"));
+        assert_eq!(setting("udp", v1::PublishMode::Ingress, Some("0")).as_deref(), Some("0"));
+        assert_eq!(setting("udp", v1::PublishMode::Host, None), None);
+        assert_eq!(setting("tcp", v1::PublishMode::Ingress, None), None);
     }
 
     #[test]

@@ -3,8 +3,6 @@
 //! A task's node marks each connection with the node it came from. Replies get that mark, which selects one route for all nodes. Its next
 //! hop is a placeholder, whose MAC address the bridge replaces according to the mark.
 
-use rcon_types::Mtu;
-
 use super::{ANY_NODE, MESH_VNI, SUBNET_V4, SUBNET_V6};
 use crate::{
     firewall::{EGRESS, INSIDE_V4, INSIDE_V6},
@@ -17,14 +15,9 @@ use crate::{
 /// One client port can reach one task through two entry nodes. A conntrack zone for each entry node, taken from the last two bytes of its MAC
 /// address, keeps those connections apart. The `route` chain is for refusals and ICMP errors, which the namespace itself sends.
 ///
-/// The mesh's MTU is below that of clients and of most tasks, and nobody resends a UDP datagram after an ICMP error. So large ones lose
-/// their DF flag and are fragmented. Those without an id keep it: they could not be reassembled safely (RFC 6864), and come from sockets
-/// that do their own path MTU discovery, such as QUIC servers.
-///
 /// A container that connects to this node's address in the mesh means a machine outside ([`crate::egress`]). A translation that changes
 /// nothing keeps the load balancer from that connection.
 pub(crate) fn inet_chains() -> String {
-    let smallest_mtu = Mtu::SMALLEST.0;
     let bridge = names::bridge(MESH_VNI);
     format!(
         "\tmap {NODE_MARKS} {{
@@ -44,10 +37,6 @@ pub(crate) fn inet_chains() -> String {
 \t\ttype filter hook prerouting priority -150; policy accept;
 \t\tiifname \"{bridge}\" ct state new ct mark set ether saddr map @{NODE_MARKS}
 \t\tct direction reply ct mark != 0 meta mark set ct mark
-\t}}
-\tchain mesh_fragments {{
-\t\ttype filter hook prerouting priority -90; policy accept;
-\t\tip protocol udp ip length > {smallest_mtu} ip id != 0 ct status dnat ip frag-off set 0
 \t}}
 \tchain mesh_bypass {{
 \t\ttype nat hook prerouting priority -101; policy accept;
