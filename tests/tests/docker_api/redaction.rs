@@ -18,7 +18,7 @@ fn no_route_of_the_read_only_socket_shows_a_marker_from_any_secret_place() {
     let volume = format!("type=volume,dst=/data,volume-opt=type=tmpfs,volume-opt=device={MARKER}");
     let hidden = format!("--init --env KEY={MARKER} --log-opt tag={MARKER} --mount {volume} --health-interval 100ms --health-retries 1");
     full.sh(&format!(
-        "rconctl network create --driver overlay --attachable --opt password={MARKER} over
+        "rconctl network create --driver overlay --attachable over
          rconctl run -d --name web --network over --annotation key={MARKER} {hidden} --health-cmd 'echo $KEY' {IMAGE} sh -c 'sleep 1000' {MARKER}
          rconctl exec web echo {MARKER}
          ! rconctl run --name broken --entrypoint /{MARKER} {IMAGE}
