@@ -36,15 +36,20 @@ async fn what_is_proposed_on_any_manager_is_read_on_any_other() {
 async fn a_transaction_gets_the_leaders_time_whatever_its_proposer_says() {
     let cluster = Cluster::new(3).await;
     for (position, host) in cluster.hosts.iter().enumerate() {
-        let name = format!("s{position}");
-        let spec = Some(v1::ServiceSpec { name: name.clone(), ..Default::default() });
-        let service = v1::Service { id: vec![position as u8 + 1; 16].into(), spec, ..Default::default() };
-        let before_ms = host.consensus().now_ms();
-        let txn = v1::Txn { time_ms: before_ms + 120_000, ..cluster.txn(vec![v1::op::Op::CreateService(service)]) };
+        let (digest, before_ms) = (vec![position as u8 + 1; 32], host.consensus().now_ms());
+        // Valid for an hour, by a clock that is two minutes ahead.
+        let token = v1::JoinToken {
+            id: digest[..16].to_vec().into(),
+            secret_sha256: digest.into(),
+            role: v1::Role::Worker.into(),
+            expires_ms: before_ms + 120_000 + 3_600_000,
+            ..Default::default()
+        };
+        let txn = v1::Txn { time_ms: before_ms + 120_000, ..cluster.txn(vec![v1::op::Op::PutToken(token.clone())]) };
         host.consensus().propose(txn).await.unwrap();
         let state = host.consensus().state();
-        let created_ms = state.service(state.service_by_name(&name).unwrap()).unwrap().created_ms;
-        assert!((before_ms..before_ms + 60_000).contains(&created_ms), "{created_ms} is not shortly after {before_ms}");
+        let issued_ms = state.tokens().find(|(_, stored)| stored.id == token.id).unwrap().1.expires_ms - 3_600_000;
+        assert!((before_ms..before_ms + 60_000).contains(&issued_ms), "{issued_ms} is not shortly after {before_ms}");
     }
 }
 

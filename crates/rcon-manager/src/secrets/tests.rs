@@ -78,6 +78,9 @@ fn a_new_version_updates_its_users_and_is_kept_while_a_rollback_needs_it() {
     assert_eq!((versions_in_use(&fixture), view(&fixture).stored_versions), (vec![1], vec![1, 2]));
     put(&mut fixture, &request("three")).unwrap();
     assert_eq!((versions_in_use(&fixture), view(&fixture).stored_versions), (vec![3], vec![1, 3]));
+    // An update that is still in progress would keep its rollback target.
+    let v1::Service { id: service_id, spec_version, .. } = fixture.state.service(web).unwrap().clone();
+    fixture.apply(vec![Op::SetServiceStatus(v1::SetServiceStatus { service_id, spec_version, status: None })]);
     let same = fixture.state.service(web).unwrap().spec.clone();
     fixture.apply(vec![change(&fixture, web, ServiceChange::Update, same)]);
     assert_eq!(view(&fixture).stored_versions, [3]);
