@@ -8,6 +8,7 @@
 //! is created, started for the first time, stopped on request or removed.
 
 mod executor;
+mod inputs;
 mod markers;
 mod occupancy;
 mod request;
@@ -29,4 +30,5 @@ pub use secret_files::SecretFiles;
 pub use slots::{Footprint, Occupant};
 pub use sockets::Sockets;
 pub use status::{never_started, of_failure};
-pub use step::{Action, Assigned, Assignment, Observed, Step, step};
+pub use step::{Action, Step, step};
+pub use inputs::{Assigned, Assignment, Observed};

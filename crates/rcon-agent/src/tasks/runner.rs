@@ -17,7 +17,7 @@ use tracing::{Instrument, Span, error, info_span};
 use super::{
     executor::{Executor, TaskFiles},
     slots::is_leaving,
-    step::{Assigned, Assignment},
+    inputs::{Assigned, Assignment},
     worker::Worker,
 };
 use crate::{

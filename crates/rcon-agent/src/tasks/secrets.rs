@@ -17,7 +17,7 @@ use tracing::warn;
 use super::{
     executor::Executor,
     secret_files::{File, SecretFiles},
-    step::Assigned,
+    inputs::Assigned,
 };
 use crate::limits;
 

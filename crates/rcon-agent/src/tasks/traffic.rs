@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{
     status,
-    step::{Assigned, Observed},
+    inputs::{Assigned, Observed},
 };
 use crate::{
     limits::{REQUESTED_DRAIN, WITHDRAWAL},

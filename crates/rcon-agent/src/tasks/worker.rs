@@ -17,7 +17,8 @@ use super::{
     slots::{Footprint, Occupant},
     sockets::Sockets,
     status,
-    step::{Action, Assigned, Assignment, Observed, Step, step},
+    inputs::{Assigned, Assignment, Observed},
+    step::{Action, Step, step},
     traffic,
 };
 use crate::{limits, operations::TaskRun, session::reports::Statuses};

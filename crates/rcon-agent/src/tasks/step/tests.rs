@@ -1,7 +1,10 @@
+use std::sync::Arc;
+
 use rcon_engine::{Health, HealthStatus};
+use rcon_proto::v1;
 
 use super::*;
-use crate::limits::LOCAL_RESTART_AFTER;
+use crate::{limits::LOCAL_RESTART_AFTER, tasks::Sockets};
 
 const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
 const READ_SOCKETS: Action = Action::ReadSockets { pid: 7, pause: SOCKET_POLL.0 };

@@ -1,0 +1,84 @@
+//! What the decisions about a task are made from: its assignment, and what the node has observed of it.
+
+use std::{sync::Arc, time::Duration};
+
+use rcon_proto::v1::{self, TaskStatus};
+
+use super::{markers::Started, sockets::Sockets};
+use crate::operations::TaskContainer;
+
+/// What the ledger says of a task.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Assignment {
+    /// It is this node's.
+    Assigned(Assigned),
+    /// The ledger lacks it, but no manager has confirmed the ledger.
+    Unknown,
+    /// It is not this node's any more.
+    Removed,
+}
+
+/// A task of this node.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Assigned {
+    /// The task as it is in the log.
+    pub task: Arc<v1::Task>,
+    /// Its template.
+    pub template: Arc<v1::Template>,
+    /// Whether a manager has confirmed the ledger since this process started.
+    pub confirmed: bool,
+}
+
+impl Assigned {
+    /// Whether the task is to stop, and no node sends it new traffic any more.
+    pub fn is_released(&self) -> bool {
+        self.confirmed && self.task.is_meant_to_stop() && self.task.withdrawn_revision == 0
+    }
+}
+
+/// What the node knows of a task.
+#[derive(Debug, Clone)]
+pub struct Observed {
+    /// Its container.
+    pub container: Option<TaskContainer>,
+    /// Whether it was started.
+    pub started: Started,
+    /// Whether its secrets and configs were withdrawn, since this process started.
+    pub secrets_withdrawn: bool,
+    /// A final status that the container does not show: preparing or starting has failed, or the container was removed after its exit.
+    pub outcome: Option<TaskStatus>,
+    /// The name of a container that has to end before this one may start ([`Footprint::rival`](super::Footprint::rival)).
+    pub rival: Option<String>,
+    /// Its sockets, where [`Action::ReadSockets`](super::Action::ReadSockets) has read them.
+    pub sockets: Option<Sockets>,
+    /// How long ago it was first seen running.
+    pub since_start: Duration,
+    /// Whether something on this node is stopping it, or is about to.
+    pub withdrawal_requested: bool,
+    /// For how long the node has been withdrawing it, on such a request or because it is unhealthy.
+    pub since_withdrawal: Duration,
+    /// For how long it has got no new connections.
+    pub since_release: Duration,
+    /// How long ago its exit was noticed.
+    pub since_exit: Duration,
+}
+
+impl Observed {
+    /// What is known of a task before anything has been noticed about it.
+    #[must_use]
+    pub const fn new(container: Option<TaskContainer>, started: Started) -> Self {
+        Self {
+            container,
+            started,
+            secrets_withdrawn: false,
+            outcome: None,
+            rival: None,
+            sockets: None,
+            since_start: Duration::ZERO,
+            withdrawal_requested: false,
+            since_withdrawal: Duration::ZERO,
+            since_release: Duration::ZERO,
+            since_exit: Duration::ZERO,
+        }
+    }
+}
