@@ -24,6 +24,7 @@ mod traffic;
 mod worker;
 
 pub use executor::TaskFiles;
+pub use inputs::{Assigned, Assignment, Observed};
 pub use markers::{StartMarkers, Started};
 pub use runner::Runner;
 pub use secret_files::SecretFiles;
@@ -31,4 +32,3 @@ pub use slots::{Footprint, Occupant};
 pub use sockets::Sockets;
 pub use status::{never_started, of_failure};
 pub use step::{Action, Step, step};
-pub use inputs::{Assigned, Assignment, Observed};

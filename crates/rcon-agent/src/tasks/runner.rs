@@ -16,8 +16,8 @@ use tracing::{Instrument, Span, error, info_span};
 
 use super::{
     executor::{Executor, TaskFiles},
-    slots::is_leaving,
     inputs::{Assigned, Assignment},
+    slots::is_leaving,
     worker::Worker,
 };
 use crate::{

@@ -16,8 +16,8 @@ use tracing::warn;
 
 use super::{
     executor::Executor,
-    secret_files::{File, SecretFiles},
     inputs::Assigned,
+    secret_files::{File, SecretFiles},
 };
 use crate::limits;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rcon_proto::v1::{self, TaskState, mount::Source};
 
-use super::{request::container_request, inputs::Assignment};
+use super::{inputs::Assignment, request::container_request};
 
 const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
 

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use super::{
-    status,
     inputs::{Assigned, Observed},
+    status,
 };
 use crate::{
     limits::{REQUESTED_DRAIN, WITHDRAWAL},

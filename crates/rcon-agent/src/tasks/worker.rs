@@ -12,12 +12,12 @@ use tracing::{info, warn};
 
 use super::{
     executor::Executor,
+    inputs::{Assigned, Assignment, Observed},
     markers::Started,
     request::container_request,
     slots::{Footprint, Occupant},
     sockets::Sockets,
     status,
-    inputs::{Assigned, Assignment, Observed},
     step::{Action, Step, step},
     traffic,
 };

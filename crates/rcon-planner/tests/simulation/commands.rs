@@ -172,6 +172,13 @@ impl World {
         let decision = volumes::forget(&self.log.state, &request)?;
         self.apply(vec![Op::EditVolumes(decision.edit)]);
         self.give_up(&request.volume, &decision.answer, None);
+        // The operator has chosen to start empty without waiting for the nodes that have not reported their volumes.
+        let state = &self.log.state;
+        if !state.volume_copies(&request.volume).any(|(_, copy)| copy.is_current()) {
+            let hosts = state.nodes_without_inventory().map(|node| &self.hosts[&self.node_hosts[&node]]);
+            let unknown: Vec<_> = hosts.filter_map(|host| host.volumes.get(&request.volume)?.files).collect();
+            unknown.into_iter().for_each(|files| self.data.discard(files.id));
+        }
         self.data.redirect(&request.volume, &slots_of(&decision.answer), None);
         Ok(())
     }
