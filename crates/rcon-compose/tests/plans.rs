@@ -112,7 +112,7 @@ fn what_cannot_be_changed_is_said_before_anything_is() {
 fn a_port_is_given_up_before_it_is_taken() {
     let stack = |[a, b, c]: [u16; 3], rest: &str| {
         let service = |port| format!("image: a, ports: ['{port}:80']");
-        compose(&format!("services: {{a: {{{}}}, b: {{{}{rest}}}, c: {{{}}}}}", service(a), service(b), service(c)))
+        compose(format!("services: {{a: {{{}}}, b: {{{}{rest}}}, c: {{{}}}}}", service(a), service(b), service(c)))
     };
     let steps = |after: &Files| {
         let (plan, _) = plan(after, &deployed(&stack([1, 2, 3], "")));

@@ -50,7 +50,8 @@ fn compare_tasks(model: &Model, stack: Name, service: &Service, manager: Rconctl
     let (state, label) = (object["UpdateStatus"]["State"].as_str().unwrap_or("none"), &object["Spec"]["Labels"]["revision"]);
     let states: &[&str] = if service.paused_from.is_some() { &["paused"] } else { &["none", "completed", "rollback_completed"] };
     ensure!(states.contains(&state), "the update is {state}");
-    ensure!(*label == service.spec.label.to_string(), "the label is {label}");
+    let expected_label = service.spec.label.to_string();
+    ensure!(*label == expected_label, "the label is {label}");
     let running: Vec<Task> = manager.tasks(&service_name(stack))?.into_iter().filter(|task| task.state == "Running").collect();
     ensure!(running.len() == service.serving_count(), "{} tasks run, not {}", running.len(), service.serving_count());
     ensure!(running.iter().all(|task| task.desired == "Running" && model.drained != Some(task.node.as_str())), "a task has not stopped");

@@ -47,6 +47,7 @@ pub struct Containers {
 }
 
 impl Containers {
+    #[expect(clippy::too_many_arguments, reason = "each is a field, and of a type of its own")]
     pub(crate) fn new(
         engine: Engine,
         networking: Arc<Networking>,

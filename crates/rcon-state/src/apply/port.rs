@@ -38,9 +38,8 @@ impl Transition {
                 return Ok(port.clone());
             }
             let is_free = |number: &u32| {
-                !(port.protocol == "udp" && of_cluster.contains(number))
-                    && !own.conflicts(*number, port)
-                    && others.owner(*number, port).is_none()
+                let is_of_cluster = port.protocol == "udp" && of_cluster.contains(number);
+                !is_of_cluster && !own.conflicts(*number, port) && others.owner(*number, port).is_none()
             };
             let published = candidates.take(port, is_free).ok_or_else(|| {
                 let (first, last) = AUTOMATIC_PORTS.into_inner();
