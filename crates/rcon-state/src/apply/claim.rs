@@ -143,14 +143,14 @@ impl Transition {
     ///
     /// The claims on a copy that is being moved, or may have been used, outlast that, so such a copy has to exist from now on. Below feature
     /// level 6 there are no copies and tasks have no `volumes`, so it does nothing there.
-    pub(super) fn withdraw_first_uses(&mut self) -> Result<(), Halt> {
+    pub(super) fn stop_unstarted_tasks_with_claims(&mut self) -> Result<(), Halt> {
         let is_in_doubt = |copy: &v1::VolumeCopy| copy.is_current() && (copy.used || !copy.is_mountable()) && !(copy.used && copy.exists);
         let copies = self.state.all_volume_copies().filter(|(_, copy)| is_in_doubt(copy));
         for (node, copy) in copies.map(|(node, copy)| (node, copy.clone())).collect::<Vec<_>>() {
             self.volumes_mut().write_copy(&copy.name.clone(), node, Some(v1::VolumeCopy { used: true, exists: true, ..copy }));
         }
-        let is_first_use = |task: &v1::Task| task.is_active() && task.running_ms == 0 && !task.volumes.is_empty();
-        let ids: Vec<TaskId> = self.state.tasks().filter(|(_, task)| is_first_use(task)).map(|(id, _)| id).collect();
+        let is_unstarted = |task: &v1::Task| task.is_active() && task.running_ms == 0 && !task.volumes.is_empty();
+        let ids: Vec<TaskId> = self.state.tasks().filter(|(_, task)| is_unstarted(task)).map(|(id, _)| id).collect();
         ids.into_iter().try_for_each(|id| self.advance_desired_state(id, TaskState::Shutdown))
     }
 

@@ -49,7 +49,7 @@ impl Transition {
         }
         self.check_feature_level(cluster.feature_level)?;
         if cluster.epoch > old.epoch {
-            self.withdraw_first_uses()?;
+            self.stop_unstarted_tasks_with_claims()?;
         }
         Ok(self.write_cluster(cluster))
     }
