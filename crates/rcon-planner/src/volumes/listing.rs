@@ -7,7 +7,7 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::NodeId;
 
-use super::tasks::is_down;
+use super::{commands::copy_on, tasks::is_down};
 
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 5;
@@ -59,8 +59,10 @@ pub(crate) fn node_name(state: &State, volume: &str, node: NodeId) -> String {
         Ok((found, _)) => found == node,
         Err(_) => state.node(node).is_none(),
     };
+    // `--from` also matches the copies of removed nodes.
+    let is_unique_copy = state.volume_copy(volume, node).is_none_or(|copy| !copy.is_current()) || copy_on(state, volume, name).is_ok();
     let is_plain = !name.is_empty() && name.chars().all(|character| character.is_ascii_alphanumeric() || "-._".contains(character));
-    if is_unique && is_plain { name.to_owned() } else { node.to_string() }
+    if is_unique && is_unique_copy && is_plain { name.to_owned() } else { node.to_string() }
 }
 
 /// `node h1`, or `nodes h1, h2`.

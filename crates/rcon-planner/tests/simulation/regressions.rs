@@ -298,3 +298,23 @@ fn a_slot_stops_when_a_node_that_was_down_after_a_restore_returns_with_a_later_c
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web"), [1]);
 }
+
+#[test]
+fn a_message_names_a_copy_by_its_node_id_if_another_copy_has_the_same_host_name() {
+    for removed in [&[1][..], &[1, 2]] {
+        let mut cluster = Cluster::running(2, web(2).volume("local"));
+        cluster.log.describe_node(2, |node| node.hostname = "h1".into());
+        removed.iter().for_each(|node| cluster.remove_node(*node));
+        if removed.len() == 1 {
+            cluster.disconnect(2);
+            cluster.update(web(2).volume("local").image("v2"));
+        }
+        cluster.run(60);
+        let reasons = cluster.pending_reasons();
+        assert_eq!(reasons.len(), 2, "{reasons:?}");
+        for reason in reasons {
+            let from = reason.split("`rconctl volume forget --from ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
+            assert_eq!(cluster.forget("data", from, "").unwrap().slots.len(), 1);
+        }
+    }
+}
