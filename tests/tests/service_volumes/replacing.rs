@@ -1,5 +1,8 @@
 //! `volume adopt` and `volume forget`, by the commands that the pending task names.
 
+use anyhow::ensure;
+use rcon_tests::{IMAGE, eventually};
+
 use super::{advised, cluster, create_on_h2, lab_file, wait_for_db, wait_for_volumes};
 
 #[test]
@@ -23,7 +26,7 @@ fn a_restored_backup_is_adopted_while_the_old_node_is_down_and_its_copy_is_kept_
     h1.line("node update --availability drain h3").unwrap();
     h1.wait_for_task_error("db", "volume `data` is on node h3");
     assert!(h1.line("volume move data h2").unwrap_err().to_string().contains("`rconctl volume rm --node h2 data`"));
-    rcon_tests::eventually("the old task's container does not keep the obsolete copy", || h1.line("volume rm --node h2 data"));
+    eventually("the old task's container does not keep the obsolete copy", || h1.line("volume rm --node h2 data"));
     h1.line(&advised(h1, "volume move")).unwrap();
     wait_for_db(h1, "h2", 3);
 }
@@ -44,6 +47,26 @@ fn a_volume_of_a_removed_node_is_forgotten_only_after_a_confirmation() {
     answer("y").success().unwrap();
     wait_for_db(h1, "h1", 1);
     assert!(h1.line("volume forget -f other").unwrap_err().to_string().contains("knows no volume `other`"));
+}
+
+#[test]
+fn a_node_takes_a_slot_again_whose_volume_was_forgotten_before_it_was_created() {
+    let Some(cluster) = cluster(1) else { return };
+    let h1 = cluster.rconctl("h1");
+    // A registry that never answers keeps each task from creating its volume.
+    h1.line(&format!("run -d --network host {IMAGE} nc -ll -p 5000 -e sleep 1000")).unwrap();
+    eventually("the registry listens", || h1.line(&format!("run --rm --network host {IMAGE} nc 127.0.0.1 5000 -e true")));
+    h1.line("service create --detach --no-resolve-image --name db --mount src=data,dst=/data 127.0.0.1:5000/db").unwrap();
+    let wait_for_pull = |count: usize| {
+        eventually(&format!("task {count} pulls its image"), || {
+            let tasks = h1.tasks("db")?;
+            ensure!(tasks.len() == count && tasks.iter().any(|task| task.state == "Preparing"), "{tasks:#?}");
+            Ok(())
+        });
+    };
+    wait_for_pull(1);
+    h1.line("volume forget --force data").unwrap();
+    wait_for_pull(2);
 }
 
 #[test]

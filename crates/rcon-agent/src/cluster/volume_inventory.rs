@@ -36,6 +36,8 @@ pub struct VolumeInventory {
 struct Stored {
     report: v1::ReportVolumesRequest,
     recipient: Recipient,
+    /// How many requests of the managers it has answered.
+    answered: u64,
     at: Instant,
 }
 
@@ -57,16 +59,17 @@ impl VolumeInventory {
         }
     }
 
-    /// Reports whenever something has changed, for ever.
+    /// Reports whenever something has changed or a manager asks, for ever.
     pub async fn run(self) {
         let (mut requests, mut sets, mut validity) = (self.requested.subscribe(), self.ledger.watch(), self.ledger.validity());
         let (mut containers, mut volumes) = (self.engine.events(), self.engine.volume_events());
-        let (mut stored, mut pause) = (None, VOLUME_REPORT_RETRY.0);
+        let (mut stored, mut pause, mut asked) = (None, VOLUME_REPORT_RETRY.0, self.ledger.volume_report_requests());
         loop {
             let (ticket, recipient) = (*requests.borrow_and_update(), recipient(&sets.borrow_and_update()));
             (containers, volumes) = (containers.resubscribe(), volumes.resubscribe());
             let is_confirmed = *validity.borrow_and_update() == Validity::Confirmed;
-            let reported = if is_confirmed { self.report(&mut stored, &recipient).await } else { Ok(()) };
+            let times_asked = *asked.borrow_and_update();
+            let reported = if is_confirmed { self.report(&mut stored, &recipient, times_asked).await } else { Ok(()) };
             self.served.send_replace(if reported.is_ok() { ticket } else { u64::MAX });
             let wait = match reported {
                 Ok(()) => {
@@ -89,6 +92,7 @@ impl VolumeInventory {
             };
             tokio::select! {
                 _ = requests.changed() => {}
+                _ = asked.changed() => {}
                 _ = validity.changed() => {}
                 _ = sets.wait_for(|set| self::recipient(set) != recipient) => {}
                 () = engine_changed => {}
@@ -97,11 +101,15 @@ impl VolumeInventory {
         }
     }
 
-    /// Sends the volumes unless the managers have them.
-    async fn report(&self, stored: &mut Option<Stored>, recipient: &Recipient) -> Result<(), Failure> {
+    /// Sends the volumes unless the managers have them and have not asked again.
+    async fn report(&self, stored: &mut Option<Stored>, recipient: &Recipient, times_asked: u64) -> Result<(), Failure> {
         let report = to_wire(self.engine.volume_inventory().await?);
-        let is_known =
-            |stored: &Stored| stored.report == report && stored.recipient == *recipient && stored.at.elapsed() < VOLUME_REPORT_RESYNC;
+        let is_known = |stored: &Stored| {
+            stored.report == report
+                && stored.recipient == *recipient
+                && stored.answered == times_asked
+                && stored.at.elapsed() < VOLUME_REPORT_RESYNC
+        };
         if stored.as_ref().is_some_and(is_known) {
             return Ok(());
         }
@@ -118,7 +126,7 @@ impl VolumeInventory {
                 "this host has more named volumes than it can report; services will not find the oldest ones"
             );
         }
-        *stored = Some(Stored { report, recipient: (recipient.0.clone(), epoch), at: Instant::now() });
+        *stored = Some(Stored { report, recipient: (recipient.0.clone(), epoch), answered: times_asked, at: Instant::now() });
         Ok(())
     }
 }

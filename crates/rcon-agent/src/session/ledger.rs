@@ -85,6 +85,8 @@ pub struct Ledger {
     path: PathBuf,
     current: watch::Sender<Arc<Assignments>>,
     validity: watch::Sender<Validity>,
+    /// How often a manager has asked for a report of the volumes.
+    volume_requests: watch::Sender<u64>,
     /// The set that the file and the journal have.
     stored: watch::Sender<Arc<Assignments>>,
     /// Held while the file changes: what was forgotten is not written again.
@@ -141,7 +143,8 @@ impl Ledger {
         let set = Arc::new(journal.replay(set));
         let writing = Mutex::new(Files { journal, is_behind: set.revision != revision });
         let (current, stored) = (watch::Sender::new(set.clone()), watch::Sender::new(set));
-        Ok(Self { path, current, validity: watch::Sender::new(Validity::Unconfirmed), stored, writing, recent: Mutex::default() })
+        let (validity, volume_requests) = (watch::Sender::new(Validity::Unconfirmed), watch::Sender::new(0));
+        Ok(Self { path, current, validity, volume_requests, stored, writing, recent: Mutex::default() })
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
@@ -157,6 +160,17 @@ impl Ledger {
     /// Notes that this host is no member of a cluster, until it takes a full set again.
     pub fn revoke(&self) {
         self.validity.send_replace(Validity::Revoked);
+    }
+
+    /// Notes that a manager waits for a report of this node's volumes, even an unchanged one.
+    pub fn request_volume_report(&self) {
+        self.volume_requests.send_modify(|count| *count += 1);
+    }
+
+    /// Counts the calls of [`Ledger::request_volume_report`].
+    #[must_use]
+    pub fn volume_report_requests(&self) -> watch::Receiver<u64> {
+        self.volume_requests.subscribe()
     }
 
     /// The revision to resume a session from; 0 asks for a full set. A set of a lower feature level lacks fields that no delta would bring.

@@ -235,6 +235,9 @@ impl Session {
                 Some(Down::Alive(alive)) => {
                     let interval = Interval::from_wire(alive.interval_ms);
                     outbox.set_interval(interval);
+                    if alive.wants_volume_report {
+                        self.ledger.request_volume_report();
+                    }
                     if self.take_alive(alive.seen_at, interval) {
                         next_beat = heard;
                     }
@@ -298,6 +301,7 @@ impl Session {
                 applied_revision,
                 seen_at: self.translated.clone(),
                 interval_ms: self.link.interval().to_wire(),
+                wants_volume_report: false,
             })),
         }
     }

@@ -245,7 +245,8 @@ impl Session<'_> {
         self.told_interval = heartbeat_interval(&self.shared.replica.state());
         self.next_tick = Instant::now() + self.told_interval.duration();
         let interval_ms = self.told_interval.to_wire();
-        let beat = v1::Beat { applied_revision: self.outbox.complete(), seen_at: self.seen_at.clone(), interval_ms };
+        let wants_volume_report = self.shared.replica.state().copies_awaiting_report(self.node).next().is_some();
+        let beat = v1::Beat { applied_revision: self.outbox.complete(), seen_at: self.seen_at.clone(), interval_ms, wants_volume_report };
         let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.
         let _ = down.try_send(Ok(alive));
