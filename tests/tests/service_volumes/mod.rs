@@ -4,6 +4,7 @@ mod moves;
 mod one_writer;
 mod placement;
 mod replacing;
+mod restores;
 
 use anyhow::{Context, ensure};
 use rcon_tests::{Cluster, IMAGE, Rconctl, eventually, machine_can};
