@@ -98,7 +98,7 @@ fn compare(script: &str, client: Client) {
 }
 
 /// The commands of a script. `RCON_SCRIPTS` names another directory of scripts.
-fn read_script(name: &str) -> Vec<String> {
+pub(super) fn read_script(name: &str) -> Vec<String> {
     let default = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/docker_api/scripts");
     let directory = PathBuf::from(std::env::var_os("RCON_SCRIPTS").unwrap_or_else(|| default.into()));
     let text = fs::read_to_string(directory.join(format!("{name}.txt"))).unwrap();

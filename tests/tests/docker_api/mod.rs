@@ -2,6 +2,7 @@
 
 mod comparison;
 mod containers;
+mod differential;
 mod redaction;
 mod resources;
 mod sockets;
