@@ -96,6 +96,7 @@ fn log_view(settings: &LogSettings) -> v1::LogSettings {
         labels: settings.labels.clone(),
         env: settings.env.clone(),
         tag: settings.tag.clone(),
+        options: Default::default(),
     }
 }
 
