@@ -35,6 +35,9 @@ fn the_doctor_finds_what_is_wrong_with_a_host() {
     expect(&cluster, no_device, "kernel", &["error", "no usable tun", "modprobe tun"]);
     let no_program = "mount -t tmpfs none /usr/sbin; rconctl doctor";
     expect(&cluster, no_program, "kernel", &["error", "no usable nftables", "install the package `nftables`"]);
+    let old_program = r"mount -t tmpfs none /usr/sbin; printf '#!/bin/sh\necho nftables v1.0.2\ntest $1 = --version\n' >/usr/sbin/nft
+        chmod +x /usr/sbin/nft; rconctl doctor";
+    expect(&cluster, old_program, "kernel", &["error", "no usable nftables", "`nft` 1.0.2 is too old", "1.0.6 or newer"]);
 
     let data = cluster.lab.status().unwrap().hosts[0].data_dir.display().to_string();
     let with_data_in = |name: &str, directory: &str| {

@@ -11,7 +11,7 @@ use rcon_netplan::{
 };
 use rcon_types::{Failure, FailureKind, Vni};
 
-use crate::{firewall as nft, link_up, message, namespace, reading, socket::Netlink, sysctl, tap};
+use crate::{firewall as nft, link_up, message, namespace, nft_version, reading, socket::Netlink, sysctl, tap};
 
 /// What this host can do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,7 +102,9 @@ pub fn probe() -> Capabilities {
         missing.extend(TRIALS.iter().filter(backend_needs).filter_map(|trial| {
             let error = in_new_namespace(trial.attempt).err()?;
             let (what, plain, encrypted) = (trial.what, trial.plain, trial.encrypted || (trial.what == "vxlan" && kernel_wireguard));
-            Some(MissingCapability { what, plain, encrypted, failure: refused(what, &error).hint(trial.remedy) })
+            let upgrade = matches!(what, "nftables" | "connlimit").then(nft_version::remedy).flatten();
+            let failure = refused(what, &error).hint(upgrade.unwrap_or_else(|| trial.remedy.to_owned()));
+            Some(MissingCapability { what, plain, encrypted, failure })
         }));
         CAN_LIMIT_CONNECTIONS.get_or_init(|| missing.iter().all(|missing| missing.what != "connlimit"));
     }

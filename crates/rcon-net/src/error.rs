@@ -154,6 +154,7 @@ impl NetError {
     fn remedy(&self) -> Option<String> {
         match (self, self.raw_os_error()) {
             (Self::RunNft { .. }, Some(libc::ENOENT)) => Some("install the package `nftables` on this host".into()),
+            (Self::Nft { .. }, _) => crate::nft_version::remedy(),
             (_, Some(libc::EPERM | libc::EACCES)) => Some("rcond needs to run as root (CAP_NET_ADMIN and CAP_SYS_ADMIN)".into()),
             (Self::Step { step, .. }, Some(libc::EOPNOTSUPP)) => ["vxlan", "bridge", "veth", "wireguard", "macvlan", "vlan"]
                 .into_iter()

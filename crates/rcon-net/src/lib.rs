@@ -31,6 +31,7 @@ mod monitor;
 mod namespace;
 mod news;
 mod nf_tables;
+mod nft_version;
 mod observe;
 mod pass;
 mod path;
