@@ -51,8 +51,11 @@ impl Zone {
     pub fn new(network: &DnsNetwork) -> Self {
         let mut zone = Self { name: normal(&network.name), entries: HashMap::new(), names: HashMap::new() };
         for host in &network.hosts {
-            let Some(first) = host.names.iter().find(|name| fits_dns(name, &zone.name)).or(host.names.first()) else { continue };
-            let full_name: Arc<str> = format!("{}.{}", normal(first), zone.name).into();
+            let Some(first) = host.names.first() else { continue };
+            let qualified = host.names.iter().map(|name| format!("{}.{}", normal(name), zone.name));
+            // Not every network's name can be part of a domain name.
+            let mut candidates = qualified.chain(host.names.iter().map(|name| normal(name)));
+            let full_name: Arc<str> = candidates.find(|name| fits_dns(name)).unwrap_or_else(|| normal(first)).into();
             for name in host.names.iter().map(|name| normal(name)) {
                 if let Some((port, service)) = parse_srv_name(&name).filter(|_| !host.addresses.is_empty()) {
                     for owner in [&name, service] {
@@ -114,9 +117,9 @@ impl View {
     }
 }
 
-/// Whether `name.network` can be sent: labels of 1 to 63 bytes, and 253 in all (RFC 1035 §2.3.4).
-fn fits_dns(name: &str, network: &str) -> bool {
-    name.len() + network.len() < 253 && name.split('.').all(|label| (1..=63).contains(&label.len()))
+/// Whether a name can be sent: labels of 1 to 63 bytes, and 253 in all (RFC 1035 §2.3.4).
+fn fits_dns(name: &str) -> bool {
+    name.len() <= 253 && name.split('.').all(|label| (1..=63).contains(&label.len()))
 }
 
 /// Lower case, without the dot at the end: names are compared so (RFC 4343 §3).
@@ -207,5 +210,13 @@ mod tests {
         assert_eq!(view.name("fd00::2".parse().unwrap()), Some("web.front"));
         assert_eq!(view.name("10.0.1.3".parse().unwrap()), Some("db.back.end"));
         assert_eq!(view.name("10.9.9.9".parse().unwrap()), None);
+    }
+
+    #[test]
+    fn a_network_name_that_is_no_domain_is_left_out_of_reverse_lookups() {
+        for name in ["n".repeat(64), "a..b".to_owned()] {
+            let zone = Zone::new(&DnsNetwork { name, hosts: vec![host(&["web"], &["10.0.0.2"])] });
+            assert_eq!(zone.names.values().collect::<Vec<_>>(), ["web"]);
+        }
     }
 }

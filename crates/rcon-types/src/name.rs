@@ -26,6 +26,11 @@ pub enum NameError {
         /// The text that was refused.
         text: String,
     },
+    /// A name that could not be printed, typed or put into a URL.
+    #[error(
+        "invalid network name {0:?}: it must not contain `/` or control characters, begin with `container:`, or begin or end with a space"
+    )]
+    Unusable(String),
 }
 
 fn check(what: &'static str, max: usize, text: &str) -> Result<(), NameError> {
@@ -40,7 +45,8 @@ fn check(what: &'static str, max: usize, text: &str) -> Result<(), NameError> {
     }
 }
 
-/// The name of a network: up to 63 characters.
+/// The name of a network. Parsing takes what an overlay may be called, up to 63 characters as in Swarm; [`NetworkName::parse_local`]
+/// takes all names that a local network may have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct NetworkName(String);
@@ -69,6 +75,22 @@ impl VolumeName {
     }
 }
 impl NetworkName {
+    /// Parses the name of a local network: up to 255 bytes of any printable characters but `/`.
+    ///
+    /// # Errors
+    /// When it is longer, or could not be used to refer to the network.
+    pub fn parse_local(text: &str) -> Result<Self, NameError> {
+        const MAX: usize = 255;
+        if text.is_empty() || text.len() > MAX {
+            return Err(NameError::Length { what: "network name", max: MAX, len: text.len() });
+        }
+        let is_path = text.contains('/') || matches!(text, "." | "..");
+        if is_path || text.contains(char::is_control) || text.trim() != text || text.starts_with("container:") {
+            return Err(NameError::Unusable(text.to_owned()));
+        }
+        Ok(Self(text.to_owned()))
+    }
+
     /// The name as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -160,7 +182,7 @@ impl<'de> Deserialize<'de> for VolumeName {
 }
 impl<'de> Deserialize<'de> for NetworkName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+        Self::parse_local(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
 }
 impl<'de> Deserialize<'de> for ContainerName {
@@ -197,6 +219,17 @@ mod tests {
         for text in ["", "-x", ".x", "_x", "a/b", "a b", "a\0", "naïve", "a\n", &"n".repeat(64)] {
             assert!(text.parse::<ContainerName>().is_err(), "{text:?}");
             assert!(text.parse::<NetworkName>().is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_local_network_may_have_any_name_that_can_refer_to_it() {
+        for text in ["_default", "my net", "job@2", "büro", &"n".repeat(255)] {
+            let name = NetworkName::parse_local(text).unwrap();
+            assert_eq!(serde_json::from_value::<NetworkName>(text.into()).unwrap(), name, "it is read back after a restart");
+        }
+        for text in ["", " a", "a ", "a/b", "..", "a\n", "a\u{1b}[0m", "container:web", &"n".repeat(256)] {
+            assert!(NetworkName::parse_local(text).is_err(), "{text:?}");
         }
     }
 }

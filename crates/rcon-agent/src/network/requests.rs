@@ -24,6 +24,8 @@ const DEFAULT: &str = "default";
 
 /// Link-local addresses, driver options and links of one endpoint, each.
 const MAX_ENDPOINT_OPTIONS: usize = 64;
+/// The longest alias (RFC 1035 §2.3.4).
+const MAX_ALIAS_BYTES: usize = 255;
 
 fn invalid(message: String) -> Failure {
     Failure::new(FailureKind::InvalidArgument, message)
@@ -78,8 +80,9 @@ fn one(wire: v1::NetworkAttachment) -> Result<Requested, Failure> {
     if wire.aliases.len() > limits::ALIASES_A_NETWORK {
         return Err(invalid(format!("a container has at most {} aliases on a network", limits::ALIASES_A_NETWORK)));
     }
-    for alias in &wire.aliases {
-        ContainerName::parse_long(alias).map_err(|error| invalid(format!("alias: {error}")))?;
+    let is_alias = |alias: &str| (1..=MAX_ALIAS_BYTES).contains(&alias.len()) && alias.bytes().all(|byte| byte.is_ascii_graphic());
+    if let Some(alias) = wire.aliases.iter().find(|alias| !is_alias(alias)) {
+        return Err(invalid(format!("invalid alias {alias:?}: it must have 1 to {MAX_ALIAS_BYTES} ASCII characters, and no spaces")));
     }
     let network = if wire.network == DEFAULT { BRIDGE.to_owned() } else { wire.network };
     if network == BRIDGE && !wire.aliases.is_empty() {
@@ -136,6 +139,9 @@ pub fn check_for_driver(requested: &Requested, local: Option<&LocalNetwork>) -> 
             .hint("an interface's kernel parameters are set with --sysctl, such as net.ipv4.conf.eth0.rp_filter=2"));
     }
     let Some(network) = local else {
+        for alias in &requested.aliases {
+            ContainerName::parse_long(alias).map_err(|error| invalid(format!("alias on the overlay `{name}`: {error}")))?;
+        }
         let refusal = || {
             invalid(format!("--link-local-ip cannot be used on `{name}`: an overlay drops packets from addresses that it did not assign"))
         };
@@ -195,5 +201,13 @@ mod tests {
         };
         assert!(bad(link_local([10, 0, 0, 1])) && !bad(link_local([169, 254, 1, 1])));
         assert!(bad(v1::NetworkAttachment { network: "bridge".into(), aliases: vec!["db".into()], ..Default::default() }));
+    }
+
+    #[test]
+    fn only_an_overlay_limits_the_characters_of_an_alias() {
+        let aliases = vec!["_acme.example".into(), "*.example".into()];
+        let (_, requested) = parse(vec![v1::NetworkAttachment { network: "front".into(), aliases, ..Default::default() }]).unwrap();
+        assert!(check_for_driver(&requested[0], crate::network::test_worlds::local(1, "front").values().next()).is_ok());
+        assert!(check_for_driver(&requested[0], None).unwrap_err().message.contains("_acme.example"));
     }
 }

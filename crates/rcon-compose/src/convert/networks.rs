@@ -38,9 +38,9 @@ impl<'a> Converter<'a> {
             let definition = self.definition("networks", network, entry);
             let mut attachment = v1::NetworkAttachment { network: self.object_name(network, definition), ..Default::default() };
             if !PREDEFINED.contains(&attachment.network.as_str()) {
-                let name = |text: &str| text.parse::<ContainerName>().is_ok().then(|| text.to_owned());
+                let name = |text: &str| ContainerName::parse_long(text).is_ok().then(|| text.to_owned());
                 let aliases =
-                    entry.get("aliases").items().filter_map(|item| item.parse("at most 63 letters, digits, `-`, `_` and `.`", name));
+                    entry.get("aliases").items().filter_map(|item| item.parse("at most 255 letters, digits, `-`, `_` and `.`", name));
                 attachment.aliases = aliases.chain([key.to_owned()]).collect();
             }
             attachments.push(attachment);

@@ -165,7 +165,7 @@ fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>) -> Result<
         check(id != INGRESS_NETWORK, FLAG, format!("`{name}` belongs to the routing mesh; --publish attaches tasks where needed"))?;
         check(attachment.aliases.len() <= MAX_ALIASES, FLAG, format!("a service has at most {MAX_ALIASES} aliases on a network"))?;
         for alias in &attachment.aliases {
-            alias.parse::<ContainerName>().map_err(|error| refusal(FLAG, format!("alias: {error}")))?;
+            ContainerName::parse_long(alias).map_err(|error| refusal(FLAG, format!("alias: {error}")))?;
         }
         attachment.network = id.to_string();
         attachment.aliases.sort();

@@ -44,7 +44,7 @@ pub struct Surrounding<'a> {
 /// # Errors
 /// When something of it makes no sense, or is taken.
 pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Surrounding<'_>) -> Result<LocalNetwork, Failure> {
-    let name: NetworkName = spec.name.parse().map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
+    let name = NetworkName::parse_local(&spec.name).map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
     let taken_name = around.networks.values().any(|network| network.name == name);
     if taken_name || (PREDEFINED.contains(&name.as_str()) && name.as_str() != BRIDGE) {
         return Err(Failure::new(FailureKind::AlreadyExists, format!("network `{name}` already exists")));
@@ -281,7 +281,8 @@ mod tests {
             "{overlap}"
         );
         assert!(refusal(spec("host", &[])).contains("network `host` already exists"));
-        assert!(refusal(spec("a b", &[])).contains("invalid network name"));
+        assert!(refusal(spec("a/b", &[])).contains("invalid network name"));
+        assert!(make(spec(&"n".repeat(255), &[]), &empty).is_ok() && refusal(spec(&"n".repeat(256), &[])).contains("1 to 255"));
         assert!(refusal(v1::NetworkSpec { driver: "ipvlan".into(), ..spec("one", &[]) }).contains("unknown network driver"));
         assert!(refusal(v1::NetworkSpec { ipam_options: [("a".into(), "b".into())].into(), ..spec("one", &[]) }).contains("--ipam-opt"));
         assert!(refusal(v1::NetworkSpec { dns_options: vec!["a b".into()], ..spec("one", &[]) }).contains("--dns-option"));

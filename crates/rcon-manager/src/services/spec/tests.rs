@@ -33,6 +33,14 @@ fn specifications_that_mean_the_same_become_equal() {
 }
 
 #[test]
+fn an_alias_may_be_longer_than_a_dns_label() {
+    let mut fixture = Fixture::new();
+    let mut spec = service_spec("web", &[fixture.add_network("backend", false)], None);
+    container(&mut spec).networks[0].aliases = vec![format!("{0}.{0}", "n".repeat(60))];
+    normalise(&fixture.state, spec).unwrap();
+}
+
+#[test]
 fn a_refusal_names_the_flag() {
     type Damage = fn(&mut v1::ServiceSpec);
     let cases: [(&str, Damage); 14] = [
