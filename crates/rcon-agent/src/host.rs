@@ -64,6 +64,7 @@ impl Facts {
                 nano_cpus: u64::from(self.processors) * 1_000_000_000,
                 memory_bytes: self.memory_bytes,
                 generic: BTreeMap::new(),
+                devices: Vec::new(),
             }),
             // Whoever has a certificate adds it.
             ..NodeDescription::default()

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use rcon_types::ContainerId;
+use rcon_types::{
+    ContainerId,
+    device::{self, DeviceRequest},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -55,6 +58,9 @@ pub struct Security {
     pub devices: Vec<DeviceMapping>,
     /// Devices that it may use besides.
     pub device_rules: Vec<DeviceRule>,
+    /// CDI devices, which are resolved at each start.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub device_requests: Vec<DeviceRequest>,
     /// Which cgroups it sees; `None` is the default of the host's cgroup version.
     pub cgroup_namespace: Option<CgroupNamespace>,
     /// Annotations for the OCI runtime.
@@ -124,6 +130,7 @@ impl Security {
         capability::resolve(&self.capabilities, self.privileged, host.capabilities)?;
         limit::check(&self.limits, host)?;
         sysctl::check(self)?;
+        device::check_limits(&self.device_requests).map_err(|reason| refuse("device requests", &reason))?;
         if self.annotations.contains_key("") {
             return Err(refuse("annotation", "its key is empty"));
         }

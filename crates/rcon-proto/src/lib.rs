@@ -7,6 +7,7 @@ pub mod assignments;
 pub mod batches;
 pub mod cluster_ports;
 pub mod convert;
+pub mod devices;
 pub mod fingerprint;
 pub mod heartbeat;
 pub mod levels;

@@ -85,6 +85,7 @@ pub fn security(wire: Option<v1::Security>, resolve: impl Fn(&str) -> Result<Con
         shm_size_bytes: wire.shm_size_bytes,
         sysctls: wire.sysctls,
         devices: wire.devices.iter().map(|d| DeviceMapping::new(&d.host, &d.inside, &d.access)).collect::<Result<_, _>>()?,
+        device_requests: rcon_proto::devices::requests(&wire.device_requests),
         device_rules: wire.device_cgroup_rules.iter().map(|rule| rule.parse()).collect::<Result<_, _>>()?,
         cgroup_namespace: match wire.cgroupns.as_str() {
             "" => None,

@@ -5,6 +5,7 @@
 
 pub mod api_socket;
 pub mod cluster;
+pub mod device;
 pub mod duration;
 pub mod failure;
 pub mod filter;

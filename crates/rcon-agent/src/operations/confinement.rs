@@ -88,6 +88,7 @@ pub fn security_view(security: &Security, engine: &Engine) -> v1::Security {
                 access: device.access.clone(),
             })
             .collect(),
+        device_requests: security.device_requests.iter().cloned().map(Into::into).collect(),
         device_cgroup_rules: security.device_rules.iter().map(ToString::to_string).collect(),
         cgroupns: if engine.cgroup_namespace(security) == CgroupNamespace::Host { "host" } else { "private" }.to_owned(),
         annotations: security.annotations.clone(),

@@ -186,7 +186,12 @@ mod tests {
     #[test]
     fn a_node_shows_its_resources_or_that_it_is_too_old_for_tasks() {
         let view = |feature_level| {
-            let resources = v1::Resources { nano_cpus: 2_000_000_000, memory_bytes: 1 << 30, generic: [("gpu".to_owned(), 4)].into() };
+            let resources = v1::Resources {
+                nano_cpus: 2_000_000_000,
+                memory_bytes: 1 << 30,
+                generic: [("gpu".to_owned(), 4)].into(),
+                ..Default::default()
+            };
             let engine_labels = [("rack".to_owned(), "7".to_owned())].into();
             let description = v1::NodeDescription { feature_level, resources: Some(resources), engine_labels, ..Default::default() };
             v1::NodeView { node: Some(v1::Node { description: Some(description), ..Default::default() }), ..Default::default() }

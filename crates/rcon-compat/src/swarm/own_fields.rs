@@ -59,9 +59,12 @@ fn keep_addresses(ports: &mut [v1::ServicePort], mut stored: Vec<v1::ServicePort
 }
 
 fn keep_in_task(new: &mut v1::TaskSpec, shown: v1::TaskSpec, stored: v1::TaskSpec) {
-    let v1::TaskSpec { reservations: _, force_update: _, entrypoint_args: _, stop_drain_ms, restart, placement, secrets, container } =
-        stored;
+    let v1::TaskSpec { reservations, force_update: _, entrypoint_args: _, stop_drain_ms, restart, placement, secrets, container } = stored;
     new.stop_drain_ms = stop_drain_ms;
+    let v1::Resources { nano_cpus: _, memory_bytes: _, generic: _, devices } = reservations.unwrap_or_default();
+    if !devices.is_empty() {
+        new.reservations.get_or_insert_default().devices = devices;
+    }
     let v1::TaskRestartPolicy { condition: _, max_attempts: _, window_ms: _, delay_ms } = restart.unwrap_or_default();
     keep(&mut new.restart.get_or_insert_default().delay_ms, &shown.restart.unwrap_or_default().delay_ms, delay_ms);
     let v1::Placement { constraints: _, spread: _, max_replicas_per_node: _, platforms } = placement.unwrap_or_default();
@@ -176,7 +179,9 @@ fn keep_in_security(new: &mut v1::Security, shown: &v1::Security, stored: v1::Se
         cgroup_parent,
         annotations,
         runtime,
+        device_requests,
     } = stored;
+    new.device_requests = device_requests;
     keep(&mut new.oom_score_adj, &shown.oom_score_adj, oom_score_adj);
     keep(&mut new.seccomp, &shown.seccomp, seccomp);
     keep(&mut new.apparmor, &shown.apparmor, apparmor);

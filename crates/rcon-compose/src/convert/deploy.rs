@@ -86,6 +86,7 @@ fn reservations(reservations: Field<'_>) -> v1::Resources {
         nano_cpus: reservations.get("cpus").nano_cpus().unwrap_or(0),
         memory_bytes: reservations.get("memory").bytes().unwrap_or(0),
         generic: reservations.get("generic_resources").items().filter_map(generic).collect(),
+        devices: Vec::new(),
     }
 }
 

@@ -123,6 +123,7 @@ fn task(task: &mut v1::Task) {
         origin: _,
         pinned_slot: _,
         volumes: _,
+        devices: _,
     } = task;
     status.iter_mut().for_each(task_status);
 }
@@ -261,7 +262,9 @@ fn security(security: &mut v1::Security) {
         cgroupns: _,
         runtime: _,
         applied_apparmor: _,
+        device_requests,
     } = security;
+    device_requests.iter_mut().for_each(|request| request.options.clear());
     seccomp.clear();
     annotations.clear();
 }
