@@ -1,6 +1,6 @@
 //! `depends_on`.
 
-use rcon_proto::v1::{self, Availability, DependencyCondition, RestartCondition};
+use rcon_proto::v1::{self, Availability, DependencyCondition, FailureAction, RestartCondition, UpdateState};
 
 use crate::harness::{Cluster, specs::*};
 
@@ -119,4 +119,47 @@ fn a_held_update_restarts_nothing_that_the_restart_policy_would_not() {
     cluster.exit(1, 0);
     cluster.exit(2, 0);
     assert!(cluster.run(30).is_empty());
+}
+
+#[test]
+fn a_held_update_fails_at_its_deadline_whatever_the_earlier_version_does() {
+    let actions = [
+        (FailureAction::Pause, UpdateState::Paused),
+        (FailureAction::Rollback, UpdateState::RollbackCompleted),
+        (FailureAction::Continue, UpdateState::Completed),
+    ];
+    for (action, outcome) in actions {
+        for (image, replicas) in [("v1", 2), ("crash", 1), ("crash", 2), ("unhealthy", 1)] {
+            let spec = web(replicas).image(image).on_failure(action).update(|update| update.deadline_ms = Some(60_000));
+            let mut cluster = held_update(spec);
+            cluster.run(49);
+            assert_eq!(cluster.update_state(), UpdateState::Updating, "{image} {replicas} {action:?}");
+            cluster.run(2);
+            let status = cluster.update_status();
+            assert_eq!(status.state(), outcome, "{image} {replicas} {action:?}");
+            assert!(status.message.contains("within the deadline of 60 s: waiting for service db to be healthy"), "{status:?}");
+        }
+    }
+}
+
+#[test]
+fn a_held_update_that_was_paused_replaces_nothing_when_its_dependency_recovers() {
+    let mut cluster = held_update(web(2).update(|update| update.deadline_ms = Some(60_000)));
+    cluster.exit(1, 1);
+    cluster.run(51);
+    cluster.update(database("postgres").constraint("node.hostname==h3"));
+    let events = cluster.run(30);
+    assert!(events.iter().all(|event| event.ends_with("postgres") || event.ends_with("unhealthy")), "{events:?}");
+    assert_eq!((cluster.update_state(), cluster.view().running_tasks), (UpdateState::Paused, 2));
+}
+
+#[test]
+fn a_migration_that_has_finished_satisfies_its_dependents_after_its_placement_has_changed() {
+    let migration = web(1).named("migrate").image("batch").restart(|policy| policy.set_condition(RestartCondition::None));
+    let mut cluster = Cluster::new(2);
+    cluster.create(migration.clone().constraint("node.hostname==h1"));
+    cluster.run(10);
+    cluster.update(migration.constraint("node.hostname==h2"));
+    cluster.create(after("migrate", DependencyCondition::CompletedSuccessfully, web(1)));
+    assert_eq!(cluster.run(10), ["1 up 1 v1"]);
 }

@@ -130,5 +130,7 @@ fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
     // A task that replaces none may wait for a node however long it takes.
     let start_ms =
         if origin(task).cause() == TaskCause::New { Some(task.assigned_ms).filter(|time_ms| *time_ms != 0)? } else { task.created_ms };
-    context.rollout.deadline_ms.map(|deadline| start_ms.saturating_add(deadline).saturating_add(origin(task).stop_wait_ms))
+    let own_ms = start_ms.saturating_add(context.rollout.deadline_ms?).saturating_add(origin(task).stop_wait_ms);
+    let is_update = origin(task).cause() == TaskCause::Update && task.template_id == context.service.template_id;
+    Some(context.hold_deadline_ms().filter(|_| is_update).map_or(own_ms, |held_ms| held_ms.min(own_ms)))
 }

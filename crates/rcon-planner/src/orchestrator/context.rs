@@ -100,6 +100,11 @@ impl<'a> Context<'a> {
         may_be_held && *self.held.get_or_init(|| dependencies::waiting_reason(self.state, self.template).is_some())
     }
 
+    /// When the update has failed if it is still held. `None` if it is not held, or has no deadline.
+    pub fn hold_deadline_ms(&self) -> Option<u64> {
+        self.rollout.deadline_ms.filter(|_| self.is_held()).map(|deadline| self.service.updated_ms.saturating_add(deadline))
+    }
+
     /// Whether a task that has yet to start may do so: it is current, or keeps its slot going while the update is held.
     pub fn is_wanted(&self, task: &v1::Task) -> bool {
         let cause = super::task::origin(task).cause();

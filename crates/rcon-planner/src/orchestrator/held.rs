@@ -35,6 +35,29 @@ impl<'a> SlotPlanner<'a> {
         true
     }
 
+    /// Counts the slot as waiting for the update, and as failed at its deadline. Its held task cannot tell, since each crash gives that up.
+    pub fn summarize_hold(&mut self) {
+        let context = self.context;
+        if !context.is_updating() || !context.is_held() {
+            return;
+        }
+        let has_earlier_version =
+            self.live.iter().any(|(_, task)| !context.is_current(task)) || (self.is_open() && self.interim_successor().is_some());
+        if has_earlier_version {
+            let is_overdue = self.is_hold_overdue();
+            let has_operations = self.decision.has_operations();
+            let summary = &mut self.decision.summary;
+            summary.in_update = true;
+            summary.failed |= is_overdue;
+            summary.unsettled = !is_overdue || has_operations;
+        }
+    }
+
+    /// Whether the update is held beyond its deadline. If it may be later, the slot is decided again then.
+    pub fn is_hold_overdue(&mut self) -> bool {
+        self.context.hold_deadline_ms().is_some_and(|time_ms| self.reached(time_ms))
+    }
+
     /// Whether a task is pending because the update is held.
     pub fn is_held_task(&self, task: &v1::Task) -> bool {
         task.state() == TaskState::Pending && self.context.is_current(task) && self.context.is_held()

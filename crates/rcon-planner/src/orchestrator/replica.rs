@@ -41,6 +41,7 @@ impl<'a> SlotPlanner<'a> {
         self.summarize_live_task();
         self.decision.summary.movable = self.decision.summary.up_to_date && self.pin().is_none();
         self.summarize_progress();
+        self.summarize_hold();
     }
 
     /// The new task takes over the permit of the rejected one, and its part in the update.
@@ -89,9 +90,10 @@ impl<'a> SlotPlanner<'a> {
         // A task elsewhere does not mount the volumes. Its replacement has to exist, so that it can say what it waits for.
         let pin = self.pin().filter(|pin| task.node() == Some(*pin));
         let can_be_placed = self.is_open() && pin.is_none_or(|pin| context.state.node(pin).is_some_and(takes_tasks));
+        let is_hold_overdue = is_outdated && self.is_hold_overdue();
         let wanted = match task.state() {
             _ if context.is_draining(task) => Some((Urgency::Draining, TaskCause::Drain)),
-            _ if !is_outdated || context.is_paused() || !can_be_placed => None,
+            _ if !is_outdated || context.is_paused() || !can_be_placed || is_hold_overdue => None,
             TaskState::Running if !context.node_of(task).is_some_and(takes_tasks) => Some((Urgency::NodeUnavailable, TaskCause::Update)),
             TaskState::Running => Some((Urgency::Normal, TaskCause::Update)),
             _ if context.is_held() => None,
