@@ -110,3 +110,25 @@ fn a_task_that_its_node_withdraws_within_the_monitor_time_fails_the_update_befor
     cluster.log.apply(plan);
     assert_eq!(cluster.update_state(), UpdateState::Paused);
 }
+
+#[test]
+fn a_slot_that_had_no_node_for_longer_than_the_deadline_fails_no_update_when_it_gets_one() {
+    type Event = fn(&mut Cluster);
+    let drain: [Event; 2] =
+        [|cluster| cluster.set_availability(3, Availability::Drain), |cluster| cluster.set_availability(3, Availability::Active)];
+    let power_off: [Event; 2] = [|cluster| cluster.disconnect(3), |cluster| cluster.reconnect(3)];
+    for (name, [fault, repair]) in [("drain", drain), ("power off", power_off)] {
+        // The monitor time keeps the update going.
+        let spec = web(3).one_per_node().monitor(200_000).update(|update| update.deadline_ms = Some(30_000));
+        let mut cluster = Cluster::running(3, spec.clone());
+        cluster.update(spec.image("v2"));
+        cluster.run(5);
+        fault(&mut cluster);
+        cluster.run(90);
+        repair(&mut cluster);
+        cluster.run(10);
+        assert_eq!((cluster.update_state(), cluster.view().running_tasks), (UpdateState::Updating, 3), "{name}");
+        cluster.run(450);
+        assert_eq!((cluster.update_status().message.as_str(), cluster.view().converged), ("update completed", true), "{name}");
+    }
+}

@@ -106,6 +106,19 @@ impl SlotPlanner<'_> {
         self.decision.summary.unsettled |= unsettled;
     }
 
+    /// Replaces a stranded task of the update at its deadline by one that has none, or it would fail the update when its node returns.
+    pub fn renew_stranded(&mut self) -> bool {
+        let [(id, task)] = self.live[..] else { return false };
+        let is_stranded = self.context.is_updating() && origin(task).cause() == TaskCause::Update && self.is_stranded(task);
+        if !is_stranded || !self.is_overdue(task) {
+            return false;
+        }
+        self.stop(id);
+        self.create(v1::TaskOrigin { cause: TaskCause::New.into(), ..origin(task).clone() });
+        self.decision.summary.unsettled = true;
+        true
+    }
+
     /// Whether the newest task has no node for a reason other than an update. It then neither holds a permit nor fails the update.
     fn is_stranded(&self, newest: &v1::Task) -> bool {
         let (context, is_alone) = (self.context, self.live.len() == 1);
@@ -126,10 +139,14 @@ impl SlotPlanner<'_> {
     }
 }
 
+/// A task has the update deadline to get a node, and that time again to run there.
 fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
-    // A task that replaces none may wait for a node however long it takes.
-    let start_ms =
-        if origin(task).cause() == TaskCause::New { Some(task.assigned_ms).filter(|time_ms| *time_ms != 0)? } else { task.created_ms };
+    let start_ms = match (task.assigned_ms, origin(task).cause()) {
+        // A task that replaces none may wait for a node however long it takes.
+        (0, TaskCause::New) => return None,
+        (0, _) => task.created_ms,
+        (assigned_ms, _) => assigned_ms,
+    };
     let own_ms = start_ms.saturating_add(context.rollout.deadline_ms?).saturating_add(origin(task).stop_wait_ms);
     let is_update = origin(task).cause() == TaskCause::Update && task.template_id == context.service.template_id;
     Some(context.hold_deadline_ms().filter(|_| is_update).map_or(own_ms, |held_ms| held_ms.min(own_ms)))

@@ -33,6 +33,9 @@ impl<'a> SlotPlanner<'a> {
         if self.relocate_rejected() {
             return self.summarize_relocation(newest);
         }
+        if self.is_open() && self.renew_stranded() {
+            return;
+        }
         match self.live[..] {
             [] if self.is_open() => self.refill(evicted.unwrap_or_else(|| self.last_to_end(newest))),
             [only] => self.keep_or_replace(only, newest),
