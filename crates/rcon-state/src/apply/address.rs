@@ -57,6 +57,24 @@ impl Transition {
         service.released_addresses.extend(released.map(|old| v1::ServiceAddress { aliases: Vec::new(), ports: Vec::new(), ..old.clone() }));
     }
 
+    /// Gives a service back the addresses of a new task's template, if that is an earlier one. They may have gone with the task before.
+    pub(super) fn restore_addresses(&mut self, id: ServiceId, task: &v1::Task) {
+        let Some(old) = self.state.service(id).filter(|service| service.template_id != task.template_id).cloned() else { return };
+        let Some(template) = self.state.template_of(task) else { return };
+        let (name, endpoint) = (template.service_name.clone(), template.endpoint.clone());
+        let spec = v1::ServiceSpec { name, endpoint, task: template.task.clone(), ..Default::default() };
+        // On a network that is full or gone, the task gets no address either, and its status says so.
+        let Ok(used) = self.allocate_addresses(&old, &spec) else { return };
+        let mut service = v1::Service { version: self.index, ..old.clone() };
+        for address in &used {
+            keep(&mut service.addresses, address, &address.aliases, has_vips(address));
+            service.released_addresses.retain(|released| released.network_id != address.network_id || !has_vips(address));
+        }
+        if service.addresses != old.addresses {
+            self.write_service(id, Some(service));
+        }
+    }
+
     /// Takes from services what only the tasks used that have ended in this transaction.
     pub(super) fn release_unused_addresses(&mut self) {
         if !self.has_level(TRAFFIC_LEVEL) {
@@ -76,12 +94,12 @@ impl Transition {
         }
     }
 
-    /// The templates of the tasks that have endpoints. A task that was given up on a node that is down may never report its end, and
-    /// does not count.
+    /// The templates of the tasks that have endpoints or wait for them. A task that was given up on a node that is down may never report
+    /// its end, and does not count.
     fn templates_in_use(&self, service: ServiceId) -> impl Iterator<Item = &v1::Template> {
         let is_ready = |task: &v1::Task| task.node().and_then(|id| self.state.node(id)).is_some_and(|n| n.state() == v1::NodeState::Ready);
         let tasks = self.state.tasks_of_service(service).map(|(_, task)| task);
-        let in_use = tasks.filter(|task| task.is_active() && (!task.is_meant_to_stop() || is_ready(task)));
+        let in_use = tasks.filter(|task| !task.state().is_finished() && (!task.is_meant_to_stop() || is_ready(task)));
         let ids: BTreeSet<TemplateId> = in_use.filter_map(|task| TemplateId::from_slice(&task.template_id).ok()).collect();
         ids.into_iter().filter_map(|id| self.state.template(id))
     }

@@ -51,6 +51,9 @@ impl Transition {
             volumes: Vec::new(),
             ..asked.clone()
         };
+        if names_template {
+            self.restore_addresses(service_id, &task);
+        }
         self.write_task(task)
     }
 

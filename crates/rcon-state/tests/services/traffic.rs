@@ -102,3 +102,58 @@ fn a_node_withdraws_its_task_and_may_take_that_back() {
     world.run([running(true), Op::ReleaseTask(id(10)), desire(10, TaskState::Shutdown), running(false)]);
     assert_eq!(traffic(&world), (false, 0));
 }
+
+#[test]
+fn a_task_that_is_restarted_with_an_earlier_template_has_its_network_alias_and_vip() {
+    let mut dnsrr = on_network(NETWORK, "site");
+    dnsrr.endpoint.as_mut().unwrap().set_mode(v1::EndpointMode::Dnsrr);
+    for next in [on_network(NETWORK, "site"), on_network(OTHER_NETWORK, "www"), dnsrr] {
+        let mut world = serving_world();
+        let vip = world.service(1).addresses[0].ipv4.clone();
+        let has_old_address = |world: &World| {
+            let is_old = |address: &v1::ServiceAddress| address.ipv4 == vip && address.aliases.iter().any(|alias| alias == "www");
+            world.service(1).addresses.iter().any(is_old)
+        };
+        update(&mut world, next);
+        world.run([report(10, 2, TaskState::Failed)]);
+        assert!(!has_old_address(&world));
+
+        let Op::CreateTask(task) = world.new_task(11, 1) else { unreachable!() };
+        let restart = v1::Task { template_id: world.task(10).unwrap().template_id.clone(), ..task };
+        world.run([desire(10, TaskState::Shutdown), Op::CreateTask(restart)]);
+        world.run([assign(11, 2), report(11, 2, TaskState::Running)]);
+        assert!(has_old_address(&world));
+        assert_eq!(world.service(1).released_addresses, []);
+        world.run([report(11, 2, TaskState::Shutdown)]);
+        assert!(!has_old_address(&world));
+    }
+}
+
+#[test]
+fn a_released_vip_is_remembered_while_a_rollback_could_want_it() {
+    let status = |state: v1::UpdateState| {
+        Some(v1::ServiceStatus { update: Some(v1::UpdateStatus { state: state.into(), ..Default::default() }), job: None })
+    };
+    for (state, is_remembered) in [(v1::UpdateState::Paused, true), (v1::UpdateState::Completed, false)] {
+        let mut world = serving_world();
+        let before = world.service(1).addresses.clone();
+        update(&mut world, on_network(OTHER_NETWORK, "www"));
+        let spec_version = world.service(1).spec_version;
+        let set = v1::SetServiceStatus { service_id: id(1), spec_version, status: status(state) };
+        world.run([report(10, 2, TaskState::Shutdown), Op::SetServiceStatus(set)]);
+        update(&mut world, on_network(OTHER_NETWORK, "site"));
+        assert_eq!(world.service(1).released_addresses.len(), usize::from(is_remembered));
+        world.run([world.change(1, ServiceChange::Rollback, None)]);
+        assert_eq!(world.service(1).addresses == before, is_remembered);
+    }
+}
+
+#[test]
+fn an_automatic_port_is_none_of_the_clusters() {
+    let mut world = world();
+    let cluster = v1::Cluster { data_path_port: 30_000, encrypted_port: 30_001, ..world.state.cluster().unwrap().clone() };
+    world.apply([Op::PutCluster(cluster)]).unwrap();
+    let udp = v1::ServicePort { protocol: "udp".to_owned(), ..port(0, 53) };
+    world.run([create(1, spec("dns", |_, ports| ports.extend([udp, port(0, 53)])))]);
+    assert_eq!(world.service(1).ports.iter().map(|port| port.published).collect::<Vec<_>>(), [30_002, 30_000]);
+}
