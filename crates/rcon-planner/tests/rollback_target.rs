@@ -75,9 +75,18 @@ fn a_bad_update_is_rolled_back_although_the_service_was_relabelled_during_it() {
 
 #[test]
 fn a_paused_update_whose_tasks_have_run_for_long_becomes_the_rollback_target() {
-    for (seconds, target) in [(30, "v1"), (700, "v2")] {
+    let plain = web(1).image("v2");
+    let (monitored, with_window) = (plain.clone().monitor(120_000), plain.clone().restart(|policy| policy.window_ms = 120_000));
+    for (spec, seconds, target) in [
+        (&plain, 30, "v1"),
+        (&plain, 70, "v2"),
+        (&monitored, 70, "v1"),
+        (&monitored, 130, "v2"),
+        (&with_window, 70, "v1"),
+        (&with_window, 130, "v2"),
+    ] {
         let mut cluster = Cluster::running(1, web(1));
-        cluster.update(web(1).image("v2"));
+        cluster.update(spec.clone());
         cluster.run(4);
         cluster.exit(1, 1);
         cluster.run(seconds);

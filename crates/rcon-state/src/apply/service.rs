@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rcon_proto::{
     Message, convert,
-    services::{INGRESS_NETWORK, INGRESS_SUBNET, SAFE_UPDATES_LEVEL},
+    services::{INGRESS_NETWORK, INGRESS_SUBNET, MAX_RESTART_DELAY_MS, SAFE_UPDATES_LEVEL},
     v1::{self, ServiceChange, TaskState},
 };
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
@@ -236,13 +236,16 @@ impl Transition {
         }
     }
 
-    /// Whether all tasks of a service have run its current template for a while. Nothing ends the pause of an update that recovered.
+    /// Whether all tasks of a service have run its current template for so long that neither the update nor the restart policy would
+    /// count a crash against it. Nothing ends the pause of an update that recovered.
     fn has_proven_itself(&self, service: &v1::Service) -> bool {
-        let monitor_ms = service.spec.as_ref().and_then(|spec| spec.update?.monitor_ms).unwrap_or(0).max(PROVEN_AFTER_MS);
+        let monitor_ms = service.spec.as_ref().and_then(|spec| spec.update?.monitor_ms).unwrap_or(0);
+        let window_ms = service.spec.as_ref().and_then(|spec| spec.task.as_ref()?.restart).map_or(0, |policy| policy.window_ms);
+        let stable_ms = monitor_ms.max(window_ms).max(MAX_RESTART_DELAY_MS);
         let tasks = ServiceId::from_slice(&service.id).into_iter().flat_map(|id| self.state.tasks_of_service(id)).map(|(_, task)| task);
         let mut wanted = tasks.filter(|task| task.is_active() && !task.is_meant_to_stop()).peekable();
         let is_proven = |task: &v1::Task| {
-            task.template_id == service.template_id && task.is_serving() && task.running_ms.saturating_add(monitor_ms) <= self.time_ms
+            task.template_id == service.template_id && task.is_serving() && task.running_ms.saturating_add(stable_ms) <= self.time_ms
         };
         wanted.peek().is_some() && wanted.all(is_proven)
     }
@@ -259,9 +262,6 @@ impl Transition {
         }
     }
 }
-
-/// How long the tasks of a paused update must have run, at least, for their version to become the rollback target. Part of `apply`.
-const PROVEN_AFTER_MS: u64 = 10 * 60 * 1_000;
 
 /// Whether an update leaves the previous specification alone, because the current one is not known to work.
 ///
