@@ -17,6 +17,7 @@ pub fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
     view.running_tasks = running.count() as u64;
     view.up_to_date_tasks = count(|slot| slot.up_to_date);
     view.exhausted_slots = count(|slot| slot.exhausted);
+    view.deferred_slots = count(|slot| slot.deferred);
     let occupied = count(|slot| slot.occupied);
     let wanted = if context.spec.mode().is_global() { occupied } else { context.replicas() };
     if !context.spec.mode().is_job() {

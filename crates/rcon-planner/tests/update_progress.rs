@@ -132,3 +132,20 @@ fn a_slot_that_had_no_node_for_longer_than_the_deadline_fails_no_update_when_it_
         assert_eq!((cluster.update_status().message.as_str(), cluster.view().converged), ("update completed", true), "{name}");
     }
 }
+
+#[test]
+fn an_update_skips_a_slot_that_cannot_leave_a_paused_node_and_says_so() {
+    for spec in [global(), web(2).named_volume("data-{{.Task.Slot}}", "local")] {
+        let mut cluster = Cluster::running(2, spec.clone());
+        cluster.set_availability(1, Availability::Pause);
+        cluster.update(spec.image("v2"));
+        assert_eq!(started(&cluster.run(30), "v2"), 1);
+        let (status, view) = (cluster.update_status(), cluster.view());
+        assert_eq!(status.message, "update completed: 1 slot was skipped, because its node is paused");
+        assert_eq!((view.running_tasks, view.deferred_slots, view.converged), (2, 1, false));
+
+        cluster.set_availability(1, Availability::Active);
+        assert_eq!(started(&cluster.run(30), "v2"), 1);
+        assert_eq!((cluster.view().deferred_slots, cluster.view().converged), (0, true));
+    }
+}

@@ -41,6 +41,7 @@ fn service_view(view: &mut v1::ServiceView) {
         total_completions: _,
         converged: _,
         exhausted_slots: _,
+        deferred_slots: _,
         network_names: _,
     } = view;
     warnings.clear();

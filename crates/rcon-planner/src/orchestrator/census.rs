@@ -21,6 +21,8 @@ pub(crate) struct Summary {
     pub movable: bool,
     /// Its restart policy allows no further attempt.
     pub exhausted: bool,
+    /// It keeps an outdated task until its node is no longer paused.
+    pub deferred: bool,
     /// It has completed the job's current run.
     pub completed: bool,
     /// It waits for a permit to create a task of this cause.

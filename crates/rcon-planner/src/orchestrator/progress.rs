@@ -66,15 +66,20 @@ fn advance_schedule(context: &Context<'_>, schedule: &Schedule, is_settled: bool
 
 fn completed(context: &Context<'_>, census: &Census) -> v1::ServiceStatus {
     let is_rollback = update_state(context.service) == UpdateState::RollbackStarted;
-    let failures = match census.failed.len() {
-        0 => String::new(),
-        failed => format!("{failed} of {} slots failed; {}", census.counts.in_update, describe_failure(context, census)),
-    };
+    let mut details = Vec::new();
+    if let failed @ 1.. = census.failed.len() {
+        details.push(format!("{failed} of {} slots failed; {}", census.counts.in_update, describe_failure(context, census)));
+    }
+    match census.slots.values().filter(|slot| slot.deferred).count() {
+        0 => {}
+        1 => details.push("1 slot was skipped, because its node is paused".to_owned()),
+        deferred => details.push(format!("{deferred} slots were skipped, because their nodes are paused")),
+    }
     let mut status = next_update_status(
         context,
         if is_rollback { UpdateState::RollbackCompleted } else { UpdateState::Completed },
         "completed",
-        &failures,
+        &details.join("; "),
     );
     status.update.get_or_insert_default().completed_ms = context.clock.now_ms;
     status

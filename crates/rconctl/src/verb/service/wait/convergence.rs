@@ -149,15 +149,20 @@ fn of_update(view: &v1::ServiceView, update: &v1::UpdateStatus, change: ServiceC
     })
 }
 
-/// A completed update that has not converged is a success only if all replicas run, and it has reached some of them.
+/// A completed update that has not converged is a success only if all replicas run, it has reached some of them, and it has skipped none.
 fn of_stalled_update(view: &v1::ServiceView, tasks: &[v1::TaskView], update: &v1::UpdateStatus, name: &str) -> Verdict {
     let (outcome, see_tasks) = (printable(&update.message), format!("`rconctl service ps --no-trunc {name}` shows the failed tasks"));
-    if view.running_tasks >= view.desired_tasks && view.up_to_date_tasks > 0 {
+    if view.running_tasks >= view.desired_tasks && view.up_to_date_tasks > 0 && view.deferred_slots == 0 {
         return Verdict::Degraded(format!("service `{name}` has not converged ({outcome}); {see_tasks}"));
     }
     let message =
         format!("service `{name}` has not converged: {} of {} tasks run its specification", view.up_to_date_tasks, view.desired_tasks);
-    let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(see_tasks);
+    let hint = if view.deferred_slots == 0 {
+        see_tasks
+    } else {
+        "tasks that cannot leave a paused node are replaced after `rconctl node update --availability active NODE`".to_owned()
+    };
+    let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(hint);
     failure.causes.push(problems(tasks).first().map_or(outcome, |problem| format!("{}: {}", problem.task, problem.error)));
     Verdict::Failed(failure)
 }
@@ -275,6 +280,14 @@ mod tests {
             let [_, verdict] = verdicts(&seen, &[], [0, 5]);
             assert!(verdict.is_final() && matches!(verdict, Verdict::Degraded(_)) == succeeds, "{verdict:?}");
         }
+    }
+
+    #[test]
+    fn an_update_that_has_skipped_a_slot_on_a_paused_node_is_no_success() {
+        let completed = view(false, Some(UpdateState::Completed), |_| {});
+        let seen = v1::ServiceView { desired_tasks: 3, running_tasks: 3, up_to_date_tasks: 2, deferred_slots: 1, ..completed };
+        let [_, Verdict::Failed(failure)] = verdicts(&seen, &[], [0, 5]) else { panic!("it has not failed") };
+        assert!(failure.message.contains("2 of 3 tasks") && failure.hint.unwrap().contains("--availability active"));
     }
 
     #[test]
