@@ -22,7 +22,7 @@ pub mod volumes;
 pub use batch::CompactOp;
 pub use cron::{Schedule, ScheduleError};
 pub use planner::{Plan, Planner};
-pub use scheduler::pending_reasons;
+pub use scheduler::{explain_pending, pending_reasons};
 pub use spec::is_current;
 pub use status::status_after;
 pub use validate::validate;

@@ -16,7 +16,7 @@ mod tables;
 mod usage;
 
 use binding::Binding;
-pub use explain::pending_reasons;
+pub use explain::{explain_pending, pending_reasons};
 pub(crate) use filter::{check_node, takes_tasks};
 pub(crate) use placer::Placer;
 use queue::Class;

@@ -163,3 +163,16 @@ fn a_migration_that_has_finished_satisfies_its_dependents_after_its_placement_ha
     cluster.create(after("migrate", DependencyCondition::CompletedSuccessfully, web(1)));
     assert_eq!(cluster.run(10), ["1 up 1 v1"]);
 }
+
+#[test]
+fn a_pending_task_has_a_typed_reason() {
+    let reasons = |cluster: &Cluster| -> Vec<v1::PendingReason> {
+        let ids: Vec<_> = cluster.log.state.pending_tasks().map(|(id, _)| id).collect();
+        rcon_planner::explain_pending(&cluster.log.state, &ids).into_values().map(|(reason, _)| reason).collect()
+    };
+    let mut cluster = Cluster::running(1, after("db", DependencyCondition::Healthy, web(1).constraint("node.hostname==h9")));
+    assert_eq!(reasons(&cluster), [v1::PendingReason::Dependency]);
+    cluster.create(database("postgres"));
+    cluster.run(10);
+    assert_eq!(reasons(&cluster), [v1::PendingReason::NoNode]);
+}

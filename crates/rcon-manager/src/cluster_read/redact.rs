@@ -100,7 +100,17 @@ fn update_status(status: &mut v1::UpdateStatus) {
 }
 
 fn task_view(view: &mut v1::TaskView) {
-    let v1::TaskView { task, name: _, service_name: _, image: _, node_hostname: _, node_state: _, container_id: _, current: _ } = view;
+    let v1::TaskView {
+        task,
+        name: _,
+        service_name: _,
+        image: _,
+        node_hostname: _,
+        node_state: _,
+        container_id: _,
+        current: _,
+        pending_reason: _,
+    } = view;
     task.iter_mut().for_each(self::task);
 }
 

@@ -29,17 +29,18 @@ pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -
         let matching = views.iter().filter(|(_, view)| view.task.as_ref().is_some_and(|task| wanted.contains(&task.state())));
         matching.map(|(id, _)| *id).collect()
     };
-    let mut reasons = rcon_planner::pending_reasons(&state, &with_state(&[v1::TaskState::Pending]));
+    let mut reasons = rcon_planner::explain_pending(&state, &with_state(&[v1::TaskState::Pending]));
     let mut starting = with_state(&[v1::TaskState::Assigned, v1::TaskState::Ready]);
     starting.truncate(REPORT_BATCH);
     let mut statuses = collect_statuses(shared, &state, starting).await;
-    for (id, task) in views.iter_mut().filter_map(|(id, view)| Some((*id, view.task.as_mut()?))) {
-        let reported = statuses.remove(&id).filter(|status| is_ahead(status, task));
+    for (id, view) in &mut views {
+        let Some(task) = &mut view.task else { continue };
+        let reported = statuses.remove(id).filter(|status| is_ahead(status, task));
         let status = task.status.get_or_insert_default();
         if let Some(reported) = reported {
             *status = v1::TaskStatus { time_ms: status.time_ms, ..reported };
-        } else if let Some(reason) = reasons.remove(&id) {
-            status.error = reason;
+        } else if let Some((reason, text)) = reasons.remove(id) {
+            (view.pending_reason, status.error) = (reason.into(), text);
         }
     }
     Ok(v1::ListTasksResponse { tasks: views.into_iter().map(|(_, view)| view).collect() })
@@ -92,6 +93,7 @@ fn view(state: &State, id: TaskId, task: &v1::Task) -> v1::TaskView {
         node_state: node.map_or(0, |node| node.state),
         container_id: if task.assigned_ms > 0 { ContainerId::of_task(id).to_string() } else { String::new() },
         current: service.is_some_and(|service| rcon_planner::is_current(state, service, task)),
+        pending_reason: v1::PendingReason::Unspecified.into(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap};
 
-use rcon_proto::v1::{self, TaskState};
+use rcon_proto::v1::{self, PendingReason, TaskState};
 use rcon_state::State;
 use rcon_types::{NodeId, TaskId};
 
@@ -21,6 +21,12 @@ use crate::volumes::{Advice, Needs, Resolver};
 /// Tasks that are not pending are left out, and so are those that the leader is about to place.
 #[must_use]
 pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, String> {
+    explain_pending(state, tasks).into_iter().map(|(id, (_, text))| (id, text)).collect()
+}
+
+/// The texts of [`pending_reasons`], each with its kind.
+#[must_use]
+pub fn explain_pending(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (PendingReason, String)> {
     let pending = tasks.iter().filter_map(|id| Some((*id, state.task(*id).filter(|task| task.state() == TaskState::Pending)?)));
     let mut tables = None;
     let mut by_template: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
@@ -32,7 +38,7 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
     for (id, task) in pending {
         let Some(template) = state.template_of(task) else { continue };
         if let Some(reason) = held.entry(&task.template_id).or_insert_with(|| crate::dependencies::waiting_reason(state, template)) {
-            reasons.insert(id, reason.clone());
+            reasons.insert(id, (PendingReason::Dependency, reason.clone()));
             continue;
         }
         let explainer = Explainer {
@@ -43,7 +49,14 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
             general_reason: by_template.entry(&task.template_id).or_default(),
         };
         let resolver = resolvers.entry(&task.template_id).or_insert_with(|| Resolver::new(state, template));
-        let reason = match binding::of(resolver, task) {
+        let binding = binding::of(resolver, task);
+        let kind = match &binding {
+            _ if lacks_address(task) => PendingReason::NoAddress,
+            Binding::Free | Binding::Node(_) => PendingReason::NoNode,
+            Binding::Volumes(needs) if needs.is_unrestricted() => PendingReason::NoNode,
+            Binding::Volumes(_) | Binding::Blocked(_) => PendingReason::Volume,
+        };
+        let reason = match binding {
             _ if lacks_address(task) => {
                 let remedy = address_remedies.entry(&task.template_id).or_insert_with(|| explainer.remedies().for_address());
                 task.status.as_ref().map(|status| format!("{}; {remedy}", status.error))
@@ -57,7 +70,7 @@ pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, Stri
             Binding::Volumes(needs) => explainer.with_volumes(task, &needs),
             Binding::Blocked(obstacle) => Advice { state, template, fitting: &|| explainer.fitting_nodes() }.on_obstacle(&obstacle),
         };
-        reasons.extend(reason.map(|reason| (id, reason)));
+        reasons.extend(reason.map(|reason| (id, (kind, reason))));
     }
     reasons
 }

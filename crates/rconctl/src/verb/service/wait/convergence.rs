@@ -10,7 +10,7 @@ use rcon_proto::{
 };
 use rcon_types::{Failure, FailureKind};
 
-use super::{dependencies::is_held, frame::problems};
+use super::{dependencies::awaits_dependencies, frame::problems};
 
 /// How long a completed update may show no progress before the wait ends.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
@@ -116,9 +116,7 @@ impl Convergence {
         let is_changing = |task: &v1::Task| {
             task.is_active() && if task.is_meant_to_stop() { awaits_stop } else { !(task.is_serving() || is_restart(task)) }
         };
-        let lacks_node = |task: &v1::Task| task.status.as_ref().is_some_and(|status| status.error.starts_with("no suitable node"));
-        let is_busy = all().any(is_changing)
-            || (is_held(view, tasks) && !all().any(|task| task.state() == v1::TaskState::Pending && lacks_node(task)));
+        let is_busy = all().any(is_changing) || awaits_dependencies(view, tasks);
         let missing = view.desired_tasks.abs_diff(view.running_tasks);
         let (since, least) = self.progress.get_or_insert((now, missing));
         if is_busy || missing < *least {
@@ -261,6 +259,15 @@ mod tests {
         assert_eq!(verdicts(&seen, &waiting, [0, 60])[1], Verdict::Converging);
         let stranded = task(v1::TaskState::Pending, TaskCause::New, "no suitable node (insufficient memory)");
         assert!(matches!(verdicts(&seen, &stranded, [0, 60])[1], Verdict::Failed(_)));
+        for (reason, waits) in
+            [(v1::PendingReason::Dependency, true), (v1::PendingReason::NoNode, false), (v1::PendingReason::NoAddress, false)]
+        {
+            let mut tasks = task(v1::TaskState::Pending, TaskCause::New, "any text");
+            tasks[0].set_pending_reason(reason);
+            assert_eq!(verdicts(&seen, &tasks, [0, 60])[1] == Verdict::Converging, waits, "{reason:?}");
+        }
+        let given_up = task(v1::TaskState::Shutdown, TaskCause::Update, "");
+        assert!(matches!(verdicts(&seen, &given_up, [0, 60])[1], Verdict::Failed(_)));
     }
 
     #[test]

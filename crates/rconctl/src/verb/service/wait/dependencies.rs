@@ -1,6 +1,6 @@
 //! Ends the wait for a service that is held back by one that has failed. Pure.
 
-use rcon_proto::v1;
+use rcon_proto::v1::{self, PendingReason};
 use rcon_types::{Failure, FailureKind};
 
 use super::convergence::Verdict;
@@ -19,4 +19,21 @@ pub fn is_held(view: &v1::ServiceView, tasks: &[v1::TaskView]) -> bool {
     let has_dependencies = view.service.iter().flat_map(|service| &service.spec).any(|spec| !spec.depends_on.is_empty());
     let mut new_tasks = tasks.iter().filter(|view| view.current).flat_map(|view| &view.task).peekable();
     has_dependencies && new_tasks.peek().is_some() && new_tasks.all(|task| task.assigned_ms == 0)
+}
+
+/// Whether a service has pending tasks, and nothing but its dependencies holds them back.
+pub fn awaits_dependencies(view: &v1::ServiceView, tasks: &[v1::TaskView]) -> bool {
+    let mut pending = tasks.iter().filter(|view| view.task.as_ref().is_some_and(|task| task.state() == v1::TaskState::Pending)).peekable();
+    is_held(view, tasks) && pending.peek().is_some() && !pending.any(is_stranded)
+}
+
+fn is_stranded(view: &v1::TaskView) -> bool {
+    match view.pending_reason() {
+        PendingReason::Dependency => false,
+        PendingReason::NoNode | PendingReason::NoAddress | PendingReason::Volume => true,
+        // Older managers send only the text.
+        PendingReason::Unspecified => {
+            view.task.iter().flat_map(|task| &task.status).any(|status| status.error.starts_with("no suitable node"))
+        }
+    }
 }
