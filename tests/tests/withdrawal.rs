@@ -1,6 +1,9 @@
 //! A task leaves the routing mesh before its stop signal, also when the stop begins on its own node.
 
+use std::time::{Duration, Instant};
+
 use anyhow::ensure;
+use rcon_lab::Direction;
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
 /// Serves its host's name. At SIGTERM it closes its port, notes that in the lab's directory, and lingers.
@@ -49,4 +52,29 @@ fn a_task_is_withdrawn_before_its_host_shuts_down() {
         let signal = format!("kill -s PWR $(cat {}/h2/data/lock)", cluster.lab.directory().display());
         cluster.lab.run("h2", &["sh", "-c", &signal]).unwrap().success().unwrap();
     });
+}
+
+#[test]
+fn a_task_is_withdrawn_before_the_signal_of_a_users_stop() {
+    assert_withdrawn_first(|cluster, task| {
+        // The command returns only after the grace period.
+        let stop = format!("setsid -f rconctl stop {task} </dev/null >/dev/null 2>&1");
+        cluster.lab.run("h2", &["sh", "-c", &stop]).unwrap().success().unwrap();
+    });
+}
+
+/// SIGKILL leaves no trace of when it came, so the manager is cut off, and the removal has to wait until the node gives up.
+#[test]
+fn a_forced_removal_of_a_task_waits_for_its_withdrawal() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(2)) else { return };
+    cluster.import_image("h1");
+    let (h1, h2) = (cluster.rconctl("h1"), cluster.rconctl("h2"));
+    h1.line(&format!("service create -d --name web --constraint node.hostname==h2 -p 8080:80 {IMAGE} httpd -f -h /www")).unwrap();
+    eventually("the task serves clients of h1", || cluster.page("h1"));
+    let task = h2.line("ps -q").unwrap();
+    cluster.lab.partition(&["h2"], Direction::Both).unwrap();
+    let started = Instant::now();
+    h2.run(&["rm", "-f", task.trim()]).unwrap();
+    assert!(started.elapsed() >= Duration::from_secs(3), "{:?}", started.elapsed());
+    assert_eq!(h2.line("ps -aq").unwrap(), "");
 }

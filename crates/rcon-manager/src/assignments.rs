@@ -95,6 +95,7 @@ pub fn cluster_view(cluster: &v1::Cluster) -> v1::ClusterView {
         root_certificates_pem: cluster.root_certificates_pem.clone(),
         certificate_life_s: cluster.certificate_life_s,
         key_generation: cluster.key_generation,
+        feature_level: cluster.feature_level,
     }
 }
 

@@ -125,7 +125,7 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
         return Step { status: Some(status), action };
     }
     // A task that has not served yet is not reported as running any more.
-    let has_served = assigned.task.state() == TaskState::Running && !assigned.template.network_ids.is_empty();
+    let has_served = assigned.task.state() == TaskState::Running && traffic::is_withdrawable(assigned, observed);
     Step { status: has_served.then(|| TaskStatus { state: TaskState::Running.into(), withdrawn: true, ..status }), action }
 }
 

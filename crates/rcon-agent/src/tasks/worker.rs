@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rcon_proto::v1::{TaskState, TaskStatus};
+use rcon_proto::{
+    services::TRAFFIC_LEVEL,
+    v1::{TaskState, TaskStatus},
+};
 use rcon_types::{Failure, TaskId};
 use tokio::{
     sync::watch,
@@ -90,6 +93,8 @@ impl Worker {
             _ => None,
         };
         observed.withdrawal_requested = withdrawals.is_requested(self.id);
+        observed.can_withdraw =
+            self.executor.ledger.current().cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= TRAFFIC_LEVEL);
         observed.since_withdrawal = held_for(&mut self.withdrawal_noticed, is_running && traffic::is_withdrawing(observed));
         let is_released = running.is_some_and(|assigned| traffic::is_closed(assigned, observed));
         if is_released && self.release_noticed.is_none() {

@@ -138,6 +138,13 @@ fn an_unhealthy_task_is_stopped_after_its_withdrawal_or_when_no_manager_answers(
 }
 
 #[test]
+fn no_withdrawal_is_awaited_from_managers_that_cannot_make_one() {
+    let case = on_overlay(serving(Some(RUNNING))).with(|case| case.observed.can_withdraw = false);
+    assert_eq!(case.clone().health(HealthStatus::Unhealthy).next(), (None, Action::Stop));
+    assert_eq!(case.with(|case| case.observed.withdrawal_requested = true).sockets(80, 0).next(), (None, Action::Wait));
+}
+
+#[test]
 fn a_requested_withdrawal_drains_a_task_and_leaves_its_stop_to_the_requester() {
     let request = |case: Case| on_overlay(case).with(|case| case.observed.withdrawal_requested = true);
     let case = request(serving(Some(RUNNING)));
