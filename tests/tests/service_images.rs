@@ -199,7 +199,33 @@ fn a_task_without_a_digest_asks_the_registry_and_uses_its_copy_when_that_is_down
     publish(&cluster, &registry, "moved");
     h1.line("service update -q --force app").unwrap();
     assert_eq!(page(), "moved");
+    assert!(h1.tasks("app").unwrap().iter().all(|task| task.error.is_empty()));
     drop(registry);
-    h1.line("service update -q --force app").unwrap();
-    assert_eq!(page(), "moved");
+    assert_update_uses_copy(&cluster, "moved");
+}
+
+/// Replaces the task of `app`, and checks that it has this page and that the user is told why.
+fn assert_update_uses_copy(cluster: &Cluster, page: &str) {
+    let h1 = cluster.rconctl("h1");
+    let updated = h1.finish(&["service", "update", "-q", "--force", "app"]).unwrap();
+    assert!(updated.status.success() && updated.stderr.contains("app.1: its image may be outdated"), "{updated:?}");
+    assert_eq!(h1.wait_for_task_error("app", "its image may be outdated").state, "Running");
+    assert_eq!(h1.line("service exec app.1 cat /www/index.html").unwrap(), page);
+}
+
+#[test]
+fn a_task_without_a_digest_uses_its_copy_when_the_newer_image_cannot_be_pulled() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    let proxy = Troublemaker::before(&cluster.lab, "h1", &registry.address, "127.0.0.1");
+    let (h1, name) = (cluster.rconctl("h1"), format!("{}/app:latest", proxy.address));
+    cluster.import_image("h1");
+    h1.run(&["tag", IMAGE, &name]).unwrap();
+    h1.line(&format!("service create -q --no-resolve-image --update-monitor 0s --stop-signal KILL --name app {name} sleep 1000")).unwrap();
+    publish(&cluster, &registry, "moved");
+    (0..20).for_each(|_| proxy.refuse("GET /v2/app/", 404));
+    assert_update_uses_copy(&cluster, "a page");
 }

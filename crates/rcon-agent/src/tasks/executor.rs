@@ -22,6 +22,14 @@ pub struct TaskFiles {
     pub secrets: SecretFiles,
 }
 
+/// The image of a task, which this host has now.
+pub struct FetchedImage {
+    /// What to create the container from.
+    pub reference: String,
+    /// Why it may not be what the registry has for the tag.
+    pub warning: Option<Failure>,
+}
+
 /// Fetches images, and creates, starts and removes containers.
 pub struct Executor {
     /// The host's operations.
@@ -60,19 +68,28 @@ impl Executor {
         }
     }
 
-    /// Fetches the image unless this host has it, and returns the reference to create the container from. A tag without a digest means
-    /// what its registry says now. May be cancelled.
-    pub async fn fetch_image(&self, task: TaskId, image: &str, platform: &str) -> Result<String, Failure> {
+    /// Fetches the image unless this host has it. A tag without a digest means what its registry says now. May be cancelled.
+    pub async fn fetch_image(&self, task: TaskId, image: &str, platform: &str) -> Result<FetchedImage, Failure> {
+        let refreshed = Box::pin(self.refresh_tag(task, image, platform)).await;
+        let reference = Box::pin(self.fetch_missing_image(task, image, platform)).await?;
+        let warning = refreshed.err().map(|failure| {
+            warn!(%failure, image, "could not pull the tag's current image; using a copy");
+            let remedy = "when the node can pull it, `rconctl service update --force` replaces the task";
+            failure.during(format!("its image may be outdated: it runs a node's copy of `{image}`")).hint(remedy)
+        });
+        Ok(FetchedImage { reference, warning })
+    }
+
+    /// Moves the tag of a copy that may be outdated to the image that its registry has for it.
+    async fn refresh_tag(&self, task: TaskId, image: &str, platform: &str) -> Result<(), Failure> {
         let images = &self.operations.images;
         if let Some(tag) = Box::pin(images.tag_to_check(image)).await
-            && let Some(pinned) = Box::pin(images.pin_tag(&tag, self.registry_login(task).await)).await
+            && let Some(pinned) = Box::pin(images.pin_tag(&tag, self.registry_login(task).await)).await?
         {
-            match Box::pin(self.fetch_missing_image(task, &pinned, platform)).await {
-                Ok(_) => images.move_tag(image, &pinned).await?,
-                Err(failure) => warn!(%failure, image, "could not pull the tag's current image; using this node's copy if there is one"),
-            }
+            Box::pin(self.fetch_missing_image(task, &pinned, platform)).await?;
+            images.move_tag(image, &pinned).await?;
         }
-        Box::pin(self.fetch_missing_image(task, image, platform)).await
+        Ok(())
     }
 
     async fn fetch_missing_image(&self, task: TaskId, image: &str, platform: &str) -> Result<String, Failure> {

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rcon_proto::v1::{self, TaskStatus};
+use rcon_types::Failure;
 
 use super::{markers::Started, sockets::Sockets};
 use crate::operations::TaskContainer;
@@ -47,6 +48,8 @@ pub struct Observed {
     pub secrets_withdrawn: bool,
     /// A final status that the container does not show: preparing or starting has failed, or the container was removed after its exit.
     pub outcome: Option<TaskStatus>,
+    /// Why its image may be outdated, if this process has prepared it.
+    pub image_warning: Option<Failure>,
     /// The name of a container that has to end before this one may start ([`Footprint::rival`](super::Footprint::rival)).
     pub rival: Option<String>,
     /// Its sockets, where [`Action::ReadSockets`](super::Action::ReadSockets) has read them.
@@ -74,6 +77,7 @@ impl Observed {
             started,
             secrets_withdrawn: false,
             outcome: None,
+            image_warning: None,
             rival: None,
             sockets: None,
             since_start: Duration::ZERO,

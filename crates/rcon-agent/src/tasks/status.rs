@@ -45,6 +45,16 @@ pub fn of_failure(state: TaskState, failure: &Failure) -> TaskStatus {
     TaskStatus { state: state.into(), exit_code: failure.exit_code.map(i32::from), ..status }
 }
 
+/// Gives the status of a task that runs or has completed a warning as its error. Without one, it keeps that of the `logged` task.
+pub fn with_warning(status: TaskStatus, warning: Option<&Failure>, logged: &v1::Task) -> TaskStatus {
+    if !matches!(status.state(), TaskState::Running | TaskState::Complete) {
+        return status;
+    }
+    let stored = || logged.status.clone().filter(|_| logged.state() == TaskState::Running);
+    let TaskStatus { error, hint, .. } = warning.map(|warning| of_failure(status.state(), warning)).or_else(stored).unwrap_or_default();
+    TaskStatus { error, hint, ..status }
+}
+
 /// The final status of a task of which no process ever ran. Such a task binds its slot to no volume.
 pub fn never_started(status: TaskStatus) -> TaskStatus {
     TaskStatus { never_started: true, ..status }

@@ -69,7 +69,11 @@ pub fn step(assignment: &Assignment, observed: &Observed) -> Step {
     }
     let is_running = matches!(observed.container, Some(TaskContainer { run: TaskRun::Running { .. }, .. }));
     let action = match assignment {
-        Assignment::Assigned(assigned) if !assigned.task.state().is_finished() => return unfinished(assigned, observed),
+        Assignment::Assigned(assigned) if !assigned.task.state().is_finished() => {
+            let Step { status, action } = unfinished(assigned, observed);
+            let status = status.map(|status| status::with_warning(status, observed.image_warning.as_ref(), &assigned.task));
+            return Step { status, action };
+        }
         // The managers have given it up: it was orphaned, or its end was logged after a restart in place.
         Assignment::Assigned(assigned) if assigned.confirmed && is_running => Action::Stop,
         Assignment::Assigned(assigned) if !is_running && !observed.secrets_withdrawn && !assigned.template.secrets().is_empty() => {

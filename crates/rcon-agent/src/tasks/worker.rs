@@ -231,10 +231,11 @@ impl Worker {
         let node = self.executor.ledger.current().node.clone().unwrap_or_default();
         let mut request = container_request(&assigned.template, &assigned.task, &node)?;
         let mut assignment = self.assignment.clone();
-        request.image = tokio::select! {
+        let image = tokio::select! {
             image = self.executor.fetch_image(self.id, &request.image, &request.platform) => image?,
             _ = assignment.wait_for(|assignment| !is_wanted(assignment)) => return Ok(()),
         };
+        (request.image, self.observed.image_warning) = (image.reference, image.warning);
         request.mounts.extend(self.executor.secret_mounts(self.id, assigned.template.secrets()).await?);
         self.executor.require_volumes(&assigned.task).await?;
         self.executor.create(self.id, request).await?;

@@ -41,7 +41,8 @@ pub(super) const fn is_rolling(cause: TaskCause) -> bool {
 /// Why a task ended, for people.
 pub(super) fn describe_end(task: &v1::Task) -> String {
     match &task.status {
-        Some(status) if !status.error.is_empty() => status.error.clone(),
+        // The error of a task that has completed is a warning.
+        Some(status) if !status.error.is_empty() && status.state() != TaskState::Complete => status.error.clone(),
         Some(v1::TaskStatus { exit_code: Some(code), .. }) => format!("exited with code {code}"),
         _ => "ended early".to_owned(),
     }

@@ -1,6 +1,6 @@
 //! The images of tasks that have a tag and no digest. As in Swarm, each such task asks the registry, and a copy stands in if that fails.
 
-use rcon_image::ImageName;
+use rcon_image::{ImageError, ImageName, RegistryError};
 use rcon_proto::v1;
 use rcon_types::Failure;
 use tracing::info;
@@ -15,8 +15,8 @@ impl Images {
         self.transfers.may_have_outdated_copy(&name).await.then_some(name)
     }
 
-    /// The tag with the digest that its registry has for it now; none if the registry gives none.
-    pub(crate) async fn pin_tag(&self, name: &ImageName, credentials: Option<v1::RegistryCredentials>) -> Option<String> {
+    /// The tag with the digest that its registry has for it now; none if the registry has no such name.
+    pub(crate) async fn pin_tag(&self, name: &ImageName, credentials: Option<v1::RegistryCredentials>) -> Result<Option<String>, Failure> {
         let credentials = transfers::credentials(credentials);
         let mut digest = self.transfers.current_digest(name, credentials.as_ref()).await;
         if credentials.is_some() && digest.as_ref().is_err_and(|error| is_denied(error)) {
@@ -24,12 +24,12 @@ impl Images {
             digest = self.transfers.current_digest(name, None).await.or(digest);
         }
         match digest {
-            Ok(digest) => Some(format!("{}@{digest}", name.reference)),
-            Err(error) => {
-                let failure = error.failure();
-                info!(image = %name, cause = failure.causes.last(), "the registry gave no digest for a task's image; looking for a copy");
-                None
+            Ok(digest) => Ok(Some(format!("{}@{digest}", name.reference))),
+            Err(error) if matches!(*error, ImageError::Pull { source: RegistryError::Missing(_), .. }) => {
+                info!(image = %name, "the registry does not have a task's image; looking for a copy");
+                Ok(None)
             }
+            Err(error) => Err(error.failure()),
         }
     }
 

@@ -157,6 +157,19 @@ fn a_requested_withdrawal_drains_a_task_and_leaves_its_stop_to_the_requester() {
 }
 
 #[test]
+fn a_warning_about_the_image_shows_on_a_task_that_runs_or_has_completed() {
+    let warning = rcon_types::Failure::new(rcon_types::FailureKind::Unavailable, "outdated");
+    let error = |case: Case| case.step().status.unwrap().error;
+    let warned = |case: Case| error(case.with(|case| case.observed.image_warning = Some(warning.clone())));
+    assert_eq!(warned(assigned(Some(TaskRun::Created))), "");
+    assert_eq!(warned(assigned(Some(RUNNING))), "outdated");
+    assert_eq!(warned(serving(Some(exited(0, false)))), "outdated");
+    assert_eq!(warned(serving(Some(exited(3, false)))), "task: non-zero exit (3)");
+    let after_daemon_restart = serving(Some(RUNNING)).with(|case| case.task.status.as_mut().unwrap().error = "outdated".into());
+    assert_eq!(error(after_daemon_restart), "outdated");
+}
+
+#[test]
 fn a_task_that_is_to_stop_is_never_started() {
     for run in [None, Some(TaskRun::Created)] {
         assert_eq!(Case::new(TaskState::Assigned, TaskState::Remove, run).next(), (Some(TaskState::Shutdown), Action::Wait));

@@ -1,6 +1,6 @@
 //! What the progress display says about a service at one moment.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use rcon_compat::{service::words, text::printable};
 use rcon_proto::v1;
@@ -92,15 +92,29 @@ impl Frame {
 
 /// For each slot whose newest task is not running or complete, the latest error of the current specification.
 pub fn problems(tasks: &[v1::TaskView]) -> Vec<Problem> {
-    let is_well = |task: &v1::Task| matches!(task.state(), v1::TaskState::Running | v1::TaskState::Complete);
-    let problem = |view: &v1::TaskView| {
-        let status = view.task.as_ref()?.status.as_ref().filter(|status| view.current && !status.error.is_empty())?;
-        Some(Problem { task: printable(&view.name), error: printable(&status.error), hint: printable(&status.hint) })
-    };
     slots(tasks)
         .filter(|slot| !slot[0].task.as_ref().is_some_and(is_well))
         .filter_map(|slot| slot.iter().take(2).find_map(problem))
         .collect()
+}
+
+/// The distinct warnings of the current tasks that run or have completed.
+pub fn task_warnings(tasks: &[v1::TaskView]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let warnings = tasks.iter().filter(|view| view.task.as_ref().is_some_and(is_well)).filter_map(problem);
+    warnings
+        .filter(|warning| seen.insert(warning.error.clone()))
+        .map(|Problem { task, error, hint }| format!("{task}: {error}; {hint}"))
+        .collect()
+}
+
+fn is_well(task: &v1::Task) -> bool {
+    matches!(task.state(), v1::TaskState::Running | v1::TaskState::Complete)
+}
+
+fn problem(view: &v1::TaskView) -> Option<Problem> {
+    let status = view.task.as_ref()?.status.as_ref().filter(|status| view.current && !status.error.is_empty())?;
+    Some(Problem { task: printable(&view.name), error: printable(&status.error), hint: printable(&status.hint) })
 }
 
 /// The newest task of a slot that is meant to run. After a failed start-first update, that is not the newest of all.

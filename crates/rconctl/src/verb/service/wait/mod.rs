@@ -78,6 +78,7 @@ struct Watched {
     convergence: Convergence,
     verdict: Verdict,
     frame: Frame,
+    warnings: Vec<String>,
 }
 
 async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -> Outcome {
@@ -87,6 +88,7 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
         convergence: Convergence::new(view),
         verdict: Verdict::Converging,
         frame: Frame::default(),
+        warnings: Vec::new(),
     };
     let mut services: Vec<Watched> = changed.iter().map(new).collect();
     let (started, mut poller) = (Instant::now(), Poller::new());
@@ -98,6 +100,7 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
                 let verdict = service.convergence.observe(&view, &tasks, started.elapsed());
                 service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
                 service.frame = Frame::of_service(&view, &tasks, &service.verdict);
+                service.warnings = frame::task_warnings(&tasks);
             }
         }
         screen.show(Frame::join(services.iter().map(|service| (service.name.as_str(), &service.frame))))?;
@@ -108,6 +111,7 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
     }
     let mut code = ExitCode::SUCCESS;
     for service in services {
+        warnings(&service.warnings);
         match service.verdict {
             Verdict::Failed(failure) => {
                 Report::from(failure).print();
