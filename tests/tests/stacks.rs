@@ -229,3 +229,20 @@ fn config_reads_standard_input_and_needs_no_daemon() {
     assert_eq!(printed, "version: \"3.13\"\nservices:\n  a:\n    expose:\n      - \"80\"\n    image: \"y\"\n", "{warned}");
     assert!(warned.starts_with("warning: standard input:1: services.a.expose: ignored"), "{warned}");
 }
+
+#[test]
+fn services_that_swap_ports_keep_their_rollback_targets() {
+    let file = |[a, b]: [u16; 2]| {
+        let service = |port| format!("{{image: $IMAGE, scale: 0, ports: ['{port}:80']}}");
+        format!("services: {{a: {}, b: {}}}", service(a), service(b))
+    };
+    let Some(site) = Site::new(&file([8080, 8081])) else { return };
+    site.deploy("");
+    site.write("compose.yaml", &file([8081, 8080]));
+    site.deploy("");
+    for (service, expected) in [("shop_a", [8080, 8081]), ("shop_b", [8081, 8080])] {
+        let document = site.cluster.rconctl("h1").object(&["service", "inspect", service]).unwrap();
+        let ports = ["PreviousSpec", "Spec"].map(|spec| document[spec]["EndpointSpec"]["Ports"][0]["PublishedPort"].as_u64());
+        assert_eq!(ports, expected.map(Some), "{service}");
+    }
+}

@@ -351,7 +351,8 @@ mod tests {
                     let mut spec = crate::fixture::service_spec(&name, &networks, port);
                     spec.labels.insert("revision".to_owned(), state.revision().to_string());
                     let (service_id, spec_version, change) = (known.id.clone(), known.spec_version, v1::ServiceChange::Update.into());
-                    let update = v1::UpdateService { service_id, spec_version, change, spec: Some(spec), status: None };
+                    let update =
+                        v1::UpdateService { service_id, spec_version, change, spec: Some(spec), status: None, keep_previous_spec: false };
                     Some(vec![if remove { Op::RemoveService(known.id.clone()) } else { Op::UpdateService(update) }])
                 }
                 Event::Assign { service, node: number } => {

@@ -76,7 +76,14 @@ impl World {
 
     fn change(&self, service: u8, change: ServiceChange, spec: Option<v1::ServiceSpec>) -> Op {
         let spec_version = self.service(service).spec_version;
-        Op::UpdateService(v1::UpdateService { service_id: id(service), spec_version, change: change.into(), spec, status: None })
+        Op::UpdateService(v1::UpdateService {
+            service_id: id(service),
+            spec_version,
+            change: change.into(),
+            spec,
+            status: None,
+            keep_previous_spec: false,
+        })
     }
 
     /// The next task of a slot of service 1.

@@ -37,12 +37,12 @@ pub struct Plan {
     stack: String,
     /// The names of the services to prune.
     pub removals: Vec<String>,
-    /// Current specifications without the ports that other services take, where no order of the updates frees them in time.
-    pub port_releases: Vec<v1::ServiceSpec>,
     /// The networks to create, those with subnets of their own first.
     pub networks: Vec<v1::NetworkSpec>,
     /// The secrets and configs to create or change.
     pub secrets: Vec<SecretStep>,
+    /// Current specifications without the ports that other services take, where no order of the updates frees them in time.
+    pub port_releases: Vec<v1::ServiceSpec>,
     /// All services of the stack.
     pub services: Vec<ServiceStep>,
 }
@@ -63,6 +63,8 @@ pub struct ServiceStep {
     pub spec: v1::ServiceSpec,
     /// What the managers make of that, and what they have now.
     pub validated: v1::ValidatedService,
+    /// Whether the service is in [`Plan::port_releases`]. That specification must not become its rollback target.
+    pub follows_port_release: bool,
     level: usize,
 }
 
@@ -108,8 +110,9 @@ impl Plan {
 
     /// Adds the answer about one service of [`Plan::validation`], in order.
     pub fn add_service(&mut self, service: &Service, validated: v1::ValidatedService, diagnostics: &mut Diagnostics) {
-        let step = ServiceStep { spec: service.spec.clone(), validated, level: service.level };
         let name = &service.spec.name;
+        let follows_port_release = self.port_releases.iter().any(|released| released.name == *name);
+        let step = ServiceStep { spec: service.spec.clone(), validated, follows_port_release, level: service.level };
         let problem = match (step.current(), &step.validated.failure) {
             (Some(current), _) if current.labels.get(STACK_LABEL) != Some(&self.stack) => {
                 service.position.problem(format!("service `{name}` exists, and is not part of this stack"), "remove it, or rename this one")

@@ -10,7 +10,7 @@ use crate::Service;
 /// Reorders the updates of each level so that a service gives up a port before another one takes it.
 ///
 /// No such order exists where services swap ports, or where the taker must come first for `depends_on`. Returns the current specifications
-/// of those givers without the ports in question, to be stored before everything else.
+/// of those givers without the ports in question, to be stored before any other service.
 pub(super) fn order(services: &mut [Service], cluster: &Cluster) -> Vec<v1::ServiceSpec> {
     let group = |service: &Service| (service.level, cluster.service(&service.spec.name).is_none());
     let given_up = |service: &Service| -> Vec<v1::ServicePort> {

@@ -104,7 +104,7 @@ pub async fn update(
         spec_version: based_on,
         login: login(&headers, &spec),
         spec: Some(spec),
-        skip_unchanged: false,
+        ..Default::default()
     };
     warnings.extend(api.cluster.services_client()?.update(request).await.map_err(refused)?.into_inner().warnings);
     Ok(json(&json!({"Warnings": (!warnings.is_empty()).then_some(warnings)})))

@@ -122,7 +122,7 @@ mod tests {
             spec_version: fixture.state.service(id).unwrap().spec_version,
             change: v1::ServiceChange::Update.into(),
             spec: Some(v1::ServiceSpec { replicas: Some(3), ..service_spec("web", &[], Some(8080)) }),
-            status: None,
+            ..Default::default()
         };
         let lines = events(&mut fixture, |fixture| _ = fixture.apply(vec![v1::op::Op::UpdateService(update)]));
         assert_eq!(lines, ["service update {name: web, replicas.new: 3, replicas.old: 1}"]);

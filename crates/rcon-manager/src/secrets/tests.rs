@@ -38,7 +38,14 @@ fn add_user(fixture: &mut Fixture, name: &str) -> ServiceId {
 
 fn change(fixture: &Fixture, id: ServiceId, change: ServiceChange, spec: Option<v1::ServiceSpec>) -> Op {
     let v1::Service { id, spec_version, .. } = fixture.state.service(id).unwrap().clone();
-    Op::UpdateService(v1::UpdateService { service_id: id, spec_version, change: change.into(), spec, status: None })
+    Op::UpdateService(v1::UpdateService {
+        service_id: id,
+        spec_version,
+        change: change.into(),
+        spec,
+        status: None,
+        keep_previous_spec: false,
+    })
 }
 
 fn view(fixture: &Fixture) -> v1::SecretView {

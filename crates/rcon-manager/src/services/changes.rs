@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use rcon_proto::{
     convert,
-    services::{SERVICE_LOGINS_LEVEL, SERVICES_LEVEL},
+    services::{SAFE_UPDATES_LEVEL, SERVICE_LOGINS_LEVEL, SERVICES_LEVEL},
     v1::{self, ServiceChange, op::Op},
 };
 use rcon_state::{ObjectKey, State};
@@ -41,7 +41,8 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateServiceRequest) -
 }
 
 pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -> Result<v1::ServiceView, Failure> {
-    change(shared, &request.service, ServiceChange::Update, request.login, |state, service| {
+    let options = Options { login: request.login, keep_previous_spec: request.keep_previous_spec };
+    change(shared, &request.service, ServiceChange::Update, options, |state, service| {
         version::require("service", request.spec_version, service.spec_version)?;
         let mut spec = normalise(state, request.spec.clone().unwrap_or_default())?;
         // A client that passes the stored JSON through while it changes other fields has made it outdated.
@@ -54,7 +55,7 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
 }
 
 pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
-    change(shared, reference, ServiceChange::Rollback, None, |state, service| {
+    change(shared, reference, ServiceChange::Rollback, Options::default(), |state, service| {
         service.previous_spec.iter().try_for_each(|spec| super::cluster_ports::check_service(state, spec))?;
         service.previous_spec.clone().map(Some).ok_or_else(|| {
             Failure::new(FailureKind::FailedPrecondition, format!("service `{reference}` has no previous specification"))
@@ -65,7 +66,7 @@ pub(super) async fn roll_back(shared: &Shared, reference: &str) -> Result<v1::Se
 }
 
 pub(super) async fn rebalance(shared: &Shared, reference: &str) -> Result<v1::ServiceView, Failure> {
-    change(shared, reference, ServiceChange::Rebalance, None, |_, service| {
+    change(shared, reference, ServiceChange::Rebalance, Options::default(), |_, service| {
         service.spec.clone().filter(|spec| spec.mode() == v1::ServiceMode::Replicated).map(Some).ok_or_else(|| {
             Failure::new(
                 FailureKind::FailedPrecondition,
@@ -83,12 +84,19 @@ pub(super) async fn remove(shared: &Shared, reference: &str) -> Result<v1::Remov
     Ok(v1::RemoveServiceResponse {})
 }
 
+/// What only an update has beside its specification.
+#[derive(Default)]
+struct Options {
+    login: Option<v1::RegistryLogin>,
+    keep_previous_spec: bool,
+}
+
 /// Makes the specification that `next` returns the current one. Where it returns none, the service is left alone.
 async fn change(
     shared: &Shared,
     reference: &str,
     kind: ServiceChange,
-    login: Option<v1::RegistryLogin>,
+    Options { login, keep_previous_spec }: Options,
     next: impl Fn(&State, &v1::Service) -> Result<Option<v1::ServiceSpec>, Failure>,
 ) -> Result<v1::ServiceView, Failure> {
     let decide = |state: &State| {
@@ -103,6 +111,7 @@ async fn change(
             change: kind.into(),
             status: Some(rcon_planner::status_after(Some(service), &spec, kind, milliseconds(SystemTime::now()))),
             spec: (kind == ServiceChange::Update).then_some(spec),
+            keep_previous_spec: keep_previous_spec && state.feature_level() >= SAFE_UPDATES_LEVEL,
         };
         Ok(Some(Change { ops: [Op::UpdateService(update)].into_iter().chain(login).collect(), relies_on }))
     };

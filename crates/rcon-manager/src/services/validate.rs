@@ -84,7 +84,7 @@ fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpe
             spec_version: service.spec_version,
             change: v1::ServiceChange::Update.into(),
             spec: Some(spec.clone()),
-            status: None,
+            ..Default::default()
         }),
         None => Op::CreateService(v1::Service { id: random_id()?, spec: Some(spec.clone()), ..Default::default() }),
     };

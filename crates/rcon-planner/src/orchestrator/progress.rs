@@ -25,7 +25,14 @@ pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
             message: format!("update rolled back: {failure}"),
         };
         let (change, status) = (ServiceChange::AutomaticRollback.into(), Some(v1::ServiceStatus { update: Some(update), job: None }));
-        return Some(Op::UpdateService(v1::UpdateService { service_id, spec_version, change, spec: None, status }));
+        return Some(Op::UpdateService(v1::UpdateService {
+            service_id,
+            spec_version,
+            change,
+            spec: None,
+            status,
+            keep_previous_spec: false,
+        }));
     }
     let status =
         next_update_status(context, if is_rollback { UpdateState::RollbackPaused } else { UpdateState::Paused }, "paused", &failure);

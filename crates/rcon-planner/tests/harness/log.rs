@@ -192,6 +192,7 @@ impl Log {
             change: change.into(),
             spec: Some(spec),
             status,
+            keep_previous_spec: false,
         })]);
     }
 

@@ -118,6 +118,7 @@ impl Transition {
                 change: ServiceChange::Update.into(),
                 spec: service.spec.as_ref().map(|spec| spec.with_secret_version(id, secret.data_version)),
                 status: listed.ok_or_else(|| changed_in_between(secret))?.status.clone(),
+                keep_previous_spec: false,
             };
             self.update_service(&update)?;
         }

@@ -52,8 +52,8 @@ impl Transition {
         let (spec, previous_spec) = match update.change() {
             ServiceChange::Update
                 if self.state.feature_level() >= SAFE_UPDATES_LEVEL
-                    && keeps_rollback_target(&old, update.spec.as_ref())
-                    && !self.has_proven_itself(&old) =>
+                    && (update.keep_previous_spec
+                        || (keeps_rollback_target(&old, update.spec.as_ref()) && !self.has_proven_itself(&old))) =>
             {
                 (update.spec.clone(), old.previous_spec.clone())
             }

@@ -193,7 +193,7 @@ fn spec(state: &State, name: u8, replicas: u64, mounts: &[Mount], secret: Option
 
 fn update(old: &v1::Service, change: ServiceChange, spec: Option<v1::ServiceSpec>) -> Op {
     let (service_id, spec_version) = (old.id.clone(), old.spec_version);
-    Op::UpdateService(v1::UpdateService { service_id, spec_version, change: change.into(), spec, status: None })
+    Op::UpdateService(v1::UpdateService { service_id, spec_version, change: change.into(), spec, status: None, keep_previous_spec: false })
 }
 
 fn put_secret(state: &State, number: u8) -> Op {

@@ -55,7 +55,7 @@ pub async fn update(
             spec_version,
             spec: Some(edit(&current)?),
             login: login.clone(),
-            skip_unchanged: false,
+            ..Default::default()
         };
         match call(agent.services().update(request)).await {
             Err(report) if report.kind() == FailureKind::Conflict && attempts < UPDATE_ATTEMPTS => attempts += 1,

@@ -19,13 +19,13 @@ pub type Logins = BTreeMap<String, v1::RegistryLogin>;
 /// Returns the services that there is a reason to wait for.
 pub async fn run(agent: &Agent, plan: &Plan, logins: &Logins) -> Result<Vec<v1::ServiceView>, Report> {
     concurrently(plan.removals.iter().map(|name| remove_service(agent, name))).await?;
-    concurrently(plan.port_releases.iter().map(|spec| release_ports(agent, spec))).await?;
     let (fixed, allocated) = plan.networks.split_at(plan.networks.partition_point(|network| !network.subnets.is_empty()));
     concurrently(fixed.iter().map(|network| create_network(agent, network))).await?;
     tokio::try_join!(
         concurrently(allocated.iter().map(|network| create_network(agent, network))),
         concurrently(plan.secrets.iter().map(|step| put_secret(agent, step))),
     )?;
+    concurrently(plan.port_releases.iter().map(|spec| release_ports(agent, spec))).await?;
     let mut unsettled = Vec::new();
     for group in plan.service_groups() {
         unsettled.extend(concurrently(group.iter().map(|step| put_service(agent, step, logins))).await?.into_iter().flatten());
@@ -77,7 +77,8 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
     let (id, is_changed) = (client::id(current), step.validated.changed);
     line(if is_changed { format!("Updating service {name} (id: {id})") } else { format!("Service {name} is up to date") })?;
     let view = if is_changed || login.is_some() {
-        let request = v1::UpdateServiceRequest { service: id, spec_version: 0, spec, login, skip_unchanged: true };
+        let keep_previous_spec = step.follows_port_release;
+        let request = v1::UpdateServiceRequest { service: id, spec_version: 0, spec, login, skip_unchanged: true, keep_previous_spec };
         client::call(agent.services().update(request)).await?
     } else {
         current.clone()
