@@ -13,6 +13,7 @@ fn deployed(files: &Files) -> Cluster {
         networks: stack.networks.into_iter().map(|defined| network(defined.spec)).collect(),
         secrets: Vec::new(),
         services: stack.services.into_iter().map(|service| service.spec).collect(),
+        feature_level: rcon_proto::levels::feature_level(),
     }
 }
 
@@ -124,4 +125,14 @@ fn a_port_is_given_up_before_it_is_taken() {
     assert_eq!(steps(&stack([2, 3, 4], "")), "c b a");
     assert_eq!(steps(&stack([2, 1, 3], "")), "-b ca b");
     assert_eq!(steps(&stack([2, 4, 3], ", depends_on: [a]")), "-b ca b");
+}
+
+#[test]
+fn ports_on_the_hosts_network_are_left_out_for_older_managers() {
+    let files = web("network_mode: host, ports: [{target: 9100, published: 9100, mode: host}]");
+    for (feature_level, ports) in [(5, 0), (6, 1)] {
+        let (plan, diagnostics) = plan(&files, &Cluster { feature_level, ..Cluster::default() });
+        assert_eq!(plan.services[0].spec.endpoint.as_ref().unwrap().ports.len(), ports);
+        assert_eq!(lines(&diagnostics.warnings).concat().contains("need feature level 6"), ports == 0);
+    }
 }

@@ -16,6 +16,8 @@ pub const SERVICE_LOGINS_LEVEL: u32 = 6;
 pub const TRAFFIC_LEVEL: u32 = 6;
 /// The feature level from which an unfinished update keeps its rollback target, and a new task may have an earlier template.
 pub const SAFE_UPDATES_LEVEL: u32 = 6;
+/// The feature level from which tasks on the network `host` may have ports in `host` mode.
+pub const HOST_NETWORK_PORTS_LEVEL: u32 = 6;
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");

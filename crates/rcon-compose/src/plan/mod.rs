@@ -21,6 +21,8 @@ pub struct Cluster {
     pub secrets: Vec<v1::Secret>,
     /// The specifications of the services that have the stack's label.
     pub services: Vec<v1::ServiceSpec>,
+    /// The cluster's feature level.
+    pub feature_level: u32,
 }
 
 impl Cluster {
@@ -74,6 +76,7 @@ impl Plan {
         for service in &mut stack.services {
             let current = cluster.service(&service.spec.name).and_then(|spec| spec.task.as_ref());
             service.spec.task.get_or_insert_default().force_update = current.map_or(0, |task| task.force_update);
+            ports::drop_unsupported(service, cluster, diagnostics);
         }
         // A dependency comes first, or its old tasks would satisfy the condition. Updates come first, since they may free ports.
         stack.services.sort_by_cached_key(|service| (service.level, cluster.service(&service.spec.name).is_none()));

@@ -1,11 +1,25 @@
-//! Orders a deploy so that a published port can pass from one service of the stack to another.
+//! Fits the published ports of a stack to the cluster, and orders a deploy so that a port can pass from one service to another.
 
 use std::collections::BTreeSet;
 
-use rcon_proto::v1::{self, PublishMode};
+use rcon_proto::{
+    services::HOST_NETWORK_PORTS_LEVEL,
+    v1::{self, PublishMode},
+};
 
 use super::Cluster;
-use crate::Service;
+use crate::{Diagnostics, Service};
+
+/// Leaves out the ports of a service on the host's network where older managers would refuse them. They redirect nothing.
+pub(super) fn drop_unsupported(service: &mut Service, cluster: &Cluster, diagnostics: &mut Diagnostics) {
+    let mut networks = service.spec.task.iter().flat_map(|task| &task.container).flat_map(|container| &container.networks);
+    let is_on_host = networks.any(|attachment| attachment.network == "host");
+    if cluster.feature_level < HOST_NETWORK_PORTS_LEVEL && is_on_host && !ports(&service.spec).is_empty() {
+        service.spec.endpoint.get_or_insert_default().ports.clear();
+        let message = format!("ignored: ports on the network `host` need feature level {HOST_NETWORK_PORTS_LEVEL}");
+        diagnostics.warnings.insert(service.position_of("--publish").problem(message, "upgrade rcond on all managers"));
+    }
+}
 
 /// Reorders the updates of each level so that a service gives up a port before another one takes it.
 ///

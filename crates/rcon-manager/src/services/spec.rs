@@ -9,7 +9,7 @@ mod tests;
 
 use rcon_proto::{
     Message, convert,
-    services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, INGRESS_NETWORK},
+    services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, HOST_NETWORK_PORTS_LEVEL, INGRESS_NETWORK},
     v1::{self, PublishMode, ServiceMode},
 };
 use rcon_state::{
@@ -38,6 +38,9 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     container_settings(container)?;
     networks(state, &mut container.networks)?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
+    if spec.endpoint.iter().any(|endpoint| !endpoint.ports.is_empty()) && container.networks.iter().any(|on| on.network == "host") {
+        crate::feature_level::require_level(state, HOST_NETWORK_PORTS_LEVEL, "publish ports of tasks on network `host`")?;
+    }
     super::cluster_ports::check_service(state, &spec)?;
     process::validate(state, &spec)?;
     rcon_planner::validate(&spec)?;

@@ -76,7 +76,13 @@ fn a_task_on_the_hosts_network_may_have_ports_in_host_mode() {
     let mut spec = service_spec("exporter", &[], Some(9100));
     container(&mut spec).networks = vec![attachment("host")];
     port(&mut spec).set_mode(v1::PublishMode::Host);
-    assert_eq!(normalise(&Fixture::new().state, spec).unwrap().endpoint.unwrap().ports.len(), 1);
+    let state = Fixture::new().state;
+    assert_eq!(normalise(&state, spec.clone()).unwrap().endpoint.unwrap().ports.len(), 1);
+
+    let mut snapshot = state.snapshot();
+    snapshot.cluster.as_mut().unwrap().feature_level = 5;
+    let failure = normalise(&rcon_state::State::from_snapshot(snapshot).unwrap(), spec).unwrap_err();
+    assert!(failure.message.ends_with("it is at feature level 5, and that needs 6"), "{failure}");
 }
 
 #[test]

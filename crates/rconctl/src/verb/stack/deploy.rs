@@ -15,7 +15,7 @@ use super::{
     label_filter, stack_name,
 };
 use crate::{
-    connect::Agent,
+    connect::{Agent, answer},
     listing,
     output::print,
     report::{Outcome, Report},
@@ -87,16 +87,18 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 async fn observe(agent: &Agent, stack: &str) -> Result<Cluster, Report> {
-    let (services, networks, secrets, configs) = tokio::try_join!(
+    let (services, networks, secrets, configs, settings) = tokio::try_join!(
         client::list(agent, vec![label_filter(stack)]),
         listing::cluster_networks(agent),
         secret::client::list(agent, SecretKind::Secret, Vec::new()),
         secret::client::list(agent, SecretKind::Config, Vec::new()),
+        async { answer(agent.control().get_cluster(v1::GetClusterRequest { stale: false })).await },
     )?;
     Ok(Cluster {
         networks,
         secrets: secrets.into_iter().chain(configs).filter_map(|view| view.secret).collect(),
         services: services.iter().map(client::spec).collect(),
+        feature_level: settings.cluster.map_or(0, |cluster| cluster.feature_level),
     })
 }
 
