@@ -136,3 +136,11 @@ fn ports_on_the_hosts_network_are_left_out_for_older_managers() {
         assert_eq!(lines(&diagnostics.warnings).concat().contains("need feature level 6"), ports == 0);
     }
 }
+
+#[test]
+fn a_job_is_said_to_run_again_only_if_its_tasks_change() {
+    let before = deployed(&web("deploy: {mode: replicated-job}"));
+    for (keys, runs) in [("deploy: {mode: replicated-job, labels: [a=b]}", false), ("user: b, deploy: {mode: replicated-job}", true)] {
+        assert_eq!(plan(&web(keys), &before).0.to_string().contains("(runs again)"), runs, "{keys}");
+    }
+}

@@ -42,9 +42,10 @@ fn service_lines(step: &ServiceStep) -> Vec<String> {
     let (Some(view), Some(current), Some(next)) = (&step.validated.current, step.current(), &step.validated.spec) else {
         return vec![format!("+ service {name}")];
     };
-    let effect = if next.mode().is_job() && next.schedule.is_empty() {
+    let changes_tasks = without_placement(current) != without_placement(next) || current.endpoint != next.endpoint;
+    let effect = if next.mode().is_job() && next.schedule.is_empty() && (changes_tasks || !current.schedule.is_empty()) {
         " (runs again)"
-    } else if without_placement(current) != without_placement(next) || current.endpoint != next.endpoint {
+    } else if changes_tasks {
         " (replaces its tasks)"
     } else {
         ""
