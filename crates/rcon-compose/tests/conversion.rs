@@ -158,3 +158,11 @@ fn the_device_of_a_local_bind_volume_is_relative_to_its_file() {
         assert_eq!(volume.options["device"], device, "{definition}");
     }
 }
+
+#[test]
+fn a_log_buffer_size_of_0_means_the_default() {
+    for (size, expected) in [("0", 1 << 20), ("0m", 1 << 20), ("2k", 2 << 10)] {
+        let files = web(&format!("logging: {{options: {{mode: non-blocking, max-buffer-size: {size}}}}}"));
+        assert_eq!(files.container().log.unwrap().buffer_bytes, expected, "{size}");
+    }
+}

@@ -14,7 +14,7 @@ pub fn settings(logging: Field<'_>) -> v1::LogSettings {
         keys.extend(["max-size", "max-file"]);
     }
     // A size of 0 means the default.
-    if options.get("mode").text() == Some("non-blocking") && options.get("max-buffer-size").text() != Some("0") {
+    if options.get("mode").text() == Some("non-blocking") && options.get("max-buffer-size").bytes().is_some_and(|bytes| bytes > 0) {
         keys.push("max-buffer-size");
     }
     let given: Vec<_> = keys.into_iter().filter_map(|key| Some((key, options.get(key).text()?))).collect();
