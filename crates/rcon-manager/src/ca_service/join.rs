@@ -68,12 +68,12 @@ impl From<JoinError> for Failure {
 pub(super) enum Decision {
     /// It is a member already.
     Member(NodeId),
-    /// Admit it in this role, by this token, whose use is counted where it has a limit.
+    /// Admit it in this role, by this token, whose use is logged where it has a limit. `apply` checks its expiry then, by the leader's clock.
     Admit { role: Role, token: TokenId, counted: bool },
 }
 
 /// Looks at a joiner. `digest` is that of the key which it has proved to hold.
-pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8], now_ms: u64) -> Result<Decision, JoinError> {
+pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8]) -> Result<Decision, JoinError> {
     if request.request_id.len() != REQUEST_ID_BYTES {
         return Err(JoinError::Malformed("its id is not 16 bytes long"));
     }
@@ -85,9 +85,6 @@ pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8], no
     if !secret.matches(&token.secret_sha256) {
         return Err(JoinError::Token);
     }
-    if token.expires_ms != 0 && token.expires_ms <= now_ms {
-        return Err(JoinError::Expired);
-    }
     let role = convert::role(token.role).ok_or(JoinError::Token)?;
     let description = request.description.as_ref().ok_or(JoinError::Malformed("it does not describe the host"))?;
     let needs = state.cluster().map_or(0, |c| c.feature_level);
@@ -96,7 +93,7 @@ pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8], no
     if (role == Role::Manager || is_rotating) && description.feature_level < needs {
         return Err(JoinError::FeatureLevel { has: description.feature_level, needs });
     }
-    Ok(Decision::Admit { role, token: id, counted: token.uses_left > 0 })
+    Ok(Decision::Admit { role, token: id, counted: token.uses_left > 0 || token.expires_ms != 0 })
 }
 
 pub(super) async fn join(shared: &Shared, request: v1::JoinRequest, from: Option<IpAddr>) -> Result<v1::JoinResponse, Failure> {
@@ -119,7 +116,7 @@ async fn admit(shared: &Shared, request: &v1::JoinRequest) -> Result<v1::JoinRes
     let mut member = None;
     let propose = |state: &State| {
         let now = SystemTime::now();
-        match decide(state, request, &key.digest(), shared.replica.consensus().now_ms())? {
+        match decide(state, request, &key.digest())? {
             Decision::Member(node) => {
                 member = Some(node);
                 Ok(None)
@@ -143,13 +140,18 @@ async fn admit(shared: &Shared, request: &v1::JoinRequest) -> Result<v1::JoinRes
         Ok(_) => member,
         // Its own earlier request came through meanwhile.
         Err(failure) if failure.kind == FailureKind::AlreadyExists => Some(state.node_by_public_key(&key.digest()).ok_or(failure)?),
-        Err(failure) => return Err(failure),
+        Err(failure) => return Err(explain_refusal(failure)),
     };
     let node = node.ok_or_else(|| Failure::new(FailureKind::Internal, "the join created no node"))?;
     let answer = welcome(&state, node, &key, SystemTime::now())?;
     let hostname = request.description.as_ref().map_or("", |d| d.hostname.as_str());
     tracing::info!(%node, hostname, role = answer.role, "a node has joined");
     Ok(answer)
+}
+
+/// `apply` has no kind of refusal for an expired token, and its kinds are replicated.
+fn explain_refusal(failure: Failure) -> Failure {
+    if failure.message == JoinError::Expired.to_string() { JoinError::Expired.into() } else { failure }
 }
 
 fn new_node(id: NodeId, role: Role, request: &v1::JoinRequest, key: &RequestedKey, now: SystemTime) -> v1::Node {
@@ -185,26 +187,44 @@ mod tests {
     fn the_token_decides_the_role() {
         let Fixture { state, founded, .. } = Fixture::new();
         for (token, expected) in [(&founded.worker_token, Role::Worker), (&founded.manager_token, Role::Manager)] {
-            let decision = decide(&state, &request(token.secret()), &[9; 32], 0).unwrap();
+            let decision = decide(&state, &request(token.secret()), &[9; 32]).unwrap();
             assert!(matches!(decision, Decision::Admit { role, counted: false, .. } if role == expected), "{decision:?}");
         }
     }
 
     #[test]
-    fn wrong_expired_and_malformed_requests_are_refused() {
+    fn wrong_and_malformed_requests_are_refused() {
         let mut fixture = Fixture::new();
         let secret = JoinSecret::from_bytes([3; 16]);
         let limits = Limits { expires_ms: milliseconds(now()), uses: 2 };
         fixture.apply(vec![v1::op::Op::PutToken(limited(Role::Worker, &secret, limits))]);
         let state = &fixture.state;
-        let good = decide(state, &request(&secret), &[9; 32], limits.expires_ms - 1).unwrap();
+        let good = decide(state, &request(&secret), &[9; 32]).unwrap();
         assert!(matches!(good, Decision::Admit { role: Role::Worker, counted: true, .. }), "{good:?}");
-        assert_eq!(decide(state, &request(&secret), &[9; 32], limits.expires_ms), Err(JoinError::Expired));
-        assert_eq!(decide(state, &request(&JoinSecret::from_bytes([4; 16])), &[9; 32], 0), Err(JoinError::Token));
+        assert_eq!(decide(state, &request(&JoinSecret::from_bytes([4; 16])), &[9; 32]), Err(JoinError::Token));
         let short = v1::JoinRequest { token_secret: vec![3; 15].into(), ..request(&secret) };
-        assert_eq!(decide(state, &short, &[9; 32], 0), Err(JoinError::Token));
+        assert_eq!(decide(state, &short, &[9; 32]), Err(JoinError::Token));
         let nameless = v1::JoinRequest { request_id: Default::default(), ..request(&secret) };
-        assert!(matches!(decide(state, &nameless, &[9; 32], 0), Err(JoinError::Malformed(_))));
+        assert!(matches!(decide(state, &nameless, &[9; 32]), Err(JoinError::Malformed(_))));
+    }
+
+    #[test]
+    fn a_token_expires_by_the_time_that_the_leader_gives_the_join() {
+        for uses in [0, 2] {
+            let mut fixture = Fixture::new();
+            let (secret, expires_ms) = (JoinSecret::from_bytes([3; 16]), milliseconds(now()) + 60_000);
+            fixture.apply(vec![v1::op::Op::PutToken(limited(Role::Worker, &secret, Limits { expires_ms, uses }))]);
+            let Ok(Decision::Admit { token, counted: true, .. }) = decide(&fixture.state, &request(&secret), &[9; 32]) else {
+                panic!("the token's use is not logged");
+            };
+            let join_at = |time_ms| {
+                let ops = vec![crate::transaction::op(v1::op::Op::UseToken(convert::id_bytes(token)))];
+                let txn = v1::Txn { id: vec![7; 16].into(), time_ms, ops, ..Default::default() };
+                let result = fixture.state.clone().apply(fixture.state.revision().0 + 1, &txn).unwrap().result;
+                result.map(drop).map_err(|rejected| explain_refusal(rcon_state::rejected_failure(&rejected)))
+            };
+            assert_eq!([join_at(expires_ms - 1), join_at(expires_ms)], [Ok(()), Err(JoinError::Expired.into())]);
+        }
     }
 
     #[test]
@@ -212,7 +232,7 @@ mod tests {
         let mut fixture = Fixture::new();
         let node = fixture.add_node(9, Role::Worker);
         let gone = request(&JoinSecret::from_bytes([5; 16]));
-        assert_eq!(decide(&fixture.state, &gone, &[9; 32], 0), Ok(Decision::Member(node)));
+        assert_eq!(decide(&fixture.state, &gone, &[9; 32]), Ok(Decision::Member(node)));
     }
 
     #[test]
@@ -221,10 +241,10 @@ mod tests {
         let old = Some(v1::NodeDescription { feature_level: 0, ..description(9) });
         let as_manager = v1::JoinRequest { description: old.clone(), ..request(founded.manager_token.secret()) };
         assert_eq!(
-            decide(&state, &as_manager, &[9; 32], 0),
+            decide(&state, &as_manager, &[9; 32]),
             Err(JoinError::FeatureLevel { has: 0, needs: rcon_proto::levels::feature_level() })
         );
         let as_worker = v1::JoinRequest { description: old, ..request(founded.worker_token.secret()) };
-        assert!(decide(&state, &as_worker, &[9; 32], 0).is_ok());
+        assert!(decide(&state, &as_worker, &[9; 32]).is_ok());
     }
 }
