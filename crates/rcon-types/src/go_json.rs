@@ -123,8 +123,36 @@ impl<'de> Deserializer<'de> for GoValue {
         self.or_empty(0).deserialize_any(visitor)
     }
 
+    fn deserialize_i8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
+    fn deserialize_i16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
+    fn deserialize_i32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
+    fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
+    fn deserialize_u16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
+    fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_u64(visitor)
+    }
+
     forward_to_deserialize_any! {
-        i8 i16 i32 u8 u16 f32 f64 char str bytes byte_buf unit unit_struct tuple tuple_struct identifier ignored_any
+        char str bytes byte_buf unit unit_struct tuple tuple_struct identifier ignored_any
     }
 }
 
@@ -163,6 +191,13 @@ mod tests {
     fn null_is_the_empty_value() {
         assert_eq!(read(r#"{"User": null, "Cmd": null, "Labels": null, "Retries": null, "Tty": null}"#), Config::default());
         assert_eq!(read("null"), Config::default());
+    }
+
+    #[test]
+    fn null_is_zero_for_every_type_of_number() {
+        assert_eq!(from_slice::<(i8, i16, i32, i64)>(b"[null, null, null, null]").unwrap(), (0, 0, 0, 0));
+        assert_eq!(from_slice::<(u8, u16, f32, f64)>(b"[null, null, null, null]").unwrap(), (0, 0, 0.0, 0.0));
+        assert_eq!(from_slice::<(i32, f32)>(b"[-3, 0.5]").unwrap(), (-3, 0.5));
     }
 
     #[test]

@@ -126,11 +126,7 @@ fn with_values(command: Command) -> Command {
 
 /// As Go reads it (strconv.ParseBool).
 fn truth(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("expected true or false".to_owned()),
-    }
+    rcon_types::boolean::parse(text).ok_or_else(|| "expected true or false".to_owned())
 }
 
 #[cfg(test)]

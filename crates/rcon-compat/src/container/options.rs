@@ -84,16 +84,25 @@ pub fn security_option<E: From<Failure>>(
 ) -> Result<(), E> {
     // A colon is how it was written of old.
     let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
+    let switch = || {
+        let refused = || invalid(format!("--security-opt: `{option}`: the value must be true or false"));
+        if value.is_empty() { Ok(true) } else { rcon_types::boolean::parse(value).ok_or_else(refused) }
+    };
     match (key, value) {
-        ("no-new-privileges", "" | "true") => security.no_new_privileges = true,
-        ("no-new-privileges", "false") => security.no_new_privileges = false,
+        ("no-new-privileges", _) => security.no_new_privileges = switch()?,
+        ("writable-cgroups", _) => {
+            if switch()? {
+                let failure = invalid(format!("--security-opt: `{option}` is not supported"));
+                return Err(failure.hint("--privileged makes a container's cgroups writable").into());
+            }
+        }
         ("seccomp", "builtin") => security.seccomp.clear(),
         ("seccomp", "unconfined") => security.seccomp = "unconfined".to_owned(),
         ("seccomp", profile) if !profile.is_empty() => security.seccomp = json_profile(profile, seccomp_profile(profile)?)?,
         ("apparmor", profile) if !profile.is_empty() => security.apparmor = profile.to_owned(),
         ("systempaths", "unconfined") => security.system_paths_unconfined = true,
         // There are no labels that could be disabled.
-        ("label", "disable") => {}
+        ("label", "disable") | ("disable", "") => {}
         ("label", _) => return Err(invalid(format!("--security-opt: `{option}`: SELinux labels are not supported")).into()),
         _ => {
             let known = "no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE and systempaths=unconfined";

@@ -150,9 +150,5 @@ fn wrong(key: &'static str, value: &str) -> MountError {
 
 /// Go's words for true and false; a bare key is true.
 fn truth(key: &'static str, value: Option<&str>) -> Result<bool, MountError> {
-    match value {
-        None | Some("1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
-        Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-        Some(other) => Err(wrong(key, other)),
-    }
+    value.map_or(Ok(true), |text| crate::boolean::parse(text).ok_or_else(|| wrong(key, text)))
 }

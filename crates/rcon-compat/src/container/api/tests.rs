@@ -157,3 +157,17 @@ fn the_config_of_a_commit_becomes_instructions() {
     assert_eq!(changes, [r#"CMD ["a b"]"#, r#"ENV 'A=it'"'"'s $B'"#]);
     assert!(commit_changes(Value::Null).unwrap().is_empty() && commit_changes(json!({"User": "a\nCMD b"})).is_err());
 }
+
+#[test]
+fn security_options_take_gos_booleans() {
+    let has_no_new_privileges = |option: &str| {
+        create(json!({"HostConfig": {"SecurityOpt": [option]}})).map(|made| made.request.security.unwrap().no_new_privileges).ok()
+    };
+    for option in ["no-new-privileges", "no-new-privileges=True", "no-new-privileges:1", "no-new-privileges=t"] {
+        assert_eq!(has_no_new_privileges(option), Some(true), "{option}");
+    }
+    for option in ["no-new-privileges=FALSE", "no-new-privileges=0", "writable-cgroups=false", "disable"] {
+        assert_eq!(has_no_new_privileges(option), Some(false), "{option}");
+    }
+    assert_eq!(["no-new-privileges=yes", "writable-cgroups"].map(has_no_new_privileges), [None, None]);
+}
