@@ -49,7 +49,7 @@ pub fn networks(filters: &[String], now_ms: u64) -> Result<v1::PruneHostNetworks
         labels: filters.values("label").map(str::to_owned).collect(),
         unwanted_labels: filters.values("label!").map(str::to_owned).collect(),
         // In the request 0 means "any age", which `until=0` must not become.
-        until_ms: filters.until_ms(now_ms)?.last().map_or(0, |ms| (*ms).max(1)),
+        until_ms: filters.until_ms(now_ms)?.into_iter().min().map_or(0, |ms| ms.max(1)),
     })
 }
 
@@ -79,6 +79,14 @@ mod tests {
             assert_eq!(selects_network(&networks(&[filter.to_owned()], 10_000).unwrap(), &labels, 5_000), selected, "{filter}");
         }
         assert!(networks(&["name=a".to_owned()], 0).is_err());
+    }
+
+    #[test]
+    fn of_several_times_the_earliest_counts() {
+        let filters = ["until=6s", "until=1s"].map(str::to_owned);
+        assert_eq!(networks(&filters, 10_000).unwrap().until_ms, 4_000);
+        let stopped = v1::ContainerView { state: v1::ContainerState::Exited.into(), created_ms: 5_000, ..Default::default() };
+        assert!(containers(vec![stopped], &filters, 10_000).unwrap().is_empty());
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl Filter {
         filters.require("health", &["starting", "healthy", "unhealthy", "none"])?;
         filters.require("is-task", &["true", "false", "1", "0"])?;
         Ok(Self {
-            until_ms: filters.until_ms(now_ms)?.into_iter().max(),
+            until_ms: filters.until_ms(now_ms)?.into_iter().min(),
             names: filters.patterns("name", Pattern::regex)?,
             ancestors: filters.values("ancestor").map(str::to_owned).collect(),
             published: port_ranges(&filters, "publish")?,

@@ -26,7 +26,8 @@ impl Shown {
         let filters = Filters::parse(texts, &["before", "dangling", "label", "label!", "reference", "since", "until"])?;
         filters.require("dangling", &["true", "false", "1", "0"])?;
         let dangling = filters.values("dangling").last().map(|value| matches!(value, "true" | "1"));
-        Ok(Self { references: filters.patterns("reference", Pattern::glob)?, dangling, until_ms: filters.until_ms(now_ms)?.pop(), filters })
+        let until_ms = filters.until_ms(now_ms)?.into_iter().min();
+        Ok(Self { references: filters.patterns("reference", Pattern::glob)?, dangling, until_ms, filters })
     }
 
     /// Those of `all` that are shown, in their order.
@@ -89,6 +90,7 @@ mod tests {
         let count = |filters: &[&str]| shown(None, filters).apply(all.clone()).map(|images| images.len());
         assert_eq!(count(&["since=abcd", "before=db"]).unwrap(), 1);
         assert_eq!(count(&["since=db"]).unwrap(), 0);
+        assert_eq!(count(&["until=0.001", "until=5"]).unwrap(), 1, "the earliest counts");
         assert!(count(&["since=nobody"]).is_err());
         assert!(Shown::parse(&["colour=red".to_owned()], 0).is_err());
     }
