@@ -48,12 +48,10 @@ pub(crate) fn record(
     let hostname = if request.hostname.is_empty() { default_hostname(name_for_host, id) } else { request.hostname };
     rules::check_hostname(&hostname)?;
     rules::check_domainname(&request.domainname)?;
-    let mut workdir = first_set([&request.workdir, &defaults.workdir], "/");
+    let workdir = first_set([&request.workdir, &defaults.workdir], "/");
     rules::check_workdir(&workdir)?;
-    if workdir.contains("..") {
-        // Docker drops `..` from the text, before it follows any link.
-        workdir = resolve_links(Path::new(&workdir), |_| None).unwrap_or_default().display().to_string();
-    }
+    // Docker cleans the text, before it follows any link.
+    let workdir = resolve_links(Path::new(&workdir), |_| None).unwrap_or_default().display().to_string();
     if request.auto_remove && request.restart != RestartPolicy::No {
         return Err(removed_and_restarted());
     }
@@ -251,6 +249,14 @@ mod tests {
         assert_eq!(record.env, ["A=2", "B=3"]);
         assert_eq!((record.labels["k"].as_str(), record.labels["i"].as_str()), ("own", "1"));
         assert_eq!((record.stop_signal, record.workdir.as_str(), record.hostname.as_str()), (2, "/", "abababababab"));
+    }
+
+    #[test]
+    fn the_working_directory_is_cleaned() {
+        for workdir in ["/etc/", "//etc/.", "/tmp/../etc"] {
+            let request = CreateRequest { workdir: workdir.into(), ..CreateRequest::default() };
+            assert_eq!(planned(request, &image(&[], &["c"])).unwrap().workdir, "/etc");
+        }
     }
 
     #[test]

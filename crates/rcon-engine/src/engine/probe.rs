@@ -73,7 +73,9 @@ impl Inner {
         };
         let exit_code = running.await;
         if exit_code.is_none() {
-            output = format!("the health check timed out after {} ms", check.timeout.as_millis()).into_bytes();
+            let separator = if output.is_empty() { "" } else { ": " };
+            let notice = format!("the health check timed out after {} ms{separator}", check.timeout.as_millis());
+            output = [notice.as_bytes(), output.as_slice()].concat();
         }
         let output = String::from_utf8_lossy(&output).into_owned();
         Probe { started_ms, finished_ms: now_ms(), exit_code: exit_code.unwrap_or(LATE), output }

@@ -79,6 +79,8 @@ fn config(mut config: Map<String, Value>, container: &v1::ContainerView, submitt
         match (config.get_mut(name), value) {
             // What the client did not set is the image's.
             (Some(Value::Object(merged)), Value::Object(sent)) => merged.extend(sent.clone()),
+            // The view has the cleaned path.
+            _ if name == "WorkingDir" => drop(config.insert(name.clone(), container.workdir.as_str().into())),
             _ => drop(config.insert(name.clone(), value.clone())),
         }
     }
@@ -116,6 +118,9 @@ fn host_config(mut host: Map<String, Value>, container: &v1::ContainerView, subm
     host.insert("Links".into(), links(&host["Links"], container));
     if host["LogConfig"]["Type"] == "" {
         host["LogConfig"]["Type"] = driver;
+    }
+    if host["PidsLimit"] == -1 {
+        host["PidsLimit"] = 0.into();
     }
     if host["ConsoleSize"].is_null() {
         host["ConsoleSize"] = json!([0, 0]);

@@ -3,12 +3,13 @@
 use std::{borrow::Cow, collections::BTreeMap, net::IpAddr};
 
 use rcon_proto::v1;
-use rcon_types::{Mount, Protocol};
+use rcon_types::{Mount, Protocol, mount::clean_target};
 use serde::Serialize;
 
 use super::{
     endpoints::{Endpoint, endpoints},
     is_zero,
+    submitted::Submitted,
 };
 use crate::container::{
     declared, is_up, ports,
@@ -141,15 +142,32 @@ fn listed_ports(container: &v1::ContainerView) -> Vec<Port> {
 pub(super) fn mount_points(container: &v1::ContainerView) -> Vec<MountPoint<'_>> {
     let tmpfs = declared::values(container, "tmpfs").filter_map(|text| Mount::from_tmpfs_flag(text).ok());
     let hidden: Vec<String> = tmpfs.map(|mount| mount.target).collect();
-    let modes: BTreeMap<String, &str> = declared::values(container, "volume")
-        .filter_map(|text| Some((Mount::from_volume_flag(text).ok()?.target, text.splitn(3, ':').nth(2)?)))
-        .collect();
+    let modes = requested_modes(container);
+    let has_inherited = declared::values(container, "volumes-from").next().is_some();
     let mounts = container.mounts.iter().filter(|mount| !hidden.contains(&mount.destination));
     let points = mounts.map(|mount| {
         let v1::MountView { r#type, name, source, destination, driver, read_only, propagation } = mount;
-        let default_mode = if name.is_empty() || is_anonymous(mount) { "" } else { "z" };
-        let mode = modes.get(destination).copied().unwrap_or(default_mode);
+        // Docker gives `z` to the local volumes of `Binds` and `Mounts`, but not to those of `Volumes`, `VolumesFrom` or the image.
+        let mode = match modes.get(destination).copied() {
+            Some(mode) if !mode.is_empty() => mode,
+            None if has_inherited || is_anonymous(mount) => "",
+            _ if driver == "local" => "z",
+            _ => "",
+        };
         MountPoint { r#type, name, source, destination, driver, mode, rw: !read_only, propagation }
     });
     points.collect()
+}
+
+/// The targets of `Binds` and `Mounts`, with the modes that the client gave.
+fn requested_modes(container: &v1::ContainerView) -> BTreeMap<String, &str> {
+    let has_volumes = container.mounts.iter().any(|mount| !mount.name.is_empty());
+    let submitted = has_volumes.then(|| Submitted::of(container)).flatten();
+    // For `rconctl`, a `-v` with only a path is an entry of `Volumes`.
+    let binds = declared::values(container, "volume").filter(|text| submitted.is_some() || text.contains(':'));
+    let binds = binds.filter_map(|text| Some((Mount::from_volume_flag(text).ok()?.target, text.splitn(3, ':').nth(2).unwrap_or_default())));
+    let flags = declared::values(container, "mount").filter_map(|text| Some(Mount::from_mount_flag(text).ok()?.target));
+    let entries = submitted.iter().filter_map(|submitted| submitted.host_config.get("Mounts")?.as_array()).flatten();
+    let entries = entries.filter_map(|entry| clean_target(entry["Target"].as_str()?).ok());
+    flags.chain(entries).map(|target| (target, "")).chain(binds).collect()
 }

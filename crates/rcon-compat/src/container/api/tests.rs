@@ -171,3 +171,27 @@ fn security_options_take_gos_booleans() {
     }
     assert_eq!(["no-new-privileges=yes", "writable-cgroups"].map(has_no_new_privileges), [None, None]);
 }
+
+#[test]
+fn inspect_has_dockers_working_directory_process_limit_and_modes_of_volumes() {
+    let host = json!({"Binds": ["data:/bound"], "Mounts": [{"Type": "volume", "Target": "/mounted/"}], "VolumesFrom": ["other"]});
+    let request = create(json!({"WorkingDir": "/tmp/../etc/", "Volumes": {"/declared": {}}, "HostConfig": host})).unwrap().request;
+    let anonymous = "a".repeat(64);
+    let volumes = [("data", "/bound"), (anonymous.as_str(), "/mounted"), (anonymous.as_str(), "/declared"), ("shared", "/inherited")];
+    let volume = |(name, target): (&str, &str)| v1::MountView {
+        name: name.into(),
+        destination: target.into(),
+        driver: "local".into(),
+        ..Default::default()
+    };
+    let view = v1::ContainerView {
+        workdir: "/etc".into(),
+        mounts: volumes.map(volume).into(),
+        resources: Some(v1::ResourceLimits { pids: Some(-1), ..Default::default() }),
+        declared_options: request.declared_options,
+        ..Default::default()
+    };
+    let document = inspect(&view, &[], None, 50);
+    assert_eq!((&document["Config"]["WorkingDir"], &document["HostConfig"]["PidsLimit"]), (&json!("/etc"), &json!(0)));
+    assert_eq!([0, 1, 2, 3].map(|index| document["Mounts"][index]["Mode"].as_str().unwrap()), ["z", "z", "", ""]);
+}
