@@ -122,7 +122,8 @@ fn args(request: &CreateRequest, defaults: &Defaults) -> Result<(Vec<String>, us
     };
     let entrypoint_length = args.len() + request.entrypoint_arguments.min(request.command.len());
     args.extend(command.iter().cloned());
-    if args.first().is_none_or(String::is_empty) {
+    // An empty word is a command that cannot start, for a container whose files are to be copied.
+    if args.is_empty() {
         return Err(EngineError::Invalid { what: "command", reason: "neither the request nor the image has one".into() });
     }
     rules::check_words("command", &args)?;
@@ -234,6 +235,7 @@ mod tests {
             assert_eq!((record.args.as_slice(), record.entrypoint_length), (&words(expected)[..], Some(length)));
         }
         assert!(planned(CreateRequest::default(), &image(&[], &[])).is_err());
+        assert!(planned(CreateRequest { command: words(&[""]), ..CreateRequest::default() }, &image(&[], &[])).is_ok());
         let cleared = CreateRequest { entrypoint: Some(String::new()), ..CreateRequest::default() };
         assert!(planned(cleared, &image(&["e"], &["c"])).is_err());
     }

@@ -156,6 +156,9 @@ impl Inner {
     async fn launch(&self, container: &Container, mut preparation: Preparation) -> Result<u32, StartFailure> {
         let record = preparation.record.clone();
         let (run, paths) = (preparation.run.clone(), preparation.own.paths.clone());
+        if record.args.first().is_some_and(String::is_empty) {
+            return Err(StartFailure { reason: "exec: \"\": executable file not found in $PATH".to_owned(), exit_code: 127 });
+        }
         preparation.joined = self.joined(&record).await.map_err(|error| failure_of(&error))?;
         if record.init {
             preparation.init = Some(self.init.path(&self.shim).await.map_err(|error| failure_of(&error))?);
