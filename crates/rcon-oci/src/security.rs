@@ -153,10 +153,17 @@ impl Security {
         if let Some(profile) = self.needed_apparmor().filter(|_| !host.apparmor) {
             return Err(refuse("AppArmor profile", &format!("this kernel has no AppArmor, and cannot enforce `{profile}`")));
         }
-        if self.shm_size_bytes.is_some() && matches!(self.ipc, IpcNamespace::None | IpcNamespace::Host | IpcNamespace::Container(_)) {
-            return Err(refuse("size of /dev/shm", "with this --ipc mode the container has no /dev/shm of its own"));
-        }
         Ok(())
+    }
+
+    /// The settings that have no effect, for the user. The default size of `/dev/shm` is not one: inspect shows it for every container.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let has_own_shm = matches!(self.ipc, IpcNamespace::Private | IpcNamespace::Shareable);
+        let is_ignored = !has_own_shm && self.shm_size_bytes.is_some_and(|bytes| bytes != crate::SHM_SIZE_BYTES);
+        Vec::from_iter(
+            is_ignored.then(|| "--shm-size has no effect: with this --ipc mode the container has no /dev/shm of its own".to_owned()),
+        )
     }
 
     /// The AppArmor profile without which such a container must not run.

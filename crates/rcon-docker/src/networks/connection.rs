@@ -31,6 +31,9 @@ pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(
     // A worker does not know an attachable overlay before a container joins it.
     let known = find(&api, &term, "").await?.map(|network| network.row.name);
     let name = known.clone().unwrap_or_else(|| term.clone());
+    if is_unchanged_by(&container, &name) {
+        return Ok(StatusCode::OK.into_response());
+    }
     // A stopped container records the name, and shows it in inspect. An id is kept only where the name is ambiguous.
     let reference = if find(&api, &name, "").await.is_ok() { &name } else { &term };
     let request = v1::NetworkConnectRequest { container: container.id, attachment: Some(body.endpoint_config.attachment(reference)?) };
@@ -51,6 +54,9 @@ pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(
 pub async fn disconnect(State(api): State<Api>, Path(term): Path<String>, JsonBody(body): JsonBody<Connection>) -> ApiResult {
     let container = containers::find(&api, &body.container)?;
     let row = find(&api, &term, "").await?.map(|network| network.row);
+    if row.as_ref().is_some_and(|row| is_unchanged_by(&container, &row.name)) {
+        return Ok(StatusCode::OK.into_response());
+    }
     // A stopped container has recorded the network as it was named then, and the network may be gone.
     let mut references = vec![term.clone()];
     references.extend(row.clone().into_iter().flat_map(|row| [row.name, row.id]));
@@ -65,4 +71,10 @@ pub async fn disconnect(State(api): State<Api>, Path(term): Path<String>, JsonBo
     let name = row.ok_or_else(|| ApiError::not_found(not_found(&term)))?.name;
     let network = if is_up(&container) { "network" } else { "the network" };
     Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("container {} is not connected to {network} {name}", container.id)))
+}
+
+/// Inspect lists the modes `none` and `host` as networks, so tools disconnect and connect them like any other. As in Docker, the
+/// container keeps its mode, and one that runs in the host's network is refused.
+fn is_unchanged_by(container: &v1::ContainerView, network: &str) -> bool {
+    container.network_mode == network && (network == "none" || (network == "host" && !is_up(container)))
 }

@@ -40,9 +40,10 @@ impl Engine {
 impl Inner {
     /// The request as this host can fulfil it, and what it cannot, for the user.
     pub(super) fn confinable(&self, mut request: CreateRequest) -> Result<(CreateRequest, Vec<String>), EngineError> {
-        let (resources, warnings) = request.resources.checked(&self.host)?;
+        let (resources, mut warnings) = request.resources.checked(&self.host)?;
         request.resources = resources;
         request.security.check(&self.host)?;
+        warnings.extend(request.security.warnings());
         late_limits::writes(&request.resources, self.host.cgroup)?;
         self.check_runtime(&request.security.runtime)?;
         if request.log.driver == LogDriver::Journald && !Path::new(JOURNAL_SOCKET).exists() {
@@ -66,11 +67,13 @@ impl Inner {
             self.donor(*donor)?;
         }
         if request.security.uts_host {
-            if !request.hostname.is_empty() {
+            let own = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+            // Inspect shows the host's name, and `--network host` sets it too.
+            if !request.hostname.is_empty() && request.hostname != own {
                 let reason = "with --uts host the container uses the host's hostname".to_owned();
                 return Err(EngineError::Invalid { what: "host name", reason });
             }
-            request.hostname = nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+            request.hostname = own;
         }
         Ok((request, warnings))
     }

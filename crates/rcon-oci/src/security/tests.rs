@@ -31,15 +31,19 @@ fn what_the_host_or_its_daemon_cannot_grant_is_refused_with_the_reason() {
         (refusal(|s| s.cgroup_parent = Some("../x".into())), "without `..`"),
         (refusal(|s| s.apparmor = Some("mine".into())), "no AppArmor"),
         (refusal(|s| s.sysctls = BTreeMap::from([("vm.swappiness".into(), "1".into())])), "vm.swappiness"),
-        (
-            refusal(|s| {
-                s.ipc = IpcNamespace::Host;
-                s.shm_size_bytes = Some(1);
-            }),
-            "no /dev/shm of its own",
-        ),
     ] {
         assert!(refusal.contains(reason), "{refusal:?} does not say {reason:?}");
+    }
+}
+
+#[test]
+fn a_size_of_shared_memory_without_effect_is_a_warning() {
+    for (ipc, bytes, warnings) in
+        [(IpcNamespace::Host, 1, 1), (IpcNamespace::None, crate::SHM_SIZE_BYTES, 0), (IpcNamespace::Private, 1, 0)]
+    {
+        let security = Security { ipc, shm_size_bytes: Some(bytes), ..Security::default() };
+        assert!(security.check(&host()).is_ok());
+        assert_eq!(security.warnings().len(), warnings);
     }
 }
 

@@ -25,6 +25,9 @@ pub struct EndpointSettings {
     mac_address: String,
     driver_opts: BTreeMap<String, String>,
     gw_priority: i64,
+    /// Set only where a client sends back what inspect returned.
+    #[serde(rename = "IPAddress")]
+    ip_address: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -57,12 +60,18 @@ impl EndpointSettings {
             aliases: self.aliases.clone(),
             ipv4: optional("IPv4", &self.ipam_config.ipv4)?,
             ipv6: optional("IPv6", &self.ipam_config.ipv6)?,
-            mac: mac(&self.mac_address)?,
+            mac: self.requested_mac()?,
             link_local_ips: self.ipam_config.link_local.iter().map(|text| address("link-local IP", text)).collect::<Result<_, _>>()?,
             driver_options: self.driver_opts.clone(),
             gateway_priority: i32::try_from(self.gw_priority).map_err(|_| invalid("GwPriority is out of range"))?,
             links: self.links.clone(),
         })
+    }
+
+    /// A MAC address that was derived from the endpoint's IP address is no request: the next holder of that IP address gets it too.
+    fn requested_mac(&self) -> Result<Bytes, Failure> {
+        let (sent, derived) = (mac(&self.mac_address)?, self.ip_address.parse::<IpAddr>().ok().map(MacAddr::for_ip));
+        Ok(if derived.is_some_and(|derived| derived.0[..] == sent[..]) { Bytes::new() } else { sent })
     }
 }
 

@@ -195,3 +195,13 @@ fn inspect_has_dockers_working_directory_process_limit_and_modes_of_volumes() {
     assert_eq!((&document["Config"]["WorkingDir"], &document["HostConfig"]["PidsLimit"]), (&json!("/etc"), &json!(0)));
     assert_eq!([0, 1, 2, 3].map(|index| document["Mounts"][index]["Mode"].as_str().unwrap()), ["z", "z", "", ""]);
 }
+
+#[test]
+fn a_derived_mac_address_that_is_sent_back_is_not_kept() {
+    for (mac, address, is_kept) in
+        [("02:42:0a:00:00:02", "10.0.0.2", false), ("02:42:0a:00:00:02", "", true), ("02:00:00:00:00:01", "10.0.0.2", true)]
+    {
+        let body = json!({"NetworkingConfig": {"EndpointsConfig": {"back": {"MacAddress": mac, "IPAddress": address}}}});
+        assert_eq!(!create(body).unwrap().request.networks[0].mac.is_empty(), is_kept, "{mac} {address}");
+    }
+}
