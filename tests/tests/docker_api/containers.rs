@@ -3,7 +3,7 @@
 mod compose;
 mod streams;
 
-use rcon_tests::{Client, Cluster, Docker, IMAGE, eventually, machine_can};
+use rcon_tests::{Client, Cluster, DOCKER_SOCKET, Docker, IMAGE, eventually, machine_can};
 use serde_json::{Value, json};
 
 /// One host with the image.
@@ -58,6 +58,25 @@ fn routes_answer_with_dockers_status_codes() {
         ("POST", "/containers/create", json!({"Image": "absent"}), 404),
         ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"NetworkMode": "absent"}}), 400),
         ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"DeviceRequests": [{"Count": 1}]}}), 400),
+        ("POST", "/containers/create", json!({"Image": "one:two:three"}), 400),
+        ("GET", "/images/UPPER/json", Value::Null, 400),
+        ("POST", "/images/create?fromSrc=%252Fnowhere", Value::Null, 400),
+        (
+            "POST",
+            "/containers/create",
+            json!({"Image": IMAGE, "Volumes": {"/v": {}}, "HostConfig": {"VolumeDriver": "absent"}, "Cmd": "x"}),
+            404,
+        ),
+        (
+            "POST",
+            "/containers/create?name=brief",
+            json!({"Image": IMAGE, "Cmd": [""], "HostConfig": {"AutoRemove": true, "NetworkMode": "none"}}),
+            201,
+        ),
+        ("POST", "/containers/brief/update", json!({"RestartPolicy": {"Name": "always"}}), 409),
+        ("POST", "/networks/none/disconnect", json!({"Container": "brief"}), 200),
+        ("POST", "/networks/none/connect", json!({"Container": "brief"}), 200),
+        ("POST", "/containers/brief/start", Value::Null, 400),
         ("POST", "/containers/create?platform=linux/s390x", sleeper.clone(), 404),
         ("POST", "/containers/create?name=web", sleeper.clone(), 201),
         ("POST", "/containers/create?name=web", sleeper, 409),
@@ -69,6 +88,10 @@ fn routes_answer_with_dockers_status_codes() {
         ("POST", "/containers/web/start", Value::Null, 204),
         ("POST", "/containers/web/start", Value::Null, 304),
         ("POST", "/containers/web/exec", json!({}), 400),
+        ("POST", "/containers/web/exec", json!({"Cmd": ["true"], "User": "stranger"}), 400),
+        ("POST", "/containers/web/exec", json!({"Cmd": ["true"], "DetachKeys": "ctrl-Q"}), 400),
+        ("POST", "/containers/web/kill?signal=SIG40", Value::Null, 400),
+        ("POST", "/containers/web/stop?signal=SIG40", Value::Null, 400),
         ("POST", "/exec/absent/start", json!({}), 404),
         ("GET", "/containers/web/logs", Value::Null, 400),
         ("GET", "/containers/web/stats?one-shot=1", Value::Null, 400),
@@ -89,6 +112,31 @@ fn routes_answer_with_dockers_status_codes() {
         (&json!(["sleep", "600"]), &json!({"a b": "c"}), &json!({"/v": {}}))
     );
     assert!(config["Env"].as_array().unwrap().contains(&json!("A=it's $B")), "{config}");
+}
+
+#[test]
+fn a_body_must_be_json_an_exec_needs_its_container_and_a_late_health_check_keeps_its_output() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = host();
+    let docker = Docker::rcon(&cluster.lab, "h1");
+    for (media_type, status) in [("text/plain", "400"), ("application/json; charset=utf-8", "201")] {
+        let curl =
+            format!("curl -s -o /dev/null -w '%{{http_code}}' --unix-socket {DOCKER_SOCKET} -H 'Content-Type: {media_type}' -d '{{}}'");
+        assert_eq!(docker.sh(&format!("{curl} http://localhost/volumes/create")).unwrap(), status, "{media_type}");
+    }
+    let health = "--health-cmd 'echo waiting; sleep 600' --health-timeout 1s --health-interval 100ms";
+    docker.sh(&format!("rconctl run -d --name web --network none {health} {IMAGE} sleep 600")).unwrap();
+    eventually("the log of the health check has its output", || {
+        let log = docker.get("/containers/web/json")?["State"]["Health"]["Log"].to_string();
+        anyhow::ensure!(log.contains("timed out after 1000 ms: waiting"), "{log}");
+        Ok(())
+    });
+    let exec = docker.request("POST", "/containers/web/exec", &json!({"Cmd": ["true"], "Tty": true})).unwrap().json();
+    let resize = format!("/exec/{}/resize?h=30&w=90", exec["Id"].as_str().unwrap());
+    docker.sh("rconctl stop -t 0 web").unwrap();
+    assert_eq!(docker.request("POST", &resize, &Value::Null).unwrap().status, 409);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use rcon_types::Failure;
 
 use crate::invalid;
 
-/// A sequence of keys, as in Docker: single characters and `ctrl-` with a letter or one of `@[\]^_`, separated by commas.
+/// A sequence of keys, as in Docker: single characters, `DEL` and `ctrl-` with a letter or one of `@[\]^_`, separated by commas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DetachKeys(Vec<u8>);
 
@@ -19,6 +19,14 @@ impl DetachKeys {
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
+
+    /// The keys of an Engine API request, where the letter after `ctrl-` must be in lower case.
+    #[must_use]
+    pub fn from_api(text: &str) -> Option<Self> {
+        let is_upper_case =
+            |key: &str| key.strip_prefix("ctrl-").is_some_and(|letter| letter.bytes().any(|byte| byte.is_ascii_uppercase()));
+        text.parse().ok().filter(|_| !text.split(',').any(is_upper_case))
+    }
 }
 
 impl FromStr for DetachKeys {
@@ -27,6 +35,7 @@ impl FromStr for DetachKeys {
     fn from_str(text: &str) -> Result<Self, Failure> {
         let key = |name: &str| match name.as_bytes() {
             [byte] if byte.is_ascii() => Some(*byte),
+            b"DEL" => Some(0x7f),
             [b'c', b't', b'r', b'l', b'-', key] => match key.to_ascii_uppercase() {
                 upper @ (b'@'..=b'_') => Some(upper - b'@'),
                 _ => None,
@@ -95,6 +104,12 @@ mod tests {
         for text in ["", "ctrl-", "ctrl-1", "ab", "ctrl-p,", "alt-x", "é"] {
             assert!(text.parse::<DetachKeys>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn the_api_has_del_and_no_control_keys_in_upper_case() {
+        assert_eq!(DetachKeys::from_api("DEL,ctrl-q,Q"), Some(DetachKeys(vec![0x7f, 17, b'Q'])));
+        assert_eq!(DetachKeys::from_api("ctrl-Q,x"), None);
     }
 
     fn watch(keys: &str, typed: &[&[u8]]) -> (Vec<u8>, bool) {

@@ -31,13 +31,15 @@ pub async fn create(State(api): State<Api>, version: ApiVersion, query: Query, J
     }
 }
 
-/// Clients answer a 404 by pulling the image, so nothing else that is missing may get one.
+/// Clients answer a 404 by pulling the image, so of all else that is missing only a volume driver gets one, as in Docker.
 async fn missing(api: &Api, wanted: v1::ImageReference, failure: Failure) -> ApiError {
     let v1::ImageReference { image, platform } = wanted.clone();
     if api.operations.containers.resolve_image(&image).is_none() {
-        ApiError::not_found(no_such_image(&image))
+        no_such_image(&image)
     } else if api.operations.images.inspect(wanted).await.is_err() {
         ApiError::not_found(format!("image with reference {image} was found but does not match the specified platform: wanted {platform}"))
+    } else if failure.message.starts_with("unknown volume driver") {
+        failure.into()
     } else {
         ApiError { status: StatusCode::BAD_REQUEST, ..failure.into() }
     }
@@ -70,6 +72,9 @@ pub async fn rename(State(api): State<Api>, query: Query, Container { view, .. }
 
 pub async fn update(State(api): State<Api>, Container { view, .. }: Container, JsonBody(body): JsonBody<Value>) -> ApiResult {
     let (request, mut warnings) = documents::update(view.id, body)?;
+    if view.auto_remove && request.restart.is_some_and(|policy| policy.kind() != v1::restart_policy::Kind::No) {
+        return Err(ApiError::conflict("Restart policy cannot be updated because AutoRemove is enabled for the container"));
+    }
     warnings.extend(api.operations.containers.update(request).await?.warnings);
     Ok(json(&json!({ "Warnings": Some(warnings).filter(|warnings| !warnings.is_empty()) })))
 }

@@ -3,7 +3,6 @@
 use std::future::ready;
 
 use axum::{
-    body::Body,
     extract::{Path, State},
     http::{HeaderMap, StatusCode},
     response::IntoResponse,
@@ -23,18 +22,25 @@ use super::{
 };
 use crate::{
     Api,
-    http::{ApiError, ApiResult, ApiVersion, JsonBody, OutputStream, Query, created, error_message, json, read_json},
+    http::{ApiError, ApiResult, ApiVersion, JsonBody, OptionalJsonBody, OutputStream, Query, created, error_message, json},
 };
 
 pub async fn create(State(api): State<Api>, Container { name, view }: Container, JsonBody(config): JsonBody<ExecConfig>) -> ApiResult {
     let instance = config.instance(view.id.clone())?;
     require_running(&view)?;
     require_unpaused(&view, &name, "exec")?;
+    api.operations.containers.check_user(&view.id, &instance.head.user).await?;
     Ok(created(&json!({ "Id": api.operations.containers.create_exec(instance)? })))
 }
 
-pub async fn start(State(api): State<Api>, version: ApiVersion, Path(id): Path<String>, headers: HeaderMap, body: Body) -> ApiResult {
-    let options: ExecStart = read_json(body).await?.unwrap_or_default();
+pub async fn start(
+    State(api): State<Api>,
+    version: ApiVersion,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    OptionalJsonBody(options): OptionalJsonBody<ExecStart>,
+) -> ApiResult {
+    let options = options.unwrap_or_default();
     let containers = &api.operations.containers;
     let instance = containers.inspect_exec(&id)?;
     let container = find(&api, &instance.head.container)?;
@@ -77,7 +83,11 @@ fn start_error(instance: &ExecInstance, failure: &Failure) -> String {
 }
 
 pub async fn resize(State(api): State<Api>, Path(id): Path<String>, query: Query) -> ApiResult {
-    api.operations.containers.resize_exec(&id, window_size(&query)?).await?;
+    let size = window_size(&query)?;
+    let container = find(&api, &api.operations.containers.inspect_exec(&id)?.head.container)?;
+    require_running(&container)?;
+    require_unpaused(&container, &container.id, "exec")?;
+    api.operations.containers.resize_exec(&id, size).await?;
     Ok(StatusCode::OK.into_response())
 }
 

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::lookup::{Container, find};
 use crate::{
     Api,
-    http::{ApiError, ApiResult, Query, byte_stream, created, json, read_json, upload},
+    http::{ApiError, ApiResult, OptionalJsonBody, Query, byte_stream, created, json, upload},
 };
 
 const TAR: &str = "application/x-tar";
@@ -83,8 +83,8 @@ async fn locate(api: &Api, container: &Container, query: &Query, follow: bool) -
     Ok((place, file))
 }
 
-pub async fn commit(State(api): State<Api>, query: Query, body: Body) -> ApiResult {
-    let mut changes = commit_changes(read_json(body).await?.unwrap_or(Value::Null))?;
+pub async fn commit(State(api): State<Api>, query: Query, OptionalJsonBody(config): OptionalJsonBody<Value>) -> ApiResult {
+    let mut changes = commit_changes(config.unwrap_or(Value::Null))?;
     changes.extend(query.all("changes").filter(|change| !change.trim().is_empty()).map(str::to_owned));
     let (container, message) = (find(&api, &query.text("container"))?.id, query.text("comment"));
     let reference = query.get("repo").map(|repository| join_reference(repository, &query.text("tag"))).unwrap_or_default();

@@ -7,7 +7,7 @@ use axum::{
 };
 use futures::{FutureExt, stream};
 use rcon_agent::operations::WaitCondition;
-use rcon_compat::container::is_up;
+use rcon_compat::container::{api::check_signal, is_up};
 use rcon_proto::v1::{self, ContainerState};
 use rcon_types::{Failure, FailureKind};
 use serde_json::json;
@@ -96,6 +96,7 @@ pub async fn stop(State(api): State<Api>, query: Query, Container { view, .. }: 
 }
 
 fn stop_request(container: &v1::ContainerView, query: &Query) -> ApiResult<v1::StopContainerRequest> {
+    check_signal(&query.text("signal"))?;
     // A negative timeout waits for ever.
     let timeout_s = query.number::<i64>("t")?.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
     Ok(v1::StopContainerRequest { container: container.id.clone(), timeout_s, signal: query.text("signal") })
@@ -103,6 +104,7 @@ fn stop_request(container: &v1::ContainerView, query: &Query) -> ApiResult<v1::S
 
 pub async fn kill(State(api): State<Api>, query: Query, Container { name, view }: Container) -> ApiResult {
     let signal = query.text("signal");
+    check_signal(&signal)?;
     match api.operations.containers.kill(v1::KillContainerRequest { container: view.id.clone(), signal: signal.clone() }).await {
         Ok(()) => Ok(no_content()),
         Err(failure) => match failure.kind {

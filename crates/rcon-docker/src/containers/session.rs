@@ -60,7 +60,7 @@ pub fn input_queue() -> (mpsc::Sender<v1::StreamUp>, Messages<v1::StreamUp>) {
 /// The keys that a text names; the default ones if it is empty.
 pub fn detach_keys(text: &str) -> ApiResult<DetachKeys> {
     let keys = if text.is_empty() { detach_keys::DEFAULT } else { text };
-    keys.parse().map_err(|_| ApiError::bad_request(format!("Invalid detach keys ({text}) provided")))
+    DetachKeys::from_api(keys).ok_or_else(|| ApiError::bad_request(format!("Invalid detach keys ({text}) provided")))
 }
 
 /// The wanted output of a process, until it exits or the client detaches.

@@ -5,7 +5,7 @@ use std::io;
 use axum::{
     body::Body,
     extract::{FromRequest, Request},
-    http::StatusCode,
+    http::{StatusCode, header::CONTENT_TYPE},
 };
 use futures::StreamExt;
 use hyper::body::Body as _;
@@ -28,12 +28,33 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> ApiResult<Self> {
-        let document = read_json(request.into_body()).await?;
+        let OptionalJsonBody(document) = OptionalJsonBody::<T>::from_request(request, &()).await?;
         document.map(Self).ok_or_else(|| ApiError::bad_request("invalid JSON: got EOF while reading request body"))
     }
 }
 
-/// Reads a body by Go's rules; `None` if it is empty.
+/// The same, but an empty body is `None`. A body that is declared as another type than JSON is refused.
+pub struct OptionalJsonBody<T>(pub Option<T>);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for OptionalJsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &S) -> ApiResult<Self> {
+        let declared = request.headers().get(CONTENT_TYPE).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        match (read_json(request.into_body()).await?, declared.filter(|declared| !is_json(declared))) {
+            (Some(_), Some(other)) => {
+                Err(ApiError::bad_request(format!("unsupported Content-Type header ({other}): must be 'application/json'")))
+            }
+            (document, _) => Ok(Self(document)),
+        }
+    }
+}
+
+fn is_json(content_type: &str) -> bool {
+    content_type.split(';').next().is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("application/json"))
+}
+
+/// Reads a body by Go's rules, whatever type it is declared as; `None` if it is empty.
 pub async fn read_json<T: DeserializeOwned>(body: Body) -> ApiResult<Option<T>> {
     let too_slow = |_| ApiError::new(StatusCode::REQUEST_TIMEOUT, format!("the request body took more than {:?}", limits::JSON_TIMEOUT));
     let bytes = timeout(limits::JSON_TIMEOUT, read_whole(body)).await.map_err(too_slow)??;

@@ -7,7 +7,7 @@ mod query;
 mod response;
 mod version;
 
-pub use body::{JsonBody, read_json, upload};
+pub use body::{JsonBody, OptionalJsonBody, read_json, upload};
 pub use error::{ApiError, ApiResult, OrNotFound, error_message};
 pub use hijack::{Hangup, Hijack, RawStream, hijack, hijack_with};
 pub use query::Query;

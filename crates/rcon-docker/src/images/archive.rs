@@ -1,6 +1,6 @@
 //! Images as archives: import, load and save.
 
-use axum::body::Body;
+use axum::{body::Body, http::uri::Authority};
 use futures::{StreamExt, stream};
 use rcon_compat::image::api as docker;
 use rcon_proto::v1;
@@ -25,12 +25,24 @@ pub(super) async fn import(call: &Call, body: Body) -> ApiResult {
         upload(body)
     } else {
         let url = if source.contains("://") { source.to_owned() } else { format!("http://{source}") };
+        check_url(&url)?;
         lines.push(docker::status_line(&format!("Downloading from {url}")));
         call.images().download(&url).await?
     };
     let imported = call.images().import(head, archive).await?;
     lines.push(docker::status_line(&imported.id));
     Ok(json_lines(stream::iter(lines)))
+}
+
+/// Refuses a URL whose scheme or host is malformed: that is the client's fault, where a failed download is not.
+fn check_url(url: &str) -> ApiResult<()> {
+    let shown = without_secrets(url);
+    let (scheme, rest) = shown.split_once("://").unwrap_or_default();
+    let host = rest.split(['/', '#']).next().unwrap_or_default();
+    if ["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) && (!host.is_ascii() || host.parse::<Authority>().is_ok()) {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!("fromSrc: {shown:?} is not an http or https URL")))
 }
 
 /// A URL without its account and its query, for the history of an image that may be pushed.

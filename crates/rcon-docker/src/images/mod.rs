@@ -88,7 +88,7 @@ fn parse_name(text: &str) -> ApiResult<Name> {
 /// The image of a name or an id.
 pub(crate) async fn find(api: &Api, name: &str) -> ApiResult<v1::ImageDetail> {
     let found = api.operations.images.inspect(v1::ImageReference { image: name.to_owned(), platform: String::new() }).await;
-    found.map_err(|failure| if failure.kind == FailureKind::NotFound { ApiError::not_found(no_such_image(name)) } else { failure.into() })
+    found.map_err(|failure| if failure.kind == FailureKind::NotFound { no_such_image(name) } else { failure.into() })
 }
 
 /// The same, and a 404 unless it is for the platform, if that is not empty.
@@ -100,8 +100,12 @@ async fn find_for(api: &Api, name: &str, platform: &str) -> ApiResult<v1::ImageD
     Ok(detail)
 }
 
-/// The message that clients match to decide on a pull.
-pub(crate) fn no_such_image(name: &str) -> String {
-    let normalised = Images::parse_name(name).map_or_else(|_| name.to_owned(), |name| name.or_latest().to_string());
-    format!("No such image: {normalised}")
+/// The 404 with which clients decide on a pull, or a 400 if no image can have this name or id.
+pub(crate) fn no_such_image(name: &str) -> ApiError {
+    let is_id = name.strip_prefix("sha256:").unwrap_or(name).bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    match parse_name(name) {
+        Ok(name) => ApiError::not_found(format!("No such image: {}", name.or_latest())),
+        Err(_) if is_id => ApiError::not_found(format!("No such image: {name}")),
+        Err(malformed) => malformed,
+    }
 }

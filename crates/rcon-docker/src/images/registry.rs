@@ -1,6 +1,7 @@
 //! Questions to registries: logins, searches and manifests.
 
 use axum::{
+    body::Body,
     extract::{Path, State},
     http::{HeaderMap, StatusCode},
 };
@@ -12,11 +13,13 @@ use serde_json::json;
 use super::{Call, credentials, parse_name};
 use crate::{
     Api,
-    http::{ApiError, ApiResult, JsonBody, error_message, json},
+    http::{ApiError, ApiResult, error_message, json, read_json},
 };
 
 /// Checks credentials. The client keeps them, the daemon does not.
-pub async fn log_in(State(api): State<Api>, JsonBody(auth): JsonBody<AuthConfig>) -> ApiResult {
+pub async fn log_in(State(api): State<Api>, body: Body) -> ApiResult {
+    // Docker does not look at the type of this body.
+    let auth: AuthConfig = read_json(body).await?.ok_or_else(|| ApiError::bad_request("invalid JSON: the request body is empty"))?;
     let request = v1::LogInRequest { host: auth.host(), credentials: auth.credentials() };
     let answer = Box::pin(api.operations.images.log_in(request)).await.map_err(registry_error)?;
     Ok(json(&json!({"Status": "Login Succeeded", "IdentityToken": answer.identity_token})))

@@ -1,6 +1,6 @@
 //! The swarm's settings, join tokens and unlock key.
 
-use axum::{body::Body, extract::State, http::StatusCode};
+use axum::{extract::State, http::StatusCode};
 use rcon_compat::swarm::SwarmSpec;
 use rcon_proto::v1::{self, Role};
 use serde_json::json;
@@ -8,7 +8,7 @@ use serde_json::json;
 use super::errors::{refused, require_version, version};
 use crate::{
     Api,
-    http::{ApiResult, Query, json, read_json},
+    http::{ApiResult, OptionalJsonBody, Query, json},
 };
 
 pub async fn inspect(State(api): State<Api>) -> ApiResult {
@@ -18,8 +18,8 @@ pub async fn inspect(State(api): State<Api>) -> ApiResult {
     Ok(json(&document))
 }
 
-pub async fn update(State(api): State<Api>, query: Query, body: Body) -> ApiResult<StatusCode> {
-    let spec: SwarmSpec = read_json(body).await?.unwrap_or_default();
+pub async fn update(State(api): State<Api>, query: Query, OptionalJsonBody(spec): OptionalJsonBody<SwarmSpec>) -> ApiResult<StatusCode> {
+    let spec = spec.unwrap_or_default();
     let (based_on, mut control) = (version(&query, "swarm")?, api.cluster.control()?);
     let mut settings = v1::UpdateClusterRequest { version: based_on, ..spec.to_wire()? };
     let cluster = control.get_cluster(v1::GetClusterRequest::default()).await?.into_inner().cluster.unwrap_or_default();

@@ -2,8 +2,7 @@
 
 use axum::{
     Router,
-    body::Body,
-    extract::{Path, State},
+    extract::{FromRequest, Path, Request, State},
     http::StatusCode,
     routing::get,
 };
@@ -14,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Api,
-    http::{ApiError, ApiResult, ApiVersion, OrNotFound, Query, created, json, no_content, read_json},
+    http::{ApiError, ApiResult, ApiVersion, OptionalJsonBody, OrNotFound, Query, created, json, no_content},
 };
 
 pub fn routes() -> Router<Api> {
@@ -22,9 +21,9 @@ pub fn routes() -> Router<Api> {
 }
 
 /// `create` and `prune` are also valid names of volumes, so they share the route.
-async fn act(State(api): State<Api>, Path(action): Path<String>, version: ApiVersion, query: Query, body: Body) -> ApiResult {
+async fn act(State(api): State<Api>, Path(action): Path<String>, version: ApiVersion, query: Query, request: Request) -> ApiResult {
     match action.as_str() {
-        "create" => Box::pin(create(&api, version, body)).await,
+        "create" => Box::pin(create(&api, version, request)).await,
         "prune" => Box::pin(prune(&api, version, &query)).await,
         _ => Err(ApiError::not_found("page not found")),
     }
@@ -42,8 +41,9 @@ async fn inspect(State(api): State<Api>, Path(name): Path<String>, version: ApiV
     Ok(json(&docker::document(&volume, version.0)))
 }
 
-async fn create(api: &Api, version: ApiVersion, body: Body) -> ApiResult {
-    let request = read_json::<docker::CreateRequest>(body).await?.unwrap_or_default().into_wire(version.0)?;
+async fn create(api: &Api, version: ApiVersion, request: Request) -> ApiResult {
+    let OptionalJsonBody(body) = OptionalJsonBody::<docker::CreateRequest>::from_request(request, &()).await?;
+    let request = body.unwrap_or_default().into_wire(version.0)?;
     Ok(created(&docker::document(&api.operations.volumes.create(request).await?, version.0)))
 }
 

@@ -45,6 +45,18 @@ impl Engine {
         self.inner.exec(id, request).await
     }
 
+    /// Checks the user of a command that is to be run later; the empty one is the container's own.
+    ///
+    /// # Errors
+    /// When the running container has no such user or group.
+    pub async fn check_user(&self, id: ContainerId, wanted: &str) -> Result<(), EngineError> {
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let (merged, wanted) = (self.inner.paths(id).merged(), wanted.to_owned());
+        blocking(move || user(&RootFs::open(&merged).map_err(EngineError::io("open", &merged))?, &wanted).map(drop)).await
+    }
+
     /// Ends the attachments that wait for a container's start, because that has failed before it reached the engine.
     pub fn drop_pending_attachments(&self, id: ContainerId) {
         if let Ok(container) = self.inner.container(id) {

@@ -26,6 +26,11 @@ impl Containers {
         Ok(self.engine.resize(self.resolve(container)?, streams::window(size)).await?)
     }
 
+    /// Refuses a `USER[:GROUP]` that a running container does not have.
+    pub async fn check_user(&self, container: &str, user: &str) -> Result<(), Failure> {
+        Ok(self.engine.check_user(self.resolve(container)?, user).await?)
+    }
+
     /// The id and the default command of the image that a name refers to now.
     pub fn resolve_image(&self, name: &str) -> Option<(String, Vec<String>)> {
         self.engine.images().resolve(name).ok().map(|image| (image.id.to_string(), image.defaults.command.clone()))

@@ -59,6 +59,7 @@ pub fn creation(body: Value, version: u32) -> Result<Creation, Failure> {
     if config.image.is_empty() {
         return Err(invalid("config cannot be empty in order to create a container: Image is missing"));
     }
+    super::check_signal(&config.stop_signal)?;
     apply_defaults(&mut host, version);
     let mut warnings = host.check()?;
     let declared_volumes: Vec<String> = config.volumes.keys().cloned().collect();

@@ -77,7 +77,7 @@ impl ExecConfig {
         if self.cmd.is_empty() {
             return Err(invalid("No exec command specified"));
         }
-        if !self.detach_keys.is_empty() && self.detach_keys.parse::<DetachKeys>().is_err() {
+        if !self.detach_keys.is_empty() && DetachKeys::from_api(&self.detach_keys).is_none() {
             return Err(invalid(format!("Invalid escape keys ({}) provided", self.detach_keys)));
         }
         let head = v1::ExecHead {
