@@ -87,7 +87,15 @@ fn holding_everything(set: &Assignments) -> Table {
         });
         let request = Requested::default();
         let interface = u8::try_from(networks.attached.len()).unwrap_or(u8::MAX);
-        networks.attached.push(Attached { network_id, network_name: String::new(), endpoint_id, interface, request, lease: None });
+        networks.attached.push(Attached {
+            network_id,
+            network_name: String::new(),
+            endpoint_id,
+            interface,
+            interface_prefix: None,
+            request,
+            lease: None,
+        });
     }
     table.into_iter().map(|(id, networks)| (id, networks.into())).collect()
 }

@@ -320,3 +320,19 @@ fn one_more_container_costs_the_same_however_many_there_are() {
     let namespace = |number| lab.net(0).container_namespace(id(number));
     assert_eq!(reaches(&namespace(0), &namespace(MANY), [10, 21, 1, 246].into()), IpAddr::from([10, 21, 0, 2]));
 }
+
+#[test]
+fn a_bridge_may_have_its_own_source_address_or_an_external_gateway() {
+    let Some(lab) = lab(1) else { return };
+    let (host, outside) = (lab.hosts[0].namespace.clone(), lab.outsider("outside", &["10.77.0.100/24", "fd77::100/64"]));
+    run(&host, "ip address add 192.0.2.7/32 dev lo; ip address add 2001:db8::7/128 dev lo nodad");
+    run(&outside, "ip route add 192.0.2.7 via 10.77.0.1; ip route add 2001:db8::7 via fd77::1");
+    let (mut fixed, mut external) = (bridge(1, &[11]), bridge(2, &[21]));
+    (fixed.routing.source_v4, fixed.routing.source_v6) = ("192.0.2.7".parse().ok(), "2001:db8::7".parse().ok());
+    external.routing.external_gateway_v4 = true;
+    settle(&lab, &[fixed, external]);
+    assert_eq!(reaches(&lab.container(0, 11), &outside, [10, 77, 0, 100].into()).to_string(), "192.0.2.7");
+    assert_eq!(reaches(&lab.container(0, 11), &outside, "fd77::100".parse().unwrap()).to_string(), "2001:db8::7");
+    assert_eq!(run(&host, "ip -4 address show rcn2").trim(), "");
+    assert!(run(&lab.container(0, 21), "ip route").contains("default via 10.20.2.1"));
+}

@@ -329,3 +329,34 @@ fn nothing_inside_reaches_the_hosts_loopback_through_the_link() {
     let mut buffer = [0; 16];
     assert!(secret.recv(&mut buffer).is_err_and(|error| crate::support::would_block(&error)));
 }
+
+#[test]
+fn routed_subnets_and_trusted_interfaces_open_published_ports_at_the_containers_address() {
+    let Some(lab) = lab(1) else { return };
+    let outside = lab.outsider("outside", &["10.77.0.100/24", "fd77::100/64"]);
+    run(&outside, "ip route add 10.20.0.0/16 via 10.77.0.1; ip route add fd20::/16 via fd77::1");
+    let mut routed = BridgeNetwork { talking: false, ..bridge(1, &[11, 12, 13]) };
+    routed.subnets.iter_mut().for_each(|subnet| (subnet.masquerade, subnet.inbound) = (false, rcon_netplan::Inbound::Pings));
+    let mut trusting = bridge(2, &[21]);
+    trusting.routing.trusted_interfaces.insert("rcn3".to_owned());
+    let bridges = [routed, trusting, bridge(3, &[31])];
+    crate::support::bridges::settle(&lab, &bridges);
+    let bridges = (1..).map(|number| NetworkId::from_bytes([number; 16])).zip(bridges).collect();
+    let ports = [
+        (container(11), port(Protocol::Tcp, None, 0)),
+        (container(12), port(Protocol::Tcp, Some("127.0.0.1"), 8012)),
+        (container(21), port(Protocol::Tcp, None, 8021)),
+    ];
+    assert!(lab.apply(0, &publishing(HostNetwork { bridges, ..HostNetwork::default() }, &ports)).applied);
+    let at = |number| lab.container(0, number);
+    [11, 12, 21].into_iter().for_each(|number| serve_streams(&at(number)));
+
+    assert_eq!(ask(&outside, "10.20.1.11:80").unwrap(), "10.77.0.100");
+    eventually("IPv6 is routed", || ask(&outside, "[fd20:1::b]:80").is_ok());
+    assert_eq!(ask(&at(31), "10.20.1.11:80").unwrap(), "10.20.3.31");
+    assert!(ask(&outside, "10.20.1.12:80").is_err(), "it is published on the loopback only");
+    run(&at(13), "ip route add 10.20.1.11 via 10.20.1.1");
+    assert!(ask(&at(13), "10.20.1.11:80").is_err(), "containers of this bridge must not talk to each other");
+    assert_eq!(ask(&at(31), "10.20.2.21:80").unwrap(), "10.20.3.31");
+    assert!(ask(&outside, "10.20.2.21:80").is_err(), "the uplink is not trusted");
+}

@@ -1,6 +1,9 @@
 //! A network that lives on this host alone: a bridge among the host's own interfaces, as Docker has it.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 use ipnet::IpNet;
 use rcon_types::{EndpointId, Mtu};
@@ -22,8 +25,23 @@ pub struct BridgeNetwork {
     pub mtu: Mtu,
     /// Any number of either family.
     pub subnets: Vec<BridgeSubnet>,
+    /// How the host routes for it.
+    pub routing: BridgeRouting,
     /// The containers on it.
     pub local: BTreeMap<EndpointId, LocalEndpoint>,
+}
+
+/// Deviations from how a host usually routes for a bridge.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BridgeRouting {
+    /// The host has no IPv4 address on the bridge: the containers' gateway is another machine.
+    pub external_gateway_v4: bool,
+    /// The address that masqueraded IPv4 leaves with, instead of the outgoing interface's.
+    pub source_v4: Option<Ipv4Addr>,
+    /// The same for IPv6.
+    pub source_v6: Option<Ipv6Addr>,
+    /// Interfaces of the host from which published ports are open at the containers' own addresses.
+    pub trusted_interfaces: BTreeSet<String>,
 }
 
 /// A subnet of a bridge.
@@ -44,7 +62,7 @@ pub struct BridgeSubnet {
 pub enum Inbound {
     /// Nothing.
     Published,
-    /// Pings: who routes to containers wants to see them.
+    /// Pings, and connections to published ports at the containers' own addresses, also from other bridges: the gateway mode `routed`.
     Pings,
     /// Everything.
     All,

@@ -8,11 +8,13 @@
 //! the host's address: an answer would not find back otherwise. The loopback is open to such answers, and to nothing else of a bridge.
 //! From an internal network no container of another is reached, neither at once nor through `rcond relay`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use crate::{
     bridge::{BridgeNetwork, Inbound},
+    desired::HostNetwork,
     kernel::{Beside, Table},
+    published::PublishedPort,
 };
 
 /// What the operator wants of forwarded packets: made where it is missing, and never touched again. What is dropped there is dropped.
@@ -27,7 +29,7 @@ pub(crate) const BRIDGES: &str = "bridges";
 const TALKING: &str = "talking";
 const INTERNAL: &str = "internal";
 /// The sets of these rules.
-pub const SETS: [&str; 11] = [
+pub const SETS: [&str; 14] = [
     BRIDGES,
     TALKING,
     INTERNAL,
@@ -39,6 +41,9 @@ pub const SETS: [&str; 11] = [
     "masqueraded_v6",
     "beside_v4",
     "beside_v6",
+    "direct_v4",
+    "direct_v6",
+    "trusted",
 ];
 
 /// Comparisons come before lookups in sets, here and in the other chains that every packet meets: these were 4 % of the work of a TCP stream.
@@ -75,6 +80,25 @@ const STRUCTURE: &str = "\tset bridges {
 \tset beside_v6 {
 \t\ttype ifname . ipv6_addr; flags interval;
 \t}
+\tset direct_v4 {
+\t\ttype ipv4_addr . inet_proto . inet_service;
+\t}
+\tset direct_v6 {
+\t\ttype ipv6_addr . inet_proto . inet_service;
+\t}
+\tset trusted {
+\t\ttype ifname . ifname;
+\t}
+\tchain direct_routing {
+\t\toifname . ip saddr @beside_v4 return
+\t\toifname . ip6 saddr @beside_v6 return
+\t\tip protocol icmp oifname @pinged_v4 accept
+\t\tmeta l4proto ipv6-icmp oifname @pinged_v6 accept
+\t\toifname @pinged_v4 ip daddr . meta l4proto . th dport @direct_v4 accept
+\t\toifname @pinged_v6 ip6 daddr . meta l4proto . th dport @direct_v6 accept
+\t\tiifname . oifname @trusted ip daddr . meta l4proto . th dport @direct_v4 accept
+\t\tiifname . oifname @trusted ip6 daddr . meta l4proto . th dport @direct_v6 accept
+\t}
 \tchain martians_of_bridges {
 \t\ttype filter hook prerouting priority -310; policy accept;
 \t\tip daddr 127.0.0.0/8 iifname @bridges drop
@@ -82,11 +106,10 @@ const STRUCTURE: &str = "\tset bridges {
 \tchain to_bridge {
 \t\tct state established,related accept
 \t\tct status dnat accept
+\t\tjump direct_routing
 \t\tiifname @bridges drop
 \t\tmeta nfproto ipv4 oifname @open_v4 accept
 \t\tmeta nfproto ipv6 oifname @open_v6 accept
-\t\tip protocol icmp oifname @pinged_v4 accept
-\t\tmeta l4proto ipv6-icmp oifname @pinged_v6 accept
 \t\tdrop
 \t}
 \tchain between_bridges {
@@ -107,6 +130,7 @@ const STRUCTURE: &str = "\tset bridges {
 \t\tct status dnat oifname . ip saddr @beside_v4 masquerade
 \t\tct status dnat oifname . ip6 saddr @beside_v6 masquerade
 \t\toifname @bridges return
+\t\tjump fixed_sources
 \t\tip saddr @masqueraded_v4 masquerade
 \t\tip6 saddr @masqueraded_v6 masquerade
 \t}
@@ -114,10 +138,12 @@ const STRUCTURE: &str = "\tset bridges {
 
 /// Adds the rules for `bridges` to the host's table. Nothing, where there are none.
 pub fn add<'a>(table: &mut Table, bridges: impl Iterator<Item = &'a BridgeNetwork>) {
-    let mut bridges = bridges.peekable();
-    if bridges.peek().is_none() {
+    let bridges: Vec<&BridgeNetwork> = bridges.collect();
+    if bridges.is_empty() {
         return;
     }
+    let sources: String = bridges.iter().copied().flat_map(source_nat_rules).collect();
+    table.structure.extend(["\tchain fixed_sources {\n", &sources, "\t}\n"]);
     table.structure.push_str(STRUCTURE);
     table.beside = Some(OPERATOR_TABLE);
     table.sets.extend(SETS.map(|set| (set, BTreeSet::new())));
@@ -143,7 +169,46 @@ pub fn add<'a>(table: &mut Table, bridges: impl Iterator<Item = &'a BridgeNetwor
                 Inbound::All => drop(put(if v4 { "open_v4" } else { "open_v6" }, device.clone())),
             }
         }
+        for interface in bridge.routing.trusted_interfaces.iter().filter(|_| !bridge.internal) {
+            put("trusted", format!("\"{interface}\" . {device}"));
+        }
         put(BRIDGES, device);
+    }
+}
+
+/// The rules that replace masquerading for the subnets of a bridge that has a source address.
+fn source_nat_rules(bridge: &BridgeNetwork) -> impl Iterator<Item = String> + '_ {
+    bridge.subnets.iter().filter(|subnet| subnet.masquerade && !bridge.internal).filter_map(|subnet| {
+        let (family, source): (_, IpAddr) = match subnet.prefix.addr() {
+            IpAddr::V4(_) => ("ip", bridge.routing.source_v4?.into()),
+            IpAddr::V6(_) => ("ip6", bridge.routing.source_v6?.into()),
+        };
+        Some(format!("\t\t{family} saddr {} snat {family} to {source}\n", subnet.prefix.trunc()))
+    })
+}
+
+/// Opens published ports at the containers' own addresses, on routed subnets and for trusted interfaces. A routed subnet is open to
+/// everybody, so what is published on the loopback only stays closed there.
+pub(crate) fn open_direct_ports(table: &mut Table, desired: &HostNetwork) {
+    let is_routed = |bridge: &BridgeNetwork| bridge.subnets.iter().any(|subnet| subnet.inbound == Inbound::Pings);
+    let bridges = desired.bridges.values().filter(|bridge| !bridge.internal);
+    for bridge in bridges.filter(|bridge| is_routed(bridge) || !bridge.routing.trusted_interfaces.is_empty()) {
+        for endpoint in bridge.local.values().filter(|endpoint| endpoint.default_route) {
+            let Some(ports) = desired.ports.get(&endpoint.container) else { continue };
+            for address in &endpoint.addresses {
+                let open = ports.iter().filter(|port| is_open_at(bridge, *address, port));
+                let elements = open.map(|port| format!("{address} . {} . {}", port.protocol, port.container_port));
+                table.sets.entry(if address.is_ipv4() { "direct_v4" } else { "direct_v6" }).or_default().extend(elements);
+            }
+        }
+    }
+}
+
+fn is_open_at(bridge: &BridgeNetwork, address: IpAddr, port: &PublishedPort) -> bool {
+    let Some(published_at) = port.addresses().into_iter().find(|at| at.is_ipv4() == address.is_ipv4()) else { return false };
+    match bridge.subnet_of(address) {
+        Some(subnet) if subnet.inbound == Inbound::Pings => !published_at.is_loopback(),
+        _ => !bridge.routing.trusted_interfaces.is_empty(),
     }
 }
 
@@ -166,6 +231,7 @@ mod tests {
             talking: true,
             mtu: Mtu(1500),
             subnets: vec![subnet],
+            routing: Default::default(),
             local: BTreeMap::new(),
         }
     }

@@ -120,8 +120,9 @@ pub fn differing_entries<Key: Ord + Copy, Value: PartialEq>(
 }
 
 fn same_bridge_settings(one: &BridgeNetwork, other: &BridgeNetwork) -> bool {
-    let BridgeNetwork { name: _, device, internal, talking, mtu, subnets, local: _ } = one;
+    let BridgeNetwork { name: _, device, internal, talking, mtu, subnets, routing, local: _ } = one;
     (device, internal, talking, mtu, subnets) == (&other.device, &other.internal, &other.talking, &other.mtu, &other.subnets)
+        && *routing == other.routing
 }
 
 fn same_macvlan_settings(one: &MacvlanNetwork, other: &MacvlanNetwork) -> bool {

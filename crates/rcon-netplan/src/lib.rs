@@ -39,7 +39,7 @@ pub mod wanted;
 
 pub use announce::{Announcement, announcements};
 pub use balancer::{Backend, Balancer, Frontend, Pools};
-pub use bridge::{BridgeNetwork, BridgeSubnet, Inbound};
+pub use bridge::{BridgeNetwork, BridgeRouting, BridgeSubnet, Inbound};
 pub use changes::Changes;
 pub use constants::{DNS_ADDRESS, DNS_PORT, GATEWAY_MAC};
 pub use desired::{EncryptedBackend, HostNetwork, LocalEndpoint, NodeSettings, OverlayNetwork, OverlaySubnet, RemoteEndpoint, RemoteHost};

@@ -32,7 +32,7 @@ pub struct PublishedPort {
     pub protocol: Protocol,
     /// The address of the host; none: all of both families. An unspecified one means all of its family.
     pub address: Option<IpAddr>,
-    /// The host's port.
+    /// The host's port; 0 if it has none, and is reached only at the container's own address on a routed bridge.
     pub port: u16,
     /// The port inside.
     pub container_port: u16,
@@ -84,6 +84,12 @@ pub const RELAYED: &str = "\tset relayed_v6 {
 ";
 
 impl PublishedPort {
+    /// Whether a port of the host is reserved for it and translated.
+    #[must_use]
+    pub fn has_host_port(&self) -> bool {
+        self.port != 0
+    }
+
     /// Whether both ask for the same port of the same address.
     #[must_use]
     pub fn collides(&self, other: &Self) -> bool {
@@ -186,7 +192,7 @@ impl Ways {
         let routed: HashMap<ContainerId, (&LocalEndpoint, Option<&LinkAddresses>)> = overlays.chain(bridges).collect();
         for (container, ports) in &desired.ports {
             if let Some((endpoint, link)) = routed.get(container) {
-                ports.iter().for_each(|port| ways.add(port, endpoint, *link));
+                ports.iter().filter(|port| port.has_host_port()).for_each(|port| ways.add(port, endpoint, *link));
             }
         }
         ways

@@ -15,6 +15,7 @@ use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId};
 
 use self::update::Selection;
 use crate::{
+    bridge_rules,
     constants::{GATEWAY_MAC, INNER_VXLAN_PORT, REPLICATION_MAC},
     desired::{EncryptedBackend, HostNetwork, LocalEndpoint, OverlayNetwork},
     egress,
@@ -278,6 +279,7 @@ impl Wanted {
         };
         if let Some(mut table) = firewall::host_table(&rules) {
             table.members.extend(members);
+            bridge_rules::open_direct_ports(&mut table, desired);
             host.tables.insert(firewall::INET, table);
         }
     }

@@ -33,6 +33,7 @@ fn one_bridge() -> HostNetwork {
         talking: true,
         mtu: Mtu(1500),
         subnets: vec![subnet],
+        routing: Default::default(),
         local: [(EndpointId::from_bytes([2; 16]), endpoint)].into(),
     };
     HostNetwork { bridges: [(NETWORK, bridge)].into(), ..HostNetwork::default() }

@@ -16,6 +16,7 @@ pub mod id_map;
 pub mod mount;
 pub mod name;
 pub mod net;
+pub mod network_options;
 pub mod port;
 pub mod registry;
 pub mod size;

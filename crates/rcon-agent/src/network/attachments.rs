@@ -156,6 +156,9 @@ pub struct Attached {
     pub endpoint_id: EndpointId,
     /// The interface's number in the container: 0 is eth0.
     pub interface: u8,
+    /// What comes before that number, if not `eth`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interface_prefix: Option<String>,
     /// Which of the requests this fulfils.
     pub request: Requested,
     /// Its addresses, where the network lives on this host alone; those of a cluster's networks are in the assignments.
@@ -185,17 +188,30 @@ pub struct Plugged {
 }
 
 impl Attached {
-    /// The number of a container's next interface.
+    /// The number of a container's next `eth` interface.
     #[must_use]
     pub fn next_interface(attached: &[Self]) -> u8 {
-        (0..=u8::MAX).find(|number| attached.iter().all(|attached| attached.interface != *number)).unwrap_or(u8::MAX)
+        Self::next_with_prefix(attached, None)
+    }
+
+    /// The lowest number that gives an unused name after `prefix`.
+    #[must_use]
+    pub fn next_with_prefix(attached: &[Self], prefix: Option<&str>) -> u8 {
+        let taken: BTreeSet<String> = attached.iter().map(Self::interface_name).collect();
+        (0..=u8::MAX).find(|number| !taken.contains(&interface_name(prefix, *number))).unwrap_or(u8::MAX)
     }
 
     /// The interface's name in the container.
     #[must_use]
     pub fn interface_name(&self) -> String {
-        format!("eth{}", self.interface)
+        interface_name(self.interface_prefix.as_deref(), self.interface)
     }
+}
+
+/// The name of a container's interface.
+#[must_use]
+pub fn interface_name(prefix: Option<&str>, number: u8) -> String {
+    format!("{}{number}", prefix.unwrap_or("eth"))
 }
 
 /// The networks of one container.

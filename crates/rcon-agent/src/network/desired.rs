@@ -318,6 +318,7 @@ mod tests {
             network_name: "backend".into(),
             endpoint_id: EndpointId::from_bytes([1; 16]),
             interface: 0,
+            interface_prefix: None,
             request,
             lease: None,
         };

@@ -17,7 +17,7 @@ use std::{cmp::Reverse, collections::BTreeSet, net::IpAddr, path::PathBuf, sync:
 use arc_swap::ArcSwapOption;
 use rcon_engine::{NetworkFiles, NetworkNamespace};
 use rcon_net::HostNet;
-use rcon_proto::{cluster_ports::ClusterPort, v1};
+use rcon_proto::v1;
 use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Publication};
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
@@ -258,8 +258,7 @@ impl Networking {
             self.tear_down(container).await;
         }
         self.release_earlier(container).await;
-        let cluster = ClusterPort::of_assignments(&self.ledger.current());
-        self.ports.publish(publications, self.binding(networks), &cluster, |ports| self.write_down_ports(guest, ports)).await?;
+        let warnings = self.publish(guest, networks, publications).await?;
         let path = match self.net.create_container_namespace(container, users).await {
             Ok(path) => path,
             Err(error) => {
@@ -269,7 +268,7 @@ impl Networking {
         };
         // The first network with a gateway is the way out, and the way in.
         let mut way_out = None;
-        let mut set_up = SetUp { namespace: NetworkNamespace { path }, files: NetworkFiles::default(), warnings: Vec::new() };
+        let mut set_up = SetUp { namespace: NetworkNamespace { path }, files: NetworkFiles::default(), warnings };
         for requested in networks {
             match self.connect(guest, requested).await {
                 Ok(joined) => {

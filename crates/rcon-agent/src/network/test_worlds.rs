@@ -40,6 +40,7 @@ pub fn attached(network: u8, lease: Option<&str>) -> Attached {
         network_name: "backend".into(),
         endpoint_id: EndpointId::from_bytes([1; 16]),
         interface: 0,
+        interface_prefix: None,
         request: Requested { network: "backend".into(), aliases: vec!["db".into()], ..Requested::default() },
         lease,
     }

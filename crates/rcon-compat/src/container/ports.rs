@@ -62,7 +62,9 @@ pub fn text(reached: &Reached) -> String {
 
 /// `NetworkSettings.Ports` of `inspect`.
 pub fn object(reached: &Reached) -> Value {
-    let binding = |place: &SocketAddr| json!({"HostIp": place.ip().to_string(), "HostPort": place.port().to_string()});
+    // A port on a routed bridge has no port of the host.
+    let host_port = |place: &SocketAddr| if place.port() == 0 { String::new() } else { place.port().to_string() };
+    let binding = |place: &SocketAddr| json!({"HostIp": place.ip().to_string(), "HostPort": host_port(place)});
     let bindings = |places: &Vec<SocketAddr>| if places.is_empty() { Value::Null } else { places.iter().map(binding).collect() };
     reached.iter().map(|(port, places)| (port.to_string(), bindings(places))).collect()
 }
@@ -113,5 +115,6 @@ mod tests {
         let ports = published(&[("", 8080, "80/tcp")], &["80/tcp", "443/tcp"]);
         let place = |address: &str| json!({"HostIp": address, "HostPort": "8080"});
         assert_eq!(object(&ports), json!({"80/tcp": [place("0.0.0.0"), place("::")], "443/tcp": null}));
+        assert_eq!(object(&published(&[("::", 0, "80/tcp")], &[])), json!({"80/tcp": [{"HostIp": "::", "HostPort": ""}]}));
     }
 }

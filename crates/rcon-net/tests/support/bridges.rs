@@ -39,6 +39,7 @@ pub fn bridge(number: u8, containers: &[u8]) -> BridgeNetwork {
         talking: true,
         mtu: Mtu(1500),
         subnets: vec![subnet(v4(number, 1), 24), subnet(v6(number, 1), 64)],
+        routing: Default::default(),
         local: local.collect(),
     }
 }

@@ -69,7 +69,9 @@ fn bridge(network: &BridgeNetwork) -> Link {
     if network.has_ipv6() {
         link.sysctls.insert(format!("net/ipv6/conf/{device}/accept_ra"), "0".to_owned());
     }
-    link.addresses = network.subnets.iter().filter_map(|subnet| with_prefix(network, subnet.gateway?)).collect();
+    let gateways = network.subnets.iter().filter_map(|subnet| subnet.gateway);
+    let own = gateways.filter(|gateway| gateway.is_ipv6() || !network.routing.external_gateway_v4);
+    link.addresses = own.filter_map(|gateway| with_prefix(network, gateway)).collect();
     let known = network.local.values().flat_map(|endpoint| endpoint.addresses.iter().map(|address| (*address, endpoint.mac)));
     link.neighbours = known.collect();
     link

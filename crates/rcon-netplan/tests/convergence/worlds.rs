@@ -187,6 +187,7 @@ impl World {
             talking: bridge.talking,
             mtu: Mtu(1500),
             subnets,
+            routing: Default::default(),
             local: local.collect(),
         }
     }

@@ -79,6 +79,7 @@ mod tests {
             network_name: "backend".into(),
             endpoint_id: EndpointId::from_bytes([*id; 16]),
             interface: 0,
+            interface_prefix: None,
             request: Requested::default(),
             lease: None,
         });

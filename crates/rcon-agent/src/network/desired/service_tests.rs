@@ -111,6 +111,7 @@ fn container(number: u8) -> ContainerNetworks {
         network_name: "app".into(),
         endpoint_id: EndpointId::from_bytes([number; 16]),
         interface: 0,
+        interface_prefix: None,
         request: Requested::default(),
         lease: None,
     };

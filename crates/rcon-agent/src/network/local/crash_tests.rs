@@ -88,6 +88,7 @@ impl Host {
                 network_name: network.name.to_string(),
                 endpoint_id: EndpointId::from_bytes([container; 16]),
                 interface: 0,
+                interface_prefix: None,
                 request: requested.clone(),
                 lease: Some(lease),
             };

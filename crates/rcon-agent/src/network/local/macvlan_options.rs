@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use rcon_netplan::MacvlanMode;
-use rcon_types::Mtu;
+use rcon_types::{
+    Mtu,
+    network_options::{ENABLE_IPV4, ENABLE_IPV6},
+};
 
 use super::options::{OptionError, mtu};
 
@@ -31,6 +34,8 @@ impl MacvlanOptions {
                 "parent" => options.parent = Some(value.clone()),
                 "macvlan_mode" => options.mode = mode(value).ok_or_else(|| refuse("bridge, vepa, private or passthru"))?,
                 "mtu" => options.mtu = Some(mtu(value).ok_or_else(|| refuse("a number of bytes from 68 to 65535"))?),
+                // `network_options::enables_ipv6` reads these, for all drivers.
+                ENABLE_IPV4 | ENABLE_IPV6 => {}
                 _ => return Err(OptionError::Unknown { driver: "macvlan", option: option.clone() }),
             }
         }

@@ -126,6 +126,12 @@ impl LocalNetwork {
         named.unwrap_or_else(|| if self.is_default() { names::DEFAULT_BRIDGE.to_owned() } else { names::host_bridge(self.id) })
     }
 
+    /// What its interfaces in containers are called before their number, if not `eth`.
+    #[must_use]
+    pub fn interface_prefix(&self) -> Option<String> {
+        BridgeOptions::parse(&self.options).ok().filter(|_| self.driver == Driver::Bridge)?.interface_prefix
+    }
+
     /// The network with the containers that `table` has on it.
     #[must_use]
     pub fn bridge(&self, table: &Table) -> BridgeNetwork {
@@ -143,6 +149,7 @@ impl LocalNetwork {
             talking: options.talking,
             mtu: options.mtu,
             subnets: self.pools.iter().map(subnet).collect(),
+            routing: options.routing,
             local: self.local(table),
         }
     }
@@ -257,6 +264,7 @@ mod tests {
             network_name: network.name.to_string(),
             endpoint_id: EndpointId::from_bytes([1; 16]),
             interface: 0,
+            interface_prefix: None,
             request: Requested::default(),
             lease: Some(lease),
         };

@@ -1,9 +1,15 @@
 //! The options of the driver `bridge`, by Docker's long names or the last part of them.
 
-use std::{collections::BTreeMap, net::Ipv4Addr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
-use rcon_netplan::Inbound;
-use rcon_types::{Failure, FailureKind, Mtu};
+use rcon_netplan::{BridgeRouting, Inbound};
+use rcon_types::{
+    Failure, FailureKind, Mtu,
+    network_options::{ENABLE_IPV4, ENABLE_IPV6, boolean},
+};
 use thiserror::Error;
 
 /// What Docker gives a bridge where nothing is said.
@@ -12,6 +18,8 @@ pub(super) const DEFAULT_MTU: Mtu = Mtu(1500);
 const MTU_RANGE: std::ops::RangeInclusive<u32> = 68..=65535;
 /// `IFNAMSIZ` without the zero at the end.
 const DEVICE_CHARACTERS: usize = 15;
+/// The most interfaces that a bridge trusts.
+const MAX_TRUSTED_INTERFACES: usize = 64;
 
 /// How a bridge is to behave.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +37,11 @@ pub struct BridgeOptions {
     /// The way out of IPv6.
     pub gateway_v6: GatewayMode,
     /// The host's address at which ports are published for which no address is asked; absent: the host's choice.
-    pub binding: Option<Ipv4Addr>,
+    pub binding: Option<IpAddr>,
+    /// How the host routes for it.
+    pub routing: BridgeRouting,
+    /// What its interfaces in containers are called, before their number; absent: `eth`.
+    pub interface_prefix: Option<String>,
 }
 
 /// How a network and the world around it reach each other, with Docker's words.
@@ -76,7 +88,8 @@ impl From<OptionError> for Failure {
             OptionError::Unknown { driver: "macvlan", .. } => failure.hint("valid options: parent, macvlan_mode and mtu"),
             OptionError::Unknown { driver: "cni", .. } => failure.hint("valid option: conflist"),
             OptionError::Unknown { .. } => failure.hint(
-                "valid options: name, mtu, enable_icc, enable_ip_masquerade, host_binding_ipv4, gateway_mode_ipv4 and gateway_mode_ipv6",
+                "valid options: name, mtu, enable_icc, enable_ip_masquerade, host_binding_ipv4, gateway_mode_ipv4, gateway_mode_ipv6, \
+                 inhibit_ipv4, trusted_host_interfaces, host_ipv4, host_ipv6 and container_iface_prefix",
             ),
             OptionError::Value { .. } => failure,
         }
@@ -86,7 +99,17 @@ impl From<OptionError> for Failure {
 impl Default for BridgeOptions {
     fn default() -> Self {
         let (gateway_v4, gateway_v6) = (GatewayMode::Nat, GatewayMode::Nat);
-        Self { device: None, mtu: DEFAULT_MTU, talking: true, masquerade: true, gateway_v4, gateway_v6, binding: None }
+        Self {
+            device: None,
+            mtu: DEFAULT_MTU,
+            talking: true,
+            masquerade: true,
+            gateway_v4,
+            gateway_v6,
+            binding: None,
+            routing: BridgeRouting::default(),
+            interface_prefix: None,
+        }
     }
 }
 
@@ -110,10 +133,31 @@ impl BridgeOptions {
                     options.device =
                         Some(device(value).ok_or_else(|| refuse("an interface name of 1 to 15 letters, digits, `-`, `_` or `.`"))?)
                 }
+                "mtu" if value == "0" => {}
                 "mtu" => options.mtu = mtu(value).ok_or_else(|| refuse("a number of bytes from 68 to 65535"))?,
                 "enable_icc" | "icc" => options.talking = yes_or_no(value).ok_or_else(|| refuse("true or false"))?,
                 "enable_ip_masquerade" => options.masquerade = yes_or_no(value).ok_or_else(|| refuse("true or false"))?,
-                "host_binding_ipv4" => options.binding = Some(value.parse().map_err(|_| refuse("an IPv4 address of this host"))?),
+                "host_binding_ipv4" => options.binding = Some(value.parse().map_err(|_| refuse("an IP address of this host"))?),
+                "inhibit_ipv4" => options.routing.external_gateway_v4 = yes_or_no(value).ok_or_else(|| refuse("true or false"))?,
+                "host_ipv4" | "com.docker.network.host_ipv4" => {
+                    options.routing.source_v4 = Some(value.parse().map_err(|_| refuse("an IPv4 address of this host"))?);
+                }
+                "host_ipv6" | "com.docker.network.host_ipv6" => {
+                    options.routing.source_v6 = Some(value.parse().map_err(|_| refuse("an IPv6 address of this host"))?);
+                }
+                "trusted_host_interfaces" => {
+                    options.routing.trusted_interfaces =
+                        devices(value).ok_or_else(|| refuse("up to 64 interface names, separated by `:`"))?;
+                }
+                "container_iface_prefix" | "com.docker.network.container_iface_prefix" => {
+                    // Two digits number all networks of a container.
+                    device(&format!("{value}00")).ok_or_else(|| refuse("up to 13 letters, digits, `-`, `_` or `.`"))?;
+                    options.interface_prefix = Some(value.clone()).filter(|prefix| !prefix.is_empty());
+                }
+                "default_bridge" if boolean(value) == Some(false) => {}
+                "default_bridge" => return Err(refuse("only the predefined network `bridge` is the default one")),
+                // `network_options::enables_ipv6` reads these, for all drivers.
+                ENABLE_IPV4 | ENABLE_IPV6 => {}
                 "gateway_mode" => {
                     let mode = mode(value).ok_or_else(|| refuse("nat, nat-unprotected, routed or isolated"))?;
                     (options.gateway_v4, options.gateway_v6) = (mode, mode);
@@ -144,6 +188,12 @@ impl GatewayMode {
         matches!(self, Self::Nat | Self::NatUnprotected)
     }
 
+    /// Whether published ports are reached at the containers' own addresses instead of the host's.
+    #[must_use]
+    pub fn is_routed(self) -> bool {
+        self == Self::Routed
+    }
+
     /// What may come in that nobody has asked for.
     #[must_use]
     pub fn inbound(self) -> Inbound {
@@ -161,17 +211,18 @@ fn device(text: &str) -> Option<String> {
     known.then(|| text.to_owned())
 }
 
+fn devices(text: &str) -> Option<BTreeSet<String>> {
+    let names: BTreeSet<String> = text.split(':').filter(|name| !name.is_empty()).map(device).collect::<Option<_>>()?;
+    (names.len() <= MAX_TRUSTED_INTERFACES).then_some(names)
+}
+
 /// A size of packets that an interface may have.
 pub(super) fn mtu(text: &str) -> Option<Mtu> {
     text.parse().ok().filter(|mtu| MTU_RANGE.contains(mtu)).map(Mtu)
 }
 
 fn yes_or_no(text: &str) -> Option<bool> {
-    match text {
-        "" | "true" | "1" => Some(true),
-        "false" | "0" => Some(false),
-        _ => None,
-    }
+    if text.is_empty() { Some(true) } else { boolean(text) }
 }
 
 fn mode(text: &str) -> Option<GatewayMode> {
@@ -223,9 +274,32 @@ mod tests {
             ("gateway_mode", "open"),
             ("name", "a name"),
             ("name", "all"),
-            ("host_binding_ipv4", "::1"),
+            ("host_binding_ipv4", "localhost"),
+            ("host_ipv4", "::1"),
+            ("default_bridge", "true"),
+            ("trusted_host_interfaces", "eth0:\"x"),
+            ("container_iface_prefix", "fourteen-chars"),
         ] {
             assert!(parse(&[bad]).is_err(), "{bad:?}");
         }
+    }
+
+    #[test]
+    fn the_options_of_docker_28_are_understood() {
+        let options = parse(&[
+            ("com.docker.network.bridge.enable_icc", "False"),
+            ("com.docker.network.bridge.default_bridge", "false"),
+            ("com.docker.network.bridge.host_binding_ipv4", "::1"),
+            ("com.docker.network.bridge.inhibit_ipv4", "1"),
+            ("com.docker.network.bridge.trusted_host_interfaces", "vxlan.1:eth3"),
+            ("com.docker.network.container_iface_prefix", "lan"),
+            ("com.docker.network.driver.mtu", "0"),
+            ("com.docker.network.enable_ipv6", "false"),
+            ("com.docker.network.host_ipv4", "192.0.2.7"),
+        ]);
+        let trusted_interfaces = ["eth3".to_owned(), "vxlan.1".to_owned()].into();
+        let routing = BridgeRouting { external_gateway_v4: true, source_v4: "192.0.2.7".parse().ok(), source_v6: None, trusted_interfaces };
+        let (binding, interface_prefix) = ("::1".parse().ok(), Some("lan".to_owned()));
+        assert_eq!(options, Ok(BridgeOptions { talking: false, binding, routing, interface_prefix, ..BridgeOptions::default() }));
     }
 }

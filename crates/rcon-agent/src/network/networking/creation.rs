@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ipnet::IpNet;
 use rcon_engine::plugin::{Plugin, PluginError};
 use rcon_proto::{convert, v1};
-use rcon_types::{Failure, Mtu, NetworkId};
+use rcon_types::{Failure, Mtu, NetworkId, network_options};
 
 use super::{Networking, joining::random};
 use crate::network::{
@@ -28,6 +28,7 @@ impl Networking {
     }
 
     async fn add_with_id(&self, mut spec: v1::NetworkSpec, id: NetworkId) -> Result<LocalNetwork, Failure> {
+        spec.ipv6 |= network_options::enables_ipv6(&spec.options)?;
         let (mut remote, owner) = (plugins_of(&spec), Owner { network: id, endpoint: None });
         if let Some(name) = remote.ipam_plugin().map(str::to_owned) {
             IpamDriver::activate(&name, &self.journal, owner).await?.request_pools(&mut spec, &mut remote).await?;

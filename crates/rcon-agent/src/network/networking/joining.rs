@@ -10,6 +10,7 @@ use crate::{
     limits,
     network::{
         attachments::{Attached, Lease, Reach, Requested, Table},
+        local::LocalNetwork,
         requests,
         view::Holder,
     },
@@ -147,8 +148,16 @@ impl Networking {
         lease: impl FnOnce(&Table) -> Result<Option<Lease>, Failure>,
     ) -> Result<Attached, Failure> {
         let Joining { guest: Guest { id: container, name, .. }, requested, endpoint_id } = joining;
-        let mut attached =
-            Attached { network_id: door.id, network_name: door.name, endpoint_id, interface: 0, request: requested.clone(), lease: None };
+        let interface_prefix = self.locals.current().get(&door.id).and_then(LocalNetwork::interface_prefix);
+        let mut attached = Attached {
+            network_id: door.id,
+            network_name: door.name,
+            endpoint_id,
+            interface: 0,
+            interface_prefix,
+            request: requested.clone(),
+            lease: None,
+        };
         let changed = self.attachments.change(container, |entry| {
             // A refusal leaves no trace.
             let mut networks = entry.clone().unwrap_or_else(|| joining.guest.without_networks());
@@ -157,7 +166,7 @@ impl Networking {
             }
             attached.lease = self.attachments.read(lease)?;
             networks.asks |= door.has_names || attached.lease.as_ref().is_some_and(|lease| joining.guest.needs_a_resolver(lease));
-            attached.interface = Attached::next_interface(&networks.attached);
+            attached.interface = Attached::next_with_prefix(&networks.attached, attached.interface_prefix.as_deref());
             let position = networks.attached.partition_point(|other| other.request.gateway_priority >= requested.gateway_priority);
             networks.attached.insert(position, attached.clone());
             *entry = Some(networks);

@@ -39,7 +39,7 @@ impl Networking {
         for remnant in self.plugs.of_container(guest.id).into_iter().filter(|id| held.iter().all(|attached| attached.endpoint_id != *id)) {
             self.plugs.remove(remnant).await.map_err(during)?;
         }
-        let ports = self.ports(guest.id);
+        let ports = self.host_ports(guest.id);
         let leads_nowhere = !ports.is_empty() && held.is_empty() && !conflist.can(PORTS);
         let plug = Plug {
             network: network.id,

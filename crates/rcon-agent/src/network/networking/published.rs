@@ -3,17 +3,43 @@
 use std::net::IpAddr;
 
 use rcon_netplan::{PublishedPort, published::overlap};
+use rcon_proto::cluster_ports::ClusterPort;
 use rcon_types::{ContainerId, Failure, FailureKind, Protocol, Publication};
 
 use super::{Guest, Networking};
 use crate::network::{
     attachments::{Reach, Requested},
     local::{BridgeOptions, Driver},
+    ports::RoutedFamilies,
 };
 
 impl Networking {
-    /// The host's address that the network has chosen for published ports through which a container on `networks` leaves, if it has.
-    pub(super) fn binding(&self, networks: &[Requested]) -> Option<IpAddr> {
+    /// Publishes the ports of a container that is about to join `networks`. Returns warnings.
+    pub(super) async fn publish(
+        &self,
+        guest: Guest<'_>,
+        networks: &[Requested],
+        publications: &[Publication],
+    ) -> Result<Vec<String>, Failure> {
+        let (name, options) = self.gateway_bridge(networks).unwrap_or_default();
+        let routed = RoutedFamilies { ipv4: options.gateway_v4.is_routed(), ipv6: options.gateway_v6.is_routed() };
+        let split = routed.split(publications, self.ports.default_address(options.binding));
+        let write_down = |mut ports: Vec<PublishedPort>| {
+            ports.extend(split.direct.iter().cloned());
+            self.write_down_ports(guest, ports)
+        };
+        if !split.translated.is_empty() {
+            let cluster = ClusterPort::of_assignments(&self.ledger.current());
+            self.ports.publish(&split.translated, options.binding, &cluster, write_down).await?;
+        } else if !split.direct.is_empty() {
+            write_down(Vec::new())?;
+        }
+        let warning = || format!("network `{name}` is routed: published ports are open at the container's own address, not at the host's");
+        Ok(split.has_unused_binding.then(warning).into_iter().collect())
+    }
+
+    /// The name and options of the network through which a container on `networks` leaves, if that is a bridge.
+    fn gateway_bridge(&self, networks: &[Requested]) -> Option<(String, BridgeOptions)> {
         let mut ours = networks.iter().map(|requested| {
             let named = || self.locals.find(&requested.network).or_else(|| self.locals.begun(&requested.network));
             if requested.reach == Some(Reach::Cluster) { None } else { named() }
@@ -21,10 +47,10 @@ impl Networking {
         // An internal network is no way out.
         let way_out = ours.find(|network| network.as_ref().is_none_or(|network| !network.internal))??;
         let options = BridgeOptions::parse(&way_out.options).ok().filter(|_| way_out.driver == Driver::Bridge)?;
-        options.binding.map(IpAddr::V4)
+        Some((way_out.name.to_string(), options))
     }
 
-    pub(super) fn write_down_ports(&self, guest: Guest<'_>, ports: Vec<PublishedPort>) -> Result<(), Failure> {
+    fn write_down_ports(&self, guest: Guest<'_>, ports: Vec<PublishedPort>) -> Result<(), Failure> {
         let mut entry = guest.without_networks();
         entry.ports = ports;
         let changed = self.attachments.change(guest.id, |there| *there = Some(entry));
@@ -35,6 +61,11 @@ impl Networking {
     #[must_use]
     pub fn ports(&self, container: ContainerId) -> Vec<PublishedPort> {
         self.attachments.read(|table| table.get(&container).map(|networks| networks.ports.clone())).unwrap_or_default()
+    }
+
+    /// Those of [`Networking::ports`] that a plugin can forward.
+    pub(super) fn host_ports(&self, container: ContainerId) -> Vec<PublishedPort> {
+        self.ports(container).into_iter().filter(PublishedPort::has_host_port).collect()
     }
 
     /// Containers that have a port which `publications` leave no choice about.

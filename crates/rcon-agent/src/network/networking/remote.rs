@@ -70,7 +70,7 @@ impl Networking {
                 attached.lease.iter().flat_map(|lease| &lease.addresses).filter_map(|address| with_prefix(network, *address)).collect();
         }
         let driver = NetworkDriver::activate(name, &self.journal, owner).await?;
-        let (namespace, ports) = (self.namespace(joining.guest.id), self.ports(joining.guest.id));
+        let (namespace, ports) = (self.namespace(joining.guest.id), self.host_ports(joining.guest.id));
         let assigned = Agreed { mac: wanted.mac, addresses, ..Agreed::default() };
         let mut agreed = driver.join(Endpoint { assigned, options: &wanted.driver_options, ports: &ports, namespace: &namespace }).await?;
         if network.internal {

@@ -8,6 +8,7 @@ mod choose;
 mod cluster;
 mod holder;
 mod mesh;
+mod routed;
 
 use std::{
     collections::BTreeSet,
@@ -27,6 +28,7 @@ use rcon_netplan::{
 };
 use rcon_proto::cluster_ports::ClusterPort;
 use rcon_types::{Failure, FailureKind, PortRange, Protocol, Publication};
+pub use routed::RoutedFamilies;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::UnixStream,
@@ -97,7 +99,7 @@ impl Ports {
     fn held_by(&self, table: &Table, mesh: &[PublishedPort]) -> BTreeSet<HeldPort> {
         let yielded = self.yielded.lock().unwrap_or_else(PoisonError::into_inner);
         let ports = table.values().flat_map(|networks| &networks.ports).chain(mesh);
-        ports.filter(|port| cluster::taken_by(&yielded, port).is_none()).map(HeldPort::from).collect()
+        ports.filter(|port| port.has_host_port() && cluster::taken_by(&yielded, port).is_none()).map(HeldPort::from).collect()
     }
 
     /// Chooses a container's ports, holds them, and has them written down in its entry of the table: they are its own until that is gone.
@@ -117,9 +119,7 @@ impl Ports {
         }
         let mut held = self.held.lock().await;
         let table = self.attachments.table();
-        // As with Docker: IPv4's word for everywhere is no word against IPv6.
-        let binding = binding.filter(|address| self.address.is_some() || !address.is_unspecified());
-        let outcome = match self.choose(&mut held, wishes, binding.or(self.address), &table, cluster).await {
+        let outcome = match self.choose(&mut held, wishes, self.default_address(binding), &table, cluster).await {
             Ok(chosen) => write_down(chosen),
             Err(failure) => Err(failure),
         };
@@ -129,6 +129,13 @@ impl Ports {
             let _ = self.tell(&mut held, wanted).await;
         }
         outcome
+    }
+
+    /// Where a port is published that names no address, on a network with this `binding`; `None`: on all addresses.
+    #[must_use]
+    pub fn default_address(&self, binding: Option<IpAddr>) -> Option<IpAddr> {
+        // As with Docker: IPv4's word for everywhere is no word against IPv6.
+        binding.filter(|address| self.address.is_some() || address.is_ipv6() || !address.is_unspecified()).or(self.address)
     }
 
     /// Chooses until everything that was chosen could be held, too.

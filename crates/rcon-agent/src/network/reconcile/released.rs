@@ -54,6 +54,7 @@ mod tests {
             network_name: "backend".into(),
             endpoint_id: EndpointId::from_bytes([HELD; 16]),
             interface: 0,
+            interface_prefix: None,
             request: Default::default(),
             lease: None,
         };
