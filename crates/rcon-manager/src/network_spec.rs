@@ -12,7 +12,10 @@ use rcon_proto::{
     v1,
 };
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{
+    Failure, FailureKind,
+    network_options::{self, ENABLE_IPV4, ENABLE_IPV6, IgnoredOptions, VXLAN_ID},
+};
 use thiserror::Error;
 
 use crate::{
@@ -58,6 +61,9 @@ pub enum SpecError {
     /// DNS settings that no `resolv.conf` could hold.
     #[error(transparent)]
     Dns(InvalidDns),
+    /// An option for IPv4 or IPv6 that cannot be followed.
+    #[error("{0}")]
+    Family(String),
 }
 
 impl From<SpecError> for Failure {
@@ -65,9 +71,9 @@ impl From<SpecError> for Failure {
         let failure = Self::from_error(FailureKind::InvalidArgument, &error);
         match error {
             SpecError::Driver(_) => failure.hint("use `--driver overlay`; create a local network on its own host"),
-            SpecError::UnknownOption(_) => failure.hint(format!("valid options: `{ENCRYPTED_OPTION}` and `{MTU_OPTION}`")),
+            SpecError::UnknownOption(_) => failure.hint(format!("valid options: `{ENCRYPTED_OPTION}`, `{MTU_OPTION}` and `{VXLAN_ID}`")),
             SpecError::Ipam => failure.hint("the managers allocate its addresses; choose them with --subnet, --ip-range and --aux-address"),
-            SpecError::Missing | SpecError::OptionValue { .. } | SpecError::Mtu(_) | SpecError::Dns(_) => failure,
+            SpecError::Missing | SpecError::OptionValue { .. } | SpecError::Mtu(_) | SpecError::Dns(_) | SpecError::Family(_) => failure,
         }
     }
 }
@@ -88,10 +94,12 @@ pub fn normalise(spec: Option<v1::NetworkSpec>) -> Result<v1::NetworkSpec, SpecE
         return Err(SpecError::Ipam);
     }
     NetworkDns::of(&spec).map_err(SpecError::Dns)?;
+    spec.ipv6 |= network_options::enables_ipv6(&spec.options).map_err(|failure| SpecError::Family(failure.message))?;
     for (option, value) in &spec.options {
         match option.as_str() {
             ENCRYPTED_OPTION => spec.encrypted = encrypted(spec.encrypted, value)?,
             MTU_OPTION => spec.mtu = mtu(spec.mtu, value)?,
+            ENABLE_IPV4 | ENABLE_IPV6 | VXLAN_ID => {}
             _ => return Err(SpecError::UnknownOption(option.clone())),
         }
     }
@@ -101,11 +109,22 @@ pub fn normalise(spec: Option<v1::NetworkSpec>) -> Result<v1::NetworkSpec, SpecE
     }
 }
 
+/// Takes the options out of `spec` that Docker's overlay driver would ignore. What looks like a misspelt `encrypted` stays, to be refused:
+/// ignoring it would leave the traffic in cleartext.
+pub fn take_unknown_options(spec: &mut v1::NetworkSpec) -> IgnoredOptions {
+    let mut ignored = IgnoredOptions::default();
+    ignored.take_driver_options(&mut spec.options, |key, _| {
+        matches!(key, MTU_OPTION | ENABLE_IPV4 | ENABLE_IPV6 | VXLAN_ID) || key.to_ascii_lowercase().contains("encr")
+    });
+    ignored.take_ipam_options(&spec.ipam_driver, &mut spec.ipam_options, true);
+    ignored
+}
+
 /// Docker encrypts whatever the value is. Here one that says no does not encrypt, and one that says neither does not pass.
 fn encrypted(asked: bool, value: &str) -> Result<bool, SpecError> {
-    match value.to_ascii_lowercase().as_str() {
-        "" | "true" | "1" | "yes" => Ok(true),
-        "false" | "0" | "no" if !asked => Ok(false),
+    match network_options::encrypted(value) {
+        Some(true) => Ok(true),
+        Some(false) if !asked => Ok(false),
         _ => Err(SpecError::OptionValue {
             option: ENCRYPTED_OPTION,
             value: value.to_owned(),
@@ -230,5 +249,13 @@ mod tests {
             assert!(failure.message.contains(expected), "{failure}");
         }
         assert_eq!(normalise(None), Err(SpecError::Missing));
+    }
+
+    #[test]
+    fn unknown_options_may_be_ignored_unless_they_mean_encryption() {
+        let mut sent = spec(&[("com.example.tier", "back"), (ENABLE_IPV6, "true"), ("encrypted", "")]);
+        assert_eq!(take_unknown_options(&mut sent).warnings().count(), 1);
+        assert!(normalise(Some(sent)).is_ok_and(|spec| spec.ipv6 && spec.encrypted));
+        assert!(take_unknown_options(&mut spec(&[("com.docker.network.driver.Encrypted", "")])).is_empty());
     }
 }

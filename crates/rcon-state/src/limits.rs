@@ -66,6 +66,8 @@ pub const MAX_MTU: u32 = 65_535;
 pub const ADDRESSING_LEVEL: u32 = 2;
 /// The feature level from which overlays have DNS settings, and a container's name may be long and exist on several nodes.
 pub const NAMES_LEVEL: u32 = 4;
+/// The feature level from which an overlay may request its VXLAN id, and an endpoint may go without IPv6.
+pub const NETWORK_OPTIONS_LEVEL: u32 = 6;
 /// Routed subnets in one node's description.
 pub const MAX_ROUTED_SUBNETS: usize = 64;
 /// Most subnets of a network: each is a route in each of its containers.

@@ -154,6 +154,18 @@ fn networks_get_one_subnet_after_the_other_and_numbers_from_4096() {
 }
 
 #[test]
+fn a_network_gets_the_vxlan_id_that_it_requests_if_that_is_free() {
+    let mut world = World::new();
+    for (n, requested, vni) in [(1, "4097", 4097), (2, "4097", 4096), (3, "7,8", 4098), (4, "100", 100)] {
+        let mut network = network(n, &format!("n{n}"), &[]);
+        network.spec.as_mut().unwrap().options.insert(rcon_types::network_options::VXLAN_ID.to_owned(), requested.to_owned());
+        world.apply([Op::CreateNetwork(network)]).unwrap();
+        let stored = world.network(n);
+        assert_eq!((stored.vni, stored.spec.as_ref().unwrap().options.is_empty()), (vni, requested != vni.to_string()));
+    }
+}
+
+#[test]
 fn what_a_network_cannot_be_is_said() {
     let mut world = World::new();
     world.apply([Op::CreateNetwork(network(1, "backend", &["10.0.0.0/24"]))]).unwrap();

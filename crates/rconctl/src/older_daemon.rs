@@ -82,7 +82,7 @@ pub async fn network(agent: &Agent, network: String) -> Result<v1::NetworkDetail
 pub async fn create_network(agent: &Agent, spec: v1::NetworkSpec) -> Result<v1::CreateNetworkResponse, Report> {
     if network::spans_hosts(&spec.driver) {
         let spec = network::cluster_spec(spec, &host_networks(agent).await?)?;
-        return answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec) })).await;
+        return answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() })).await;
     }
     let created = answer(agent.host_networks().create(v1::CreateHostNetworkRequest { spec: Some(spec) })).await?;
     Ok(v1::CreateNetworkResponse { network: created.network, warnings: created.warnings })

@@ -1,6 +1,7 @@
 //! Images, networks, volumes and the daemon.
 
 mod bollard;
+mod networks;
 mod python;
 mod registries;
 

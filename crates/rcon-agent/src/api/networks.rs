@@ -34,7 +34,7 @@ impl Networks for NetworksService {
     }
 
     async fn create(&self, request: Request<v1::CreateNetworkRequest>) -> Reply<v1::CreateNetworkResponse> {
-        reply(self.0.create(request.into_inner().spec.unwrap_or_default()).await)
+        reply(self.0.create(request.into_inner()).await)
     }
 
     async fn remove(&self, request: Request<v1::NetworkReference>) -> Reply<v1::RemoveNetworkResponse> {

@@ -48,8 +48,8 @@ impl Control {
     }
 
     /// Creates a network of the cluster.
-    pub async fn create_network(&self, spec: v1::NetworkSpec) -> Result<v1::CreateNetworkResponse, Failure> {
-        Ok(self.client()?.create_network(v1::CreateNetworkRequest { spec: Some(spec) }).await.map_err(status_to_failure)?.into_inner())
+    pub async fn create_network(&self, request: v1::CreateNetworkRequest) -> Result<v1::CreateNetworkResponse, Failure> {
+        Ok(self.client()?.create_network(request).await.map_err(status_to_failure)?.into_inner())
     }
 
     /// Removes a network of the cluster.

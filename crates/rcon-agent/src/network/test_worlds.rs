@@ -74,6 +74,7 @@ pub fn local(id: u8, name: &str) -> LocalTable {
         dns: Default::default(),
         default_mtu: None,
         remote: Default::default(),
+        ignored: Default::default(),
     };
     LocalTable::from([(id, network)])
 }

@@ -7,11 +7,11 @@ use rcon_compat::{network::api::Described, prune};
 use rcon_engine::{Engine, ListFilter};
 use rcon_netplan::EncryptedBackend;
 use rcon_proto::{convert, v1};
-use rcon_types::{Failure, FailureKind, NetworkId};
+use rcon_types::{Failure, FailureKind, NetworkId, network_options::IgnoredOptions};
 
 use crate::network::{
     attachments::{Notes, Reach},
-    local::{BRIDGE, Driver, LocalNetwork},
+    local::{BRIDGE, Driver, LocalNetwork, take_unknown_options},
     networking::Networking,
 };
 
@@ -102,8 +102,19 @@ impl HostNetworks {
 
     /// Creates a network of this host.
     pub async fn create(&self, spec: v1::NetworkSpec) -> Result<v1::CreateHostNetworkResponse, Failure> {
-        let network = self.networking.create_network(spec).await?;
-        let warnings = self.networking.hidden_by(&network).await;
+        self.create_with(spec, false).await
+    }
+
+    /// [`HostNetworks::create`], with the choice that built-in drivers ignore the options that they do not know, as Docker's do.
+    pub async fn create_with(
+        &self,
+        mut spec: v1::NetworkSpec,
+        ignore_unknown_options: bool,
+    ) -> Result<v1::CreateHostNetworkResponse, Failure> {
+        let ignored = if ignore_unknown_options { take_unknown_options(&mut spec) } else { IgnoredOptions::default() };
+        let network = self.networking.create_network(spec, ignored).await?;
+        let mut warnings = self.networking.hidden_by(&network).await;
+        warnings.extend(network.ignored.warnings());
         Ok(v1::CreateHostNetworkResponse { network: Some(description(&network)), warnings })
     }
 
@@ -237,7 +248,7 @@ fn description(network: &LocalNetwork) -> v1::Network {
             reserved: pool.reserved.iter().map(|(name, address)| (name.clone(), convert::ip_bytes(*address))).collect(),
         })
         .collect();
-    let spec = v1::NetworkSpec {
+    let mut spec = v1::NetworkSpec {
         name: network.name.to_string(),
         driver: network.driver_name().to_owned(),
         labels: network.labels.clone(),
@@ -252,5 +263,6 @@ fn description(network: &LocalNetwork) -> v1::Network {
         ipam_options: network.remote.ipam_options.clone(),
         ..Default::default()
     };
+    network.ignored.restore(&mut spec.options, &mut spec.ipam_options);
     v1::Network { id: convert::id_bytes(network.id), created_ms: network.created_ms, spec: Some(spec), subnets, ..Default::default() }
 }

@@ -57,11 +57,13 @@ impl Networks {
     }
 
     /// Creates a network in the scope of its driver.
-    pub async fn create(&self, spec: v1::NetworkSpec) -> Result<v1::CreateNetworkResponse, Failure> {
+    pub async fn create(&self, request: v1::CreateNetworkRequest) -> Result<v1::CreateNetworkResponse, Failure> {
+        let (spec, ignore_unknown_options) = (request.spec.unwrap_or_default(), request.ignore_unknown_options);
         if network::spans_hosts(&spec.driver) {
-            return self.cluster.create_network(network::cluster_spec(spec, &self.host.list())?).await;
+            let spec = Some(network::cluster_spec(spec, &self.host.list())?);
+            return self.cluster.create_network(v1::CreateNetworkRequest { spec, ignore_unknown_options }).await;
         }
-        let created = self.host.create(spec).await?;
+        let created = self.host.create_with(spec, ignore_unknown_options).await?;
         Ok(v1::CreateNetworkResponse { network: created.network, warnings: created.warnings })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, network_options};
 
 use super::filter::Filter;
 use crate::invalid;
@@ -14,7 +14,7 @@ pub fn spans_hosts(driver: &str) -> bool {
     driver == "overlay"
 }
 
-/// The specification as the managers take it: Docker's driver option `encrypted` becomes a field. `host` lists this host's networks,
+/// The specification as the managers take it: Docker's driver option `encrypted` also sets a field. `host` lists this host's networks,
 /// which the managers do not know.
 ///
 /// # Errors
@@ -23,11 +23,13 @@ pub fn cluster_spec(mut spec: v1::NetworkSpec, host: &[v1::HostNetwork]) -> Resu
     if host.iter().any(|network| network.scope == "local" && network.name == spec.name) {
         return Err(invalid(format!("this host has a local network named `{}`, which its containers would use instead", spec.name)));
     }
-    spec.encrypted |= match spec.options.remove("encrypted").as_deref() {
-        None | Some("false") => false,
-        Some("" | "true") => true,
-        Some(other) => return Err(invalid(format!("option `encrypted` must be true or false, not `{other}`"))),
-    };
+    let Some(value) = spec.options.get("encrypted") else { return Ok(spec) };
+    match network_options::encrypted(value) {
+        Some(true) => spec.encrypted = true,
+        Some(false) if spec.encrypted => drop(spec.options.remove("encrypted")),
+        Some(false) => {}
+        None => return Err(invalid(format!("option `encrypted` must be true or false, not `{value}`"))),
+    }
     Ok(spec)
 }
 
@@ -71,10 +73,11 @@ mod tests {
                 .map(|spec| (spec.encrypted, spec.options.len()))
         };
         assert_eq!(encrypted(false, None), Ok((false, 0)));
-        assert_eq!(encrypted(false, Some("")), Ok((true, 0)));
-        assert_eq!(encrypted(false, Some("false")), Ok((false, 0)));
+        assert_eq!(encrypted(false, Some("")), Ok((true, 1)));
+        assert_eq!(encrypted(false, Some("1")), Ok((true, 1)));
+        assert_eq!(encrypted(false, Some("false")), Ok((false, 1)));
         assert_eq!(encrypted(true, None), Ok((true, 0)));
         assert_eq!(encrypted(true, Some("false")), Ok((true, 0)));
-        assert!(encrypted(false, Some("yes")).is_err());
+        assert!(encrypted(false, Some("perhaps")).is_err());
     }
 }

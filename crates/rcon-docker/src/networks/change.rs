@@ -44,7 +44,8 @@ async fn create(api: &Api, version: ApiVersion, request: CreateRequest) -> ApiRe
         // Fails with Docker's words for this node's state.
         Box::pin(api.cluster.networks()).await?;
     }
-    let answer = match Box::pin(api.operations.networks.create(spec)).await {
+    let request = rcon_proto::v1::CreateNetworkRequest { spec: Some(spec), ignore_unknown_options: true };
+    let answer = match Box::pin(api.operations.networks.create(request)).await {
         Ok(answer) => answer,
         Err(failure) => return Err(creation_error(&Visible::read(api).await, &name, failure)),
     };

@@ -5,14 +5,14 @@ use std::time::SystemTime;
 use rcon_proto::{convert, v1};
 use rcon_state::{
     State,
-    limits::{ADDRESSING_LEVEL, NAMES_LEVEL},
+    limits::{ADDRESSING_LEVEL, NAMES_LEVEL, NETWORK_OPTIONS_LEVEL},
 };
-use rcon_types::{Failure, FailureKind, NetworkId, NodeId};
+use rcon_types::{Failure, FailureKind, NetworkId, NodeId, network_options::VXLAN_ID};
 
 use crate::{
     assignments::Underlay,
     feature_level::require_level,
-    network_spec::{normalise, warnings},
+    network_spec::{normalise, take_unknown_options, warnings},
     random::{self, RandomError},
     replica::Change,
     reports::heard_everywhere,
@@ -21,7 +21,14 @@ use crate::{
 };
 
 pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -> Result<v1::CreateNetworkResponse, Failure> {
-    let spec = normalise(request.spec)?;
+    let mut spec = request.spec;
+    let ignored = spec.as_mut().filter(|_| request.ignore_unknown_options).map(take_unknown_options).unwrap_or_default();
+    let mut spec = normalise(spec)?;
+    ignored.restore(&mut spec.options, &mut spec.ipam_options);
+    let requested_vni = spec.options.get(VXLAN_ID).cloned();
+    if shared.replica.state().feature_level() < NETWORK_OPTIONS_LEVEL {
+        spec.options.remove(VXLAN_ID);
+    }
     if spec.subnets.iter().any(|subnet| !subnet.reserved.is_empty()) {
         require_level(&shared.replica.state(), ADDRESSING_LEVEL, "store auxiliary addresses")?;
     }
@@ -43,7 +50,11 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     })?;
     let network = written(applied).ok_or_else(|| Failure::new(FailureKind::Internal, "the state machine wrote no network"))?;
     let state = shared.replica.state();
-    let warnings = warnings(&network, &state, Underlay::of(&state));
+    let mut warnings = warnings(&network, &state, Underlay::of(&state));
+    warnings.extend(ignored.warnings());
+    // A client that copies a network sends the id of the original, so this is no error.
+    let unused_vni = requested_vni.filter(|requested| requested.parse::<u32>() != Ok(network.vni));
+    warnings.extend(unused_vni.map(|requested| format!("the VXLAN id `{requested}` is not available; the network has {}", network.vni)));
     tracing::info!(network = %id, vni = network.vni, "a network was created");
     Ok(v1::CreateNetworkResponse { network: Some(network), warnings })
 }

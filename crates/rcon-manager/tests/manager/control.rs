@@ -8,7 +8,7 @@ use crate::cluster::{Host, failure};
 
 fn network(name: &str) -> v1::CreateNetworkRequest {
     let spec = v1::NetworkSpec { name: name.to_owned(), driver: "overlay".to_owned(), attachable: true, ..Default::default() };
-    v1::CreateNetworkRequest { spec: Some(spec) }
+    v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() }
 }
 
 fn reference(network: &str) -> v1::NetworkReference {
@@ -18,7 +18,7 @@ fn reference(network: &str) -> v1::NetworkReference {
 fn subnet(network: v1::CreateNetworkRequest, prefix: [u8; 4]) -> v1::CreateNetworkRequest {
     let prefix = v1::Prefix { address: prefix.to_vec().into(), length: 24 };
     let subnets = vec![v1::Subnet { prefix: Some(prefix), ..Default::default() }];
-    v1::CreateNetworkRequest { spec: network.spec.map(|spec| v1::NetworkSpec { subnets, ..spec }) }
+    v1::CreateNetworkRequest { spec: network.spec.map(|spec| v1::NetworkSpec { subnets, ..spec }), ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

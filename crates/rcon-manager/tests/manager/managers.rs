@@ -108,7 +108,7 @@ fn connect_to(member: &crate::cluster::Member, host: &Host) -> Channel {
 }
 
 fn network(name: &str) -> v1::CreateNetworkRequest {
-    v1::CreateNetworkRequest { spec: Some(v1::NetworkSpec { name: name.to_owned(), ..Default::default() }) }
+    v1::CreateNetworkRequest { spec: Some(v1::NetworkSpec { name: name.to_owned(), ..Default::default() }), ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -85,7 +85,7 @@ fn attach(id: u8, name: &str) -> v1::AttachRequest {
 
 async fn with_network(host: &Host, attachable: bool) {
     let spec = v1::NetworkSpec { name: "backend".to_owned(), attachable, encrypted: true, ..Default::default() };
-    host.control().create_network(v1::CreateNetworkRequest { spec: Some(spec) }).await.unwrap();
+    host.control().create_network(v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,7 +261,7 @@ async fn a_set_that_is_larger_than_any_message_arrives_all_the_same() {
         let name = format!("n{number}");
         let labels = (0..120).map(|label| (label.to_string(), "x".repeat(4_000))).collect();
         let spec = v1::NetworkSpec { name: name.clone(), attachable: true, labels, ..Default::default() };
-        host.control().create_network(v1::CreateNetworkRequest { spec: Some(spec) }).await.unwrap();
+        host.control().create_network(v1::CreateNetworkRequest { spec: Some(spec), ..Default::default() }).await.unwrap();
         two.sessions().attach(v1::AttachRequest { network: name, ..attach(number, "web") }).await.unwrap();
     }
     let mut session = Session::open(&two, v1::Hello::default()).await;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
 use rcon_proto::{convert, v1};
-use rcon_types::{NetworkId, NetworkName};
+use rcon_types::{NetworkId, NetworkName, Vni, network_options::VXLAN_ID};
 
 use super::{Done, Transition, removed};
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     error::Refusal,
     limits::{
         ADDRESSING_LEVEL, IPV6_SUBNET_LENGTH, LONGEST_IPV4_SUBNET, LONGEST_IPV6_SUBNET, MAX_MTU, MAX_RESERVED, MAX_SUBNETS, MIN_MTU,
-        SHORTEST_IPV4_SUBNET, SHORTEST_IPV6_SUBNET,
+        NETWORK_OPTIONS_LEVEL, SHORTEST_IPV4_SUBNET, SHORTEST_IPV6_SUBNET,
     },
     validate,
     workloads::service_name,
@@ -38,15 +38,29 @@ impl Transition {
             return Err(Refusal::invalid("a network's VNI and subnets are allocated by the cluster; request subnets in its spec").into());
         }
         let subnets = self.subnets(&cluster, spec)?;
-        let in_use = |vni: rcon_types::Vni| self.state.index.vnis.contains_key(&vni.get());
-        let vni =
-            allocate::vni(self.state.next_vni, in_use).ok_or_else(|| Refusal::exhausted("all VXLAN network identifiers are in use"))?;
-        self.state.next_vni = allocate::following_vni(vni);
-        let network = v1::Network { version: self.index, vni: vni.get(), subnets, ..network.clone() };
+        let mut spec = spec.clone();
+        let vni = self.choose_vni(&mut spec)?;
+        let network = v1::Network { version: self.index, vni: vni.get(), subnets, spec: Some(spec), ..network.clone() };
         self.state.index.insert_network(id, &network);
         self.state.networks.insert(id, Arc::new(network.clone()));
         self.dirty.keys.insert(ObjectKey::Network(id));
         Ok(v1::written::Object::Network(network))
+    }
+
+    /// The VNI that `spec` requests if that is free, else the next free one. A request that is not met is removed.
+    fn choose_vni(&mut self, spec: &mut v1::NetworkSpec) -> Result<Vni, Refusal> {
+        let in_use = |vni: Vni| self.state.index.vnis.contains_key(&vni.get());
+        if self.has_level(NETWORK_OPTIONS_LEVEL) {
+            let requested = spec.options.get(VXLAN_ID).and_then(|text| Vni::new(text.parse().ok()?));
+            if let Some(vni) = requested.filter(|vni| vni.get() != 0 && !in_use(*vni)) {
+                return Ok(vni);
+            }
+            spec.options.remove(VXLAN_ID);
+        }
+        let vni =
+            allocate::vni(self.state.next_vni, in_use).ok_or_else(|| Refusal::exhausted("all VXLAN network identifiers are in use"))?;
+        self.state.next_vni = allocate::following_vni(vni);
+        Ok(vni)
     }
 
     pub(super) fn remove_network(&mut self, id: &[u8]) -> Done {

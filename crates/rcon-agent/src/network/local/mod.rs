@@ -22,4 +22,4 @@ pub use options::BridgeOptions;
 pub use plugin_options::PluginOptions;
 pub use registry::LocalNetworks;
 pub use remote::Remote;
-pub use spec::{MOST_SUBNETS, Surrounding, network as from_spec};
+pub use spec::{MOST_SUBNETS, Surrounding, network as from_spec, take_unknown_options};

@@ -10,7 +10,7 @@ use rcon_netplan::{
     ipam::{self, IpamError, Pool},
     names,
 };
-use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId, NetworkName};
+use rcon_types::{EndpointId, MacAddr, Mtu, NetworkId, NetworkName, network_options::IgnoredOptions};
 use serde::{Deserialize, Serialize};
 
 use super::{BridgeOptions, MacvlanOptions, Remote, options::DEFAULT_MTU};
@@ -74,6 +74,9 @@ pub struct LocalNetwork {
     /// The network and IPAM plugins that it uses.
     #[serde(default)]
     pub remote: Remote,
+    /// Options that were given and have no effect.
+    #[serde(default, skip_serializing_if = "IgnoredOptions::is_empty")]
+    pub ignored: IgnoredOptions,
 }
 
 /// What a new lease must keep clear of beside those of its own network.
@@ -250,6 +253,7 @@ mod tests {
             dns: DnsSettings::default(),
             default_mtu: None,
             remote: Remote::default(),
+            ignored: IgnoredOptions::default(),
         }
     }
 

@@ -12,9 +12,12 @@ use rcon_proto::{
     network_dns::NetworkDns,
     v1,
 };
-use rcon_types::{Failure, FailureKind, NetworkId, NetworkName};
+use rcon_types::{Failure, FailureKind, NetworkId, NetworkName, network_options::IgnoredOptions};
 
-use super::{BRIDGE, BridgeOptions, Driver, LocalNetwork, LocalTable, MacvlanOptions, Remote, options::GatewayMode};
+use super::{
+    BRIDGE, BridgeOptions, Driver, LocalNetwork, LocalTable, MacvlanOptions, Remote,
+    options::{GatewayMode, OptionError},
+};
 use crate::network::cni::Conflist;
 
 /// Subnets that one network may have.
@@ -89,8 +92,25 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
         dns: dns.into(),
         default_mtu: None,
         remote: around.remote.clone(),
+        ignored: IgnoredOptions::default(),
     };
     Ok(network)
+}
+
+/// Takes the options out of `spec` that Docker's driver of the same name would ignore. Bad values of known options stay, to be refused.
+pub fn take_unknown_options(spec: &mut v1::NetworkSpec) -> IgnoredOptions {
+    let mut ignored = IgnoredOptions::default();
+    ignored.take_driver_options(&mut spec.options, |key, value| {
+        let alone = [(key.to_owned(), value.to_owned())].into();
+        let error = match spec.driver.as_str() {
+            "" | "bridge" => BridgeOptions::parse(&alone).err(),
+            "macvlan" => MacvlanOptions::parse(&alone).err(),
+            _ => None,
+        };
+        !matches!(error, Some(OptionError::Unknown { .. }))
+    });
+    ignored.take_ipam_options(&spec.ipam_driver, &mut spec.ipam_options, false);
+    ignored
 }
 
 fn is_ipv4(subnet: &v1::Subnet) -> bool {

@@ -5,7 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ipnet::IpNet;
 use rcon_engine::plugin::{Plugin, PluginError};
 use rcon_proto::{convert, v1};
-use rcon_types::{Failure, Mtu, NetworkId, network_options};
+use rcon_types::{
+    Failure, Mtu, NetworkId,
+    network_options::{self, IgnoredOptions},
+};
 
 use super::{Networking, joining::random};
 use crate::network::{
@@ -17,17 +20,17 @@ use crate::network::{
 
 impl Networking {
     /// Adds a network to the table. On failure its plugins keep nothing of it.
-    pub(super) async fn add_local(&self, spec: v1::NetworkSpec) -> Result<LocalNetwork, Failure> {
+    pub(super) async fn add_local(&self, spec: v1::NetworkSpec, ignored: IgnoredOptions) -> Result<LocalNetwork, Failure> {
         let id = NetworkId::from_bytes(random()?);
         let _creating = self.journal.changing_networks.read().await;
-        let added = Box::pin(self.add_with_id(spec, id)).await;
+        let added = Box::pin(self.add_with_id(spec, ignored, id)).await;
         if added.is_err() {
             self.delete_in_plugins(id).await;
         }
         added
     }
 
-    async fn add_with_id(&self, mut spec: v1::NetworkSpec, id: NetworkId) -> Result<LocalNetwork, Failure> {
+    async fn add_with_id(&self, mut spec: v1::NetworkSpec, ignored: IgnoredOptions, id: NetworkId) -> Result<LocalNetwork, Failure> {
         spec.ipv6 |= network_options::enables_ipv6(&spec.options)?;
         let (mut remote, owner) = (plugins_of(&spec), Owner { network: id, endpoint: None });
         if let Some(name) = remote.ipam_plugin().map(str::to_owned) {
@@ -49,7 +52,7 @@ impl Networking {
                 remote: &remote,
             };
             let network = local::from_spec(spec, id, created_ms, around)?;
-            Ok(LocalNetwork { default_mtu: self.default_mtu(&network), ..network })
+            Ok(LocalNetwork { default_mtu: self.default_mtu(&network), ignored: ignored.clone(), ..network })
         };
         if let Some(name) = &remote.driver {
             let network = build(spec.clone(), &self.locals.current())?;

@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf, time::Duration};
 use ipnet::IpNet;
 use rcon_engine::{NetworkFiles, NetworkNamespace};
 use rcon_proto::{convert, v1};
-use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, NetworkId};
+use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, NetworkId, network_options::IgnoredOptions};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -54,7 +54,7 @@ impl Networking {
         if wanted != BRIDGE {
             return Ok(None);
         }
-        match self.add_local(v1::NetworkSpec { name: BRIDGE.to_owned(), ..Default::default() }).await {
+        match self.add_local(v1::NetworkSpec { name: BRIDGE.to_owned(), ..Default::default() }, IgnoredOptions::default()).await {
             // Another container was quicker.
             Err(failure) if failure.kind == FailureKind::AlreadyExists && self.locals.find(BRIDGE).is_some() => {
                 Ok(self.locals.find(BRIDGE))
@@ -67,12 +67,12 @@ impl Networking {
     ///
     /// # Errors
     /// When it cannot be as it is asked for, its name is taken here or in the cluster, or the kernel refuses.
-    pub async fn create_network(&self, spec: v1::NetworkSpec) -> Result<LocalNetwork, Failure> {
+    pub async fn create_network(&self, spec: v1::NetworkSpec, ignored: IgnoredOptions) -> Result<LocalNetwork, Failure> {
         let name = spec.name.clone();
         if name == BRIDGE || self.is_in_cluster(&name, limits::MANAGER_ATTEMPT).await {
             return Err(Failure::new(FailureKind::AlreadyExists, format!("network `{name}` already exists")));
         }
-        let network = self.add_local(spec).await?;
+        let network = self.add_local(spec, ignored).await?;
         if self.is_made(network.id).await {
             self.tell_of("create", &network);
             return Ok(network);

@@ -3,10 +3,12 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use rcon_proto::{convert, v1};
-use rcon_types::Failure;
+use rcon_types::{
+    Failure,
+    network_options::{ENABLE_IPV4, ENABLE_IPV6, boolean},
+};
 use serde::Deserialize;
 
-use super::document::VNI_OPTION;
 use crate::{invalid, network::spans_hosts};
 
 /// A network as a client describes it.
@@ -19,7 +21,7 @@ pub struct CreateRequest {
     #[serde(rename = "EnableIPv4")]
     enable_ipv4: Option<bool>,
     #[serde(rename = "EnableIPv6")]
-    enable_ipv6: bool,
+    enable_ipv6: Option<bool>,
     #[serde(rename = "IPAM")]
     ipam: Ipam,
     internal: bool,
@@ -66,9 +68,12 @@ impl CreateRequest {
         }
         self.refuse_unsupported(minor)?;
         let mut warnings = Vec::new();
-        // Inspect shows this option, so a client that copies a network sends it.
-        if spans_hosts(&self.driver) && self.options.remove(VNI_OPTION).is_some() {
-            warnings.push(format!("the option {VNI_OPTION} is ignored: the managers choose the VXLAN id"));
+        let enable_ipv4 = self.enable_ipv4.filter(|_| minor >= 48);
+        for (option, field, enabled) in [(ENABLE_IPV4, "EnableIPv4", enable_ipv4), (ENABLE_IPV6, "EnableIPv6", self.enable_ipv6)] {
+            if enabled.is_some() && self.options.get(option).is_some_and(|value| boolean(value) != enabled) {
+                self.options.remove(option);
+                warnings.push(format!("the option {option} is ignored: {field} overrides it"));
+            }
         }
         let pools = self.ipam.config.iter().filter(|pool| **pool != Pool::default());
         let spec = v1::NetworkSpec {
@@ -79,7 +84,7 @@ impl CreateRequest {
             options: self.options,
             attachable: self.attachable,
             internal: self.internal,
-            ipv6: self.enable_ipv6,
+            ipv6: self.enable_ipv6 == Some(true),
             ipam_driver: self.ipam.driver,
             ipam_options: self.ipam.options,
             ..Default::default()
@@ -138,16 +143,22 @@ mod tests {
     fn what_is_sent_comes_back_and_can_be_sent_again() {
         let pool =
             json!({"Subnet": "10.1.0.0/16", "IPRange": "10.1.2.0/24", "Gateway": "10.1.0.9", "AuxiliaryAddresses": {"a": "10.1.0.5"}});
-        let sent = json!({"Name": "n", "Driver": "overlay", "Attachable": true, "Internal": true, "Labels": {"a": "b"},
-            "IPAM": {"Driver": "default", "Options": null, "Config": [pool]}});
+        let options = json!({"encrypted": "true", "com.docker.network.driver.overlay.vxlanid_list": "4097"});
+        let sent = json!({"Name": "n", "Driver": "overlay", "Attachable": true, "Internal": true, "Labels": {"a": "b"}, "Options": options,
+            "IPAM": {"Driver": "default", "Options": null, "Config": [pool, {"Subnet": "10.0.0.0/24", "Gateway": "10.0.0.1"}]}});
         let (first, _) = spec(sent.clone(), 50).unwrap();
-        let network = v1::Network { subnets: first.subnets.clone(), spec: Some(first.clone()), vni: 4097, ..Default::default() };
+        let network = v1::Network {
+            subnets: first.subnets.iter().rev().cloned().collect(),
+            spec: Some(v1::NetworkSpec { encrypted: true, ..first.clone() }),
+            vni: 4097,
+            ..Default::default()
+        };
         let shown = document(&Described::of_cluster(network), 50);
         for (field, value) in sent.as_object().unwrap() {
             assert_eq!(&shown[field], value, "{field}");
         }
         let (second, warnings) = spec(shown, 50).unwrap();
-        assert_eq!((second, warnings.len()), (first, 1));
+        assert_eq!((second, warnings.len()), (first, 0));
     }
 
     #[test]
@@ -164,6 +175,14 @@ mod tests {
             (json!({"IPAM": {"Config": [{"Subnet": "10.0.0.0/24", "Gateway": "x"}]}}), "invalid gateway x"),
         ] {
             assert!(spec(body, 48).unwrap_err().message.contains(word), "{word}");
+        }
+    }
+
+    #[test]
+    fn the_field_for_ipv6_overrides_the_option() {
+        for (field, kept) in [(Value::Null, true), (json!(true), true), (json!(false), false)] {
+            let (spec, warnings) = spec(json!({"EnableIPv6": field, "Options": {ENABLE_IPV6: "true"}}), 50).unwrap();
+            assert_eq!((spec.options.contains_key(ENABLE_IPV6), warnings.is_empty()), (kept, kept), "{field}");
         }
     }
 }

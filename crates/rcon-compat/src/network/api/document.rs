@@ -4,6 +4,7 @@ use rcon_proto::{services::INGRESS_NETWORK, v1};
 use rcon_types::{
     Failure,
     id::{EndpointKind, NetworkKind},
+    network_options::VXLAN_ID,
 };
 use serde_json::{Map, Value, json};
 
@@ -13,9 +14,6 @@ use crate::{
     network::{of_cluster, view::ipam},
     text::{id_text, ip_text, mac_text, map_json, map_json_or_null, time_text},
 };
-
-/// The option in which Docker shows an overlay's VXLAN id.
-pub(super) const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 /// A network with its settings.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -93,9 +91,15 @@ pub fn document(network: &Described, minor: u32) -> Value {
     let Described { row, description } = network;
     let mut spec = description.spec.clone().unwrap_or_default();
     if network.is_in_cluster() {
-        spec.options.insert(VNI_OPTION.to_owned(), description.vni.to_string());
-        spec.options.extend(spec.encrypted.then(|| ("encrypted".to_owned(), String::new())));
+        spec.options.insert(VXLAN_ID.to_owned(), description.vni.to_string());
+        if spec.encrypted {
+            spec.options.entry("encrypted".to_owned()).or_default();
+        }
     }
+    // The cluster sorts subnets, and clients expect their own order.
+    let mut subnets = description.subnets.clone();
+    subnets.sort_by_key(|subnet| spec.subnets.iter().position(|requested| requested.prefix == subnet.prefix).unwrap_or(usize::MAX));
+    subnets.sort_by_key(|subnet| network.is_in_cluster() && subnet.prefix.as_ref().is_some_and(|prefix| prefix.address.len() > 4));
     let mut document = json!({
         "Name": row.name,
         "Id": row.id,
@@ -103,7 +107,7 @@ pub fn document(network: &Described, minor: u32) -> Value {
         "Scope": row.scope,
         "Driver": row.driver,
         "EnableIPv6": row.ipv6,
-        "IPAM": ipam(&spec, &description.subnets),
+        "IPAM": ipam(&spec, &subnets),
         "Internal": row.internal,
         "Attachable": spec.attachable,
         "Ingress": network.is_ingress(),

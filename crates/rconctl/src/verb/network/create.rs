@@ -136,7 +136,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         ipam_options: parse_pairs(&args.ipam_opt),
         ..Default::default()
     };
-    let created = agent.networks().create(v1::CreateNetworkRequest { spec: Some(spec.clone()) }).await.map(|reply| reply.into_inner());
+    let created = agent
+        .networks()
+        .create(v1::CreateNetworkRequest { spec: Some(spec.clone()), ..Default::default() })
+        .await
+        .map(|reply| reply.into_inner());
     let created = older_daemon::or(created, older_daemon::create_network(agent, spec)).await?;
     warnings(&created.warnings);
     line(created.network.map(|network| id_text::<NetworkKind>(&network.id)).unwrap_or_default())

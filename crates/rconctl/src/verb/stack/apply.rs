@@ -52,7 +52,8 @@ async fn release_ports(agent: &Agent, spec: &v1::ServiceSpec) -> Result<(), Repo
 
 async fn create_network(agent: &Agent, spec: &v1::NetworkSpec) -> Result<(), Report> {
     line(format!("Creating network {}", spec.name))?;
-    let created = answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec.clone()) })).await?;
+    let created =
+        answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec.clone()), ..Default::default() })).await?;
     warnings(&created.warnings);
     Ok(())
 }
