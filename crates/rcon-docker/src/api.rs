@@ -27,7 +27,9 @@ impl Api {
     /// An API over this host's operations. It reaches the cluster through the daemon's own gRPC socket, `control_socket`, and
     /// connects to that on first use.
     #[must_use]
-    pub fn new(operations: Operations, control_socket: &Path, access: Access) -> Self {
+    pub fn new(mut operations: Operations, control_socket: &Path, access: Access) -> Self {
+        // `containers::find` resolves a client's reference, once for each request.
+        operations.containers = operations.containers.addressed_by_id();
         Self { cluster: Cluster::new(control_socket, access, operations.system.clone()), operations, access }
     }
 }

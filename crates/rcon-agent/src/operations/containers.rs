@@ -44,6 +44,8 @@ pub struct Containers {
     execs: Arc<Mutex<ExecTable>>,
     inventory: VolumeInventory,
     withdrawals: Withdrawals,
+    /// Whether operations take full ids only.
+    ids_only: bool,
 }
 
 impl Containers {
@@ -56,12 +58,28 @@ impl Containers {
         inventory: VolumeInventory,
         withdrawals: Withdrawals,
     ) -> Self {
-        Self { engine, networking, starter, events, execs: Arc::default(), inventory, withdrawals }
+        Self { engine, networking, starter, events, execs: Arc::default(), inventory, withdrawals, ids_only: false }
+    }
+
+    /// The same containers for a front end that has resolved its client's reference. Operations then take full ids only, so the id of a
+    /// container that has been removed in the meantime is not taken for the name of another.
+    #[must_use]
+    pub fn addressed_by_id(self) -> Self {
+        Self { ids_only: true, ..self }
     }
 
     /// The id of the container that a name or the start of an id refers to.
     pub fn resolve(&self, container: &str) -> Result<ContainerId, Failure> {
         Ok(self.engine.resolve(container)?)
+    }
+
+    /// The container that an operation is for.
+    fn target(&self, container: &str) -> Result<ContainerId, Failure> {
+        let id = self.resolve(container)?;
+        if self.ids_only && container.parse() != Ok(id) {
+            return Err(rcon_engine::EngineError::Unknown(container.to_owned()).into());
+        }
+        Ok(id)
     }
 
     /// Creates a container from an image that this host has.
@@ -148,7 +166,7 @@ impl Containers {
 
     /// Connects a container to its networks and starts it. One that is running already is left alone.
     pub async fn start(&self, container: &str) -> Result<v1::StartContainerResponse, Failure> {
-        let id = self.resolve(container)?;
+        let id = self.target(container)?;
         if id.task().is_some() && self.engine.inspect(id)?.is_alive() {
             return Ok(v1::StartContainerResponse::default());
         }
@@ -159,7 +177,7 @@ impl Containers {
 
     /// Sends the stop signal, and SIGKILL after the timeout.
     pub async fn stop(&self, asked: v1::StopContainerRequest) -> Result<(), Failure> {
-        let (id, starter) = (self.resolve(&asked.container)?, self.starter.clone());
+        let (id, starter) = (self.target(&asked.container)?, self.starter.clone());
         let request = StopRequest { timeout_s: asked.timeout_s, signal: asked.signal };
         let drain = if request.timeout_s == Some(0) { Duration::ZERO } else { STOP_DRAIN };
         self.after_withdrawal(id, drain, async move { starter.stop(id, request).await }).await
@@ -167,7 +185,7 @@ impl Containers {
 
     /// Stops a container if it is running, and starts it.
     pub async fn restart(&self, asked: v1::StopContainerRequest) -> Result<v1::StartContainerResponse, Failure> {
-        let id = self.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         self.refuse_task(id, "restart", "--force")?;
         let warnings = self.starter.restart(id, StopRequest { timeout_s: asked.timeout_s, signal: asked.signal }).await?;
         self.events.tell_of(&self.engine.inspect(id)?, "restart", None);
@@ -176,24 +194,24 @@ impl Containers {
 
     /// Freezes all processes of a container.
     pub async fn pause(&self, container: &str) -> Result<(), Failure> {
-        Ok(self.engine.pause(self.resolve(container)?).await?)
+        Ok(self.engine.pause(self.target(container)?).await?)
     }
 
     /// Resumes a paused container.
     pub async fn unpause(&self, container: &str) -> Result<(), Failure> {
-        Ok(self.engine.unpause(self.resolve(container)?).await?)
+        Ok(self.engine.unpause(self.target(container)?).await?)
     }
 
     /// Renames a container, in the DNS of its networks too.
     pub async fn rename(&self, asked: v1::RenameContainerRequest) -> Result<v1::RenameContainerResponse, Failure> {
-        let id = self.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         self.refuse_task(id, "rename", "--hostname NAME")?;
         Ok(v1::RenameContainerResponse { warnings: self.starter.rename(id, &asked.name).await? })
     }
 
     /// Changes resource limits and the restart policy.
     pub async fn update(&self, asked: v1::UpdateContainerRequest) -> Result<v1::UpdateContainerResponse, Failure> {
-        let id = self.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         if asked.restart.is_some() {
             self.refuse_task(id, "change the restart policy of", "--restart-condition CONDITION")?;
         }
@@ -204,7 +222,7 @@ impl Containers {
 
     /// Sends a signal to the container's main process.
     pub async fn kill(&self, asked: v1::KillContainerRequest) -> Result<(), Failure> {
-        let id = self.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         let Some(grace) = self.withdrawal_after_signal(id, &asked.signal) else { return self.starter.kill(id, &asked.signal).await };
         let this = self.clone();
         let kill = async move {
@@ -217,7 +235,7 @@ impl Containers {
 
     /// Removes a container and releases its addresses.
     pub async fn remove(&self, asked: v1::RemoveContainerRequest) -> Result<(), Failure> {
-        let id = self.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         if asked.force {
             let engine = self.engine.clone();
             self.after_withdrawal(id, Duration::ZERO, async move { Ok(engine.remove(id, true, asked.volumes).await?) }).await?;
@@ -231,7 +249,7 @@ impl Containers {
     /// Returns once the container has exited and its addresses and ports are free.
     pub async fn wait(&self, container: &str) -> Result<v1::WaitContainerResponse, Failure> {
         // One that has removed itself a moment ago is known to the engine no more, and may still have its networks.
-        let id = self.resolve(container).or_else(|unknown| container.parse().map_err(|_| unknown))?;
+        let id = self.target(container).or_else(|unknown| container.parse().map_err(|_| unknown))?;
         let exit = self.starter.wait(id).await?;
         Ok(v1::WaitContainerResponse { exit_code: exit.code, error: exit.error })
     }
@@ -243,7 +261,7 @@ impl Containers {
         container: &str,
         condition: WaitCondition,
     ) -> Result<impl Future<Output = v1::WaitContainerResponse> + use<>, Failure> {
-        let id = self.resolve(container)?;
+        let id = self.target(container)?;
         let (waiter, starter) = (self.engine.wait_for(id, condition)?, self.starter.clone());
         Ok(async move {
             let exit = waiter.await;

@@ -27,9 +27,10 @@ impl FromRequestParts<Api> for Container {
     }
 }
 
-/// A container by its name, its id or the start of that.
+/// A container by its id, its name or the start of its id.
 pub fn find(api: &Api, name: &str) -> ApiResult<v1::ContainerView> {
-    api.operations.containers.inspect(name).or_not_found(|| format!("No such container: {name}"))
+    let containers = &api.operations.containers;
+    containers.resolve(name).and_then(|id| containers.inspect(&id.to_string())).or_not_found(|| format!("No such container: {name}"))
 }
 
 /// Refuses a container without processes; paused ones have some.

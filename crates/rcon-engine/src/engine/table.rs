@@ -77,14 +77,14 @@ impl Table {
         self.containers.values().flat_map(|container| container.record().layers.clone()).collect()
     }
 
-    /// By name, id, or start of an id.
+    /// By full id, name, or start of an id, in this order.
     pub(super) fn resolve(&self, text: &str) -> Result<ContainerId, EngineError> {
+        if let Some(id) = text.parse().ok().filter(|id| self.containers.contains_key(id)) {
+            return Ok(id);
+        }
         let by_name = ContainerName::parse_typed(text).ok().and_then(|name| self.names.get(&name));
         if let Some(id) = by_name.filter(|id| self.containers.contains_key(id)) {
             return Ok(*id);
-        }
-        if let Some(id) = text.parse().ok().filter(|id| self.containers.contains_key(id)) {
-            return Ok(id);
         }
         if text.is_empty() || !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
             return Err(EngineError::Unknown(text.to_owned()));
@@ -133,5 +133,18 @@ mod tests {
         table.remove(first.id);
         table.reserve(&second.name, second.id).unwrap();
         assert!(table.users(&first.image_id).is_empty());
+    }
+
+    #[test]
+    fn a_full_id_wins_over_a_name() {
+        let mut table = Table::default();
+        let meant = record(0xaa, "meant");
+        let mut other = record(0xbb, "other");
+        other.name = ContainerName::parse_typed(&meant.id.to_string()).unwrap();
+        for record in [&meant, &other] {
+            table.insert(Arc::new(Container::new(record.clone())));
+        }
+        assert_eq!(table.resolve(&meant.id.to_string()).unwrap(), meant.id);
+        assert_eq!(table.resolve(&format!("/{}", meant.id)).unwrap(), other.id);
     }
 }

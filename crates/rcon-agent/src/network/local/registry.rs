@@ -56,12 +56,12 @@ impl LocalNetworks {
         self.table.subscribe()
     }
 
-    /// A network by name or id.
+    /// A network by its full id, or else by its name.
     #[must_use]
     pub fn find(&self, wanted: &str) -> Option<LocalNetwork> {
         let table = self.table.borrow();
-        let named = table.values().find(|network| network.name.as_str() == wanted);
-        named.or_else(|| table.values().find(|network| network.id.to_string() == wanted)).cloned()
+        let by_id = wanted.parse::<NetworkId>().ok().and_then(|id| table.get(&id));
+        by_id.or_else(|| table.values().find(|network| network.name.as_str() == wanted)).cloned()
     }
 
     /// A network by a beginning of its id that no other has. Any word may be one, the name of a network of the cluster, too: ask for that

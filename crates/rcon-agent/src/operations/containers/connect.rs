@@ -22,7 +22,7 @@ impl Containers {
         asked: v1::NetworkConnectRequest,
         ignores_foreign_options: bool,
     ) -> Result<v1::NetworkConnectResponse, Failure> {
-        let id = self.engine.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         self.refuse_task(id, "connect", "--network-add NETWORK")?;
         let mut wanted = places::one(asked.attachment)?;
         wanted.ignores_foreign_options = ignores_foreign_options;
@@ -50,7 +50,7 @@ impl Containers {
 
     /// Disconnects a container from a network, for later starts too.
     pub async fn disconnect(&self, asked: v1::NetworkDisconnectRequest) -> Result<(), Failure> {
-        let id = self.engine.resolve(&asked.container)?;
+        let id = self.target(&asked.container)?;
         self.refuse_task(id, "disconnect", "--network-rm NETWORK")?;
         // A start or an end that is under way has its say about all of the container's networks first.
         let _turn = self.networking.turns.take(id).await;

@@ -32,7 +32,7 @@ impl Containers {
         getrandom::fill(&mut random).map_err(|error| Failure::new(FailureKind::Internal, format!("could not make an id: {error}")))?;
         // Docker's exec ids have the form of container ids.
         instance.id = ContainerId::from_bytes(random).to_string();
-        instance.head.container = self.resolve(&instance.head.container)?.to_string();
+        instance.head.container = self.target(&instance.head.container)?.to_string();
         self.exec_table().insert(instance.clone(), Instant::now())?;
         self.record_exec_event(&instance, &format!("exec_create: {}", instance.command_line()));
         Ok(instance.id)
@@ -42,7 +42,7 @@ impl Containers {
     pub fn inspect_exec(&self, id: &str) -> Result<ExecInstance, Failure> {
         let instance = self.exec_table().get(id)?.instance.clone();
         let gone = |_| Failure::new(FailureKind::NotFound, format!("No such exec instance: {id}"));
-        self.resolve(&instance.head.container).map(|_| instance).map_err(gone)
+        self.target(&instance.head.container).map(|_| instance).map_err(gone)
     }
 
     /// The ids of a container's instances that have not exited.
@@ -73,7 +73,7 @@ impl Containers {
     /// Starts an instance. Its exit code is recorded before the stream ends. The process outlives a client that detaches or drops the
     /// stream; only an interactive terminal gets SIGHUP in the latter case.
     pub async fn start_exec(&self, id: &str, client: Messages<v1::StreamUp>) -> Result<Messages<v1::StreamDown>, Failure> {
-        let container = self.resolve(&self.inspect_exec(id)?.head.container)?;
+        let container = self.target(&self.inspect_exec(id)?.head.container)?;
         let instance = self.exec_table().claim(id)?;
         self.record_exec_event(&instance, &format!("exec_start: {}", instance.command_line()));
         let session = match self.engine.exec(container, exec_request(instance.head.clone())).await {

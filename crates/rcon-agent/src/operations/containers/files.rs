@@ -53,7 +53,7 @@ impl Containers {
 
     /// The paths that a container has added, changed or deleted.
     pub async fn diff(&self, container: &str) -> Result<v1::DiffResponse, Failure> {
-        let id = self.engine.resolve(container)?;
+        let id = self.target(container)?;
         let changes = self.engine.diff(id).await?.into_iter().map(|change| {
             let kind = match change.kind {
                 ChangeKind::Changed => v1::FileChangeKind::Changed,
@@ -68,7 +68,7 @@ impl Containers {
     /// Creates an image from a container's files.
     pub async fn commit(&self, asked: v1::CommitRequest) -> Result<v1::CommitResponse, Failure> {
         let v1::CommitRequest { container, reference, changes, author, message, pause } = asked;
-        let id = self.engine.resolve(&container)?;
+        let id = self.target(&container)?;
         let reference = Some(reference).filter(|reference| !reference.is_empty());
         let exposed_ports = Notes::parse(&self.engine.inspect(id)?.notes).exposed(&[]).iter().map(ToString::to_string).collect();
         let asked = CommitRequest { reference, changes, author, message, pause, exposed_ports };
@@ -78,7 +78,7 @@ impl Containers {
 
     /// A container's whole file system as an archive.
     pub fn export(&self, container: &str) -> Result<Messages<v1::TarPiece>, Failure> {
-        let id = self.engine.resolve(container)?;
+        let id = self.target(container)?;
         Ok(pieces(self.engine.export(id)?))
     }
 
@@ -86,7 +86,7 @@ impl Containers {
     fn place(&self, place: Option<v1::FilePath>) -> Result<(ContainerId, String, bool), Failure> {
         let v1::FilePath { container, path, follow } =
             place.ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "the container path is missing"))?;
-        let id = self.engine.resolve(&container)?;
+        let id = self.target(&container)?;
         Ok((id, if path.starts_with('/') { path } else { format!("/{path}") }, follow))
     }
 }

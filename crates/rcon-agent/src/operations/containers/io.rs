@@ -14,7 +14,7 @@ use crate::operations::{
 impl Containers {
     /// The container's log; with `follow`, until it exits.
     pub async fn logs(&self, asked: v1::LogsRequest) -> Result<Messages<v1::LogChunk>, Failure> {
-        let record = self.engine.inspect(self.resolve(&asked.container)?)?;
+        let record = self.engine.inspect(self.target(&asked.container)?)?;
         let id = record.id;
         let details = if asked.details { life::log_details(&record) } else { String::new() };
         let query = LogQuery { follow: asked.follow, tail: asked.tail, since_ms: asked.since_ms, until_ms: asked.until_ms };
@@ -29,7 +29,7 @@ impl Containers {
 
     /// Attaches to the container's main process. The end of `client` closes standard input; a failure in it does not.
     pub async fn attach(&self, head: v1::AttachHead, client: Messages<v1::StreamUp>) -> Result<Messages<v1::StreamDown>, Failure> {
-        let id = self.engine.resolve(&head.container)?;
+        let id = self.target(&head.container)?;
         let asked = AttachRequest { stdin: head.stdin, size: head.size.map(streams::window), patient: head.patient };
         let session = self.engine.attach(id, asked).await?;
         let (events, record) = (self.events.clone(), self.engine.inspect(id)?);
@@ -44,7 +44,7 @@ impl Containers {
 
     /// Runs a command in a running container, with streams as for [`Containers::attach`].
     pub async fn exec(&self, head: v1::ExecHead, client: Messages<v1::StreamUp>) -> Result<Messages<v1::StreamDown>, Failure> {
-        let id = self.engine.resolve(&head.container)?;
+        let id = self.target(&head.container)?;
         let asked = exec_request(head);
         let command = asked.command.join(" ");
         let session = self.engine.exec(id, asked).await?;

@@ -27,7 +27,7 @@ impl Containers {
 
     /// The configuration and state of one container.
     pub fn inspect(&self, container: &str) -> Result<v1::ContainerView, Failure> {
-        Ok(self.view(self.engine.inspect(self.resolve(container)?)?))
+        Ok(self.view(self.engine.inspect(self.target(container)?)?))
     }
 
     /// Removes the stopped containers that match the filters, and keeps their volumes. One that fails does not stop the rest.

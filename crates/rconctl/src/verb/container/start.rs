@@ -51,9 +51,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 
 async fn attached(args: Args, agent: &Agent) -> Outcome {
     let (agent, container) = locate(agent, only_one(&args.containers)?).await?;
-    let container = v1::ContainerReference { container };
     let mut containers = agent.containers();
-    let found = answer(containers.inspect(container.clone())).await?;
+    let found = answer(containers.inspect(v1::ContainerReference { container })).await?;
+    let container = v1::ContainerReference { container: found.id.clone() };
     let open_stdin = found.life.is_some_and(|life| life.open_stdin);
     let part = Part::new(&args.terminal, args.interactive && open_stdin, found.tty)?;
     let head = v1::AttachHead { container: found.id, stdin: part.stdin, size: part.size(), patient: true };

@@ -59,14 +59,17 @@ impl Side {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let (source, destination) = (Side::parse(&args.source), Side::parse(&args.destination));
+    let (source, mut destination) = (Side::parse(&args.source), Side::parse(&args.destination));
+    if let Side::Container { container, .. } = &mut destination {
+        *container = Box::pin(remote::resolve(agent, container)).await?;
+    }
     if args.quiet {
         crate::archive::hide_progress();
     }
     let follow = args.follow_link || args.source.ends_with(['/', '.']);
     match (source, destination) {
         (Side::Container { container, path }, Side::Stream) => {
-            let found = remote::source(agent, &container, &path, follow).await?;
+            let (found, container) = remote::source(agent, &container, &path, follow).await?;
             let archive = remote::archive(agent, &container, &path, follow, &found.name).await?;
             return crate::archive::save(archive, None).await;
         }
@@ -74,7 +77,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
             remote::unpack(agent, &container, &path, true, crate::archive::read("-").await?).await?
         }
         (Side::Container { container, path }, destination) => {
-            let found = remote::source(agent, &container, &path, follow).await?;
+            let (found, container) = remote::source(agent, &container, &path, follow).await?;
             let place = found.place(&end(agent, &destination).await?)?;
             let pieces = remote::pieces(remote::archive(agent, &container, &path, follow, &place.name).await?);
             unpack(agent, destination, place, args.archive, pieces).await?;

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     archive::Pieces,
     connect::{Agent, answer},
-    remote::{locate, with_container},
+    remote::{locate, split, with_container},
     report::{Report, invalid},
 };
 
@@ -24,13 +24,24 @@ async fn stat(agent: &Agent, container: &str, file: &str, follow: bool) -> Resul
     with_container(agent, container, async |agent, name| answer(agent.files().stat(path(&name, file, follow))).await).await
 }
 
-/// What is to be copied out.
-pub async fn source(agent: &Agent, container: &str, from: &str, follow: bool) -> Result<Source, Report> {
-    let found = stat(agent, container, from, follow).await?;
+/// The reference with the container's id in place of its name, so that all calls of a copy reach the same container.
+pub async fn resolve(agent: &Agent, reference: &str) -> Result<String, Report> {
+    let inspect = async |agent: &Agent, container: String| answer(agent.containers().inspect(v1::ContainerReference { container })).await;
+    let id = with_container(agent, reference, inspect).await?.id;
+    Ok(match split(reference) {
+        Some((node, _)) => format!("{node}/{id}"),
+        None => id,
+    })
+}
+
+/// What is to be copied out, and the container as [`resolve`] gives it.
+pub async fn source(agent: &Agent, container: &str, from: &str, follow: bool) -> Result<(Source, String), Report> {
+    let resolved = Box::pin(resolve(agent, container)).await?;
+    let found = stat(agent, &resolved, from, follow).await?;
     if !found.exists {
         return Err(invalid(format!("there is no `{from}` in container `{container}`")));
     }
-    Ok(Source { name: own_name(from), is_directory: found.kind() == v1::FileKind::Directory })
+    Ok((Source { name: own_name(from), is_directory: found.kind() == v1::FileKind::Directory }, resolved))
 }
 
 /// What is where the copy is to go.

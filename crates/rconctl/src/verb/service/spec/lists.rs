@@ -168,9 +168,12 @@ impl Lists {
 
 /// The position of a network that is given by name, id or short id. `names` has the names of the stored ids.
 pub(super) fn find_network(networks: &[v1::NetworkAttachment], names: &BTreeMap<String, String>, reference: &str) -> Option<usize> {
+    if let Some(position) = networks.iter().position(|attached| attached.network == reference) {
+        return Some(position);
+    }
     networks.iter().map(|attached| &attached.network).position(|stored| match names.get(stored) {
         Some(name) => name == reference || (reference.len() >= 12 && stored.starts_with(reference)),
-        None => stored == reference,
+        None => false,
     })
 }
 
