@@ -79,6 +79,8 @@ pub struct Attributes {
     pub labels: BTreeMap<String, String>,
     /// How many of each named resource tasks can reserve.
     pub generic_resources: BTreeMap<String, u64>,
+    /// Where the CDI devices are defined that tasks can reserve.
+    pub cdi_dirs: rcon_engine::CdiDirs,
 }
 
 /// The distribution's name and version, out of its file.

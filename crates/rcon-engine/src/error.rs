@@ -84,6 +84,12 @@ pub enum EngineError {
         /// Why.
         reason: String,
     },
+    /// A container cannot get the CDI devices that it requests.
+    #[error("{reason}")]
+    Devices {
+        /// Why, and what to do.
+        reason: String,
+    },
     /// Something that only the host's own users may have.
     #[error("{reason}")]
     Users {
@@ -265,6 +271,7 @@ impl EngineError {
             Self::Io { .. } | Self::Image(_) | Self::Store { .. } | Self::Shim { .. } => FailureKind::Internal,
             Self::Limit { .. }
             | Self::Ps { .. }
+            | Self::Devices { .. }
             | Self::Journal { .. }
             | Self::Locked { .. }
             | Self::Running(_)

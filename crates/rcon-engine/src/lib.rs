@@ -11,6 +11,7 @@
 mod apparmor;
 mod archive;
 mod btrfs;
+mod cdi;
 mod cgroup;
 mod confine;
 mod device;
@@ -59,6 +60,7 @@ mod volume;
 mod zfs;
 
 pub use archive::{ArchiveInput, ArchiveOutput};
+pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
 pub use engine::{
     ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, PrunedVolumes, ReadFiles,

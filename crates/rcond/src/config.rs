@@ -11,6 +11,7 @@ use std::{
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
 use rcon_agent::host::Attributes;
+use rcon_engine::CdiDirs;
 use rcon_image::RegistrySettings;
 use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_text};
 use serde::{Deserialize, Deserializer, de::Error};
@@ -18,6 +19,7 @@ use serde::{Deserialize, Deserializer, de::Error};
 use crate::{attributes, logging::LogFormat};
 
 const DEFAULT_FILE: &str = "/etc/rcond/rcond.toml";
+const DEFAULT_CDI_SPEC_DIRS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 
 /// The rcon daemon, which runs on every node
 #[derive(Debug, Parser)]
@@ -80,6 +82,9 @@ pub struct Flags {
     /// Countable resource of this host that services can reserve, such as gpu=2; may be repeated
     #[arg(long = "generic-resource", value_name = "NAME=COUNT")]
     generic_resources: Vec<String>,
+    /// Directory of CDI specifications, instead of /etc/cdi and /var/run/cdi; may be repeated
+    #[arg(long = "cdi-spec-dir", value_name = "DIRECTORY")]
+    cdi_spec_dirs: Vec<PathBuf>,
     /// Log format
     #[arg(long, value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -135,6 +140,7 @@ struct File {
     labels: Vec<String>,
     #[serde(default)]
     generic_resources: Vec<String>,
+    cdi_spec_dirs: Option<Vec<PathBuf>>,
 }
 
 /// An empty string leaves a setting unset.
@@ -197,6 +203,7 @@ impl Config {
             Err(error) => return Err(error).with_context(|| format!("could not read configuration file `{}`", flags.config.display())),
         };
         let path = |flag: &Option<PathBuf>, file: Option<PathBuf>, default: &str| flag.clone().or(file).unwrap_or_else(|| default.into());
+        let cdi_dirs = Some(flags.cdi_spec_dirs.clone()).filter(|dirs| !dirs.is_empty()).or(file.cdi_spec_dirs);
         let config = Self {
             data_dir: path(&flags.data_dir, file.data_dir, "/var/lib/rcond"),
             run_dir: path(&flags.run_dir, file.run_dir, "/run/rcond"),
@@ -224,6 +231,7 @@ impl Config {
             attributes: Attributes {
                 labels: attributes::labels(file.labels.iter().chain(&flags.labels))?,
                 generic_resources: attributes::generic_resources(file.generic_resources.iter().chain(&flags.generic_resources))?,
+                cdi_dirs: CdiDirs(cdi_dirs.unwrap_or_else(|| DEFAULT_CDI_SPEC_DIRS.map(PathBuf::from).into())),
             },
         };
         config.check()?;
@@ -232,7 +240,7 @@ impl Config {
 
     fn check(&self) -> anyhow::Result<()> {
         let paths = [("data_dir", &self.data_dir), ("run_dir", &self.run_dir), ("cgroup_parent", &self.cgroup_parent)];
-        for (name, path) in paths {
+        for (name, path) in paths.into_iter().chain(self.attributes.cdi_dirs.0.iter().map(|path| ("cdi_spec_dirs", path))) {
             if !path.is_absolute() {
                 bail!("{name} `{}` is not an absolute path", path.display());
             }
@@ -266,6 +274,18 @@ mod tests {
         let config = load("data_dir = \"/a\"\nrun_dir = \"/b\"", &["--run-dir", "/c"]).unwrap();
         assert_eq!((config.data_dir, config.run_dir), (PathBuf::from("/a"), PathBuf::from("/c")));
         assert_eq!(config.raft_timing_ms, [100, 400, 800]);
+    }
+
+    #[test]
+    fn cdi_directories_replace_the_default_ones() {
+        let dirs = |file: &str, flags: &[&str]| load(file, flags).map(|config| format!("{:?}", config.attributes.cdi_dirs.0)).ok();
+        assert_eq!(dirs("", &[]).as_deref(), Some(r#"["/etc/cdi", "/var/run/cdi"]"#));
+        assert_eq!(dirs("cdi_spec_dirs = []", &[]).as_deref(), Some("[]"));
+        assert_eq!(
+            dirs(r#"cdi_spec_dirs = ["/a"]"#, &["--cdi-spec-dir", "/b", "--cdi-spec-dir", "/c"]).as_deref(),
+            Some(r#"["/b", "/c"]"#)
+        );
+        assert_eq!(dirs(r#"cdi_spec_dirs = ["cdi"]"#, &[]), None);
     }
 
     #[test]

@@ -169,6 +169,7 @@ fn engine_options(config: &Config) -> anyhow::Result<EngineOptions> {
         runtime: config.runtime.clone(),
         cgroup_parent: config.cgroup_parent.clone(),
         remap: config.userns_remap.as_deref().map(|setting| remapped(config, setting)).transpose()?,
+        cdi_dirs: config.attributes.cdi_dirs.clone(),
         storage: match config.storage_driver {
             StorageSetting::Overlayfs => StorageDriver::Overlayfs,
             StorageSetting::Btrfs => StorageDriver::Btrfs,

@@ -96,6 +96,8 @@ pub struct EngineOptions {
     pub remap: Option<Remap>,
     /// Who keeps the root file systems of new containers.
     pub storage: StorageDriver,
+    /// Where CDI specifications are read.
+    pub cdi_dirs: crate::CdiDirs,
 }
 
 /// The containers and images of this host. Cheap to clone; all clones are one engine.
@@ -156,6 +158,12 @@ impl Engine {
     #[must_use]
     pub fn storage_driver(&self) -> StorageDriver {
         self.inner.options.storage
+    }
+
+    /// Where CDI specifications are read.
+    #[must_use]
+    pub fn cdi_dirs(&self) -> &crate::CdiDirs {
+        &self.inner.options.cdi_dirs
     }
 
     /// What this host's kernel supports.

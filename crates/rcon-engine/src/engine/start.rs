@@ -19,6 +19,7 @@ use rcon_types::ContainerId;
 
 use crate::{
     apparmor,
+    cdi::CdiDirs,
     confine::{Joined, confine},
     engine::{
         Engine, Inner, blocking,
@@ -61,6 +62,7 @@ struct Preparation {
     init: Option<PathBuf>,
     joined: Joined,
     host: HostFacts,
+    cdi_dirs: CdiDirs,
     /// Whose numbers its users get on the host; none: their own.
     remap: Option<Remap>,
 }
@@ -118,6 +120,7 @@ impl Inner {
             init: None,
             joined: Joined::default(),
             host: self.host.clone(),
+            cdi_dirs: self.options.cdi_dirs.clone(),
             // Nobody else's root may use the host's network.
             remap: self.remap(&record).filter(|_| !in_hosts_network),
             record,
@@ -229,7 +232,7 @@ fn failure_of(error: &EngineError) -> StartFailure {
 impl Preparation {
     /// Mounts the root file system and writes what the runtime reads. Syncs nothing: after a power-off nothing runs.
     fn prepare(self) -> Result<(), EngineError> {
-        let Self { record, mounts, own, run, namespace, files, volumes, cgroup_parent, init, joined, host, remap } = self;
+        let Self { record, mounts, own, run, namespace, files, volumes, cgroup_parent, init, joined, host, cdi_dirs, remap } = self;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(run.path()).map_err(EngineError::io("make", run.path()))?;
         let (paths, merged) = (&own.paths, own.paths.merged());
         let mount_root = || own.mount().and_then(|()| layout::prepare_root(&merged, &record));
@@ -265,7 +268,8 @@ impl Preparation {
         if host.apparmor_profile.is_some() {
             apparmor::restore_default()?;
         }
-        let runtime = runtime_spec(&specification, &host)?;
+        let mut runtime = runtime_spec(&specification, &host)?;
+        cdi_dirs.inject(&mut runtime, &record.security.device_requests)?;
         let text = serde_json::to_vec(&runtime).map_err(|error| invalid("container", &error))?;
         if record.log.driver == LogDriver::Journald {
             let path = paths.journal_fields();

@@ -33,6 +33,7 @@ fn options(dir: &tempfile::TempDir) -> EngineOptions {
         unpacker: Unpacker::Thread,
         remap: None,
         storage: StorageDriver::default(),
+        cdi_dirs: crate::CdiDirs::default(),
     }
 }
 

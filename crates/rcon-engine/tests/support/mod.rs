@@ -102,6 +102,7 @@ impl Host {
             unpacker: Unpacker::Thread,
             remap: None,
             storage: self.storage,
+            cdi_dirs: rcon_engine::CdiDirs::default(),
         }
     }
 

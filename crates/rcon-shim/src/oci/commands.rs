@@ -122,6 +122,13 @@ pub fn delete(arguments: &Arguments, force: bool) -> Result<(), OciError> {
         let deadline = Instant::now() + END_DEADLINE;
         // A cgroup is in use until the kernel has finished with the last of its processes.
         while let Err(error) = container.delete(force) {
+            // The runtime specification makes a failed poststop hook a warning. It has run after the cgroup was removed, and runs once.
+            if matches!(error, LibcontainerError::Hook(_)) {
+                let path = arguments.root.join(&arguments.id);
+                fs::remove_dir_all(&path).map_err(|source| OciError::File { action: "remove", path, source })?;
+                super::trace::write_line("warning", &format!("a poststop hook failed: {error}"));
+                break;
+            }
             if Instant::now() >= deadline {
                 return Err(failed(arguments, "remove")(error));
             }

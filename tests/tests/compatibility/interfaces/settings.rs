@@ -7,7 +7,7 @@ use rcon_lab::Binaries;
 use super::facts::Facts;
 
 /// Types with a value of each. A setting has the first type whose value it accepts.
-const TYPES: [(&str, &str); 10] = [
+const TYPES: [(&str, &str); 11] = [
     ("string", r#""/srv/example""#),
     ("integer", "500"),
     ("boolean", "true"),
@@ -18,6 +18,7 @@ const TYPES: [(&str, &str); 10] = [
     ("MTU", "1400"),
     ("list of KEY=VALUE", r#"["zone=east"]"#),
     ("list of NAME=COUNT", r#"["gpu=2"]"#),
+    ("list of paths", r#"["/srv/example"]"#),
 ];
 
 /// `rcond` cannot create this directory. It gets that far only after it has accepted its configuration.
