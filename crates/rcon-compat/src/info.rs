@@ -119,6 +119,12 @@ fn add_details(object: &mut Value, details: &v1::HostDetails, cgroup_version: &s
     ] {
         object[field] = value;
     }
+    if let Some(cdi) = &details.cdi {
+        object["CDISpecDirs"] = json!(cdi.spec_dirs);
+        if !cdi.devices.is_empty() {
+            object["DiscoveredDevices"] = cdi.devices.iter().map(|name| json!({"Source": "cdi", "ID": name})).collect();
+        }
+    }
 }
 
 /// The document of `version`; without `server`, that of the client alone.
@@ -188,6 +194,10 @@ pub fn text(info: &v1::InfoResponse) -> String {
         format!("Total Memory: {}", ByteSize(info.memory_bytes)),
         format!("Data Directory: {}", info.data_dir),
     ]);
+    if let Some(cdi) = info.details.as_ref().and_then(|details| details.cdi.as_ref()).filter(|cdi| !cdi.devices.is_empty()) {
+        lines.push("Discovered Devices:".to_owned());
+        lines.extend(cdi.devices.iter().map(|name| format!(" cdi: {name}")));
+    }
     lines.extend(info.warnings.iter().map(|warning| format!("WARNING: {warning}")));
     lines.join("\n") + "\n"
 }

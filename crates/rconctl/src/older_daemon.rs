@@ -106,6 +106,15 @@ async fn host_networks(agent: &Agent) -> Result<Vec<v1::HostNetwork>, Report> {
     Ok(answer(agent.host_networks().list(v1::ListHostNetworksRequest {})).await?.networks)
 }
 
+/// Fails if the daemon predates CDI devices, and would therefore ignore a request for them.
+pub async fn require_cdi(agent: &Agent) -> Result<(), Report> {
+    if Box::pin(info(agent)).await?.details.is_some_and(|details| details.cdi.is_some()) {
+        return Ok(());
+    }
+    let failure = rcon_types::Failure::new(FailureKind::Unimplemented, "the running daemon is too old for GPUs and other CDI devices");
+    Err(failure.hint("upgrade rcond on this host and restart it").into())
+}
+
 async fn info(agent: &Agent) -> Result<v1::InfoResponse, Report> {
     answer(agent.system().info(v1::InfoRequest {})).await
 }

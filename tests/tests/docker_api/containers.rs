@@ -57,7 +57,7 @@ fn routes_answer_with_dockers_status_codes() {
     for (method, target, body, status) in [
         ("POST", "/containers/create", json!({"Image": "absent"}), 404),
         ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"NetworkMode": "absent"}}), 400),
-        ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"DeviceRequests": [{"Count": 1}]}}), 400),
+        ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"DeviceRequests": [{"Count": "1"}]}}), 400),
         ("POST", "/containers/create", json!({"Image": "one:two:three"}), 400),
         ("GET", "/images/UPPER/json", Value::Null, 400),
         ("POST", "/images/create?fromSrc=%252Fnowhere", Value::Null, 400),

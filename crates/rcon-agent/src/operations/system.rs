@@ -52,6 +52,11 @@ impl System {
         let images = self.engine.images();
         let images = tokio::task::spawn_blocking(move || images.list().len()).await;
         let images = images.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
+        let cdi_dirs = self.engine.cdi_dirs().clone();
+        let spec_dirs = cdi_dirs.0.iter().map(|path| path.display().to_string()).collect();
+        let catalog = tokio::task::spawn_blocking(move || cdi_dirs.read()).await;
+        let catalog = catalog.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
+        let cdi = Some(v1::CdiDetails { spec_dirs, devices: catalog.names().cloned().collect() });
         let ipv4_forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() != "0");
         let pass = self.passes.borrow().clone();
         let mut info = v1::InfoResponse {
@@ -65,7 +70,7 @@ impl System {
             images: u32::try_from(images).unwrap_or(u32::MAX),
             storage_driver: self.engine.storage_driver().to_string(),
             cgroup_version: self.cgroup_version.clone(),
-            details: Some(v1::HostDetails { ipv4_forwarding, time_ms: now_ms(), ..self.details.clone() }),
+            details: Some(v1::HostDetails { ipv4_forwarding, cdi, time_ms: now_ms(), ..self.details.clone() }),
             kernel: self.facts.kernel.clone(),
             operating_system: self.facts.operating_system.clone(),
             architecture: self.facts.architecture.clone(),
@@ -78,6 +83,7 @@ impl System {
         };
         info.warnings.extend(self.membership.troubles().iter().map(|failure| failure.to_string().replace('\n', ";")));
         info.warnings.extend(self.membership.manager_trouble().map(|failure| failure.to_string().replace('\n', ";")));
+        info.warnings.extend(catalog.problems().iter().map(|problem| format!("CDI: {problem}")));
         info.cluster_error = self.membership.error().map(|failure| failure.to_string().replace('\n', ";")).unwrap_or_default();
         let set_aside = self.engine.set_aside().len();
         if set_aside > 0 {

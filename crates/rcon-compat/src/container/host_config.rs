@@ -103,6 +103,7 @@ pub fn add_security(config: &mut Value, security: &v1::Security) {
         ("ShmSize", json!(security.shm_size_bytes.unwrap_or(0))),
         ("Sysctls", map_json(&security.sysctls)),
         ("Devices", devices.collect()),
+        ("DeviceRequests", super::device_requests::objects(&security.device_requests)),
         ("DeviceCgroupRules", list(&security.device_cgroup_rules)),
         ("CgroupnsMode", json!(security.cgroupns)),
         ("Runtime", json!(if security.runtime.is_empty() { "runc" } else { &security.runtime })),

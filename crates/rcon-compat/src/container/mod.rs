@@ -4,6 +4,7 @@ pub mod api;
 pub mod command_line;
 mod declared;
 pub mod detach_keys;
+pub mod device_requests;
 mod filter;
 mod health;
 pub mod host_config;

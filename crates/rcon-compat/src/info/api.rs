@@ -39,7 +39,9 @@ pub fn document(info: &v1::InfoResponse, daemon_id: &str, swarm: Value, minor: u
     document["ServerVersion"] = ENGINE_VERSION.into();
     document["Swarm"] = swarm;
     document["DriverStatus"] = json!([]);
-    document["CDISpecDirs"] = json!([]);
+    if let Some(fields) = document.as_object_mut().filter(|_| minor < 50) {
+        fields.remove("DiscoveredDevices");
+    }
     // In a hybrid hierarchy the controllers are those of version 1.
     document["CgroupVersion"] = if info.cgroup_version == "2" { "2" } else { "1" }.into();
     document["Warnings"] = info.warnings.iter().map(|warning| format!("WARNING: {warning}")).collect();

@@ -8,10 +8,10 @@ use rcon_types::{
     system_paths::{MASKED_PATHS, READ_ONLY_PATHS},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::{MountSpec, items, networks::PortBinding};
 use crate::{
+    container::device_requests::ApiRequest,
     container::options::{log_settings, security_option},
     invalid,
 };
@@ -68,7 +68,7 @@ pub(super) struct HostConfig {
     cpu_realtime_runtime: i64,
     devices: Option<Vec<Device>>,
     device_cgroup_rules: Option<Vec<String>>,
-    device_requests: Option<Vec<Value>>,
+    device_requests: Option<Vec<ApiRequest>>,
     kernel_memory: i64,
     #[serde(rename = "KernelMemoryTCP")]
     kernel_memory_tcp: i64,
@@ -125,10 +125,6 @@ struct Ulimit {
 impl HostConfig {
     /// Refuses what cannot be honoured, and returns warnings about what has no effect.
     pub fn check(&self) -> Result<Vec<String>, Failure> {
-        if !items(&self.device_requests).is_empty() {
-            let failure = invalid("could not select device driver: DeviceRequests (--gpus) are not supported");
-            return Err(failure.hint("Devices (--device) gives a container a device of the host"));
-        }
         if self.cpu_realtime_period != 0 || self.cpu_realtime_runtime != 0 {
             return Err(invalid("CpuRealtimePeriod and CpuRealtimeRuntime are not supported").hint("limit CPU time with NanoCpus (--cpus)"));
         }
@@ -139,6 +135,7 @@ impl HostConfig {
             ("KernelMemory", self.kernel_memory > 0, "kernel memory counts towards Memory"),
             ("KernelMemoryTCP", self.kernel_memory_tcp > 0, "kernel memory counts towards Memory"),
             ("Cgroup", !self.cgroup.is_empty(), "use CgroupParent"),
+            ("DeviceRequests.Options", items(&self.device_requests).iter().any(ApiRequest::has_options), "CDI devices have no options"),
             ("CpuCount", self.cpu_count != 0, "it is for Windows"),
             ("CpuPercent", self.cpu_percent != 0, "it is for Windows"),
             ("IOMaximumIOps", self.io_maximum_iops != 0, "it is for Windows"),
@@ -175,6 +172,7 @@ impl HostConfig {
             shm_size_bytes: Some(shm_size).filter(|bytes| *bytes > 0),
             sysctls: self.sysctls.clone(),
             devices: items(&self.devices).iter().map(device).collect(),
+            device_requests: items(&self.device_requests).iter().map(ApiRequest::to_wire).collect(),
             device_cgroup_rules: items(&self.device_cgroup_rules).to_vec(),
             cgroupns: self.cgroupns_mode.clone(),
             annotations: self.annotations.clone(),
@@ -211,6 +209,7 @@ impl HostConfig {
         let fields = [
             ("Ulimits", !items(&self.ulimits).is_empty()),
             ("Devices", !items(&self.devices).is_empty()),
+            ("DeviceRequests", !items(&self.device_requests).is_empty()),
             ("DeviceCgroupRules", !items(&self.device_cgroup_rules).is_empty()),
             ("CgroupParent", !self.cgroup_parent.is_empty()),
         ];

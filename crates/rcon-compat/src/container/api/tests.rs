@@ -42,7 +42,7 @@ fn endpoints_decide_the_networks_and_the_mode_their_order() {
 #[test]
 fn what_cannot_be_honoured_is_refused_or_named() {
     for (host, word) in [
-        (json!({"DeviceRequests": [{"Count": -1}]}), "DeviceRequests"),
+        (json!({"DeviceRequests": [{"Count": "all"}]}), "invalid JSON"),
         (json!({"CpuRealtimeRuntime": 1}), "CpuRealtime"),
         (json!({"MaskedPaths": ["/secret"]}), "/secret"),
         (json!({"SecurityOpt": ["label=type:x"]}), "SELinux"),

@@ -3,10 +3,10 @@
 use std::fs;
 
 use clap::Args;
-use rcon_compat::container::options;
+use rcon_compat::container::{device_requests, options};
 use rcon_proto::v1;
 use rcon_types::{
-    ByteSize, Failure, FailureKind,
+    ByteSize,
     text::{Comments, FILE_LIMIT_BYTES, read_text},
 };
 
@@ -70,12 +70,12 @@ pub struct SecurityFlags {
     /// Namespaced kernel parameter, e.g. net.core.somaxconn=1024 (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     sysctl: Vec<String>,
-    /// Add a host device, e.g. /dev/fuse or /dev/sda:/dev/xvda:r (repeatable)
+    /// Add a host device or a CDI device, e.g. /dev/fuse, /dev/sda:/dev/xvda:r or nvidia.com/gpu=0 (repeatable)
     #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
     device: Vec<String>,
-    /// Not supported
-    #[arg(long, hide = true)]
-    gpus: Option<String>,
+    /// Add GPUs that a CDI specification defines: all, a count, or device=ID (repeatable)
+    #[arg(long, value_name = "REQUEST")]
+    gpus: Vec<String>,
     /// Add a rule to the device cgroup's allow list, e.g. 'c 189:* rmw' (repeatable)
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
@@ -90,11 +90,8 @@ pub struct SecurityFlags {
 impl SecurityFlags {
     /// Adds what these flags ask for to a request.
     pub fn apply(self, request: &mut v1::CreateContainerRequest) -> Result<(), Report> {
-        if self.gpus.is_some() {
-            let failure =
-                Failure::new(FailureKind::InvalidArgument, "--gpus is not supported: rcon does not mount GPU drivers into containers");
-            return Err(failure.hint("--device adds a host device to a container, such as /dev/dri/renderD128").into());
-        }
+        let gpus = self.gpus.iter().map(|text| device_requests::gpus(text)).collect::<Result<Vec<_>, _>>()?;
+        let (named, paths) = device_requests::split_devices(&self.device);
         let mut security = v1::Security {
             cgroupns: self.cgroupns,
             annotations: parse_pairs(&self.annotation),
@@ -113,7 +110,8 @@ impl SecurityFlags {
             ulimits: self.ulimit.iter().map(|text| ulimit(text)).collect::<Result<_, _>>()?,
             shm_size_bytes: self.shm_size.map(|size| size.0),
             sysctls: parse_pairs(&self.sysctl),
-            devices: self.device.iter().map(|text| device(text)).collect::<Result<_, _>>()?,
+            device_requests: gpus.into_iter().chain(named).collect(),
+            devices: paths.iter().map(|text| device(text)).collect::<Result<_, _>>()?,
             device_cgroup_rules: self.device_cgroup_rule,
             ..Default::default()
         };
