@@ -14,7 +14,10 @@ use rcon_rpc::{
     caller, failure_to_status,
     tonic::{Request, Response, Status},
 };
-use rcon_types::{Failure, FailureKind, NodeId, NodeState, Role};
+use rcon_types::{
+    Failure, FailureKind, NodeId, NodeState, Role,
+    lookup::{Match, best_matches},
+};
 use tokio::{
     sync::Mutex,
     time::{sleep_until, timeout},
@@ -176,11 +179,9 @@ fn no_manager() -> Failure {
         .hint("try again when `rconctl node ls` on a manager shows a leader")
 }
 
-/// A node by its host name, its id or the start of that.
+/// A node by its id, its host name or the start of its id.
 pub fn find<'members>(members: &'members [Member], name: &str) -> Result<&'members Member, Failure> {
-    let by_name: Vec<_> = members.iter().filter(|member| member.hostname == name).collect();
-    let by_id = || members.iter().filter(|member| !name.is_empty() && member.id.to_string().starts_with(name)).collect();
-    let found: Vec<&Member> = if by_name.is_empty() { by_id() } else { by_name };
+    let found = best_matches(members, |member| Match::of(name, &member.id.to_string(), &member.hostname));
     match found[..] {
         [one] => Ok(one),
         [] => Err(Failure::new(FailureKind::NotFound, format!("there is no node `{name}`")).hint("`rconctl node ls` lists them")),

@@ -7,7 +7,10 @@ use rcon_proto::{
     v1::{self, VolumeContent, VolumeCopyState},
 };
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NodeId, VolumeName};
+use rcon_types::{
+    Failure, FailureKind, NodeId, VolumeName,
+    lookup::{Match, best_matches},
+};
 
 use super::{
     listing::{hostname, node_list, node_name},
@@ -231,11 +234,9 @@ pub(super) fn current_copies<'a>(state: &'a State, name: &str) -> impl Iterator<
 
 /// The recorded copy on the node with this host name, id or start of an id. The node may have been removed.
 pub(super) fn copy_on<'a>(state: &'a State, name: &str, reference: &str) -> Result<Option<&'a v1::VolumeCopy>, Failure> {
-    let copies = || state.volume_copies(name);
-    let mut found: Vec<_> = copies().filter(|(node, copy)| hostname(state, *node).unwrap_or(&copy.hostname) == reference).collect();
-    if found.is_empty() {
-        found = copies().filter(|(node, _)| node.to_string().starts_with(reference)).collect();
-    }
+    let mut found = best_matches(state.volume_copies(name), |(node, copy)| {
+        Match::of(reference, &node.to_string(), hostname(state, *node).unwrap_or(&copy.hostname))
+    });
     if found.len() > 1 && found.iter().any(|(_, copy)| copy.is_current()) {
         found.retain(|(_, copy)| copy.is_current());
     }

@@ -3,7 +3,10 @@
 use std::net::{IpAddr, SocketAddr};
 
 use rcon_proto::v1::{FindResponse, FoundContainer, Place};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{
+    Failure, FailureKind,
+    lookup::{Match, best_matches},
+};
 
 /// Ways that are examined at once for a whole network.
 pub const MOST_PAIRS: usize = 28;
@@ -70,7 +73,8 @@ pub fn seats(found: &[FindResponse]) -> impl Iterator<Item = Seat<'_>> {
 /// # Errors
 /// When nobody has it, or the container does not run.
 pub fn party<'a>(name: &'a str, found: &'a [FindResponse]) -> Result<Party<'a>, Failure> {
-    let named: Vec<Seat<'a>> = seats(found).filter(|seat| is_called(seat.container, name)).collect();
+    let called = seats(found).filter(|seat| is_called(seat.container, name));
+    let named: Vec<Seat<'a>> = best_matches(called, |seat| Match::of(name, &seat.container.id, &seat.container.name));
     let running: Vec<Seat<'a>> = named.iter().copied().filter(|seat| seat.container.running).collect();
     if let (Some(seat), true) = (named.first(), running.is_empty()) {
         let failure = Failure::new(FailureKind::FailedPrecondition, format!("container `{}` is not running", seat.container.name));
