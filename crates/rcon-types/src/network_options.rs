@@ -1,4 +1,4 @@
-//! Options of `network create` that several parts read, and those that have no effect.
+//! Options of `network create` and of containers that several parts read, and those that have no effect.
 
 use std::collections::BTreeMap;
 
@@ -95,6 +95,13 @@ pub fn enables_ipv6(options: &Options) -> Result<bool, Failure> {
     Ok(read(ENABLE_IPV6)? == Some(true))
 }
 
+/// Whether a container's sysctls turn IPv6 off on one of its interfaces; `all` asks for every interface.
+#[must_use]
+pub fn disables_ipv6(sysctls: &Options, interface: &str) -> bool {
+    let value = |name: &str| sysctls.get(&format!("net.ipv6.conf.{name}.disable_ipv6"))?.trim().parse::<i32>().ok();
+    ["all", interface].into_iter().filter_map(value).any(|value| value != 0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -124,5 +131,12 @@ mod tests {
         assert_eq!(ignored.warnings().count(), 2);
         ignored.restore(&mut driver, &mut ipam);
         assert_eq!((driver, ipam), sent);
+    }
+
+    #[test]
+    fn a_sysctl_turns_ipv6_off_for_all_interfaces_or_for_one() {
+        let off = |name: &str, value| disables_ipv6(&options(&[(&format!("net.ipv6.conf.{name}.disable_ipv6"), value)]), "eth0");
+        assert!(off("all", "1") && off("eth0", "2"));
+        assert!(!off("all", "0") && !off("eth1", "1") && !off("default", "1"));
     }
 }

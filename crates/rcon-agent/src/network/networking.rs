@@ -12,13 +12,19 @@ mod renamed;
 mod resumed;
 mod tasks;
 
-use std::{cmp::Reverse, collections::BTreeSet, net::IpAddr, path::PathBuf, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    path::PathBuf,
+    sync::Arc,
+};
 
 use arc_swap::ArcSwapOption;
 use rcon_engine::{NetworkFiles, NetworkNamespace};
 use rcon_net::HostNet;
 use rcon_proto::v1;
-use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Publication};
+use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Publication, network_options::disables_ipv6};
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
@@ -125,6 +131,8 @@ pub struct Guest<'a> {
     pub hostname: &'a str,
     /// What was asked of its files.
     pub names: &'a NameSettings,
+    /// Its kernel parameters, which may turn IPv6 off.
+    pub sysctls: &'a BTreeMap<String, String>,
 }
 
 impl Guest<'_> {
@@ -132,6 +140,13 @@ impl Guest<'_> {
     fn without_networks(&self) -> ContainerNetworks {
         let names = self.names.clone();
         ContainerNetworks { name: self.name.clone(), attached: Vec::new(), names, asks: false, ports: Vec::new(), shared: false }
+    }
+
+    /// Removes the IPv6 address from the lease of an interface on which the container turns IPv6 off.
+    fn drop_disabled_addresses(&self, attached: &mut Attached) {
+        if disables_ipv6(self.sysctls, &attached.interface_name()) {
+            attached.lease.iter_mut().for_each(|lease| lease.addresses.retain(IpAddr::is_ipv4));
+        }
     }
 
     /// Whether a container with these addresses alone finds no resolver of the host by itself.

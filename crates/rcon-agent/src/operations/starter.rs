@@ -71,7 +71,8 @@ impl Starter {
     /// The container's networks, or the way into those of the host or of another container.
     async fn set_up(&self, record: &ContainerRecord) -> Result<SetUp, Failure> {
         let notes = Notes::parse(&record.notes);
-        let guest = Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &notes.names };
+        let guest =
+            Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &notes.names, sysctls: &record.security.sysctls };
         match notes.mode {
             NetworkMode::Own => {
                 let users = self.engine.user_namespace(record.id)?;
@@ -105,7 +106,13 @@ impl Starter {
                     return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("give both the same --userns"));
                 }
                 let notes = Notes::parse(&owner.notes);
-                let owner = Guest { id: owner.id, name: &owner.name, hostname: &owner.hostname, names: &notes.names };
+                let owner = Guest {
+                    id: owner.id,
+                    name: &owner.name,
+                    hostname: &owner.hostname,
+                    names: &notes.names,
+                    sysctls: &owner.security.sysctls,
+                };
                 Ok(self.networking.beside(owner).await)
             }
         }

@@ -39,6 +39,7 @@ pub(super) async fn attach(shared: &Shared, node: NodeId, request: v1::AttachReq
         ipv4: request.ipv4.clone(),
         ipv6: request.ipv6.clone(),
         mac: request.mac.clone(),
+        without_ipv6: request.without_ipv6,
         ..v1::Endpoint::default()
     };
     let created = match shared.replica.propose(Change::new(vec![v1::op::Op::CreateEndpoint(endpoint.clone())]), &state).await {

@@ -8,10 +8,15 @@ use rcon_proto::{
     v1::{self, TaskState},
     volumes::VOLUMES_LEVEL,
 };
-use rcon_types::{ContainerId, ContainerName, NetworkId, NodeId, TaskId};
+use rcon_types::{ContainerId, ContainerName, NetworkId, NodeId, TaskId, network_options::disables_ipv6};
 
 use super::{Halt, Transition, claim::Claimant};
-use crate::{Slot, index::EndpointIds, limits::PLACEMENT_CHECK_LEVEL, workloads::TaskIds};
+use crate::{
+    Slot,
+    index::EndpointIds,
+    limits::{NETWORK_OPTIONS_LEVEL, PLACEMENT_CHECK_LEVEL},
+    workloads::TaskIds,
+};
 
 impl Transition {
     pub(super) fn assign_task(&mut self, assign: &v1::AssignTask) -> Result<(), Halt> {
@@ -104,6 +109,9 @@ impl Transition {
         let because = |error: String, hint: &str| Box::new(v1::TaskStatus { error, hint: hint.to_owned(), ..pending.clone() });
         let mut endpoints = Vec::new();
         let Ok(id) = TaskId::from_slice(&task.id) else { return Ok(endpoints) };
+        let security = template.task.as_ref().and_then(|task| task.container.as_ref()?.security.as_ref());
+        let without_ipv6 =
+            self.has_level(NETWORK_OPTIONS_LEVEL) && security.is_some_and(|security| disables_ipv6(&security.sysctls, "all"));
         for network in template.network_ids.iter().filter_map(|network| NetworkId::from_slice(network).ok()) {
             let exists = network != INGRESS_NETWORK || self.ensure_ingress_network().is_ok();
             let Some(name) = self.state.network(network).filter(|_| exists).and_then(|n| n.spec.as_ref()).map(|spec| spec.name.clone())
@@ -125,6 +133,8 @@ impl Transition {
                 task_id: task.id.clone(),
                 service_id: task.service_id.clone(),
                 slot: task.slot,
+                ipv6: if without_ipv6 { Default::default() } else { free.ipv6.clone() },
+                without_ipv6,
                 ..free
             });
         }

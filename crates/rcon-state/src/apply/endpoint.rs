@@ -33,7 +33,7 @@ impl Transition {
         let ipv4: Option<IpAddr> = convert::ipv4("endpoint.ipv4", &endpoint.ipv4)?.map(Into::into);
         let ipv6: Option<IpAddr> = convert::ipv6("endpoint.ipv6", &endpoint.ipv6)?.map(Into::into);
         let ipv4 = self.address(ids.network, &network, Family::V4(ipv4))?;
-        let ipv6 = self.address(ids.network, &network, Family::V6(ipv6))?;
+        let ipv6 = if endpoint.without_ipv6 { None } else { self.address(ids.network, &network, Family::V6(ipv6))? };
         let derived = MacAddr::for_ip(ipv4.or(ipv6).ok_or_else(|| Refusal::exhausted("the network has no addresses"))?);
         let mac = if endpoint.mac.is_empty() { derived } else { convert::mac("endpoint.mac", &endpoint.mac)? };
         if mac != derived {

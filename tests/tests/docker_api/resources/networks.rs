@@ -58,3 +58,30 @@ fn containers_of_a_routed_bridge_share_a_port_and_get_its_interface_names() {
     h1.run(&["network", "connect", "bridge", "two"]).unwrap();
     h1.run(&["exec", "two", "sh", "-c", "ip -6 address show lan0 | grep global && ip link show eth0"]).unwrap();
 }
+
+#[test]
+fn a_container_that_turns_ipv6_off_has_no_such_address() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    h1.run(&["network", "create", "--ipv6", "near"]).unwrap();
+    h1.run(&["network", "create", "--ipv6", "--driver", "overlay", "--attachable", "wide"]).unwrap();
+    let run = |name: &str, interface: &str| {
+        let sysctl = format!("--sysctl=net.ipv6.conf.{interface}.disable_ipv6=1");
+        h1.run(&["run", "-d", "--name", name, &sysctl, "--network", "near", "--network", "wide", IMAGE, "sleep", "600"]).unwrap();
+        let networks = &h1.object(&["container", "inspect", name]).unwrap()["NetworkSettings"]["Networks"];
+        ["near", "wide"].map(|network| networks[network]["GlobalIPv6Address"] != "")
+    };
+    assert_eq!([run("all", "all"), run("first", "eth0"), run("second", "eth1")], [[false, false], [false, true], [true, false]]);
+
+    let sysctl = "--sysctl=net.ipv6.conf.all.disable_ipv6=1";
+    h1.run(&["service", "create", "--name", "web", sysctl, "--network", "wide", IMAGE, "sleep", "600"]).unwrap();
+    let wide = h1.object(&["network", "inspect", "wide"]).unwrap();
+    let endpoints: Vec<&Value> = wide["Containers"].as_object().unwrap().values().collect();
+    let with_ipv6: Vec<&Value> =
+        endpoints.iter().filter(|endpoint| endpoint["IPv6Address"] != "").map(|endpoint| &endpoint["Name"]).collect();
+    assert_eq!((endpoints.len(), with_ipv6), (4, vec![&json!("first")]), "{wide}");
+}

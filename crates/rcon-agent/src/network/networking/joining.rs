@@ -2,14 +2,14 @@
 
 use rcon_net::{ContainerInterface, InterfaceSettings};
 use rcon_proto::{convert, v1};
-use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId};
+use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, network_options::disables_ipv6};
 use tokio::time::timeout;
 
 use super::{Guest, Joined, Networking};
 use crate::{
     limits,
     network::{
-        attachments::{Attached, Lease, Reach, Requested, Table},
+        attachments::{Attached, Lease, Reach, Requested, Table, interface_name},
         local::LocalNetwork,
         requests,
         view::Holder,
@@ -59,7 +59,9 @@ impl Networking {
         let Joining { guest: Guest { id: container, name, .. }, requested, .. } = joining;
         let link = self.link(&requested.network)?;
         let endpoint_id = joining.endpoint_id;
+        let held = self.attachments.get(&container).map(|networks| networks.attached).unwrap_or_default();
         let asked = v1::AttachRequest {
+            without_ipv6: disables_ipv6(joining.guest.sysctls, &interface_name(None, Attached::next_interface(&held))),
             network: requested.network.clone(),
             endpoint_id: convert::id_bytes(endpoint_id),
             container_id: container.to_string(),
@@ -164,9 +166,10 @@ impl Networking {
             if networks.attached.iter().any(|other| other.network_id == attached.network_id) {
                 return Err(already_there(name, requested));
             }
-            attached.lease = self.attachments.read(lease)?;
-            networks.asks |= door.has_names || attached.lease.as_ref().is_some_and(|lease| joining.guest.needs_a_resolver(lease));
             attached.interface = Attached::next_with_prefix(&networks.attached, attached.interface_prefix.as_deref());
+            attached.lease = self.attachments.read(lease)?;
+            joining.guest.drop_disabled_addresses(&mut attached);
+            networks.asks |= door.has_names || attached.lease.as_ref().is_some_and(|lease| joining.guest.needs_a_resolver(lease));
             let position = networks.attached.partition_point(|other| other.request.gateway_priority >= requested.gateway_priority);
             networks.attached.insert(position, attached.clone());
             *entry = Some(networks);

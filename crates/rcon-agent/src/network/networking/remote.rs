@@ -78,9 +78,9 @@ impl Networking {
         }
         // From then on the reconcile loop knows that the interface is not its own.
         self.applied(joining.guest.id, &attached).await?;
-        let lease = self.install(joining.guest.id, &attached, agreed.clone()).await?;
-        self.replace_lease(joining.guest.id, attached.endpoint_id, &lease)?;
-        attached.lease = Some(lease);
+        attached.lease = Some(self.install(joining.guest.id, &attached, agreed.clone()).await?);
+        joining.guest.drop_disabled_addresses(&mut attached);
+        self.replace_lease(joining.guest.id, attached.endpoint_id, attached.lease.as_ref())?;
         let is_ignored = !agreed.gateways.is_empty() && !driver.program_connectivity(&ports).await?;
         let mut joined = self.arrive(joining, &attached).await?;
         if is_ignored && !ports.is_empty() {
@@ -113,10 +113,10 @@ impl Networking {
         })
     }
 
-    fn replace_lease(&self, container: ContainerId, endpoint: EndpointId, lease: &Lease) -> Result<(), Failure> {
+    fn replace_lease(&self, container: ContainerId, endpoint: EndpointId, lease: Option<&Lease>) -> Result<(), Failure> {
         let changed = self.attachments.change(container, |entry| {
             let all = entry.iter_mut().flat_map(|networks| &mut networks.attached);
-            all.filter(|attached| attached.endpoint_id == endpoint).for_each(|attached| attached.lease = Some(lease.clone()));
+            all.filter(|attached| attached.endpoint_id == endpoint).for_each(|attached| attached.lease = lease.cloned());
         });
         changed.map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("could not record the container's addresses"))
     }

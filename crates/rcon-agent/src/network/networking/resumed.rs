@@ -95,6 +95,7 @@ impl Networking {
             aliases: cluster_aliases(requested, container, &held.name, &held.names.hostname),
             ipv4: lease.ipv4.clone(),
             ipv6: lease.ipv6.clone(),
+            without_ipv6: lease.without_ipv6,
             mac: requested.mac.map(|mac| mac.0.to_vec().into()).unwrap_or_default(),
         };
         let any = v1::AttachRequest {

@@ -33,7 +33,8 @@ impl Containers {
         places::refuse_shared(&record, &notes)?;
         let mut answer = v1::NetworkConnectResponse::default();
         if record.is_alive() {
-            let guest = Guest { id, name: &record.name, hostname: &record.hostname, names: &notes.names };
+            let guest =
+                Guest { id, name: &record.name, hostname: &record.hostname, names: &notes.names, sysctls: &record.security.sysctls };
             wanted.reach = Some(self.networking.reach(&wanted.network).await?);
             let before = self.networking.files(guest).await;
             let joined = self.networking.connect(guest, &wanted).await?;
@@ -57,7 +58,8 @@ impl Containers {
         let record = self.engine.inspect(id)?;
         let mut notes = Notes::parse(&record.notes);
         let names = notes.names.clone();
-        let guest = Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &names };
+        let guest =
+            Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &names, sysctls: &record.security.sysctls };
         let files = self.networking.files(guest).await;
         let left = self.networking.disconnect(record.id, &asked.network).await?;
         let before = notes.networks.len();
