@@ -162,6 +162,18 @@ fn a_terminal_has_a_size_and_echoes() {
 }
 
 #[test]
+fn a_terminal_that_is_closed_and_opened_again_is_still_read() {
+    if !can_run() {
+        return;
+    }
+    let script = "echo early; exec </dev/null >/dev/null 2>&1; sleep 0.3; echo late >/dev/console";
+    let container = Container::new(&["sh", "-c", script], |spec| spec.tty = true);
+    container.start();
+    container.wait();
+    assert_eq!(container.logged(LogStream::Stdout), "early\r\nlate\r\n");
+}
+
+#[test]
 fn an_exec_has_a_terminal_of_its_own() {
     if !can_run() {
         return;

@@ -13,6 +13,8 @@ use nix::{
 };
 use rcon_oci::{log::LogStream, shim::MAX_DATA_BYTES};
 
+use super::terminal::open_slave;
+
 /// How much input waits for a process before its sender has to.
 pub const MAX_PENDING_INPUT_BYTES: usize = 256 * 1024;
 
@@ -28,6 +30,8 @@ pub struct Streams {
     pub outputs: Vec<Output>,
     /// The terminal, for its size.
     pub terminal: Option<OwnedFd>,
+    /// The terminal's slave. While no process has that open, the master reports an end, although a process may open it again.
+    _slave: Option<OwnedFd>,
 }
 
 /// The process' ends, given to the OCI runtime.
@@ -56,14 +60,16 @@ impl Streams {
             std::os::unix::fs::fchown(end, Some(user), None)?;
         }
         let outputs = vec![Output::new(stdout, LogStream::Stdout)?, Output::new(stderr, LogStream::Stderr)?];
-        Ok((Self { input, outputs, terminal: None }, ends))
+        Ok((Self { input, outputs, terminal: None, _slave: None }, ends))
     }
 
     /// A terminal, by its master.
     pub fn terminal(master: OwnedFd) -> io::Result<Self> {
         let input = Input::new(master.try_clone()?, true)?;
         let outputs = vec![Output::new(master.try_clone()?, LogStream::Stdout)?];
-        Ok(Self { input, outputs, terminal: Some(master) })
+        // Another runtime may hand over something that is not a pseudo-terminal of this kernel.
+        let slave = open_slave(&master).inspect_err(|error| eprintln!("warning: output ends if the process closes its terminal: {error}"));
+        Ok(Self { input, outputs, terminal: Some(master), _slave: slave.ok() })
     }
 
     /// What happens to a process whose terminal is unplugged: with the last descriptor of the master gone, the kernel sends SIGHUP. Without a

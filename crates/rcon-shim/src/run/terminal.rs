@@ -3,7 +3,7 @@
 use std::{
     fs, io,
     os::{
-        fd::{AsFd, AsRawFd, OwnedFd},
+        fd::{AsFd, AsRawFd, FromRawFd, OwnedFd},
         unix::net::UnixListener,
     },
     path::{Path, PathBuf},
@@ -75,4 +75,16 @@ pub fn resize(terminal: &OwnedFd, size: WindowSize) -> io::Result<()> {
     // SAFETY: TIOCSWINSZ reads one `winsize`, which outlives the call.
     let result = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Opens the slave of a pseudo-terminal, which has no path outside the container.
+#[allow(unsafe_code)]
+pub fn open_slave(master: &OwnedFd) -> io::Result<OwnedFd> {
+    // SAFETY: TIOCGPTPEER takes the flags of open(2) by value.
+    let slave = unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC) };
+    if slave < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the kernel has just made this descriptor, and nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(slave) })
 }
