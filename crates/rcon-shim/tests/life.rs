@@ -271,3 +271,21 @@ fn an_exec_ends_with_its_container() {
     assert_eq!(client.rest().2, 137);
     assert_eq!(container.wait().exit_code, 137);
 }
+
+#[test]
+fn oci_state_has_the_specifications_statuses_and_the_callers_bundle() {
+    if !can_run() {
+        return;
+    }
+    let container = Container::new(&["sleep", "1000"], |_| {});
+    container.create();
+    let state = || -> serde_json::Value {
+        let mut command = Command::new(shim_program());
+        command.args(["oci", "--root"]).arg(container.run_dir().runtime_root()).args(["state", &container.options.id]);
+        serde_json::from_slice(&command.output().unwrap().stdout).unwrap()
+    };
+    assert_eq!(state()["status"], "created");
+    assert_eq!(state()["bundle"].as_str(), container.options.bundle.to_str());
+    assert_eq!(container.connect().ask(&Request::Start), Response::Done);
+    assert_eq!(state()["status"], "running");
+}

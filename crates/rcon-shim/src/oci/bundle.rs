@@ -15,6 +15,7 @@ use super::error::OciError;
 const CONFIG: &str = "config.json";
 const ORIGINAL: &str = "original.json";
 const IDENTITY: &str = "identity.json";
+const SOURCE: &str = "source.json";
 
 /// The directory of a container's private bundle.
 #[derive(Debug, Clone)]
@@ -42,6 +43,7 @@ impl PrivateBundle {
         spec.set_root(Some(root));
         fs::create_dir_all(&self.0).map_err(|source| OciError::File { action: "make", path: self.0.clone(), source })?;
         write_json(&self.0.join(ORIGINAL), &spec)?;
+        write_json(&self.0.join(SOURCE), &std::path::absolute(asked).unwrap_or_else(|_| asked.to_owned()))?;
         Ok(spec)
     }
 
@@ -59,6 +61,11 @@ impl PrivateBundle {
     /// The specification that was asked for.
     pub fn original(&self) -> Result<Spec, OciError> {
         read_spec(&self.0.join(ORIGINAL))
+    }
+
+    /// The bundle that was asked for; none for a container of an earlier release.
+    pub fn source(&self) -> Option<PathBuf> {
+        read_json(&self.0.join(SOURCE)).ok()
     }
 
     /// Remembers which process the container's first is, beyond its id.

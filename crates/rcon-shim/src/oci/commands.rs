@@ -89,18 +89,22 @@ pub fn start(arguments: &Arguments) -> Result<(), OciError> {
     container.start().map_err(failed(arguments, "start"))
 }
 
-/// Prints the state.
+/// Prints the state as the OCI runtime specification defines it (runtime.md, "State").
 pub fn state(arguments: &Arguments) -> Result<(), OciError> {
     let mut container = load(arguments, "stat")?;
     container.refresh_status().map_err(failed(arguments, "stat"))?;
     let state = &container.state;
-    let text = serde_json::json!({
+    let private = PrivateBundle::of(&arguments.root, &arguments.id);
+    let mut text = serde_json::json!({
         "ociVersion": "1.0.2",
         "id": arguments.id,
-        "status": state.status.to_string(),
+        "status": state.status.to_string().to_lowercase(),
         "pid": state.pid.unwrap_or(0),
-        "bundle": state.bundle,
+        "bundle": private.source().unwrap_or_else(|| state.bundle.clone()),
     });
+    if let Some(annotations) = private.original().ok().and_then(|spec| spec.annotations().clone()).filter(|all| !all.is_empty()) {
+        text["annotations"] = serde_json::json!(annotations);
+    }
     println!("{text}");
     Ok(())
 }
