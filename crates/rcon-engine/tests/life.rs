@@ -240,3 +240,20 @@ async fn many_containers_start_and_end_at_once() {
     assert_eq!(host.leftovers(), Vec::<String>::new());
     engine.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exit_is_recorded_before_an_attached_stream_reports_it() {
+    let Some(host) = Host::new() else { return };
+    let engine = host.engine().await;
+    let id = create(&engine, "brief", "exit 7").await;
+    for _ in 0..20 {
+        let mut session = engine.attach(id, AttachRequest::default()).await.unwrap();
+        let reading = async {
+            assert_eq!(output(&mut session).await.1, Some(7));
+            assert_eq!(engine.inspect(id).unwrap().exit.map(|exit| exit.code), Some(7));
+        };
+        tokio::join!(host.start(&engine, id), reading);
+        within(engine.wait(id)).await.unwrap();
+    }
+    engine.close().await;
+}

@@ -8,7 +8,7 @@ use rcon_types::{ContainerId, Failure, FailureKind};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 
-use super::Messages;
+use super::{Messages, starter::Starter};
 
 /// Pieces of output that may wait for a slow client before the process waits too.
 const PIECES: usize = 16;
@@ -32,7 +32,7 @@ pub enum Parting {
 /// Whose streams they are.
 pub enum Process {
     /// The container's own.
-    First(Engine, ContainerId),
+    First(Engine, Starter, ContainerId),
     /// Those of a command in it.
     Exec,
 }
@@ -46,12 +46,20 @@ pub fn join(
 ) -> Messages<v1::StreamDown> {
     let (sender, receiver) = mpsc::channel(PIECES);
     let IoSession { input, mut output, .. } = session;
+    let container = match &process {
+        Process::First(_, starter, id) => Some((starter.clone(), *id)),
+        Process::Exec => None,
+    };
     let upward = tokio::spawn(feed(client, process, input.clone()));
     tokio::spawn(async move {
         let last = tokio::select! {
             last = drain(&mut output, &sender) => last,
             () = sender.closed() => None,
         };
+        if let (Some(Ok(Down::ExitCode(_))), Some((starter, id))) = (&last, container) {
+            // The client may remove the network or reuse a port as soon as its stream ends.
+            starter.clear_for_a_client(id).await;
+        }
         // First, so that whoever has the exit code finds it among the events.
         told(match last {
             Some(Ok(Down::ExitCode(code))) => Parting::Exited(code),
@@ -89,7 +97,7 @@ async fn feed(mut client: Messages<v1::StreamUp>, process: Process, input: mpsc:
             Some(Up::Detach(true)) => InputFrame::Detach,
             Some(Up::Signal(name)) => match rcon_engine::parse_signal(&name) {
                 Ok(number) => {
-                    if let Process::First(engine, id) = &process {
+                    if let Process::First(engine, _, id) = &process {
                         engine.heed_signal(*id, number).await;
                     }
                     InputFrame::Signal(number)

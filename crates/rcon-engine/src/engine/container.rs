@@ -126,9 +126,11 @@ impl Container {
     }
 
     /// Waits until the process of that run does not run any more. The next run may have begun before anybody looks.
-    pub(super) async fn stopped(&self, run: u32) {
+    pub(super) fn stopped(&self, run: u32) -> impl Future<Output = ()> + Send + use<> {
         let mut life = self.life.subscribe();
-        let _ = life.wait_for(|life| life.gone || life.record.run != run || !life.record.is_alive()).await;
+        async move {
+            let _ = life.wait_for(|life| life.gone || life.record.run != run || !life.record.is_alive()).await;
+        }
     }
 
     /// Waits until what follows the end of that run is done.

@@ -192,7 +192,7 @@ impl Inner {
             }
             let streams = stream_set(&pending.request, &record);
             connection.ask(&Request::Attach { streams }).await.map_err(refused)?;
-            connection.run_session(pending.input, pending.output);
+            connection.run_session(pending.input, pending.output, Box::pin(container.stopped(record.run)));
         }
         match ShimConnection::ask_once(&run, &Request::Start).await.map_err(refused)? {
             Response::Done => Ok(pid),

@@ -80,7 +80,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Attaches to a container that runs, or that will be started.
+    /// Attaches to a container that runs, or that will be started. Its exit is in its record before the stream reports it.
     ///
     /// # Errors
     /// When it is being removed, or the shim fails.
@@ -106,7 +106,7 @@ impl Engine {
         let mut connection = ShimConnection::open(&self.inner.run_directory(id)).await.map_err(refused)?;
         let streams = stream_set(&request, &record);
         match connection.ask(&Request::Attach { streams }).await.map_err(refused)? {
-            Response::Attached => Ok(connection.into_session()),
+            Response::Attached => Ok(connection.into_session(Box::pin(container.stopped(record.run)))),
             other => Err(refused(ShimError::Protocol(format!("it answered {other:?}")))),
         }
     }
@@ -178,7 +178,9 @@ impl Inner {
             return Err(invalid("working directory", &format!("`{workdir}` does not exist in the container")));
         }
         match answer.map_err(refused)? {
-            Response::ExecStarted { pid } => Ok(IoSession { pid: u32::try_from(pid).ok(), ..connection.into_session() }),
+            Response::ExecStarted { pid } => {
+                Ok(IoSession { pid: u32::try_from(pid).ok(), ..connection.into_session(Box::pin(std::future::ready(()))) })
+            }
             other => Err(ShimError::Protocol(format!("it answered {other:?}")).of(&name)),
         }
     }

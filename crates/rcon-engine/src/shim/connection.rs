@@ -100,16 +100,15 @@ impl ShimConnection {
     }
 
     /// Both directions of what the last answer has begun.
-    pub(crate) fn into_session(self) -> IoSession {
+    pub(crate) fn into_session(self, recorded: session::ExitRecorded) -> IoSession {
         let (output, input, session) = session::channels();
-        self.run_session(input, output);
+        self.run_session(input, output, recorded);
         session
     }
 
     /// The same towards channels that somebody holds already.
-    pub(crate) fn run_session(self, input: session::Input, output: session::Output) {
-        let (read, write) = self.stream.into_split();
-        tokio::spawn(session::run(read, write, self.frames, input, output));
+    pub(crate) fn run_session(self, input: session::Input, output: session::Output, recorded: session::ExitRecorded) {
+        tokio::spawn(session::run(self.stream, self.frames, input, output, recorded));
     }
 }
 

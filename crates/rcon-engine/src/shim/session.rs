@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use rcon_oci::shim::{Frame, FrameBuffer, MAX_DATA_BYTES, Request, Response, WindowSize};
 use tokio::{
-    net::unix::{OwnedReadHalf, OwnedWriteHalf},
+    net::{
+        UnixStream,
+        unix::{OwnedReadHalf, OwnedWriteHalf},
+    },
     sync::mpsc,
 };
 
@@ -16,6 +19,9 @@ use crate::{
 pub(crate) type Input = mpsc::Receiver<InputFrame>;
 pub(crate) type Output = mpsc::Sender<OutputFrame>;
 
+/// Completes when the client may be told of the process's exit.
+pub(crate) type ExitRecorded = futures::future::BoxFuture<'static, ()>;
+
 /// The two ends of a session.
 pub(crate) fn channels() -> (Output, Input, IoSession) {
     let (input, from_client) = mpsc::channel(STREAM_FRAMES);
@@ -24,9 +30,10 @@ pub(crate) fn channels() -> (Output, Input, IoSession) {
 }
 
 /// Carries both directions until the process has ended, the shim hangs up, or the client lets go of the output.
-pub(super) async fn run(read: OwnedReadHalf, write: OwnedWriteHalf, frames: FrameBuffer, input: Input, output: Output) {
+pub(super) async fn run(stream: UnixStream, frames: FrameBuffer, input: Input, output: Output, recorded: ExitRecorded) {
+    let (read, write) = stream.into_split();
     tokio::select! {
-        outcome = down(read, frames, &output) => {
+        outcome = down(read, frames, &output, recorded) => {
             if let Err(error) = outcome {
                 tracing::debug!(%error, "the stream of a shim ended");
             }
@@ -36,13 +43,16 @@ pub(super) async fn run(read: OwnedReadHalf, write: OwnedWriteHalf, frames: Fram
     }
 }
 
-async fn down(mut read: OwnedReadHalf, mut frames: FrameBuffer, output: &Output) -> Result<(), ShimError> {
+async fn down(mut read: OwnedReadHalf, mut frames: FrameBuffer, output: &Output, mut recorded: ExitRecorded) -> Result<(), ShimError> {
     while let Some(frame) = next_frame(&mut read, &mut frames).await? {
         let (frame, is_last) = match frame {
             Frame::Stdout(data) => (OutputFrame::Stdout(Bytes::from(data)), false),
             Frame::Stderr(data) => (OutputFrame::Stderr(Bytes::from(data)), false),
             Frame::Message(bytes) => match Response::from_bytes(&bytes) {
-                Ok(Response::Exited { exit }) => (OutputFrame::Exit(exit.exit_code), true),
+                Ok(Response::Exited { exit }) => {
+                    recorded.as_mut().await;
+                    (OutputFrame::Exit(exit.exit_code), true)
+                }
                 Ok(Response::Detached) => (OutputFrame::Detached, true),
                 Ok(Response::Lagged) => return Err(ShimError::Protocol("its reader was too slow".into())),
                 // Meant for a later version of us.

@@ -12,7 +12,7 @@ use crate::operations::{
 };
 
 impl Containers {
-    /// The container's log; with `follow`, until it exits.
+    /// The container's log; with `follow`, until it exits. If it has exited, its networks are released before the stream ends.
     pub async fn logs(&self, asked: v1::LogsRequest) -> Result<Messages<v1::LogChunk>, Failure> {
         let record = self.engine.inspect(self.target(&asked.container)?)?;
         let id = record.id;
@@ -24,7 +24,13 @@ impl Containers {
             let stream = if entry.stream == StreamKind::Stderr { 2 } else { 1 };
             Ok(v1::LogChunk { stream, data: entry.data, time_ns: entry.time_ns, details: details.clone() })
         });
-        Ok(Box::pin(chunks))
+        let (engine, starter) = (self.engine.clone(), self.starter.clone());
+        let released = async move {
+            if engine.inspect(id).ok().is_none_or(|record| record.exit.is_some()) {
+                starter.clear_for_a_client(id).await;
+            }
+        };
+        Ok(Box::pin(chunks.chain(futures::stream::once(released).filter_map(|()| None))))
     }
 
     /// Attaches to the container's main process. The end of `client` closes standard input; a failure in it does not.
@@ -39,7 +45,7 @@ impl Containers {
                 events.tell_of(&record, "detach", None);
             }
         };
-        Ok(streams::join(session, Process::First(self.engine.clone(), id), client, told))
+        Ok(streams::join(session, Process::First(self.engine.clone(), self.starter.clone(), id), client, told))
     }
 
     /// Runs a command in a running container, with streams as for [`Containers::attach`].
