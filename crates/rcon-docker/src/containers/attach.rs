@@ -62,8 +62,10 @@ async fn open(api: &Api, container: &Container, query: &Query, wants: impl Fn(&s
     }
     let wanted = Outputs { stdout: wants("stdout"), stderr: wants("stderr") };
     let mut session = Session { input: None, output: stream::empty().boxed() };
-    if query.flag("stream") {
-        let stdin = wants("stdin") && view.life.as_ref().is_some_and(|life| life.open_stdin);
+    let stdin = wants("stdin") && view.life.as_ref().is_some_and(|life| life.open_stdin);
+    // With nothing to copy, Docker ends the connection at once, unless the container's input closes with its client.
+    let has_streams = stdin || wanted.stdout || wanted.stderr || (stdin_once(view) && !view.tty);
+    if query.flag("stream") && has_streams {
         let (sender, queue) = session::input_queue();
         let head = v1::AttachHead { container: view.id.clone(), stdin, size: console_size(view), patient: true };
         session.output = session::output(containers.attach(head, queue.chain(stream::pending()).boxed()).await?, wanted);

@@ -56,6 +56,11 @@ pub async fn start(
             tokio::spawn(messages.count());
             return Ok(StatusCode::OK.into_response());
         }
+        // With nothing to copy, Docker ends the connection at once, and the process goes on.
+        Ok(messages) if !(instance.head.stdin || instance.stdout || instance.stderr) => {
+            tokio::spawn(messages.count());
+            Session { input: None, output: stream::empty().boxed() }
+        }
         Ok(messages) => {
             let detach_keys = instance.head.tty.then_some(keys);
             let input = Input { sender, detach_keys, at_end: Up::StdinClosed(true), flushes_by_detaching: false };
