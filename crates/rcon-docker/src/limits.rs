@@ -23,6 +23,15 @@ pub const JSON_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 /// How long an upload of an archive may stall.
 pub const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// How long a client may go on sending after its connection's last response.
+pub const LINGER_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How long it may stall in that time.
+pub const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How many clients beyond a socket's limit may finish sending their requests at once, and for how long.
+pub const REFUSED_CLIENTS: (usize, Duration) = (16, Duration::from_secs(2));
+
 /// The most clients of a read-only socket.
 pub const MAX_READ_ONLY_CLIENTS: usize = 256;
 

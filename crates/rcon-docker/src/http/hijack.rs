@@ -51,6 +51,11 @@ impl Hangup {
         UnixStream::from_std(socket.as_fd().try_clone_to_owned()?.into()).map(Self)
     }
 
+    /// The client's socket.
+    pub const fn socket(&self) -> &UnixStream {
+        &self.0
+    }
+
     /// Completes when both directions are closed. Data that the client sent before may still be unread.
     pub async fn wait(&self) {
         while self.0.ready(Interest::WRITABLE).await.is_ok_and(|ready| !ready.is_write_closed()) {

@@ -22,7 +22,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::request_line::read_start;
+use super::{linger::discard_input, request_line::read_start};
 use crate::{
     http::{Hangup, Hijack, RawStream},
     limits,
@@ -53,16 +53,25 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
     let Some(start) = stop.run_until_cancelled(timeout(limits::HEAD_TIMEOUT, read_start(&mut reader))).await else { return Ok(()) };
     let mut connection = builder().serve_connection(TokioIo::new(join(io::Cursor::new(start??).chain(reader), writer)), service);
     let mut is_stopping = false;
-    let (head, hijack) = loop {
+    let outcome = loop {
         tokio::select! {
             biased;
-            ended = &mut connection => return ended.map_err(io::Error::other),
-            Some(hijack) = hijacked.recv() => break hijack,
+            ended = &mut connection => break Err(ended),
+            Some(hijack) = hijacked.recv() => break Ok(hijack),
             () = hangup.wait() => return Ok(()),
             () = stop.cancelled(), if !is_stopping => {
                 is_stopping = true;
                 std::pin::Pin::new(&mut connection).graceful_shutdown();
             }
+        }
+    };
+    let (head, hijack) = match outcome {
+        Ok(hijack) => hijack,
+        Err(ended) => {
+            // This shuts our side down; `hangup` keeps the socket open.
+            drop(connection);
+            stop.run_until_cancelled(discard_input(hangup.socket(), limits::LINGER_TIMEOUT)).await;
+            return ended.map_err(io::Error::other);
         }
     };
     let http1::Parts { io, read_buf, .. } = connection.into_parts();

@@ -1,6 +1,7 @@
 //! The server of one socket: accepts a bounded number of clients, and ends with the daemon.
 
 mod connection;
+mod linger;
 mod request_line;
 
 use std::sync::LazyLock;
@@ -20,14 +21,22 @@ pub async fn serve(listener: UnixListener, api: Api, stop: CancellationToken) {
     let max_clients = if api.access == Access::Full { limits::max_clients() } else { limits::MAX_READ_ONLY_CLIENTS };
     // A socket that nobody uses costs no memory for its routes.
     let routes = LazyLock::new(move || Routes::new(api));
-    let mut clients = JoinSet::new();
+    let (mut clients, mut refused) = (JoinSet::new(), JoinSet::new());
     loop {
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
             Some(_) = clients.join_next() => {}
+            Some(_) = refused.join_next() => {}
             accepted = listener.accept() => match accepted {
-                Ok((socket, _)) if clients.len() >= max_clients => refuse(socket, max_clients),
+                Ok((socket, _)) if clients.len() >= max_clients => {
+                    let (most, longest) = limits::REFUSED_CLIENTS;
+                    if let Ok(socket) = refuse(socket, max_clients)
+                        && refused.len() < most
+                    {
+                        refused.spawn(async move { linger::discard_input(&socket, longest).await });
+                    }
+                }
                 Ok((socket, _)) => drop(clients.spawn(connection::serve(socket, Routes::clone(&routes), stop.clone()))),
                 Err(error) => {
                     warn!(%error, "could not accept a client of the Docker API; retrying");
@@ -42,10 +51,13 @@ pub async fn serve(listener: UnixListener, api: Api, stop: CancellationToken) {
 }
 
 /// Tells a client that there are too many, without waiting for it.
-fn refuse(socket: UnixStream, max_clients: usize) {
+fn refuse(socket: UnixStream, max_clients: usize) -> std::io::Result<UnixStream> {
     let body = format!("{{\"message\":\"this socket has reached its limit of {max_clients} clients; close some connections\"}}\n");
     let head = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: application/json";
     let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     // The buffer of a new socket takes it whole; a client that has gone needs no answer.
-    let _ = socket.into_std().and_then(|mut socket| std::io::Write::write_all(&mut socket, response.as_bytes()));
+    let mut socket = socket.into_std()?;
+    std::io::Write::write_all(&mut socket, response.as_bytes())?;
+    socket.shutdown(std::net::Shutdown::Write)?;
+    UnixStream::from_std(socket)
 }
