@@ -25,7 +25,7 @@ use crate::{
         cluster_side::ClusterSide, control::Control, members::Members, membership::Membership, parts::Parts, recall::RecallService,
         volume_inventory::VolumeInventory,
     },
-    events::{EventLog, follow_cluster, follow_containers, follow_volumes},
+    events::{EventLog, follow_cluster},
     file,
     host::{Attributes, Facts},
     limits,
@@ -133,6 +133,7 @@ impl Agent {
         file::make_directory(&options.data_dir.join("agent")).map_err(|e| internal("could not create the agent's directory", &e))?;
         let ledger = Ledger::open(options.data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
         let (ledger, events) = (Arc::new(ledger), Arc::<EventLog>::default());
+        options.engine.record_events(events.clone());
         let (networking, reconciler) = open_network(&options, &ledger, &events)?;
         let markers = StartMarkers::open(options.data_dir.join("agent/started-tasks"), options.run_dir.join("started-tasks"));
         let markers = markers.map_err(|e| internal("could not read which tasks were started", &e))?;
@@ -230,8 +231,6 @@ impl Wiring {
         vec![
             tokio::spawn(self.ledger.clone().persist()),
             tokio::spawn(reconciler.run(stop.clone())),
-            until(stop, follow_containers(engine.clone(), self.events.clone())),
-            until(stop, follow_volumes(engine.clone(), self.events.clone())),
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
             until(stop, recall),

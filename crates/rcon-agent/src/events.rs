@@ -9,7 +9,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use rcon_engine::{ContainerRecord, Engine, Event, EventKind, VolumeEvent, VolumeEventKind};
+use rcon_engine::{ContainerRecord, Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
 use rcon_proto::{Message, v1};
 use tokio::sync::{
     broadcast::{self, error::RecvError},
@@ -52,10 +52,11 @@ pub enum Found {
 impl EventLog {
     /// Adds an event that happens now to a thing of a kind, such as `container`.
     pub fn tell(&self, kind: &str, action: impl Into<String>, id: String, attributes: impl IntoIterator<Item = (String, String)>) {
+        // First, so that events are kept in the order of their times.
+        let mut kept = self.kept();
         let time_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX));
         let event =
             v1::HostEvent { time_ns, kind: kind.to_owned(), action: action.into(), id, attributes: attributes.into_iter().collect() };
-        let mut kept = self.kept();
         kept.bytes += event.encoded_len();
         kept.events.push_back(event);
         while kept.events.len() > limits::EVENTS || kept.bytes > limits::EVENT_BYTES {
@@ -113,33 +114,17 @@ impl Reader {
     }
 }
 
-/// Writes down what happens to containers, for as long as the agent runs.
-pub async fn follow_containers(engine: Engine, log: Arc<EventLog>) {
-    let mut events = engine.events();
-    loop {
-        match events.recv().await {
-            Ok(event) => tell_of_container(&log, &event),
-            Err(RecvError::Lagged(missed)) => warn!(missed, "container events were dropped, and `rconctl events` does not show them"),
-            Err(RecvError::Closed) => return,
-        }
+impl Recorder for EventLog {
+    fn container(&self, event: &Event) {
+        tell_of_container(self, event);
     }
-}
 
-/// Writes down which volumes come and go, for as long as the agent runs.
-pub async fn follow_volumes(engine: Engine, log: Arc<EventLog>) {
-    let mut events = engine.volume_events();
-    loop {
-        match events.recv().await {
-            Ok(VolumeEvent { record, kind }) => {
-                let action = match kind {
-                    VolumeEventKind::Created => "create",
-                    VolumeEventKind::Removed => "destroy",
-                };
-                log.tell("volume", action, record.name.to_string(), [("driver".to_owned(), record.driver.clone())]);
-            }
-            Err(RecvError::Lagged(missed)) => warn!(missed, "volume events were dropped, and `rconctl events` does not show them"),
-            Err(RecvError::Closed) => return,
-        }
+    fn volume(&self, VolumeEvent { record, kind }: &VolumeEvent) {
+        let action = match kind {
+            VolumeEventKind::Created => "create",
+            VolumeEventKind::Removed => "destroy",
+        };
+        self.tell("volume", action, record.name.to_string(), [("driver".to_owned(), record.driver.clone())]);
     }
 }
 

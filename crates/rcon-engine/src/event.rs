@@ -60,6 +60,14 @@ pub struct VolumeEvent {
     pub kind: VolumeEventKind,
 }
 
+/// Receives each event before the operation that caused it returns. It must not block, or call the engine.
+pub trait Recorder: Send + Sync {
+    /// An event of a container.
+    fn container(&self, event: &Event);
+    /// An event of a volume.
+    fn volume(&self, event: &VolumeEvent);
+}
+
 /// What happened to a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VolumeEventKind {

@@ -67,7 +67,7 @@ pub use engine::{
     WaitCondition,
 };
 pub use error::EngineError;
-pub use event::{Event, EventKind, VolumeEvent, VolumeEventKind};
+pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
 pub use health::{Health, HealthCheck, HealthRequest, HealthStatus, Probe};
 pub use idmapped::Remap;
 pub use log::{LogDriver, LogSettings, log_drivers};

@@ -7,6 +7,7 @@ use std::future::ready;
 use axum::{Router, extract::State, response::IntoResponse, routing::get};
 use futures::StreamExt;
 use rcon_compat::{container::api::log_time_ns, event, info};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tracing::warn;
 
 use crate::{
@@ -42,7 +43,11 @@ async fn version(State(api): State<Api>) -> ApiResult {
 async fn info(State(api): State<Api>, version: ApiVersion) -> ApiResult {
     let host = api.operations.system.info().await?;
     let swarm = Box::pin(api.cluster.swarm_info()).await;
-    Ok(json(&info::api::document(&host, &api.operations.system.daemon_id(), swarm, version.0)))
+    let mut document = info::api::document(&host, &api.operations.system.daemon_id(), swarm, version.0);
+    // Clients ask for the events until this time, so it needs their precision.
+    let now = OffsetDateTime::from_unix_timestamp_nanos(rcon_clock::now_ns().into()).ok().and_then(|now| now.format(&Rfc3339).ok());
+    document["SystemTime"] = now.unwrap_or_default().into();
+    Ok(json(&document))
 }
 
 /// The stream ends if the client is so slow that events were lost; clients then reconnect with `since`.

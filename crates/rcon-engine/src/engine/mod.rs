@@ -51,7 +51,7 @@ use tokio_util::{
 
 use crate::{
     error::EngineError,
-    event::{Event, EventKind, VolumeEvent, VolumeEventKind},
+    event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind},
     idmapped::Remap,
     limits::CLOSE_DEADLINE,
     lock::DirectoryLock,
@@ -126,6 +126,7 @@ struct Inner {
     offers_api_sockets: AtomicBool,
     events: broadcast::Sender<Event>,
     volume_events: broadcast::Sender<VolumeEvent>,
+    recorder: Mutex<Option<Arc<dyn Recorder>>>,
     stopping: CancellationToken,
     /// Cancelled when the host goes down: nothing starts any more.
     host_stopping: CancellationToken,
@@ -267,6 +268,11 @@ impl Engine {
     pub fn volume_events(&self) -> broadcast::Receiver<VolumeEvent> {
         self.inner.volume_events.subscribe()
     }
+
+    /// Passes all events to `recorder` from now on, in place of an earlier one. Unlike a receiver, it is never late.
+    pub fn record_events(&self, recorder: Arc<dyn Recorder>) {
+        *self.inner.recorder() = Some(recorder);
+    }
 }
 
 impl Inner {
@@ -323,12 +329,20 @@ impl Inner {
     }
 
     fn tell(&self, container: &Container, kind: EventKind) {
+        let event = Event { record: container.record(), kind };
+        self.recorder().iter().for_each(|recorder| recorder.container(&event));
         // Nobody may be listening.
-        let _ = self.events.send(Event { record: container.record(), kind });
+        let _ = self.events.send(event);
     }
 
     fn tell_of_volume(&self, volume: &VolumeRecord, kind: VolumeEventKind) {
-        let _ = self.volume_events.send(VolumeEvent { record: volume.clone(), kind });
+        let event = VolumeEvent { record: volume.clone(), kind };
+        self.recorder().iter().for_each(|recorder| recorder.volume(&event));
+        let _ = self.volume_events.send(event);
+    }
+
+    fn recorder(&self) -> MutexGuard<'_, Option<Arc<dyn Recorder>>> {
+        self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -108,6 +108,7 @@ impl Inner {
             offers_api_sockets: false.into(),
             events: broadcast::channel(EVENTS).0,
             volume_events: broadcast::channel(EVENTS).0,
+            recorder: Mutex::new(None),
             stopping: CancellationToken::new(),
             host_stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
