@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use crate::binaries::Binaries;
 use crate::error::LabError;
 use crate::lab::Lab;
 use crate::wait;
@@ -45,7 +46,9 @@ impl DockerEngine {
         let output = File::create(&log).map_err(|error| LabError::file("make", &log, error))?;
         let errors = output.try_clone().map_err(|error| LabError::file("open", &log, error))?;
         let place = directory.display();
-        let mut command = lab.command(host, "dockerd")?;
+        // The engine finds its containerd, shim and proxy by the same path.
+        let mut command = lab.command(host, "sh")?;
+        command.args(["-c", r#"PATH=$0$PATH exec dockerd "$@""#, &current_engine_path()]);
         command.arg("--config-file").arg(&config).args(["--data-root", &format!("{place}/root"), "--exec-root", &format!("{place}/exec")]);
         command.args(["-H", &format!("unix://{place}/docker.sock"), "-p", &format!("{place}/pid")]);
         // Else Swarm asks Docker Hub before each task, and the time-out of that would be measured.
@@ -73,6 +76,13 @@ impl DockerEngine {
     pub fn socket(&self) -> &Path {
         &self.socket
     }
+}
+
+/// The directories of the current Engine that `./dev` has unpacked, to be put before `PATH`. Empty without one: the installed Engine is used.
+fn current_engine_path() -> String {
+    let place = Binaries::find().map(|binaries| binaries.directory().with_file_name("docker"));
+    let unpacked = place.ok().filter(|place| place.join("usr/sbin/dockerd").is_file());
+    unpacked.map(|place| format!("{0}/usr/sbin:{0}/usr/bin:", place.display())).unwrap_or_default()
 }
 
 impl Drop for DockerEngine {
