@@ -1,6 +1,7 @@
 //! A daemon on another host, through the system's `ssh` and `rconctl system dial-stdio` at its far end.
 
 use std::{
+    convert::Infallible,
     io,
     process::Stdio,
     sync::{Arc, OnceLock},
@@ -12,10 +13,10 @@ use nix::sys::{
     signal::{SigHandler, Signal, signal},
 };
 use rcon_rpc::{ByteStream, Channel};
-use rcon_types::{Failure, FailureKind, ssh::SshDestination};
+use rcon_types::{Failure, FailureKind, ssh::SshDestination, text::escape_controls_multiline};
 use tokio::{
-    io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader},
-    process::{Child, ChildStderr, Command},
+    io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
+    process::{Child, Command},
     time::timeout,
 };
 
@@ -23,6 +24,8 @@ use tokio::{
 pub const READY: &str = "rcon-dial-stdio 1\n";
 /// How long logging in may take, a password and a second factor included.
 const LOGIN: Duration = Duration::from_secs(120);
+/// A login that takes longer than this may be waiting for the user, so the messages of `ssh` are shown. A quicker one prints no banner.
+const QUIET_LOGIN: Duration = Duration::from_secs(2);
 /// How long the last messages of a failed `ssh` are waited for.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 /// The most that is read of a login script's output, and kept of the errors of `ssh`.
@@ -67,17 +70,24 @@ async fn open(destination: &SshDestination) -> Result<impl ByteStream + use<>, F
     let (Some(input), Some(output), Some(errors)) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take()) else {
         return Err(failed("`ssh` has no pipes".to_owned()));
     };
-    let errors = tokio::spawn(collect(errors));
+    let mut errors = Messages { source: errors, text: Vec::new() };
     let mut output = BufReader::new(output);
-    match timeout(LOGIN, skip_to_ready(&mut output)).await {
+    let login = tokio::select! {
+        login = timeout(LOGIN, skip_to_ready(&mut output)) => login,
+        never = errors.show_after(QUIET_LOGIN, |text| eprint!("{}", escape_controls_multiline(text))) => match never {},
+    };
+    match login {
         Ok(Ok(())) => {
+            tokio::spawn(async move { errors.read_all().await });
             // It ends when its input does.
             tokio::spawn(async move { ssh.wait().await });
             Ok(tokio::io::join(output, input))
         }
         Ok(Err(printed)) => {
             let status = timeout(LAST_WORDS, ssh.wait()).await.ok().and_then(Result::ok);
-            let errors = timeout(LAST_WORDS, errors).await.ok().and_then(Result::ok).unwrap_or_default();
+            // A process that `ssh` started may keep the pipe open; what was read until then is shown.
+            let _ = timeout(LAST_WORDS, errors.read_all()).await;
+            let errors = String::from_utf8_lossy(&errors.text);
             let mut failure = Failure::new(FailureKind::Unavailable, during);
             failure.causes = last_lines(&format!("{printed}\n{errors}"));
             Err(failure.hint(remedy(status.and_then(|status| status.code()))))
@@ -113,13 +123,37 @@ async fn skip_to_ready(output: &mut (impl AsyncBufRead + Unpin)) -> Result<(), S
     Err(String::from_utf8_lossy(&read).into_owned())
 }
 
-/// The start of the output; the rest is read too, so that `ssh` never blocks on it.
-async fn collect(mut errors: ChildStderr) -> String {
-    let mut text = Vec::new();
-    // What was read before a failure is all there is to show.
-    let _ = (&mut errors).take(MAX_OUTPUT_BYTES).read_to_end(&mut text).await;
-    let _ = tokio::io::copy(&mut errors, &mut tokio::io::sink()).await;
-    String::from_utf8_lossy(&text).into_owned()
+/// The standard error of `ssh`. Its start is kept; the rest is read too, so that `ssh` never blocks on it.
+struct Messages<R> {
+    source: R,
+    text: Vec<u8>,
+}
+
+impl<R: AsyncRead + Unpin> Messages<R> {
+    /// Reads once; false at the end, or after a failure.
+    async fn read_some(&mut self) -> bool {
+        let mut buffer = [0; 1024];
+        let length = self.source.read(&mut buffer).await.unwrap_or(0);
+        if (self.text.len() as u64) < MAX_OUTPUT_BYTES {
+            self.text.extend_from_slice(&buffer[..length]);
+        }
+        length > 0
+    }
+
+    async fn read_all(&mut self) {
+        while self.read_some().await {}
+    }
+
+    /// Reads until it is cancelled. If `ssh` still runs after `quiet`, all that it has written and writes is passed to `show`.
+    async fn show_after(&mut self, quiet: Duration, mut show: impl FnMut(&str)) -> Infallible {
+        let (mut open, mut shown) = (timeout(quiet, self.read_all()).await.is_err(), 0);
+        while open {
+            show(&String::from_utf8_lossy(&self.text[shown..]).replace('\r', ""));
+            shown = self.text.len();
+            open = self.read_some().await;
+        }
+        std::future::pending().await
+    }
 }
 
 fn last_lines(errors: &str) -> Vec<String> {
@@ -146,6 +180,23 @@ mod tests {
     fn the_host_follows_the_end_of_the_options() {
         let words = arguments(&"ssh://admin@[fd00::1]:2222/run/r.sock".parse().unwrap()).join(" ");
         assert!(words.ends_with(" -l admin -p 2222 -- fd00::1 rconctl -H /run/r.sock system dial-stdio"), "{words}");
+    }
+
+    #[tokio::test]
+    async fn the_messages_of_a_login_that_waits_are_shown_while_it_waits() {
+        use tokio::io::AsyncWriteExt;
+        let (mut ssh, source) = tokio::io::duplex(64);
+        let mut messages = Messages { source, text: Vec::new() };
+        let (sender, mut shown) = tokio::sync::mpsc::channel(8);
+        ssh.write_all(b"visit https://login.example\r\n").await.unwrap();
+        tokio::select! {
+            never = messages.show_after(Duration::from_millis(10), |text| sender.try_send(text.to_owned()).unwrap()) => match never {},
+            () = async {
+                assert_eq!(shown.recv().await.unwrap(), "visit https://login.example\n");
+                ssh.write_all(b"done\n").await.unwrap();
+                assert_eq!(shown.recv().await.unwrap(), "done\n");
+            } => {}
+        }
     }
 
     #[tokio::test]
