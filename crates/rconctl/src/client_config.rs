@@ -49,7 +49,8 @@ pub fn read(path: &Path) -> Result<Value, Report> {
     })
 }
 
-fn parse(text: &str) -> Result<Map<String, Value>, String> {
+/// Parses the text of such a file.
+pub fn parse(text: &str) -> Result<Map<String, Value>, String> {
     if text.trim().is_empty() {
         return Ok(Map::new());
     }

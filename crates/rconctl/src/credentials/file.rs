@@ -3,7 +3,7 @@
 use std::{
     fs::{self, DirBuilder, OpenOptions},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown},
     path::{Path, PathBuf},
 };
 
@@ -16,6 +16,12 @@ use crate::{
     client_config,
     report::{Report, invalid, local},
 };
+
+/// Holds logins in the format of the file, as CI systems pass them.
+pub const LOGINS_VARIABLE: &str = "DOCKER_AUTH_CONFIG";
+
+/// The most symbolic links that are followed to the file, as in Linux.
+const MAX_LINKS: usize = 40;
 
 /// The file, as it is.
 pub struct DockerConfig {
@@ -31,6 +37,18 @@ impl DockerConfig {
 
     fn read(path: PathBuf) -> Result<Self, Report> {
         Ok(Self { value: client_config::read(&path)?, path })
+    }
+
+    /// Parses the value of [`LOGINS_VARIABLE`].
+    pub fn from_variable(text: &str) -> Result<Self, Report> {
+        let object = client_config::parse(text).map_err(|_| invalid(format!("`{LOGINS_VARIABLE}` is not a JSON object with `auths`")))?;
+        Ok(Self { value: Value::Object(object), path: LOGINS_VARIABLE.into() })
+    }
+
+    /// The value for a registry in a section. The exact key wins over other spellings, which may be left from older logins.
+    fn of_registry(&self, section: &str, key: &str) -> Option<&Value> {
+        let entries = self.value.get(section)?.as_object()?;
+        entries.get(key).or_else(|| entries.iter().find(|(known, _)| same(known, key)).map(|(_, value)| value))
     }
 
     /// Where it is.
@@ -54,17 +72,13 @@ impl DockerConfig {
 
     /// The helper that has the credentials of a registry.
     pub fn helper(&self, key: &str) -> Option<String> {
-        let own = self.value.get("credHelpers").and_then(Value::as_object).into_iter().flatten().find(|(known, _)| same(known, key));
-        let name = own.map(|(_, name)| name).or_else(|| self.value.get("credsStore"))?;
+        let name = self.of_registry("credHelpers", key).or_else(|| self.value.get("credsStore"))?;
         name.as_str().filter(|name| !name.is_empty()).map(str::to_owned)
     }
 
     /// The credentials that the file itself has.
     pub fn entry(&self, key: &str) -> Result<Option<RegistryCredentials>, Report> {
-        let Some((_, entry)) = self.value.get("auths").and_then(Value::as_object).into_iter().flatten().find(|(known, _)| same(known, key))
-        else {
-            return Ok(None);
-        };
+        let Some(entry) = self.of_registry("auths", key) else { return Ok(None) };
         let text = |name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default();
         // Tokens go over the password, as in Docker.
         for (user, token) in [("", text("registrytoken")), (TOKEN_USER, text("identitytoken"))] {
@@ -110,17 +124,24 @@ impl DockerConfig {
         root.entry("auths").or_insert_with(|| json!({})).as_object_mut()
     }
 
-    /// Writes the file as a whole, for its owner alone.
+    /// Writes the file as a whole, for its owner alone. A symbolic link is followed, and the owner stays.
     pub fn save(&self) -> Result<(), Report> {
         let failed = |error: io::Error| local(format!("could not write `{}`", self.path.display()), &error);
-        let parent = self.path.parent().unwrap_or(Path::new("."));
+        let target = link_target(&self.path).map_err(failed)?;
+        let parent = target.parent().unwrap_or(Path::new("."));
         DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(failed)?;
-        let temporary = self.path.with_extension(format!("{}.new", std::process::id()));
+        let temporary = target.with_extension(format!("{}.new", std::process::id()));
         let written = (|| {
-            let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+            // Root may be writing in a user's directory, where that name could be a link.
+            let _ = fs::remove_file(&temporary);
+            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+            if let Ok(old) = fs::metadata(&target) {
+                // Only root may give a file away; anybody else becomes its owner, as with Docker.
+                let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
+            }
             file.write_all(serde_json::to_string_pretty(&self.value)?.as_bytes())?;
             file.sync_all()?;
-            fs::rename(&temporary, &self.path)
+            fs::rename(&temporary, &target)
         })();
         if written.is_err() {
             // The failure above is the one to tell.
@@ -128,6 +149,17 @@ impl DockerConfig {
         }
         written.map_err(failed)
     }
+}
+
+/// The file that a chain of symbolic links ends at, which need not exist.
+fn link_target(path: &Path) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        let Ok(next) = fs::read_link(&path) else { return Ok(path) };
+        path.pop();
+        path.push(next);
+    }
+    Err(nix::errno::Errno::ELOOP.into())
 }
 
 #[cfg(test)]
@@ -171,6 +203,36 @@ mod tests {
     fn a_helper_of_the_registry_wins_over_that_of_all() {
         let (_dir, config) = of(r#"{"credsStore": "pass", "credHelpers": {"r.lan": "own"}}"#);
         assert_eq!((config.helper("r.lan").unwrap(), config.helper("docker.io").unwrap()), ("own".to_owned(), "pass".to_owned()));
+    }
+
+    #[test]
+    fn the_exact_key_wins_over_an_older_spelling() {
+        let (_dir, config) = of(r#"{"auths": {"https://r.lan": {"username": "old"}, "r.lan": {"username": "new"}},
+            "credHelpers": {"https://r.lan": "old", "r.lan": "new"}}"#);
+        assert_eq!((config.entry("r.lan").unwrap().unwrap().user.as_str(), config.helper("r.lan").unwrap().as_str()), ("new", "new"));
+    }
+
+    #[test]
+    fn the_variable_has_the_format_of_the_file_and_an_error_does_not_quote_it() {
+        let config = DockerConfig::from_variable(r#"{"auths": {"r.lan": {"auth": "YW5uOnBhc3M="}}}"#).unwrap();
+        assert_eq!(config.entry("r.lan").unwrap().unwrap().secret, "pass");
+        let error = DockerConfig::from_variable(r#""hunter2""#).err().unwrap().to_string();
+        assert!(error.contains(LOGINS_VARIABLE) && !error.contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn saving_follows_a_link_and_keeps_the_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let (link, real) = (dir.path().join("config.json"), dir.path().join("real.json"));
+        std::os::unix::fs::symlink("real.json", &link).unwrap();
+        DockerConfig::read(link.clone()).unwrap().save().unwrap();
+        assert!(link.is_symlink() && real.is_file());
+        if std::os::unix::fs::chown(&real, Some(1000), Some(1001)).is_err() {
+            return eprintln!("SKIPPED: only root can give a file away");
+        }
+        DockerConfig::read(link.clone()).unwrap().save().unwrap();
+        let saved = fs::metadata(&real).unwrap();
+        assert_eq!((link.is_symlink(), saved.uid(), saved.gid()), (true, 1000, 1001));
     }
 
     #[test]

@@ -8,8 +8,11 @@ mod helper;
 use rcon_proto::v1::RegistryCredentials;
 use rcon_types::registry::registry_host;
 
-use crate::report::{Report, invalid};
-use file::DockerConfig;
+use crate::{
+    output,
+    report::{Report, invalid},
+};
+use file::{DockerConfig, LOGINS_VARIABLE};
 
 /// What Docker's configuration calls Docker Hub.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
@@ -19,17 +22,36 @@ const TOKEN_USER: &str = "<token>";
 
 /// The credentials for a registry's host; none where there was no login.
 pub async fn find(host: &str) -> Result<Option<RegistryCredentials>, Report> {
-    let config = DockerConfig::load()?;
-    let key = key_of(host);
-    if let Some(helper) = config.helper(key) {
-        return helper::get(&helper, key).await;
-    }
-    config.entry(key)
+    look_up(&DockerConfig::load()?, key_of(host), Err).await
 }
 
-/// The credentials for the registry of an image.
+/// The credentials for the registry of an image. A helper that fails does not stop what needs no login, such as the pull of a public image.
 pub async fn for_image(image: &str) -> Result<Option<RegistryCredentials>, Report> {
-    find(registry_host(image)).await
+    look_up(&DockerConfig::load()?, key_of(registry_host(image)), go_on_anonymously).await
+}
+
+type Found = Result<Option<RegistryCredentials>, Report>;
+
+async fn look_up(config: &DockerConfig, key: &str, on_helper_failure: fn(Report) -> Found) -> Found {
+    if let Some(credentials) = from_variable(key) {
+        return Ok(Some(credentials));
+    }
+    let Some(helper) = config.helper(key) else { return config.entry(key) };
+    helper::get(&helper, key).await.or_else(on_helper_failure)
+}
+
+fn go_on_anonymously(report: Report) -> Found {
+    output::warnings(&[format!("going on without a login: {report}")]);
+    Ok(None)
+}
+
+/// The login in `DOCKER_AUTH_CONFIG`, which wins over the stored ones. A malformed value is ignored with a warning, as by Docker.
+fn from_variable(key: &str) -> Option<RegistryCredentials> {
+    let text = std::env::var(LOGINS_VARIABLE).ok()?;
+    DockerConfig::from_variable(&text).and_then(|config| config.entry(key)).unwrap_or_else(|report| {
+        output::warnings(&[format!("{LOGINS_VARIABLE} is ignored: {report}")]);
+        None
+    })
 }
 
 /// The variables for proxies that every new container gets. A configuration that cannot be read keeps nobody from making one.
@@ -47,6 +69,7 @@ pub fn proxies() -> Vec<String> {
 pub async fn keep(host: &str, credentials: &RegistryCredentials, token: Option<&str>) -> Result<String, Report> {
     let mut config = DockerConfig::load()?;
     let key = key_of(host);
+    warn_if_overridden(key);
     if let Some(helper) = config.helper(key) {
         let of_token = token.map(|token| RegistryCredentials { user: TOKEN_USER.to_owned(), secret: token.to_owned() });
         helper::store(&helper, key, of_token.as_ref().unwrap_or(credentials)).await?;
@@ -61,6 +84,7 @@ pub async fn keep(host: &str, credentials: &RegistryCredentials, token: Option<&
 pub async fn forget(host: &str) -> Result<bool, Report> {
     let mut config = DockerConfig::load()?;
     let key = key_of(host);
+    warn_if_overridden(key);
     if let Some(helper) = config.helper(key) {
         return helper::erase(&helper, key).await;
     }
@@ -69,6 +93,12 @@ pub async fn forget(host: &str) -> Result<bool, Report> {
         config.save()?;
     }
     Ok(was_there)
+}
+
+fn warn_if_overridden(key: &str) {
+    if from_variable(key).is_some() {
+        output::warnings(&[format!("the login for {key} in {LOGINS_VARIABLE} is used as long as that variable is set")]);
+    }
 }
 
 /// The host that a user typed, without what people add to it.
@@ -103,6 +133,13 @@ fn same(key: &str, other: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_helper_that_is_not_installed_fails_only_what_asks_for_the_login() {
+        let config = DockerConfig::from_variable(r#"{"credsStore": "not-installed"}"#).unwrap();
+        assert!(look_up(&config, "r.lan", go_on_anonymously).await.unwrap().is_none());
+        assert!(look_up(&config, "r.lan", Err).await.is_err());
+    }
 
     #[test]
     fn keys_mean_the_same_registry_however_they_are_written() {
