@@ -74,6 +74,11 @@ impl RootFs {
         }
     }
 
+    /// Whether a path goes on behind something that is not a directory, if only with a slash.
+    pub(crate) fn leads_through_file(&self, path: &Path) -> bool {
+        matches!(self.open_at(path, OFlags::PATH | OFlags::NOFOLLOW), Err(Errno::NOTDIR))
+    }
+
     /// Opens a directory for reading that was found.
     pub(crate) fn reopen_directory(&self, found: &OwnedFd) -> io::Result<OwnedFd> {
         Ok(openat(found, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)

@@ -72,10 +72,13 @@ impl Engine {
     /// What is at a path of a container; none where nothing is.
     ///
     /// # Errors
-    /// When the container is gone, or its files cannot be seen.
+    /// When the container is gone, its files cannot be seen, or the path leads through a file.
     pub async fn file_info(&self, id: ContainerId, path: &str, follow: bool) -> Result<Option<FileInfo>, EngineError> {
         let path = path.to_owned();
         let look = move |view: &View| {
+            if view.root.leads_through_file(Path::new(&path)) {
+                return Err(EngineError::Invalid { what: "path", reason: format!("`{path}`: not a directory") });
+            }
             let failed = EngineError::io("stat", &path);
             let found = view.root.find(Path::new(&path), follow).and_then(|found| Ok(found.map(fstat).transpose()?)).map_err(failed)?;
             Ok(found.map(|stat| {

@@ -23,7 +23,7 @@ pub(super) fn padding(bytes: u64) -> usize {
 /// All that comes before an entry's data; with extents that includes their map.
 pub(super) fn encode(entry: &Entry, extents: Option<&Extents>) -> Vec<u8> {
     let mut path = entry.path.clone();
-    if entry.kind == Kind::Directory {
+    if entry.kind == Kind::Directory && !path.ends_with(b"/") {
         path.push(b'/');
     }
     let map = extents.map(Extents::map).unwrap_or_default();

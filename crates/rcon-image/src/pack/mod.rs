@@ -141,7 +141,8 @@ impl<W: Write> Packer<W> {
             return Err(unreadable(path)(Errno::NAMETOOLONG));
         }
         for name in names(directory).map_err(unreadable(path))? {
-            let child = if path.is_empty() { name.as_bytes().to_vec() } else { [path, name.as_bytes()].join(&b'/') };
+            let separator: &[u8] = if path.is_empty() || path.ends_with(b"/") { b"" } else { b"/" };
+            let child = [path, separator, name.as_bytes()].concat();
             if !self.skipped.contains(&child) {
                 self.add_entry(directory, &name, &child, depth + 1)?;
             }

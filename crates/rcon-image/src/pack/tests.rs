@@ -160,3 +160,14 @@ fn copies_go_into_a_tree_that_is_lived_in_and_never_out_of_it() {
     fs::write(root.join("srv/sub"), "a file").unwrap();
     assert!(copy("/srv").unwrap_err().to_string().contains("a directory cannot replace a file"));
 }
+
+#[test]
+fn a_directory_packed_as_the_root_has_no_double_slashes() {
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir(root.path().join("bin")).unwrap();
+    let mut packer = Packer::new(Vec::new(), PackStyle::Plain);
+    packer.add_directory(File::open(root.path()).unwrap().as_fd(), b"/").unwrap();
+    let bytes = packer.finish().unwrap();
+    let names: Vec<_> = tar::Archive::new(&bytes[..]).entries().unwrap().map(|entry| entry.unwrap().path_bytes().to_vec()).collect();
+    assert_eq!(names, [&b"/"[..], b"/bin/"]);
+}
