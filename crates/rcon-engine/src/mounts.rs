@@ -111,7 +111,8 @@ impl MountPlan {
         fresh_name: &mut impl FnMut() -> Result<VolumeName, EngineError>,
     ) -> Result<MountPointSource, EngineError> {
         let VolumeMount { name, no_copy, subpath, driver, options, labels } = volume;
-        if !no_copy && subpath.is_empty() {
+        // A new anonymous volume has no subdirectory to fill.
+        if !no_copy && (subpath.is_empty() || name.is_some()) {
             self.fill.push(target.to_owned());
         }
         let (needed, name) = match name {

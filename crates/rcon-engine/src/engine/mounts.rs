@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     fs, io,
     os::{
-        fd::{AsFd, AsRawFd},
+        fd::AsFd,
         unix::fs::{DirBuilderExt, lchown},
     },
     path::{Path, PathBuf},
@@ -30,7 +30,7 @@ use crate::{
     root::ContainerRoot,
     rootfs::RootFs,
     store::Change,
-    volume::{Driver, Volume, copy_content, is_empty},
+    volume::{Driver, Subpath, Volume, copy_content, is_empty},
 };
 
 /// The mounts of a container that is being created. Its volumes are held from now on.
@@ -162,9 +162,9 @@ impl Inner {
     /// Fills empty volumes with what the image has at their place, owner and mode included. Needs the container's directories.
     pub(super) async fn fill_volumes(&self, record: &ContainerRecord, claimed: &Claimed) -> Result<(), EngineError> {
         for point in record.mounts.iter().filter(|point| claimed.fill.contains(&point.target)) {
-            let Some(name) = point.volume().cloned() else { continue };
-            let filling =
-                Filling { volumes: self.volumes.clone(), root: self.root(record), target: point.target.clone(), name: name.clone() };
+            let MountPointSource::Volume { name, subpath } = point.source.clone() else { continue };
+            let (volumes, root, target) = (self.volumes.clone(), self.root(record), point.target.clone());
+            let filling = Filling { volumes, root, target, name: name.clone(), subpath };
             match self.volumes.table.get(&name) {
                 // What a driver brings covers the directory.
                 None if claimed.fresh.iter().any(|volume| volume.record.name == name && is_elsewhere(volume)) => {}
@@ -267,6 +267,8 @@ struct Filling {
     root: ContainerRoot,
     target: String,
     name: VolumeName,
+    /// The directory of the volume that is mounted; empty for all of it.
+    subpath: String,
 }
 
 impl Filling {
@@ -274,6 +276,14 @@ impl Filling {
     fn fill_named(&self, is_mounted: bool) -> Result<(), EngineError> {
         let volumes = &self.volumes.paths;
         let data = volumes.data(&self.name);
+        if !self.subpath.is_empty() {
+            return match Subpath::open(&data, &self.subpath) {
+                Ok(found) if found.is_directory && is_empty(&found.path())? => self.fill(&found.path()).map(drop),
+                // It need not exist before the start, which reports a bad one.
+                Ok(_) | Err(EngineError::Invalid { .. }) => Ok(()),
+                Err(error) => Err(error),
+            };
+        }
         if !is_empty(&data)? {
             return Ok(());
         }
@@ -368,16 +378,13 @@ pub(super) fn runtime_mounts(
     Ok(specs)
 }
 
-/// Binds a directory of a volume to a place of our own: a path into the volume could be turned into a link to the host by whoever else has
+/// Binds a file or directory of a volume to a place of our own: a path into the volume could be turned into a link to the host by whoever else has
 /// the volume, between our look and the runtime's.
 fn bind_subpath(data: &Path, subpath: &str, place: &Path, remap: Option<&Remap>) -> Result<PathBuf, EngineError> {
-    let root = RootFs::open(data).map_err(EngineError::io("open the volume", data))?;
-    let missing = || EngineError::Invalid { what: "volume-subpath", reason: format!("the volume has no directory `{subpath}`") };
-    let within = if subpath.is_empty() { "." } else { subpath };
-    let directory = root.directory(within).map_err(EngineError::io("open", subpath))?.ok_or_else(missing)?;
-    fs::create_dir_all(place).map_err(EngineError::io("make", place))?;
+    let found = Subpath::open(data, subpath)?;
+    let place = &found.make_mount_point(place).map_err(EngineError::io("make", place))?;
     let bound = || -> io::Result<()> {
-        let tree = Tree::at(Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())))?;
+        let tree = Tree::at(&found.path())?;
         if let Some(remap) = remap {
             match tree.shift(&fs::File::open(&remap.namespace)?) {
                 // A file system that cannot do that, such as NFS or a plugin's, keeps its own idea of owners.

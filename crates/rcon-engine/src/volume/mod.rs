@@ -12,6 +12,7 @@ mod marks;
 mod paths;
 mod record;
 mod size;
+mod subpath;
 mod table;
 pub(crate) mod uses;
 
@@ -25,6 +26,7 @@ pub(crate) use paths::{VolumePaths, is_empty, remove as remove_files};
 pub(crate) use record::LOCAL;
 pub use record::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary};
 pub(crate) use size::{size_of, size_until};
+pub(crate) use subpath::Subpath;
 pub(crate) use table::{Volume, VolumeTable};
 pub use uses::VolumeUse;
 
