@@ -36,6 +36,7 @@ mod plan;
 pub mod plugin;
 mod private_mounts;
 mod processes;
+mod propagation;
 mod quota;
 mod record;
 mod recovery;

@@ -2,12 +2,16 @@
 
 use std::{path::Path, sync::atomic::Ordering};
 
-use rcon_types::{api_socket::ApiSocket, mount::BindMount};
+use rcon_types::{
+    api_socket::ApiSocket,
+    mount::{BindMount, Propagation},
+};
 
 use crate::{
     engine::{Engine, Inner, blocking},
     error::EngineError,
     mounts::{MountPoint, MountPointSource},
+    propagation,
     record::ContainerRecord,
     request::ListFilter,
     socket_mount,
@@ -17,6 +21,12 @@ impl Engine {
     /// From now on, a new container that binds one of the paths of [`ApiSocket`] gets the daemon's socket.
     pub fn offer_api_sockets(&self) {
         self.inner.offers_api_sockets.store(true, Ordering::Relaxed);
+    }
+
+    /// The propagation that a bind mount has on this host.
+    #[must_use]
+    pub fn propagation(&self, bind: &BindMount) -> Propagation {
+        propagation::effective(bind, &self.inner.options.data_dir)
     }
 
     /// Mounts the daemon's current sockets in the running containers that have those of an earlier process. Failures are logged.
@@ -45,9 +55,12 @@ impl Inner {
         ApiSocket::of_source(source).filter(|_| self.offers_api_sockets.load(Ordering::Relaxed))
     }
 
-    /// The mounts of a container, with the real files as the sources of its API sockets.
+    /// The mounts of a container, with the real files as the sources of its API sockets, and the propagation that binds get.
     pub(super) fn resolved_mounts(&self, record: &ContainerRecord) -> Vec<MountPoint> {
         let resolve = |mut point: MountPoint| {
+            if let MountPointSource::Bind(bind) = &mut point.source {
+                bind.propagation = propagation::effective(bind, &self.options.data_dir);
+            }
             if let (Some(socket), MountPointSource::Bind(bind)) = (point.api_socket, &mut point.source) {
                 let source = socket.path(&self.options.run_dir).to_string_lossy().into_owned();
                 *bind = BindMount { source, ..BindMount::default() };
