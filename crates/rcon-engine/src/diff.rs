@@ -34,7 +34,8 @@ pub enum ChangeKind {
 }
 
 /// What every start makes as places for its own mounts, where the image has them not: nobody's change. Docker has them in a layer of their own.
-pub(crate) const SCAFFOLD: [&str; 12] = [
+pub(crate) const SCAFFOLD: [&str; 13] = [
+    crate::docker_layout::MARKER,
     "/dev",
     "/dev/console",
     "/dev/mqueue",

@@ -8,7 +8,7 @@ use std::{
 
 use rcon_oci::{ContainerSpec, MountKind};
 
-use crate::{error::EngineError, record::ContainerRecord, rootfs::RootFs};
+use crate::{docker_layout, error::EngineError, record::ContainerRecord, rootfs::RootFs};
 
 /// Mount points that every container has. A link of the image must not redirect them; `/etc/resolv.conf` often is one.
 const FIXED_MOUNT_POINTS: [&str; 6] = ["/dev", "/proc", "/sys", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
@@ -25,6 +25,7 @@ pub(crate) fn prepare_root(merged: &Path, record: &ContainerRecord) -> Result<()
     for path in FIXED_MOUNT_POINTS {
         root.remove_link(Path::new(path)).map_err(EngineError::io("replace the image's link", path))?;
     }
+    docker_layout::warn_if_failed(record.id, docker_layout::mark_root(&root));
     root.make_dirs(Path::new(&record.workdir)).map_err(EngineError::io("create the working directory", &record.workdir))
 }
 

@@ -16,6 +16,7 @@ mod cgroup;
 mod confine;
 mod device;
 mod diff;
+mod docker_layout;
 mod engine;
 mod error;
 mod event;

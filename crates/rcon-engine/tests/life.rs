@@ -257,3 +257,18 @@ async fn an_exit_is_recorded_before_an_attached_stream_reports_it() {
     }
     engine.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_can_tell_that_it_runs_in_a_container_and_in_which() {
+    let Some(host) = Host::new() else { return };
+    let engine = host.engine().await;
+    let id = host.run(&engine, "aware", "test -f /.dockerenv && cat /proc/self/mountinfo").await;
+    assert_eq!(within(engine.wait(id)).await.unwrap().code, 0);
+    let mounts = log_text(&engine, id, LogQuery::default()).await;
+    for file in ["hostname", "hosts", "resolv.conf"] {
+        assert!(mounts.contains(&format!("/containers/{id}/{file} /etc/{file} ")), "{mounts}");
+    }
+    assert!(engine.diff(id).await.unwrap().is_empty());
+    assert!(host.data_dir().join(format!("image/overlayfs/layerdb/mounts/{id}/mount-id")).is_file());
+    engine.close().await;
+}

@@ -21,6 +21,7 @@ use crate::{
     apparmor,
     cdi::CdiDirs,
     confine::{Joined, confine},
+    docker_layout,
     engine::{
         Engine, Inner, blocking,
         container::Container,
@@ -167,6 +168,8 @@ impl Inner {
             preparation.init = Some(self.init.path(&self.shim).await.map_err(|error| failure_of(&error))?);
         }
         self.mount_volumes(&record).await.map_err(|error| failure_of(&error))?;
+        // Before the cgroup exists: cAdvisor looks when that appears.
+        self.write_mount_id(record.id).await;
         blocking(move || preparation.prepare()).await.map_err(|error| failure_of(&error))?;
         let options = ShimOptions {
             id: record.id.to_string(),
@@ -198,6 +201,11 @@ impl Inner {
             Response::Done => Ok(pid),
             other => Err(StartFailure::new(format!("the shim answered {other:?}"))),
         }
+    }
+
+    pub(super) async fn write_mount_id(&self, id: ContainerId) {
+        let (data_dir, driver) = (self.options.data_dir.clone(), self.options.storage);
+        docker_layout::warn_if_failed(id, blocking(move || docker_layout::write_mount_id(&data_dir, driver, id)).await);
     }
 
     /// Writes a record in the background.
@@ -263,6 +271,7 @@ impl Preparation {
         specification.init = init;
         specification.mounts = runtime_mounts(&mounts, paths, &volumes, remap.as_ref())?;
         layout::fit_etc_files(&mut specification);
+        docker_layout::warn_if_failed(record.id, docker_layout::link_etc_files(paths, &mut specification.etc_files));
         specification.users = remap.map(|Remap { ids, namespace }| UserNamespace { path: namespace, ids });
         confine(&mut specification, &record, &joined, &root)?;
         if host.apparmor_profile.is_some() {
