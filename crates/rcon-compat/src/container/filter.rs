@@ -7,6 +7,7 @@ use rcon_types::{
     ContainerPort, Failure, Protocol,
     filter::{Pattern, matches_any},
     id::NetworkKind,
+    lookup::{Match, best_matches},
 };
 
 use super::{
@@ -70,9 +71,14 @@ impl Filter {
     pub fn apply(&self, mut all: Vec<v1::ContainerView>) -> Result<Vec<v1::ContainerView>, Failure> {
         let created = |key: &str| -> Result<Vec<u64>, Failure> {
             let created_of = |name: &str| {
-                let by_name = all.iter().find(|other| other.name == name.trim_start_matches('/'));
-                let found = by_name.or_else(|| all.iter().find(|other| !name.is_empty() && other.id.starts_with(name)));
-                found.map(|other| other.created_ms).ok_or_else(|| invalid(format!("--filter: {key}: there is no container `{name}`")))
+                let found = best_matches(&all, |other| match name.strip_prefix('/') {
+                    Some(name) => (other.name == name).then_some(Match::Name),
+                    None => Match::of(name, &other.id, &other.name),
+                });
+                found
+                    .first()
+                    .map(|other| other.created_ms)
+                    .ok_or_else(|| invalid(format!("--filter: {key}: there is no container `{name}`")))
             };
             self.filters.values(key).map(created_of).collect()
         };
