@@ -54,12 +54,19 @@ impl TaskFilter {
     /// Whether the task passes all filters.
     #[must_use]
     pub fn matches(&self, view: &v1::TaskView) -> bool {
+        self.matches_among(view, |_| false)
+    }
+
+    /// [`TaskFilter::matches`] where `is_id` knows the full ids of nodes and services, which are then not taken for names.
+    #[must_use]
+    pub fn matches_among(&self, view: &v1::TaskView, is_id: impl Fn(&str) -> bool) -> bool {
         let Some(task) = &view.task else { return false };
+        let selects = |value: &str, name: &str, id: &str| if is_id(value) { value == id } else { refers_to(value, name, id) };
         self.0.any("id", |value| id_text::<TaskKind>(&task.id).starts_with(value))
             && self.0.any("name", |value| task.name(&view.service_name).starts_with(value))
             && self.0.any("desired-state", |value| words::task_state(task.desired_state()) == value)
-            && self.0.any("node", |value| refers_to(value, &view.node_hostname, &id_text::<NodeKind>(&task.node_id)))
-            && self.0.any("service", |value| refers_to(value, &view.service_name, &id_text::<ServiceKind>(&task.service_id)))
+            && self.0.any("node", |value| selects(value, &view.node_hostname, &id_text::<NodeKind>(&task.node_id)))
+            && self.0.any("service", |value| selects(value, &view.service_name, &id_text::<ServiceKind>(&task.service_id)))
     }
 }
 
@@ -107,6 +114,8 @@ mod tests {
         for line in ["name=web.1", "node=h1", "node=", "desired-state=shutdown", &format!("node={}", &node[..2])] {
             assert!(!matches(line), "{line}");
         }
+        let by_name = TaskFilter::parse(&[format!("service={}", view.service_name)]).unwrap();
+        assert!(by_name.matches(&view) && !by_name.matches_among(&view, |_| true), "the name is the id of another service");
         assert!(TaskFilter::parse(&texts("desired-state=up")).is_err());
     }
 }

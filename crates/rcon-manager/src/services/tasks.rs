@@ -23,7 +23,9 @@ pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -
     let nodes = request.nodes.iter().map(|node| find_node(shared, &state, node)).collect::<Result<_, _>>()?;
     let limit = if request.newest_only == 0 { usize::MAX } else { request.newest_only as usize };
     let views = select(&state, request, &nodes)?.into_iter().map(|(id, task)| (id, view(&state, id, task)));
-    let mut views: Vec<(TaskId, v1::TaskView)> = views.filter(|(_, view)| filter.matches(view)).take(limit).collect();
+    let is_id =
+        |text: &str| text.parse().is_ok_and(|id| state.service(id).is_some()) || text.parse().is_ok_and(|id| state.node(id).is_some());
+    let mut views: Vec<(TaskId, v1::TaskView)> = views.filter(|(_, view)| filter.matches_among(view, is_id)).take(limit).collect();
 
     let with_state = |wanted: &[v1::TaskState]| -> Vec<TaskId> {
         let matching = views.iter().filter(|(_, view)| view.task.as_ref().is_some_and(|task| wanted.contains(&task.state())));
