@@ -48,7 +48,8 @@ async fn missing(api: &Api, wanted: v1::ImageReference, failure: Failure) -> Api
 /// Docker's words if the failure is that a container has this name.
 fn name_conflict(api: &Api, name: &str, failure: Failure) -> ApiError {
     let name = name.trim_start_matches('/');
-    match find(api, name) {
+    // With a slash it is a name, even if it is the id of another container.
+    match find(api, &format!("/{name}")) {
         Ok(holder) if failure.kind == FailureKind::AlreadyExists && holder.name == name => ApiError::conflict(format!(
             "Conflict. The container name \"/{name}\" is already in use by container \"{}\". You have to remove (or rename) that container to \
              be able to reuse that name.",

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{
     attach::window_size,
     lifecycle::not_runnable,
-    lookup::{Container, find, require_running, require_unpaused},
+    lookup::{Container, require_running, require_unpaused},
     session::{self, Input, Outputs, Session},
     transport,
 };
@@ -43,7 +43,7 @@ pub async fn start(
     let options = options.unwrap_or_default();
     let containers = &api.operations.containers;
     let instance = containers.inspect_exec(&id)?;
-    let container = find(&api, &instance.head.container)?;
+    let container = containers.inspect(&instance.head.container)?;
     require_running(&container)?;
     require_unpaused(&container, &container.id, "exec")?;
     let keys = session::detach_keys(&instance.detach_keys)?;
@@ -89,10 +89,11 @@ fn start_error(instance: &ExecInstance, failure: &Failure) -> String {
 
 pub async fn resize(State(api): State<Api>, Path(id): Path<String>, query: Query) -> ApiResult {
     let size = window_size(&query)?;
-    let container = find(&api, &api.operations.containers.inspect_exec(&id)?.head.container)?;
+    let containers = &api.operations.containers;
+    let container = containers.inspect(&containers.inspect_exec(&id)?.head.container)?;
     require_running(&container)?;
     require_unpaused(&container, &container.id, "exec")?;
-    api.operations.containers.resize_exec(&id, size).await?;
+    containers.resize_exec(&id, size).await?;
     Ok(StatusCode::OK.into_response())
 }
 

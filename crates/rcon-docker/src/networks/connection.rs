@@ -29,13 +29,16 @@ pub struct Connection {
 pub async fn connect(State(api): State<Api>, Path(term): Path<String>, JsonBody(body): JsonBody<Connection>) -> ApiResult {
     let container = containers::find(&api, &body.container)?;
     // A worker does not know an attachable overlay before a container joins it.
-    let known = find(&api, &term, "").await?.map(|network| network.row.name);
-    let name = known.clone().unwrap_or_else(|| term.clone());
+    let known = find(&api, &term, "").await?.map(|network| network.row);
+    let name = known.as_ref().map_or_else(|| term.clone(), |row| row.name.clone());
     if is_unchanged_by(&container, &name) {
         return Ok(StatusCode::OK.into_response());
     }
     // A stopped container records the name, and shows it in inspect. An id is kept only where the name is ambiguous.
-    let reference = if find(&api, &name, "").await.is_ok() { &name } else { &term };
+    let reference = match &known {
+        Some(row) if is_found_by_name(&api, row).await => &name,
+        _ => &term,
+    };
     let request = v1::NetworkConnectRequest { container: container.id, attachment: Some(body.endpoint_config.attachment(reference)?) };
     let connected = match Box::pin(api.operations.containers.connect_with(request, true)).await {
         Err(failure) if failure.kind == FailureKind::AlreadyExists && container.endpoints.iter().any(|known| known.network == name) => {
@@ -59,7 +62,11 @@ pub async fn disconnect(State(api): State<Api>, Path(term): Path<String>, JsonBo
     }
     // A stopped container has recorded the network as it was named then, and the network may be gone.
     let mut references = vec![term.clone()];
-    references.extend(row.clone().into_iter().flat_map(|row| [row.name, row.id]));
+    if let Some(row) = &row {
+        let is_id_of_another = matches!(find(&api, &row.name, "").await, Ok(Some(other)) if other.row.id != row.id);
+        references.extend((!is_id_of_another).then(|| row.name.clone()));
+        references.push(row.id.clone());
+    }
     references.dedup();
     for network in references {
         let request = v1::NetworkDisconnectRequest { container: container.id.clone(), network, force: body.force };
@@ -77,4 +84,9 @@ pub async fn disconnect(State(api): State<Api>, Path(term): Path<String>, JsonBo
 /// container keeps its mode, and one that runs in the host's network is refused.
 fn is_unchanged_by(container: &v1::ContainerView, network: &str) -> bool {
     container.network_mode == network && (network == "none" || (network == "host" && !is_up(container)))
+}
+
+/// False if the network's name is ambiguous, or is the id of another network.
+async fn is_found_by_name(api: &Api, row: &v1::HostNetwork) -> bool {
+    matches!(find(api, &row.name, "").await, Ok(Some(found)) if found.row.id == row.id)
 }

@@ -60,7 +60,7 @@ async fn remove(State(api): State<Api>, Path(name): Path<String>, query: Query) 
     let Err(failure) = Box::pin(api.operations.volumes.remove(request)).await else { return Ok(no_content()) };
     let users = api.operations.volumes.inspect(&name).map(|volume| volume.users).unwrap_or_default();
     if failure.kind == FailureKind::FailedPrecondition && !users.is_empty() {
-        let id = |user: String| api.operations.containers.resolve(&user).map_or(user, |id| id.to_string());
+        let id = |user: String| api.operations.containers.resolve(&format!("/{user}")).map_or(user, |id| id.to_string());
         let ids: Vec<String> = users.into_iter().map(id).collect();
         return Err(ApiError::conflict(format!("remove {name}: volume is in use - [{}]", ids.join(", "))));
     }

@@ -12,23 +12,23 @@ use crate::operations::streams;
 impl Containers {
     /// The contents of a running container's accounting files, by name.
     pub async fn counters(&self, container: &str) -> Result<BTreeMap<&'static str, String>, Failure> {
-        Ok(self.engine.counters(self.resolve(container)?).await?)
+        Ok(self.engine.counters(self.target(container)?).await?)
     }
 
     /// Measures a container's files.
     pub async fn size(&self, container: &str) -> Result<Size, Failure> {
-        let (written_bytes, image_bytes) = self.engine.size(self.resolve(container)?).await?;
+        let (written_bytes, image_bytes) = self.engine.size(self.target(container)?).await?;
         Ok(Size { written_bytes, image_bytes })
     }
 
     /// Sets the size of a running container's terminal.
     pub async fn resize(&self, container: &str, size: v1::WindowSize) -> Result<(), Failure> {
-        Ok(self.engine.resize(self.resolve(container)?, streams::window(size)).await?)
+        Ok(self.engine.resize(self.target(container)?, streams::window(size)).await?)
     }
 
     /// Refuses a `USER[:GROUP]` that a running container does not have.
     pub async fn check_user(&self, container: &str, user: &str) -> Result<(), Failure> {
-        Ok(self.engine.check_user(self.resolve(container)?, user).await?)
+        Ok(self.engine.check_user(self.target(container)?, user).await?)
     }
 
     /// The id and the default command of the image that a name refers to now.
@@ -51,7 +51,7 @@ impl Containers {
 
     /// Records an event of a container, if it still exists.
     pub fn record_event(&self, container: &str, action: &str, attributes: &[(&str, &str)]) {
-        let Ok(record) = self.engine.resolve(container).and_then(|id| self.engine.inspect(id)) else { return };
+        let Ok(record) = self.target(container).and_then(|id| Ok(self.engine.inspect(id)?)) else { return };
         let own = [("image", record.image.as_str()), ("name", record.name.as_str())];
         let attributes = own.iter().chain(attributes).map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         self.events.tell("container", action, record.id.to_string(), record.labels.clone().into_iter().chain(attributes));
