@@ -320,8 +320,10 @@ impl Networking {
     /// # Errors
     /// When that cannot be written down.
     pub async fn disconnect(&self, container: ContainerId, network: &str) -> Result<Option<String>, Failure> {
+        let is_id = self.is_network_id(network);
         let is_it = |attached: &Attached| {
-            attached.network_name == network || attached.network_id.to_string() == network || attached.request.network == network
+            attached.network_id.to_string() == network
+                || (!is_id && (attached.network_name == network || attached.request.network == network))
         };
         let Some(held) = self.attachments.get(&container) else { return Ok(None) };
         let Some(attached) = held.attached.iter().find(|attached| is_it(attached)).cloned() else { return Ok(None) };

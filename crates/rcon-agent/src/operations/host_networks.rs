@@ -68,7 +68,8 @@ impl HostNetworks {
 
     /// What this host has of a network, and its problems.
     pub async fn inspect(&self, asked: &str) -> Result<v1::HostNetworkView, Failure> {
-        if let Some(network) = self.networking.locals.find(asked) {
+        let is_overlay_id = self.overlays().iter().any(|(network, _)| network.id == asked);
+        if let Some(network) = self.networking.locals.find(asked).filter(|_| !is_overlay_id) {
             return Ok(self.local_view(&network).await);
         }
         if asked == BRIDGE {
@@ -77,7 +78,7 @@ impl HostNetworks {
         if let Some(network) = self.predefined().into_iter().find(|network| network.name == asked) {
             return Ok(v1::HostNetworkView { network: Some(network), ..Default::default() });
         }
-        let overlay = self.overlays().into_iter().find(|(network, _)| network.name == asked || network.id == asked);
+        let overlay = self.overlays().into_iter().find(|(network, _)| asked == if is_overlay_id { &network.id } else { &network.name });
         if let (None, Some(network)) = (&overlay, self.networking.locals.begun(asked)) {
             return Ok(self.local_view(&network).await);
         }

@@ -2,9 +2,12 @@
 
 mod cleanup;
 
-use rcon_compat::network::{self, Filter, api::Described};
+use rcon_compat::{
+    network::{self, Filter, api::Described},
+    text::id_text,
+};
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, id::NetworkKind};
 
 use super::host_networks::HostNetworks;
 use crate::cluster::control::Control;
@@ -53,7 +56,16 @@ impl Networks {
     pub async fn inspect(&self, reference: &str) -> Result<v1::NetworkDetails, Failure> {
         let host = self.host.inspect(reference).await;
         let cluster = if self.cluster.is_manager() { Some(self.cluster.network(reference).await) } else { None };
-        network::details(host, cluster)
+        // A full id in one scope wins over a name in the other.
+        let host_id = host.as_ref().ok().and_then(|view| view.network.as_ref()).map(|network| network.id.clone());
+        let cluster_id = cluster.iter().flatten().find_map(|view| view.network.as_ref()).map(|network| id_text::<NetworkKind>(&network.id));
+        match (host_id, cluster_id) {
+            (Some(here), Some(there)) if here != there && here == reference => network::details(host, None),
+            (Some(here), Some(there)) if here != there && there == reference => {
+                Ok(v1::NetworkDetails { host: None, cluster: cluster.transpose()? })
+            }
+            _ => network::details(host, cluster),
+        }
     }
 
     /// Creates a network in the scope of its driver.

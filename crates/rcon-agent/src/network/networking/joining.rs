@@ -135,7 +135,8 @@ impl Networking {
                 format!("container `{name}` has reached the limit of {most} networks"),
             ));
         }
-        if held.iter().any(|attached| attached.network_name == requested.network || attached.network_id.to_string() == requested.network) {
+        let (reference, is_id) = (&requested.network, self.is_network_id(&requested.network));
+        if held.iter().any(|attached| attached.network_id.to_string() == *reference || (!is_id && attached.network_name == *reference)) {
             return Err(already_there(name, requested));
         }
         Ok(())

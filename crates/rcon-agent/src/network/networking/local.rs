@@ -25,11 +25,20 @@ use crate::{
 };
 
 impl Networking {
-    /// Whether a network of this host alone or one of the cluster is meant. Names go before beginnings of ids.
+    /// Whether a network of this host alone or one of the cluster is meant. Full ids go before names, and names before beginnings of ids.
     ///
     /// # Errors
     /// When both have one of this name.
     pub(crate) async fn reach(&self, wanted: &str) -> Result<Reach, Failure> {
+        if let (Ok(id), Some(local)) = (wanted.parse::<NetworkId>(), self.locals.find(wanted)) {
+            if local.id == id {
+                return Ok(Reach::Host);
+            }
+            let found = self.find_in_cluster(wanted, limits::NAME_LOOK).await;
+            if found.is_some_and(|network| network.id[..] == id.to_bytes()) {
+                return Ok(Reach::Cluster);
+            }
+        }
         let named = wanted != BRIDGE && self.locals.find(wanted).is_some();
         if wanted == BRIDGE || (!named && self.locals.begun(wanted).is_none()) {
             return Ok(if wanted == BRIDGE { Reach::Host } else { Reach::Cluster });
@@ -120,12 +129,22 @@ impl Networking {
 
     /// Whether the cluster has a network of this name; a cluster that does not answer has none.
     async fn is_in_cluster(&self, name: &str, patience: Duration) -> bool {
-        let Some(link) = self.link.load_full() else { return false };
-        let asked = v1::FindNetworkRequest { network: name.to_owned() };
-        let answer = link.ask("for the network", asked, |mut manager, request| async move { manager.find_network(request).await });
-        let found = timeout(patience, answer).await.ok().and_then(Result::ok).and_then(|found| found.network);
         // A manager takes beginnings of ids, too.
-        found.and_then(|network| network.spec).is_some_and(|spec| spec.name == name)
+        self.find_in_cluster(name, patience).await.and_then(|network| network.spec).is_some_and(|spec| spec.name == name)
+    }
+
+    async fn find_in_cluster(&self, reference: &str, patience: Duration) -> Option<v1::Network> {
+        let link = self.link.load_full()?;
+        let asked = v1::FindNetworkRequest { network: reference.to_owned() };
+        let answer = link.ask("for the network", asked, |mut manager, request| async move { manager.find_network(request).await });
+        timeout(patience, answer).await.ok()?.ok()?.network
+    }
+
+    /// Whether a reference is the full id of a network that this host has, and so is no other network's name.
+    pub(super) fn is_network_id(&self, reference: &str) -> bool {
+        let Ok(id) = reference.parse::<NetworkId>() else { return false };
+        let is_overlay = |assignment: &v1::NetworkAssignment| assignment.network.as_ref().is_some_and(|it| it.id[..] == id.to_bytes());
+        self.locals.current().contains_key(&id) || self.ledger.current().networks.iter().any(is_overlay)
     }
 
     /// Removes a network that nobody is on; it is gone from the kernel when this returns.

@@ -6,7 +6,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use rcon_proto::{convert, v1};
-use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId};
+use rcon_types::{
+    ContainerId, EndpointId, Failure, FailureKind, NetworkId,
+    lookup::{Match, best_matches},
+};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -143,8 +146,8 @@ fn earlier_lease(set: &v1::Assignments, container: ContainerId, requested: &Requ
             Some((NetworkId::from_slice(&network.id).ok()?, &network.spec.as_ref()?.name, &assignment.endpoints))
         })
     };
-    let named = networks().find(|(_, name, _)| **name == requested.network);
-    let (id, name, endpoints) = named.or_else(|| networks().find(|(id, ..)| id.to_string().starts_with(&requested.network)))?;
+    let found = best_matches(networks(), |(id, name, _)| Match::of(&requested.network, &id.to_string(), name));
+    let (id, name, endpoints) = found.into_iter().next()?;
     let fits = |lease: &&v1::Endpoint| {
         (&lease.node_id, &lease.container_id) == (node, &container)
             && requested.ipv4.is_none_or(|address| lease.ipv4[..] == address.octets())
