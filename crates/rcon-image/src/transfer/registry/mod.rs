@@ -3,7 +3,9 @@
 //! This file and `upload` have the API calls. Below them, `client` adds authorization (`auth`) and retries (`retry`) to each request,
 //! and `http` sends it, with the settings of `tls` and `proxy`.
 
+mod algorithms;
 mod auth;
+mod chain;
 mod client;
 #[cfg(fuzzing)]
 pub mod fuzzing;

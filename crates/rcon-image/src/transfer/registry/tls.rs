@@ -1,18 +1,22 @@
 //! The TLS configuration for an endpoint: which certificates are trusted, and which one we present.
 
+#[cfg(test)]
+mod handshakes;
+
 use std::sync::Arc;
 
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+        verify_server_name,
     },
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
 
+use super::{algorithms::provider, chain::verify_chain};
 use crate::transfer::{RegistryError, certificates::Certificates, endpoint::Endpoint};
 
 /// Verifies a server against a set of certificates, or accepts any for an insecure registry.
@@ -32,7 +36,7 @@ struct Trust {
 
 /// Blocks. A host without root certificates is no error until a certificate cannot be verified.
 pub(super) fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, RegistryError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(provider());
     let trust = endpoint.verify.then(|| Trust::new(rustls_native_certs::load_native_certs().certs, &endpoint.certificates));
     let verifier = Arc::new(Verifier { trust, algorithms: provider.signature_verification_algorithms });
     let builder = ClientConfig::builder_with_provider(provider)
@@ -51,6 +55,13 @@ pub(super) fn distrust(error: &Error) -> Option<String> {
     match error {
         // Only `Trust::verify` makes these.
         Error::General(reason) => Some(reason.clone()),
+        Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => Some("its chain has an unsupported algorithm; use RSA, ECDSA on P-256, P-384 or P-521 with SHA-2, or Ed25519".to_owned()),
+        Error::InvalidCertificate(CertificateError::BadSignature) => {
+            Some("a signature in its chain is invalid, or made with an RSA key of fewer than 2048 bits".to_owned())
+        }
         Error::InvalidCertificate(reason) => Some(reason.to_string()),
         _ => None,
     }
@@ -80,10 +91,12 @@ impl Trust {
         if self.certificates.iter().any(|trusted| trusted.as_ref() == server.as_ref()) {
             check_dates(server, now)?;
         } else {
-            let chain = verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms.all);
+            let chain = verify_chain((server, intermediates), &self.roots, now, algorithms.all);
             chain.map_err(|error| match error {
                 Error::InvalidCertificate(CertificateError::UnknownIssuer) => self.unknown_authority(),
-                Error::InvalidCertificate(CertificateError::Other(_)) if is_self_issued(server) => self.unknown_authority(),
+                Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadSignature) if is_self_issued(server) => {
+                    self.unknown_authority()
+                }
                 other => other,
             })?;
         }
@@ -171,7 +184,7 @@ mod tests {
 
     fn verify(trust: &Trust, server: &CertificateDer<'_>, name: &str, year: i32) -> Result<(), String> {
         let now = UnixTime::since_unix_epoch(Duration::from_secs(date_time_ymd(year, 6, 1).unix_timestamp().unsigned_abs()));
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = provider().signature_verification_algorithms;
         trust.verify((server, &[]), &ServerName::try_from(name).unwrap(), now, &algorithms).map_err(|error| distrust(&error).unwrap())
     }
 
