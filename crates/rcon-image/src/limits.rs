@@ -48,6 +48,16 @@ pub const REGISTRY_CONNECT: Duration = Duration::from_secs(10);
 pub const REGISTRY_SILENCE: Duration = Duration::from_secs(30);
 /// How long an upload may make no progress, and how long its answer may take: a registry may copy or scan a blob first.
 pub const UPLOAD_SILENCE: Duration = Duration::from_secs(300);
+/// How long the answer to a blob's download may take to begin: a cache may fetch the whole blob first. TCP keepalive notices a dead peer.
+pub const BLOB_ANSWER: Duration = Duration::from_secs(15 * 60);
+/// How long the answer to a HEAD request, a login or a mirror's manifest may take to begin. Other requests have [`UPLOAD_SILENCE`].
+pub const QUICK_ANSWER: Duration = Duration::from_secs(60);
+/// Most redirects of one request, as in Go.
+pub const REDIRECTS: u32 = 10;
+/// Most other origins whose challenges a client answers.
+pub const CHALLENGING_ORIGINS: usize = 16;
+/// Attempts at a HEAD request before another method is tried.
+pub const HEAD_ATTEMPTS: u32 = 2;
 /// Attempts at a request that a registry answers with 429 or 5xx, or that breaks off.
 pub const REGISTRY_ATTEMPTS: u32 = 6;
 /// The same for a mirror.

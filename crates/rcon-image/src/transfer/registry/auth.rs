@@ -15,7 +15,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::{
-    limits::{REGISTRY_SILENCE, TOKEN_BYTES},
+    limits::TOKEN_BYTES,
     repository::Repository,
     transfer::{
         Credentials, RegistryError, TOKEN_USER,
@@ -174,7 +174,7 @@ impl Authorizer {
 impl TokenService {
     async fn fetch(&self, http: &Http, credentials: Option<&Credentials>, scopes: &Scopes) -> Result<TokenResponse, Failed> {
         let asked = async {
-            let response = http.send(self.request(http, credentials, scopes)?, REGISTRY_SILENCE).await?;
+            let response = http.follow(self.request(http, credentials, scopes)?).await?;
             let body = read_body(http.success(response).await?, TOKEN_BYTES).await?;
             // The parser's message could quote the token.
             let answer = go_json::from_slice::<TokenResponse>(&body).unwrap_or_default();

@@ -12,6 +12,7 @@ use futures::{StreamExt, stream};
 use reqwest::{
     Method, Proxy, RequestBuilder, Response, Url,
     header::{AUTHORIZATION, HeaderValue, RETRY_AFTER},
+    redirect::Policy,
 };
 use time::OffsetDateTime;
 use tokio::time::timeout;
@@ -24,6 +25,7 @@ use crate::{
         registry::{
             BlobStream,
             proxy::Proxies,
+            redirect::{Redirects, shares_credentials},
             retry::{Failed, Retry},
             tls,
         },
@@ -50,7 +52,8 @@ impl Http {
             .user_agent(concat!("rcon/", env!("CARGO_PKG_VERSION")))
             .tls_backend_preconfigured(tls::client_config(endpoint)?)
             .proxy(Proxy::custom(move |url| rules.for_url(url).ok().flatten()))
-            .referer(false)
+            // reqwest would send the authorization again from the second hop on.
+            .redirect(Policy::none())
             .connect_timeout(REGISTRY_CONNECT)
             .tcp_user_timeout(REGISTRY_SILENCE)
             .build()
@@ -62,7 +65,6 @@ impl Http {
         self.has_answered.load(Ordering::Relaxed)
     }
 
-    /// reqwest drops the authorization when it follows a redirect to another origin.
     pub(super) fn request(&self, method: Method, url: Url, authorization: Option<&HeaderValue>) -> RequestBuilder {
         let request = self.client.request(method, url);
         match authorization {
@@ -71,15 +73,40 @@ impl Http {
         }
     }
 
-    /// As [`Http::execute`], with a limit on the wait for the head of the response.
+    /// Sends a request and follows its redirects. Its authorization and its body, which may be a secret, stay with the first origin.
+    pub(super) async fn follow(&self, request: RequestBuilder) -> Result<Response, Failed> {
+        let first = request.build().map_err(|error| RegistryError::Other(root_cause(&error)))?;
+        let (mut url, mut redirects) = (first.url().clone(), Redirects::default());
+        loop {
+            let is_trusted = shares_credentials(first.url(), &url);
+            if first.body().is_some() && !is_trusted {
+                return Err(RegistryError::Other(format!("it redirects to {}, which gets no credentials", host(&url))).into());
+            }
+            let mut headers = first.headers().clone();
+            if !is_trusted {
+                headers.remove(AUTHORIZATION);
+            }
+            let mut hop = self.client.request(first.method().clone(), url.clone()).headers(headers);
+            if let Some(body) = first.body().and_then(|body| body.as_bytes()) {
+                hop = hop.body(body.to_vec());
+            }
+            let response = self.send(hop, REGISTRY_SILENCE).await.map_err(|failed| at_hop(failed, first.url(), &url))?;
+            match redirects.follow(first.method(), &response)? {
+                Some(next) => url = next,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    /// As [`Http::execute`], with a limit on the wait for the head of the response. A long wait is not repeated.
     pub(super) async fn send(&self, request: RequestBuilder, patience: Duration) -> Result<Response, Failed> {
         timeout(patience, self.execute(request)).await.unwrap_or_else(|_| {
             let error = RegistryError::Unreachable(format!("timed out after {} s", patience.as_secs()));
-            Err(Failed { error, retry: if self.has_answered() { Retry::Backoff } else { Retry::Never } })
+            Err(Failed { error, retry: if self.has_answered() && patience <= REGISTRY_SILENCE { Retry::Backoff } else { Retry::Never } })
         })
     }
 
-    /// Sends a request once. A transient status, such as 429 or 503, is a failure; any other response is returned.
+    /// Sends a request once, and follows no redirect. A transient status, such as 429 or 503, is a failure; any other response is returned.
     pub(super) async fn execute(&self, request: RequestBuilder) -> Result<Response, Failed> {
         let request = request.build().map_err(|error| RegistryError::Other(root_cause(&error)))?;
         let url = request.url().clone();
@@ -108,8 +135,7 @@ impl Http {
         self.name_proxy(&url, RegistryError::of_response(status.as_u16(), &body))
     }
 
-    fn transport_failure(&self, requested: &Url, error: &reqwest::Error) -> Failed {
-        let url = error.url().unwrap_or(requested);
+    fn transport_failure(&self, url: &Url, error: &reqwest::Error) -> Failed {
         let was_reset = causes(error)
             .filter_map(|cause| cause.downcast_ref::<io::Error>())
             .any(|cause| matches!(cause.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe));
@@ -117,10 +143,9 @@ impl Http {
         let is_transient = self.has_answered() || !error.is_connect() || (was_reset && !self.is_insecure);
         let (failure, retry) = match causes(error).find_map(|cause| cause.downcast_ref::<rustls::Error>()).and_then(tls::distrust) {
             Some(reason) => (RegistryError::Untrusted(reason), Retry::Never),
-            None if error.is_redirect() || error.is_builder() => (RegistryError::Other(root_cause(error)), Retry::Never),
+            None if error.is_builder() => (RegistryError::Other(root_cause(error)), Retry::Never),
             None => (RegistryError::Unreachable(root_cause(error)), if is_transient { Retry::Backoff } else { Retry::Never }),
         };
-        let failure = if url.origin() == requested.origin() { failure } else { failure.with_note(&format!("redirected to {}", host(url))) };
         Failed { error: self.name_proxy(url, failure), retry }
     }
 
@@ -130,6 +155,14 @@ impl Http {
             _ => error,
         }
     }
+}
+
+/// Names the host that failed, if a redirect led to it.
+pub(super) fn at_hop(failed: Failed, requested: &Url, url: &Url) -> Failed {
+    if url.origin() == requested.origin() {
+        return failed;
+    }
+    Failed { error: failed.error.with_note(&format!("redirected to {}", host(url))), ..failed }
 }
 
 /// A header as text.
@@ -162,7 +195,7 @@ pub(super) async fn read_body(response: Response, limit_bytes: u64) -> Result<By
 }
 
 /// `HOST:PORT`, without the password or the signature that a URL may have.
-fn host(url: &Url) -> String {
+pub(super) fn host(url: &Url) -> String {
     format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
 }
 

@@ -1,7 +1,7 @@
 //! One repository at one address of a registry: a client of the OCI distribution specification.
 //!
-//! This file and `upload` have the API calls. Below them, `client` adds authorization (`auth`) and retries (`retry`) to each request,
-//! and `http` sends it, with the settings of `tls` and `proxy`.
+//! This file and `upload` have the API calls. Below them, `client` adds authorization (`auth`), redirects (`redirect`) and retries
+//! (`retry`) to each request, and `http` sends it, with the settings of `tls` and `proxy`.
 
 mod algorithms;
 mod auth;
@@ -11,6 +11,7 @@ mod client;
 pub mod fuzzing;
 mod http;
 mod proxy;
+mod redirect;
 mod retry;
 mod tls;
 mod upload;
@@ -32,7 +33,7 @@ pub(crate) use web::WebServer;
 
 use crate::{
     digest::Digest,
-    limits::{DOCUMENT_BYTES, TAGS},
+    limits::{BLOB_ANSWER, DOCUMENT_BYTES, QUICK_ANSWER, TAGS},
     repository::Repository,
     transfer::{Credentials, endpoint::Endpoint, registry_error::RegistryError},
 };
@@ -98,7 +99,8 @@ impl Registry {
     /// Checks the credentials, without naming a repository. Returns an identity token to keep in their place, if the registry gives one.
     pub(crate) async fn log_in(&self) -> Result<Option<String>, RegistryError> {
         let scopes = Scopes::default();
-        self.client.send_ok(&Call::new(Method::GET, self.client.base().clone(), &scopes)).await?;
+        let response = self.client.send_ok(&Call::new(Method::GET, self.client.base().clone(), &scopes).patience(QUICK_ANSWER)).await?;
+        self.client.check_not_anonymous(&response).await?;
         Ok(self.client.identity_token().await)
     }
 
@@ -106,10 +108,8 @@ impl Registry {
     /// that way; a GET then gives the manifest or the reason.
     pub(crate) async fn manifest_digest(&self, which: Which<'_>) -> Result<Option<Digest>, RegistryError> {
         let scopes = Scopes::pull(&self.repository);
-        let response = self.client.send(&Call::new(Method::HEAD, self.manifest_url(which), &scopes).header(ACCEPT, MANIFEST_TYPES)).await?;
-        if !response.status().is_success() {
-            return Ok(None);
-        }
+        let call = Call::new(Method::HEAD, self.manifest_url(which), &scopes).header(ACCEPT, MANIFEST_TYPES);
+        let Some(response) = self.client.probe(call).await? else { return Ok(None) };
         Ok(match which {
             Which::Digest(digest) => Some(*digest),
             Which::Tag(_) => header(&response, "docker-content-digest").and_then(|digest| digest.parse().ok()),
@@ -120,6 +120,8 @@ impl Registry {
     pub(crate) async fn manifest(&self, which: Which<'_>) -> Result<(Bytes, Digest), RegistryError> {
         let scopes = Scopes::pull(&self.repository);
         let call = Call::new(Method::GET, self.manifest_url(which), &scopes).header(ACCEPT, MANIFEST_TYPES);
+        // After a mirror there is another address to try.
+        let call = if self.endpoint().mirror { call.patience(QUICK_ANSWER) } else { call };
         let bytes = self.client.fetch(&call, DOCUMENT_BYTES).await?;
         // The registry's own digest may be of another algorithm; ours is the name in this store.
         let digest = Digest::of(&bytes);
@@ -132,11 +134,11 @@ impl Registry {
     /// A blob from an offset on; where the registry cannot do that, from its start, and `false`. The content store verifies it.
     pub(crate) async fn blob(&self, digest: &Digest, offset: u64) -> Result<(bool, BlobStream), RegistryError> {
         let scopes = Scopes::pull(&self.repository);
-        let whole = Call::new(Method::GET, self.url(&format!("blobs/{digest}")), &scopes);
+        let whole = Call::new(Method::GET, self.url(&format!("blobs/{digest}")), &scopes).patience(BLOB_ANSWER);
         if offset > 0 {
             let response = self.client.send(&whole.clone().header(RANGE, &format!("bytes={offset}-"))).await?;
             if response.status() != StatusCode::RANGE_NOT_SATISFIABLE {
-                let response = self.client.http().success(response).await?;
+                let response = self.client.success(response).await?;
                 return Ok((response.status() == StatusCode::PARTIAL_CONTENT, body_stream(response)));
             }
         }

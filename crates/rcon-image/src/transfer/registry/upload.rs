@@ -22,18 +22,17 @@ use crate::{
             auth::Scopes,
             client::Call,
             http::header,
+            redirect::Redirects,
             retry::{Failed, Retry},
         },
     },
 };
 
 impl Registry {
-    /// Whether the repository has a blob.
+    /// Whether the repository is known to have a blob.
     pub(crate) async fn has_blob(&self, digest: &Digest) -> Result<bool, RegistryError> {
         let scopes = Scopes::push(&self.repository);
-        let response = self.client.send(&Call::new(Method::HEAD, self.url(&format!("blobs/{digest}")), &scopes)).await?;
-        // A HEAD has no body to say why it was refused. The upload that follows will.
-        Ok(response.status().is_success())
+        Ok(self.client.probe(Call::new(Method::HEAD, self.url(&format!("blobs/{digest}")), &scopes)).await?.is_some())
     }
 
     /// Links a blob from another repository of the same registry; `false` if the registry declines.
@@ -47,16 +46,12 @@ impl Registry {
 
     /// Uploads a file in one PUT, because some registries mishandle chunks. After a transient failure it begins again.
     pub(crate) async fn push_blob(&self, digest: &Digest, path: &Path, progress: &Progress) -> Result<(), RegistryError> {
-        let unreadable = |error: std::io::Error| RegistryError::Other(format!("could not read `{}`: {error}", path.display()));
         let scopes = Scopes::push(&self.repository);
         let mut retries = self.client.retries().without_time_limit();
         loop {
-            let file = File::open(path).await.map_err(unreadable)?;
-            let size = file.metadata().await.map_err(unreadable)?.len();
             let mut url = self.start_upload(&scopes).await?;
             url.query_pairs_mut().append_pair("digest", &digest.to_string());
-            let data = read(file, progress.counter(*digest, PartStep::Pushing, 0, size));
-            match self.put(url, &scopes, size, data).await {
+            match self.put_file(url, &scopes, (digest, path), progress).await {
                 Ok(()) => return Ok(()),
                 Err(failed) => retries.wait(failed).await?,
             }
@@ -80,7 +75,27 @@ impl Registry {
         location.ok_or_else(|| RegistryError::Other("it returned no upload location".to_owned()))
     }
 
-    async fn put(&self, url: Url, scopes: &Scopes, size: u64, data: BlobStream) -> Result<(), Failed> {
+    /// One attempt at an upload. The file is sent again for each redirect.
+    async fn put_file(&self, url: Url, scopes: &Scopes, (digest, path): (&Digest, &Path), progress: &Progress) -> Result<(), Failed> {
+        let unreadable = |error: std::io::Error| RegistryError::Other(format!("could not read `{}`: {error}", path.display()));
+        let (mut next, mut redirects) = (Some(url), Redirects::default());
+        while let Some(url) = next {
+            let file = File::open(path).await.map_err(unreadable)?;
+            let size = file.metadata().await.map_err(unreadable)?.len();
+            let data = read(file, progress.counter(*digest, PartStep::Pushing, 0, size));
+            next = self.put(url, scopes, (size, data), &mut redirects).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns where the upload is redirected to, if it is.
+    async fn put(
+        &self,
+        url: Url,
+        scopes: &Scopes,
+        (size, data): (u64, BlobStream),
+        redirects: &mut Redirects,
+    ) -> Result<Option<Url>, Failed> {
         let (http, authorization) = (self.client.http(), self.client.authorization(&url, scopes).await?);
         let activity = Arc::new(Notify::new());
         let taken = activity.clone();
@@ -90,10 +105,13 @@ impl Registry {
             .header(CONTENT_LENGTH, size)
             .body(Body::wrap_stream(data.inspect(move |_| taken.notify_one())));
         let response = unless_silent(http.execute(request), &activity).await?;
+        if let Some(next) = redirects.follow(&Method::PUT, &response)? {
+            return Ok(Some(next));
+        }
         // A stream cannot be replayed, so a token that has expired costs a new upload.
         let can_renew = self.client.accept_challenge(&response, scopes, authorization.as_ref()).await;
-        match http.success(response).await {
-            Ok(_) => Ok(()),
+        match self.client.success(response).await {
+            Ok(_) => Ok(None),
             Err(error) => Err(Failed { error, retry: if can_renew { Retry::Once } else { Retry::Never } }),
         }
     }

@@ -8,7 +8,7 @@ use super::{
     http::{Http, body_stream, read_body},
 };
 use crate::{
-    limits::{DOCUMENT_BYTES, REGISTRY_SILENCE},
+    limits::DOCUMENT_BYTES,
     transfer::{Credentials, RegistryError, TOKEN_USER, endpoint::Endpoint},
 };
 
@@ -38,13 +38,13 @@ impl WebServer {
         if let Some(account) = credentials.filter(|account| !account.user.is_empty() && account.user != TOKEN_USER) {
             request = request.basic_auth(&account.user, Some(&account.secret));
         }
-        let response = self.http.send(request, REGISTRY_SILENCE).await.map_err(|failed| failed.error)?;
+        let response = self.http.follow(request).await.map_err(|failed| failed.error)?;
         read_body(self.http.success(response).await?, DOCUMENT_BYTES).await
     }
 
     /// The body of a URL.
     pub(crate) async fn download(&self, url: Url) -> Result<BlobStream, RegistryError> {
-        let response = self.http.send(self.http.request(Method::GET, url, None), REGISTRY_SILENCE).await.map_err(|failed| failed.error)?;
+        let response = self.http.follow(self.http.request(Method::GET, url, None)).await.map_err(|failed| failed.error)?;
         Ok(body_stream(self.http.success(response).await?))
     }
 }
