@@ -29,6 +29,8 @@ pub const CHANGES: usize = 256;
 
 /// Most layers of an image, as Docker's: overlayfs takes them all from one page of options.
 pub const LAYERS: usize = 127;
+/// In a file of a layer that has at least this many bytes, zeros become holes and do not count towards [`UnpackLimits::ratio`].
+pub const SPARSE_FILE_BYTES: u64 = 256 << 20;
 /// Most images that one archive may bring.
 pub const IMAGES_AN_ARCHIVE: usize = 1000;
 /// An interrupted transfer that nobody has taken up again for this long is removed when the daemon starts.

@@ -107,6 +107,11 @@ impl<'input> Archive<'input> {
         Ok(read)
     }
 
+    /// Takes note that bytes which were read became a hole.
+    pub(super) fn count_hole(&mut self, bytes: u64) {
+        self.source.count_hole(bytes);
+    }
+
     fn expect(&mut self, size: u64) {
         self.data = size;
         self.padding = (BLOCK as u64 - size % BLOCK as u64) % BLOCK as u64;

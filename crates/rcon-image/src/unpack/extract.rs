@@ -3,7 +3,10 @@
 use std::{
     fs::File,
     io::{Read, Seek, SeekFrom, Write},
-    os::fd::{AsFd, BorrowedFd, OwnedFd},
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::fs::FileExt,
+    },
 };
 
 use rustix::{
@@ -16,7 +19,7 @@ use rustix::{
 
 use crate::{
     acl,
-    limits::{COPY_BYTES, PATH_BYTES, UnpackLimits, XATTR_BYTES},
+    limits::{COPY_BYTES, PATH_BYTES, SPARSE_FILE_BYTES, UnpackLimits, XATTR_BYTES},
     pack::extents::Extents,
     room::Room,
     unpack::{
@@ -36,6 +39,7 @@ use crate::{
 const REMEMBERED_BYTES: usize = 64 * 1024 * 1024;
 /// What a file takes on a disk beside its bytes, roughly.
 const ENTRY_BYTES: u64 = 4096;
+static ZEROS: [u8; COPY_BYTES] = [0; COPY_BYTES];
 
 /// Unpacks an archive into a directory, which is empty but for [`Purpose::Copy`].
 ///
@@ -198,6 +202,7 @@ impl Extractor<'_> {
     /// Writes the data of the current entry, with its holes.
     fn fill(&mut self, file: &mut File, entry: &Entry, archive: &mut Archive<'_>) -> Result<(), UnpackError> {
         match &entry.sparse {
+            None if *self.purpose == Purpose::Layer && entry.size >= SPARSE_FILE_BYTES => self.copy_with_holes(file, entry, archive),
             None => self.copy(file, u64::MAX, &entry.path, |buffer| archive.read(buffer)),
             Some(sparse) => {
                 for (begin, length) in sparse.extents(archive)? {
@@ -207,6 +212,29 @@ impl Extractor<'_> {
                 ftruncate(&*file, sparse.size).map_err(|error| UnpackError::write("write", &entry.path, error.into()))
             }
         }
+    }
+
+    /// Writes the data of the current entry, and leaves a hole for each buffer of zeros. Layers hold sparse files such as `lastlog` in full.
+    fn copy_with_holes(&mut self, file: &File, entry: &Entry, archive: &mut Archive<'_>) -> Result<(), UnpackError> {
+        let failed = |error: std::io::Error| UnpackError::write("write", &entry.path, error);
+        let mut offset = 0;
+        while offset < entry.size {
+            // Whole buffers, so that no hole shares a block with data.
+            let length = usize::try_from(entry.size - offset).unwrap_or(usize::MAX).min(self.buffer.len());
+            let mut filled = 0;
+            while filled < length {
+                filled += archive.read(&mut self.buffer[filled..length])?;
+            }
+            if self.buffer[..length] == ZEROS[..length] {
+                archive.count_hole(length as u64);
+            } else {
+                self.take_room(length as u64, &entry.path)?;
+                file.write_all_at(&self.buffer[..length], offset).map_err(failed)?;
+                self.size_bytes += length as u64;
+            }
+            offset += length as u64;
+        }
+        file.set_len(entry.size).map_err(failed)
     }
 
     /// Copies so much of what is read, or all that is left.

@@ -20,6 +20,8 @@ pub(super) struct Source<'input> {
     packed_bytes: Rc<Cell<u64>>,
     digest: DigestWriter<io::Sink>,
     offset: u64,
+    /// Zeros that became holes. They take no disk space, so the ratio leaves them out.
+    hole_bytes: u64,
     limits: UnpackLimits,
 }
 
@@ -34,6 +36,7 @@ impl<'input> Source<'input> {
             packed_bytes,
             digest: DigestWriter::new(io::sink()),
             offset: 0,
+            hole_bytes: 0,
             limits,
         })
     }
@@ -41,6 +44,10 @@ impl<'input> Source<'input> {
     /// Bytes read so far.
     pub(super) fn offset(&self) -> u64 {
         self.offset
+    }
+
+    pub(super) fn count_hole(&mut self, bytes: u64) {
+        self.hole_bytes += bytes;
     }
 
     pub(super) fn compression(&self) -> Compression {
@@ -92,7 +99,7 @@ impl<'input> Source<'input> {
             return Err(UnpackError::Limit { what: "bytes after decompression".into(), limit: limits.unpacked_bytes });
         }
         let by_ratio = self.packed_bytes.get().saturating_mul(limits.ratio).max(limits.ratio_free_bytes);
-        if self.compression != Compression::None && self.offset > by_ratio {
+        if self.compression != Compression::None && self.offset - self.hole_bytes > by_ratio {
             return Err(UnpackError::Limit { what: "times its compressed size".into(), limit: limits.ratio });
         }
         Ok(())
