@@ -1,6 +1,6 @@
 //! The JSON documents of images, read back and made: only what parses and names its parts by SHA-256 is handed on.
 
-use oci_spec::image::{ImageConfiguration, ImageManifest};
+use oci_spec::image::{Descriptor, ImageConfiguration, ImageManifest};
 use rcon_types::go_json;
 use serde_json::Value;
 
@@ -58,6 +58,15 @@ pub(crate) fn parse_digest(text: &impl ToString) -> Result<Digest, ImageError> {
 /// A new document's bytes.
 pub(crate) fn document(value: &impl serde::Serialize) -> Result<Vec<u8>, ImageError> {
     serde_json::to_vec(value).map_err(|source| ImageError::Damaged { what: "a new document".into(), source })
+}
+
+/// The bytes of a manifest with other layers. Keys are sorted, so that the same manifest always has the same digest.
+pub(crate) fn with_layers(manifest: &ImageManifest, layers: Vec<Descriptor>) -> Result<Vec<u8>, ImageError> {
+    let mut changed = manifest.clone();
+    changed.set_layers(layers);
+    let mut json = serde_json::json!(changed);
+    json.sort_all_objects();
+    document(&json)
 }
 
 pub(crate) fn spec_error(error: oci_spec::OciSpecError) -> ImageError {

@@ -81,6 +81,9 @@ pub enum ImageError {
         /// What there is.
         there: Vec<String>,
     },
+    /// An image has a placeholder for a layer, and no other image has the layer's archive.
+    #[error("the image has a placeholder or wrong content for layer {0}, and no other image of this host has that layer")]
+    Placeholder(Digest),
     /// An archive that is none of images.
     #[error("this is not an image archive: {0}")]
     Archive(String),
@@ -162,7 +165,7 @@ impl ImageError {
 
     /// Whether whoever sent something is to blame, so that another one may do better.
     pub(crate) fn is_senders_fault(&self) -> bool {
-        matches!(self, Self::Digest { .. } | Self::Damaged { .. } | Self::Archive(_) | Self::Registry { .. })
+        matches!(self, Self::Digest { .. } | Self::Damaged { .. } | Self::Archive(_) | Self::Registry { .. } | Self::Placeholder(_))
     }
 
     /// The failure as it crosses processes.
@@ -185,6 +188,7 @@ impl ImageError {
             Self::Platform { .. } => {
                 (FailureKind::NotFound, Some("choose another one with --platform, or build the image for this platform"))
             }
+            Self::Placeholder(_) => (FailureKind::FailedPrecondition, Some("pull or load its base image, and try again")),
             Self::Archive(_) => (
                 FailureKind::InvalidArgument,
                 Some("`load` takes an archive written by `save`; for a root file system use `rconctl image import`"),

@@ -18,6 +18,7 @@ mod error;
 mod health;
 mod image;
 mod index;
+mod index_walk;
 mod intents;
 mod layers;
 mod limits;

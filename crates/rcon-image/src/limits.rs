@@ -29,6 +29,8 @@ pub const CHANGES: usize = 256;
 
 /// Most layers of an image, as Docker's: overlayfs takes them all from one page of options.
 pub const LAYERS: usize = 127;
+/// Most indexes that are read to find the manifest of one image.
+pub const NESTED_INDEXES: usize = 16;
 /// In a file of a layer that has at least this many bytes, zeros become holes and do not count towards [`UnpackLimits::ratio`].
 pub const SPARSE_FILE_BYTES: u64 = 256 << 20;
 /// Most images that one archive may bring.

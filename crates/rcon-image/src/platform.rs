@@ -5,6 +5,15 @@ use std::{fmt, str::FromStr};
 use oci_spec::image::{Descriptor, ImageConfiguration};
 use thiserror::Error;
 
+/// Annotations of a manifest that describes another one, as BuildKit and containerd write them.
+const ATTESTATION_KEYS: [&str; 2] = ["vnd.docker.reference.type", "io.containerd.manifest.subject"];
+/// The values of Go's `GOOS` and `GOARCH`. A platform of one word must be one of them, as in Docker.
+const SYSTEMS: &str = "aix android darwin dragonfly freebsd hurd illumos ios js linux nacl netbsd openbsd plan9 solaris windows zos";
+const ARCHITECTURES: &str = "386 amd64 amd64p32 arm armbe arm64 arm64be loong64 mips mipsle mips64 mips64le mips64p32 mips64p32le ppc ppc64 \
+    ppc64le riscv riscv64 s390 s390x sparc sparc64 wasm";
+/// Added to the distance of a 32-bit image on a 64-bit host; more than any difference of levels.
+const OTHER_WIDTH: u16 = 256;
+
 /// A text that is no platform.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("`{0}` is not a platform such as linux/amd64 or linux/arm/v7")]
@@ -20,10 +29,10 @@ pub struct Platform {
 }
 
 impl Platform {
-    /// That of this host.
+    /// That of this host, with the level of its processor as the variant.
     #[must_use]
     pub fn host() -> Self {
-        Self::normal("linux", std::env::consts::ARCH, "")
+        Self::normal("linux", std::env::consts::ARCH, processor_level())
     }
 
     /// `linux`.
@@ -70,12 +79,21 @@ impl Platform {
 
     /// The platforms that an index has images for, without the attestations' `unknown/unknown`.
     pub(crate) fn of_index(manifests: &[Descriptor]) -> Vec<Self> {
-        let named = manifests.iter().filter_map(|manifest| manifest.platform().as_ref());
-        let normal = named.map(|found| {
-            Self::normal(&found.os().to_string(), &found.architecture().to_string(), found.variant().as_deref().unwrap_or(""))
-        });
-        let distinct: std::collections::BTreeSet<Self> = normal.filter(|platform| platform.os != "unknown").collect();
+        let distinct: std::collections::BTreeSet<Self> =
+            manifests.iter().filter(|entry| !is_attachment(entry)).filter_map(Self::of_entry).collect();
         distinct.into_iter().collect()
+    }
+
+    /// What an entry of an index is for, if it says so.
+    fn of_entry(entry: &Descriptor) -> Option<Self> {
+        let found = entry.platform().as_ref()?;
+        let found = Self::normal(&found.os().to_string(), &found.architecture().to_string(), found.variant().as_deref().unwrap_or(""));
+        (!found.os.is_empty() || !found.architecture.is_empty()).then_some(found)
+    }
+
+    /// Whether an index may have images for platforms that it does not name.
+    pub(crate) fn has_unnamed(manifests: &[Descriptor]) -> bool {
+        manifests.iter().any(|entry| !is_attachment(entry) && Self::of_entry(entry).is_none())
     }
 
     /// Whether an image for `self` is what somebody who asks for `wanted` means.
@@ -85,29 +103,63 @@ impl Platform {
     }
 
     /// How far an image for `self` is from the best for `wanted`; none where it cannot run there.
-    fn distance(&self, wanted: &Self) -> Option<u8> {
-        if (&self.os, &self.architecture) != (&wanted.os, &wanted.architecture) {
+    fn distance(&self, wanted: &Self) -> Option<u16> {
+        if self.os != wanted.os {
             return None;
         }
-        let level = |variant: &str| variant.strip_prefix('v').and_then(|digits| digits.parse::<u8>().ok()).unwrap_or(0);
-        // A machine runs what was made for its elders.
-        level(&wanted.variant).checked_sub(level(&self.variant))
-    }
-
-    /// The entry of an index for this platform.
-    pub(crate) fn choose<'index>(&self, manifests: &'index [Descriptor]) -> Option<&'index Descriptor> {
-        let distance = |manifest: &Descriptor| {
-            let found = manifest.platform().as_ref()?;
-            let found = Self::normal(&found.os().to_string(), &found.architecture().to_string(), found.variant().as_deref().unwrap_or(""));
-            found.distance(self)
-        };
-        let best = manifests.iter().filter_map(|manifest| Some((distance(manifest)?, manifest))).min_by_key(|(distance, _)| *distance);
-        match best {
-            Some((_, manifest)) => Some(manifest),
-            // Without platforms there is nothing to choose by; an index of one is that one.
-            None => manifests.first().filter(|only| manifests.len() == 1 && only.platform().is_none()),
+        let level = |variant: &str| u16::from(variant.strip_prefix('v').and_then(|digits| digits.parse::<u8>().ok()).unwrap_or(0));
+        match (wanted.architecture.as_str(), self.architecture.as_str()) {
+            // A machine runs what was made for its elders.
+            (ours, theirs) if ours == theirs => level(&wanted.variant).checked_sub(level(&self.variant)),
+            ("amd64", "386") => Some(OTHER_WIDTH),
+            ("arm64", "arm") => Some(OTHER_WIDTH + 8_u16.checked_sub(level(&self.variant))?),
+            _ => None,
         }
     }
+
+    /// How far an entry of an index is from the best for this platform; none if it does not serve. An entry without a platform is the last
+    /// resort, as in Docker.
+    pub(crate) fn rank(&self, entry: &Descriptor) -> Option<u16> {
+        if is_attachment(entry) {
+            return None;
+        }
+        Self::of_entry(entry).map_or(Some(u16::MAX), |found| found.distance(self))
+    }
+
+    /// The entries of an index that serve this platform, the best first.
+    pub(crate) fn candidates<'index>(&self, manifests: &'index [Descriptor]) -> Vec<&'index Descriptor> {
+        let mut candidates = Vec::from_iter(manifests.iter().filter(|entry| self.rank(entry).is_some()));
+        candidates.sort_by_key(|entry| self.rank(entry));
+        candidates
+    }
+}
+
+/// Whether an entry of an index says that it is the attestation of an image.
+pub(crate) fn is_attestation(entry: &Descriptor) -> bool {
+    entry.annotations().iter().flatten().any(|(key, _)| ATTESTATION_KEYS.contains(&key.as_str()))
+}
+
+/// Whether an entry of an index is an attestation, a signature or another artifact.
+fn is_attachment(entry: &Descriptor) -> bool {
+    // Some tools give an image the type of its configuration.
+    let image_types = ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+    let is_artifact = entry.artifact_type().as_ref().is_some_and(|kind| !image_types.contains(&kind.to_string().as_str()));
+    is_attestation(entry) || Platform::of_entry(entry).map_or(is_artifact, |platform| platform.os == "unknown")
+}
+
+/// The microarchitecture level of the x86-64 psABI.
+#[cfg(target_arch = "x86_64")]
+fn processor_level() -> &'static str {
+    use std::arch::is_x86_feature_detected as has;
+    let v2 = has!("cmpxchg16b") && has!("popcnt") && has!("sse3") && has!("ssse3") && has!("sse4.1") && has!("sse4.2");
+    let v3 = has!("avx") && has!("avx2") && has!("bmi1") && has!("bmi2") && has!("f16c") && has!("fma") && has!("lzcnt") && has!("movbe");
+    let v4 = has!("avx512f") && has!("avx512bw") && has!("avx512cd") && has!("avx512dq") && has!("avx512vl");
+    ["v1", "v2", "v3", "v4"][[v2, v3, v4].into_iter().take_while(|is_reached| *is_reached).count()]
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+fn processor_level() -> &'static str {
+    ""
 }
 
 impl fmt::Display for Platform {
@@ -120,15 +172,16 @@ impl fmt::Display for Platform {
 impl FromStr for Platform {
     type Err = ParsePlatformError;
 
-    /// `linux/arm64`, `linux/arm/v7`, or the architecture alone.
+    /// `linux/arm64`, `linux/arm/v7`, or a known system or architecture alone.
     fn from_str(text: &str) -> Result<Self, ParsePlatformError> {
         let parts: Vec<&str> = text.split('/').collect();
         if parts.iter().any(|part| part.is_empty() || !part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'))) {
             return Err(ParsePlatformError(text.chars().take(64).collect()));
         }
+        let is_in = |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
         match parts[..] {
-            ["linux"] => Ok(Self::host()),
-            [architecture] => Ok(Self::normal("linux", architecture, "")),
+            [os] if is_in(SYSTEMS, os) => Ok(Self::normal(os, std::env::consts::ARCH, "")),
+            [word] if is_in(ARCHITECTURES, &Self::normal("linux", word, "").architecture) => Ok(Self::normal("linux", word, "")),
             [os, architecture] => Ok(Self::normal(os, architecture, "")),
             [os, architecture, variant] => Ok(Self::normal(os, architecture, variant)),
             _ => Err(ParsePlatformError(text.chars().take(64).collect())),
@@ -156,7 +209,7 @@ mod tests {
         ] {
             assert_eq!(platform(text).to_string(), shown);
         }
-        for text in ["", "/", "linux/", "a/b/c/d", "linux/a b"] {
+        for text in ["", "/", "linux/", "a/b/c/d", "linux/a b", "nonsense", "linux-arm64"] {
             assert!(text.parse::<Platform>().is_err(), "{text}");
         }
     }
@@ -170,8 +223,15 @@ mod tests {
             {"mediaType": "m", "digest": format!("sha256:{}", "4".repeat(64)), "size": 4, "platform": {"os": "linux", "architecture": "amd64"}},
         ]))
         .unwrap();
-        let chosen = |text: &str| platform(text).choose(&index).map(Descriptor::size);
+        let chosen = |text: &str| platform(text).candidates(&index).first().map(|entry| entry.size());
         assert_eq!((chosen("amd64"), chosen("armhf"), chosen("arm/v5"), chosen("linux/arm/v5")), (Some(4), Some(3), None, Some(2)));
-        assert_eq!(chosen("arm64"), None);
+        assert_eq!((chosen("arm64"), chosen("riscv64")), (Some(3), None));
+    }
+
+    #[test]
+    fn the_host_has_the_level_of_its_processor() {
+        let has_v2 = std::fs::read_to_string("/proc/cpuinfo").unwrap().contains(" sse4_2");
+        assert_eq!(platform("linux/amd64/v2").fits(&Platform::host()), has_v2);
+        assert_eq!(platform("linux").variant(), "");
     }
 }

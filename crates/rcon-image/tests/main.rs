@@ -1,4 +1,5 @@
 //! The integration tests of `rcon-image`, as one program: each file beside this one is a module.
 
+mod layers;
 mod store;
 mod unpack;

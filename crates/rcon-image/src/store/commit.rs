@@ -64,6 +64,7 @@ impl ImageStore {
 
         let unpacked = self.layers.unpack(self.content.open_blob(&digest)?, &[])?;
         let report = unpacked.report.clone();
+        self.verified_layers().insert((digest, report.diff_id));
         let mut next = read_configuration(&self.content, &parent.id)?;
         let mut diffs = diff_ids(&next)?;
         diffs.push(report.diff_id);

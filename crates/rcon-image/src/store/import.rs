@@ -86,6 +86,7 @@ impl ImageStore {
         let UnpackReport { diff_id, media_type, .. } = self.unpack_unknown(pins, &blob)?;
         let is_portable = self.compression_of(&blob)?.has_media_type();
         let (blob, bytes) = if is_portable { (blob, bytes) } else { self.put_decompressed(pins, &self.content.open_blob(&blob)?)? };
+        self.verified_layers().insert((blob, diff_id));
         let created_ms = rcon_clock::now_ms();
         let comment = if request.message.is_empty() { "imported from a root file system" } else { &request.message };
         let mut configuration = configuration(defaults, &diff_id, created_ms, comment);
@@ -101,7 +102,7 @@ impl ImageStore {
         self.put(pins, &document(&manifest(config, vec![layer]).map_err(spec_error)?)?)
     }
 
-    fn compression_of(&self, blob: &Digest) -> Result<Compression, ImageError> {
+    pub(super) fn compression_of(&self, blob: &Digest) -> Result<Compression, ImageError> {
         Compression::of(&self.content.open_blob(blob)?).map_err(ImageError::io("read", self.content.path(blob)))
     }
 

@@ -20,22 +20,20 @@ use serde::Deserialize;
 use crate::{
     compression::Compression,
     digest::{Digest, ImageId},
-    documents::{blobs, document, parse, parse_digest, read_manifest, spec_error},
+    documents::{diff_ids, document, parse_digest, read_configuration, read_manifest, spec_error},
     error::ImageError,
     image::{descriptor, manifest},
+    index_walk::IndexWalk,
     layers::Unpacked,
     limits::{COPY_BYTES, DOCUMENT_BYTES, IMAGES_AN_ARCHIVE},
     pins::Pins,
-    platform::Platform,
+    platform::{Platform, is_attestation},
     reference::Reference,
     store::{
         ImageStore, Names,
         save::{NAME, REF_NAME, blob_path},
     },
 };
-
-/// Annotations of a manifest that describes another one, as BuildKit and containerd write them.
-const ATTESTATION_KEYS: [&str; 2] = ["vnd.docker.reference.type", "io.containerd.manifest.subject"];
 
 /// An image that an archive brought.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +63,8 @@ struct Loading<'store> {
     platform: &'store Platform,
     /// Images so far: by id, the manifest and the names.
     found: BTreeMap<ImageId, (Digest, BTreeSet<Reference>)>,
+    /// Layers of `manifest.json` so far, by diff id.
+    layers: BTreeMap<Digest, Descriptor>,
 }
 
 impl ImageStore {
@@ -75,11 +75,12 @@ impl ImageStore {
     pub fn load(&self, input: &mut dyn Read, platform: &Platform) -> Result<Vec<Loaded>, ImageError> {
         let unpacked = self.unpack_stream(input)?;
         let archive = Layout::open(&unpacked.root())?;
-        let mut loading = Loading { store: self, pins: self.pins(), archive, platform, found: BTreeMap::new() };
+        let mut loading = Loading { store: self, pins: self.pins(), archive, platform, found: BTreeMap::new(), layers: BTreeMap::new() };
         loading.take_all()?;
         // All layers first: an image whose neighbour is bad is not taken either.
         for (manifest, _) in loading.found.values() {
             self.unpack_layers(&loading.pins, manifest)?;
+            self.whole_manifest(&loading.pins, manifest)?;
         }
         let mut loaded = Vec::new();
         for (id, (manifest, references)) in loading.found {
@@ -133,25 +134,42 @@ impl Loading<'_> {
 
     /// An image of an OCI layout. An index in the index is an image for several machines.
     fn take_oci(&mut self, entry: &Descriptor) -> Result<(), ImageError> {
-        let mut digest = parse_digest(entry.digest())?;
-        let mut bytes = self.archive.blob(&digest)?;
-        if is_index(&bytes) {
-            let index: ImageIndex = parse(&bytes, || format!("index {digest}"))?;
-            let chosen = self.platform.choose(index.manifests()).ok_or_else(|| no_platform(entry, self.platform, index.manifests()))?;
-            digest = parse_digest(chosen.digest())?;
-            bytes = self.archive.blob(&digest)?;
-        }
+        let (digest, bytes) = self.select(entry)?;
         let found = self.store.put(&self.pins, &bytes)?;
         if found != digest {
             return Err(ImageError::Digest { expected: digest, found });
         }
         let manifest = read_manifest(&self.store.content, &digest)?;
-        for blob in blobs(&manifest) {
-            self.take_file(&self.archive.file(&blob_path(&blob))?, Some(blob))?;
-        }
         let id = parse_digest(manifest.config().digest())?;
+        self.take_file(&self.archive.file(&blob_path(&id))?, Some(id))?;
+        for layer in self.store.plan_layers(&digest)? {
+            let path = blob_path(&layer.blob);
+            self.store.pin(&self.pins, layer.blob);
+            self.store.pin(&self.pins, layer.chain_id);
+            let is_here = self.store.content.contains(&layer.blob) || self.store.has_layer(&layer.chain_id);
+            if !is_here || self.archive.has_content(&path)? {
+                self.take_file(&self.archive.file(&path)?, Some(layer.blob))?;
+            }
+        }
         self.found.entry(id).or_insert_with(|| (digest, BTreeSet::new())).1.extend(name_of(entry));
         Ok(())
+    }
+
+    /// The manifest for our platform that an entry leads to. An archive may have only some of the images that its indexes list.
+    fn select(&self, entry: &Descriptor) -> Result<(Digest, Vec<u8>), ImageError> {
+        let image = name_of(entry).map_or_else(|| entry.digest().to_string(), |name| name.to_string());
+        let (mut walk, mut digest, mut missing) = (IndexWalk::new(image, self.platform), parse_digest(entry.digest())?, None);
+        loop {
+            match self.archive.blob(&digest) {
+                Ok(bytes) if is_index(&bytes) => walk.enter(&bytes)?,
+                Ok(bytes) => return Ok((digest, bytes)),
+                Err(error) => missing = missing.or(Some(error)),
+            }
+            match walk.next_entry() {
+                Ok(next) => digest = parse_digest(next.digest())?,
+                Err(error) => return Err(missing.unwrap_or(error)),
+            }
+        }
     }
 
     /// An image as `docker save` writes it: its manifest is made here.
@@ -164,18 +182,32 @@ impl Loading<'_> {
             known.extend(names);
             return Ok(());
         }
+        let diff_ids = diff_ids(&read_configuration(&self.store.content, &id)?)?;
         let mut layers = Vec::new();
-        for path in &image.layers {
-            let file = self.archive.file(path)?;
-            let compression = Compression::of(&file).map_err(ImageError::io("read", path))?;
-            let (digest, bytes) =
-                if compression.has_media_type() { self.take_file(&file, None)? } else { self.store.put_decompressed(&self.pins, &file)? };
-            layers.push(descriptor(compression.media_type(), &digest, bytes).map_err(spec_error)?);
+        for (position, path) in image.layers.iter().enumerate() {
+            layers.push(self.take_layer(path, diff_ids.get(position))?);
         }
         let config = descriptor("application/vnd.oci.image.config.v1+json", &id, configuration.len() as u64).map_err(spec_error)?;
         let manifest = self.store.put(&self.pins, &document(&manifest(config, layers).map_err(spec_error)?)?)?;
         self.found.insert(id, (manifest, names.into_iter().collect()));
         Ok(())
+    }
+
+    /// A layer of `manifest.json`. Its file may be empty or missing if the host or an earlier image of the archive has the layer.
+    fn take_layer(&mut self, path: &str, diff_id: Option<&Digest>) -> Result<Descriptor, ImageError> {
+        if let Some(diff_id) = diff_id
+            && !self.archive.has_content(path)?
+            && let Some(known) = self.layers.get(diff_id).cloned().or_else(|| self.store.stored_layer(&self.pins, diff_id))
+        {
+            return Ok(known);
+        }
+        let file = self.archive.file(path)?;
+        let compression = Compression::of(&file).map_err(ImageError::io("read", path))?;
+        let (digest, bytes) =
+            if compression.has_media_type() { self.take_file(&file, None)? } else { self.store.put_decompressed(&self.pins, &file)? };
+        let layer = descriptor(compression.media_type(), &digest, bytes).map_err(spec_error)?;
+        self.layers.extend(diff_id.map(|diff_id| (*diff_id, layer.clone())));
+        Ok(layer)
     }
 
     fn take_file(&self, file: &File, expected: Option<Digest>) -> Result<(Digest, u64), ImageError> {
@@ -189,16 +221,15 @@ fn parse_listing<T: serde::de::DeserializeOwned>(bytes: &[u8], name: &str) -> Re
     go_json::from_slice(decode_lossy(bytes).as_bytes()).map_err(|error| ImageError::Archive(format!("its {name} is malformed: {error}")))
 }
 
-/// Whether an entry of `index.json` is an image to load: not an attestation, and not one for another machine where the name also has one
-/// for ours.
+/// Whether an entry of `index.json` is an image to load: not an attestation, and not one for a platform where the name also has a better
+/// one.
 fn is_wanted(entry: &Descriptor, entries: &[Descriptor], platform: &Platform) -> bool {
-    let is_attestation = entry.annotations().iter().flatten().any(|(key, _)| ATTESTATION_KEYS.contains(&key.as_str()));
-    if is_attestation || entry.platform().is_none() {
-        return !is_attestation;
+    if is_attestation(entry) || entry.platform().is_none() {
+        return !is_attestation(entry);
     }
-    let name = name_of(entry);
-    let fits = |entry: &Descriptor| platform.choose(std::slice::from_ref(entry)).is_some();
-    fits(entry) || !entries.iter().any(|other| fits(other) && name_of(other) == name)
+    let (name, rank) = (name_of(entry), platform.rank(entry));
+    let is_better = |other: &Descriptor| platform.rank(other).is_some_and(|theirs| rank.is_none_or(|ours| theirs < ours));
+    !entries.iter().any(|other| is_better(other) && name_of(other) == name)
 }
 
 fn limited<T>(images: &[T]) -> Result<&[T], ImageError> {
@@ -215,17 +246,6 @@ pub(crate) fn is_index(bytes: &[u8]) -> bool {
         manifests: Option<serde::de::IgnoredAny>,
     }
     serde_json::from_slice::<Probe>(bytes).is_ok_and(|probe| probe.manifests.is_some())
-}
-
-fn no_platform(entry: &Descriptor, wanted: &Platform, there: &[Descriptor]) -> ImageError {
-    let image = name_of(entry).map_or_else(|| entry.digest().to_string(), |name| name.to_string());
-    ImageError::Platform { image, wanted: wanted.to_string(), there: platforms(there) }
-}
-
-/// The machines that an index has images for.
-pub(crate) fn platforms(manifests: &[Descriptor]) -> Vec<String> {
-    let known = manifests.iter().filter_map(|manifest| manifest.platform().as_ref());
-    known.map(|platform| format!("{}/{}", platform.os(), platform.architecture())).filter(|text| text != "unknown/unknown").collect()
 }
 
 /// What an index calls an image. Some write the whole name where the specification has the tag alone; a mere tag names nothing.
@@ -246,6 +266,12 @@ impl Layout {
 
     fn file(&self, path: &str) -> Result<File, ImageError> {
         self.find(path)?.ok_or_else(|| ImageError::Archive(format!("`{}` is missing", path.escape_debug())))
+    }
+
+    /// Whether a file is there and not empty.
+    fn has_content(&self, path: &str) -> Result<bool, ImageError> {
+        let Some(file) = self.find(path)? else { return Ok(false) };
+        Ok(file.metadata().map_err(ImageError::io("stat", path))?.len() > 0)
     }
 
     fn find(&self, path: &str) -> Result<Option<File>, ImageError> {

@@ -4,8 +4,10 @@
 //! away what nobody needs. [`crate::Transfers`] brings content from registries and other nodes through the same doors.
 
 mod commit;
+mod compress;
 mod describe;
 mod import;
+mod layer_blobs;
 mod load;
 mod publish;
 mod remove;
@@ -20,10 +22,11 @@ use std::{
 };
 
 pub use commit::CommitRequest;
+pub(crate) use compress::gzipped_layer;
 pub use describe::{ImageDetails, Step};
 pub use import::{ImportRequest, Imported};
 pub use load::Loaded;
-pub(crate) use load::{is_index, platforms};
+pub(crate) use load::is_index;
 pub use publish::Names;
 pub use remove::{Collected, PruneFilter, Pruned, Removed, Usage};
 pub use unindexed::{UnindexedImage, unindexed_images};
@@ -77,6 +80,8 @@ pub struct ImageStore {
     pins: Arc<PinTable>,
     /// Layers being unpacked, by chain id.
     unpacking: Turns<Mutex<()>>,
+    /// Stored blobs, each with the digest that it was found to have after decompression.
+    verified: Mutex<BTreeSet<(Digest, Digest)>>,
 }
 
 impl ImageStore {
@@ -121,6 +126,7 @@ impl ImageStore {
             sweep: RwLock::new(()),
             pins: Arc::default(),
             unpacking: Turns::default(),
+            verified: Mutex::default(),
         })
     }
 

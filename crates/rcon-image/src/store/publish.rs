@@ -64,6 +64,7 @@ impl ImageStore {
         if unpacked.report.diff_id != layer.diff_id {
             return Err(ImageError::Digest { expected: layer.diff_id, found: unpacked.report.diff_id });
         }
+        self.verified_layers().insert((layer.blob, layer.diff_id));
         self.layers.commit(unpacked, &layer.chain_id).map(|()| true)
     }
 
@@ -92,7 +93,7 @@ impl ImageStore {
     /// All its blobs must be there and pinned. An image that is there already keeps the names that it has.
     pub(crate) fn publish(&self, pins: &Pins, manifest: &Digest, names: Names) -> Result<Published, ImageError> {
         self.unpack_layers(pins, manifest)?;
-        let entry = IndexEntry { manifest: *manifest, references: names.references, digests: names.digests };
+        let entry = IndexEntry { manifest: self.whole_manifest(pins, manifest)?, references: names.references, digests: names.digests };
         let mut image = load_image(&self.content, &self.layers, entry)?;
         let mut images = self.images();
         let mut next = images.clone();

@@ -10,6 +10,7 @@ use crate::{
     documents::{blobs, read_manifest},
     error::ImageError,
     image::Image,
+    index_walk::nested_indexes,
     reference::Reference,
     store::{ImageStore, find},
 };
@@ -147,7 +148,7 @@ impl ImageStore {
     }
 
     /// Removes a blob of an operation that failed, if it was that one's alone.
-    pub(super) fn forget_unless_needed(&self, blob: &Digest) {
+    pub(crate) fn forget_unless_needed(&self, blob: &Digest) {
         let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
         let images = self.images();
         let has =
@@ -176,10 +177,17 @@ impl ImageStore {
         let mut used_blobs: BTreeSet<Digest> = self.pins.all();
         let mut used_layers = used_blobs.clone();
         used_layers.extend(keep);
+        let mut visited = BTreeSet::new();
         for image in images.values() {
             used_blobs.extend([image.id, image.manifest]);
             // Indexes: other nodes need them to verify a pinned name.
-            used_blobs.extend(image.digests.iter().map(|known| known.digest));
+            let mut documents = Vec::from_iter(image.digests.iter().map(|known| known.digest));
+            while let Some(digest) = documents.pop() {
+                used_blobs.insert(digest);
+                if digest != image.manifest && visited.insert(digest) {
+                    documents.extend(self.content.document(&digest).map(|document| nested_indexes(&document)).unwrap_or_default());
+                }
+            }
             used_blobs.extend(blobs(&read_manifest(&self.content, &image.manifest)?));
             used_layers.extend(&image.layers);
         }
@@ -187,6 +195,7 @@ impl ImageStore {
             used_blobs.extend(&image.blobs);
             used_layers.extend(&image.layers);
         }
+        self.verified_layers().retain(|(blob, _)| used_blobs.contains(blob));
         let mut collected = Collected::default();
         for blob in self.content.list()?.into_iter().filter(|blob| !used_blobs.contains(blob)) {
             collected.bytes += self.content.size(&blob).unwrap_or(0);

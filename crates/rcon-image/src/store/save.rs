@@ -43,6 +43,7 @@ impl ImageStore {
             append(&mut archive, directory, 0, &mut io::empty())?;
         }
         for (image, names) in chosen.values() {
+            let image = &Image { manifest: self.whole_manifest(&pins, &image.manifest)?, ..(**image).clone() };
             let manifest = read_manifest(&self.content, &image.manifest)?;
             for blob in std::iter::once(image.manifest).chain(blobs(&manifest)) {
                 self.pin(&pins, blob);

@@ -8,24 +8,26 @@ use futures::{
     future::{self, Either},
     stream,
 };
-use oci_spec::image::{ImageIndex, ImageManifest};
+use oci_spec::image::ImageManifest;
 use tokio::time::timeout;
 
 use crate::{
     digest::Digest,
-    documents::{LayerPlan, blobs, layer_plans, parse, parse_digest, read_configuration},
+    documents::{LayerPlan, blobs, layer_plans, parse, parse_digest, read_configuration, read_manifest},
     error::ImageError,
     image::Image,
+    index_walk::{IndexWalk, names_index},
     limits::{DOCUMENT_BYTES, REGISTRY_HEAD_START},
     pins::Pins,
     platform::Platform,
     reference::{ImageName, RepositoryDigest},
-    store::{Names, is_index, platforms},
+    store::{ImageStore, Names, is_index},
     transfer::{
         Credentials, Inner, PartStep, Progress, Reach, RegistryError, Transfers, blocking,
         documents::NamedDocument,
         fetch::Wanted,
         registry::{Registry, Which},
+        registry_error::one_line,
     },
 };
 
@@ -63,8 +65,9 @@ struct Found {
     /// What the name means.
     digest: Digest,
     manifest: Bytes,
-    /// The index that `digest` names, if it names one. It is stored, so that other nodes can verify the digest without the registry.
-    index: Option<Bytes>,
+    /// The documents that lead from `digest` to the manifest. They are stored, so that other nodes can verify the digest without the
+    /// registry.
+    links: Vec<Bytes>,
     /// Where registries have it.
     digests: Vec<RepositoryDigest>,
 }
@@ -104,6 +107,12 @@ impl Transfers {
             Ok((store.publish(&pins, &manifest, names)?.image, !known))
         })
         .await?;
+        if !image.platform.fits(&request.platform) {
+            // Docker's wording; it also keeps the image.
+            let (found, wanted) = (&image.platform, &request.platform);
+            let mismatch = format!("its platform ({found}) does not match the specified platform ({wanted})");
+            progress.note(format!("WARNING: image with reference {name} was found but {mismatch}")).await;
+        }
         Ok(Pulled { image, digest: found.digest, is_new })
     }
 }
@@ -148,11 +157,6 @@ impl Inner {
     /// Asks other nodes for a name's manifest.
     async fn find_on_nodes(&self, pins: &Arc<Pins>, request: &PullRequest, reach: Reach) -> Option<Found> {
         let image = self.peers.get()?.image(&request.name, Some(&request.platform), reach).await?;
-        // A node is believed no more than a registry: a digest means this manifest, or an index that lists it.
-        let index = match request.name.digest.filter(|wanted| *wanted != image.manifest) {
-            Some(digest) => Some(self.cluster_document(digest).await.filter(|index| lists(index, &image.manifest))?),
-            None => None,
-        };
         let wanted = Wanted { digest: image.manifest, bytes: image.manifest_bytes };
         if wanted.bytes > DOCUMENT_BYTES {
             return None;
@@ -166,11 +170,41 @@ impl Inner {
         match read {
             Ok(manifest) => {
                 let digest = request.name.digest.unwrap_or(wanted.digest);
-                Some(Found { registry: None, fallback: Some(0), digest, manifest: manifest.into(), index, digests: image.digests })
+                let links = self.links(digest, &manifest, &request.platform).await?;
+                Some(Found { registry: None, fallback: Some(0), digest, manifest: manifest.into(), links, digests: image.digests })
             }
             Err(error) => {
                 tracing::warn!(image = %request.name, %error, "a node has an image but does not serve it");
                 None
+            }
+        }
+    }
+
+    /// The documents that prove that a digest means a node's manifest: a node is believed no more than a registry. The digest may be of
+    /// that manifest, of an index that lists it for the platform, or of a manifest that has the same image with other compression.
+    async fn links(&self, digest: Digest, manifest: &[u8], platform: &Platform) -> Option<Vec<Bytes>> {
+        let target = Digest::of(manifest);
+        if digest == target {
+            return Some(Vec::new());
+        }
+        let named = self.cluster_document(digest).await?;
+        if !is_index(&named) {
+            return (image_id(&named)? == image_id(manifest)?).then(|| vec![named]);
+        }
+        let mut walk = IndexWalk::new(String::new(), platform);
+        walk.enter(&named).ok()?;
+        let mut links = vec![named];
+        loop {
+            let entry = walk.next_entry().ok()?;
+            let listed = parse_digest(entry.digest()).ok()?;
+            if listed == target {
+                return Some(links);
+            }
+            if names_index(&entry)
+                && let Some(nested) = self.cluster_document(listed).await
+            {
+                walk.enter(&nested).ok()?;
+                links.push(nested);
             }
         }
     }
@@ -181,11 +215,10 @@ impl Inner {
         loop {
             let NamedDocument { registry, position, bytes, digest } = self.named_document(name, credentials.as_ref(), first).await?;
             let fallback = registry.endpoint().mirror.then_some(position + 1);
-            let index = is_index(&bytes).then(|| bytes.clone());
             match (self.select(&registry, name, platform, bytes).await, fallback) {
-                (Ok(manifest), _) => {
+                (Ok((manifest, links)), _) => {
                     let digests = vec![RepositoryDigest { repository: name.reference.repository().clone(), digest }];
-                    return Ok(Found { registry: Some(registry), fallback, digest, manifest, index, digests });
+                    return Ok(Found { registry: Some(registry), fallback, digest, manifest, links, digests });
                 }
                 (Err(ImageError::Pull { .. }), Some(next)) => first = next,
                 (Err(error), _) => return Err(error),
@@ -193,17 +226,24 @@ impl Inner {
         }
     }
 
-    /// The manifest for a platform, where a document is an index.
-    async fn select(&self, registry: &Registry, name: &ImageName, platform: &Platform, mut bytes: Bytes) -> Result<Bytes, ImageError> {
+    /// The manifest for a platform, and the indexes that were read to find it.
+    async fn select(
+        &self,
+        registry: &Registry,
+        name: &ImageName,
+        platform: &Platform,
+        mut bytes: Bytes,
+    ) -> Result<(Bytes, Vec<Bytes>), ImageError> {
         let failed = |source| ImageError::Pull { image: name.to_string(), host: registry.endpoint().host.clone(), source };
-        if is_index(&bytes) {
-            let index: ImageIndex = parse(&bytes, || format!("the index of {name}"))?;
-            let chosen = platform.choose(index.manifests()).ok_or_else(|| ImageError::Platform {
-                image: name.to_string(),
-                wanted: platform.to_string(),
-                there: platforms(index.manifests()),
+        let (mut walk, mut indexes) = (IndexWalk::new(name.to_string(), platform), Vec::new());
+        while is_index(&bytes) {
+            walk.enter(&bytes).map_err(|error| match error {
+                ImageError::Damaged { source, .. } => failed(RegistryError::Other(one_line(&format!("its index is malformed: {source}")))),
+                ImageError::Archive(reason) => failed(RegistryError::Other(reason)),
+                other => other,
             })?;
-            let digest = parse_digest(chosen.digest())?;
+            indexes.push(bytes);
+            let digest = parse_digest(walk.next_entry()?.digest())?;
             bytes = match self.local_document(digest).await {
                 Some(bytes) => bytes,
                 None => registry.manifest(Which::Digest(&digest)).await.map_err(failed)?.0,
@@ -211,7 +251,7 @@ impl Inner {
         }
         match why_not_an_image(&bytes) {
             Some(reason) => Err(failed(RegistryError::Other(reason))),
-            None => Ok(bytes),
+            None => Ok((bytes, indexes)),
         }
     }
 
@@ -223,11 +263,15 @@ impl Inner {
         if configuration.bytes > DOCUMENT_BYTES || blobs(&manifest).len() != manifest.layers().len() + 1 {
             return Err(ImageError::Archive(format!("the manifest {digest} does not describe an image")));
         }
+        let (store, ours) = (self.store.clone(), pins.clone());
+        if let Some(stored) = blocking(move || pushed_from_here(&store, &ours, configuration.digest, digest)).await? {
+            return Ok(stored);
+        }
         self.fetch(pins, found.registry.as_ref(), configuration, &Progress::default()).await?;
-        let (store, ours, bytes, index) = (self.store.clone(), pins.clone(), found.manifest.clone(), found.index.clone());
+        let (store, ours, bytes, links) = (self.store.clone(), pins.clone(), found.manifest.clone(), found.links.clone());
         let layers = blocking(move || {
             store.put(&ours, &bytes)?;
-            index.map(|index| store.put(&ours, &index)).transpose()?;
+            links.iter().try_for_each(|link| store.put(&ours, link).map(drop))?;
             layer_plans(&manifest, &read_configuration(store.content(), &configuration.digest)?)
         })
         .await?;
@@ -252,17 +296,35 @@ impl Inner {
         }
         let (store, ours) = (self.store.clone(), pins.clone());
         // One that must wait for those below it is unpacked when all are here.
-        blocking(move || store.unpack_layer(&ours, &layer, None)).await?;
+        let holds_layer = blocking(move || store.unpack_layer(&ours, &layer, None).map(|_| store.holds_layer(&layer))).await?;
+        // An empty placeholder is replaced later. Other wrong content is refused, also where the layer was here before.
+        if !holds_layer && layer.blob_bytes > 0 {
+            let reason = RegistryError::Other(format!("its blob {} does not contain the layer {}", layer.blob, layer.diff_id));
+            return Err(ImageError::registry(
+                "use the image of",
+                from.map_or("another node", |from| from.endpoint().host.as_str()),
+                reason,
+            ));
+        }
         progress.part(layer.blob, if existed { PartStep::Exists } else { PartStep::Complete }, layer.blob_bytes).await;
         Ok(())
     }
 }
 
-/// Whether a document is an index with this manifest.
-fn lists(index: &[u8], manifest: &Digest) -> bool {
-    let entries =
-        |index: ImageIndex| index.manifests().iter().any(|entry| parse_digest(entry.digest()).is_ok_and(|digest| digest == *manifest));
-    parse(index, String::new).is_ok_and(entries)
+/// The stored manifest of an image that was pushed with compressed layers as the manifest `pushed`. Its blobs are pinned. Blocks.
+fn pushed_from_here(store: &ImageStore, pins: &Pins, id: Digest, pushed: Digest) -> Result<Option<Digest>, ImageError> {
+    let is_it = |image: &Arc<Image>| image.id == id && image.manifest != pushed && image.digests.iter().any(|known| known.digest == pushed);
+    let Some(image) = store.list().into_iter().find(is_it) else { return Ok(None) };
+    let Ok(stored) = store.whole_manifest(pins, &image.manifest) else { return Ok(None) };
+    for blob in blobs(&read_manifest(store.content(), &stored)?).into_iter().chain([stored]) {
+        store.pin(pins, blob);
+    }
+    Ok(Some(stored))
+}
+
+/// The digest of a manifest's configuration.
+fn image_id(manifest: &[u8]) -> Option<Digest> {
+    parse_digest(parse::<ImageManifest>(manifest, String::new).ok()?.config().digest()).ok()
 }
 
 /// Registries also hold charts, signatures and manifests of the obsolete schema 1.

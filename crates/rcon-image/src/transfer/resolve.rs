@@ -155,11 +155,11 @@ impl Inner {
         resolved(name.digest.unwrap_or(image.manifest), Vec::new())
     }
 
-    /// The platforms of an index's entries, or the one in a manifest's configuration.
+    /// The platforms of an index's entries, or the one in a manifest's configuration. None if they are not all known.
     pub(super) async fn platforms_of(&self, document: &Bytes, registry: Option<&Registry>) -> Option<Vec<Platform>> {
         if is_index(document) {
             let index: ImageIndex = parse(document, String::new).ok()?;
-            return Some(Platform::of_index(index.manifests()));
+            return (!Platform::has_unnamed(index.manifests())).then(|| Platform::of_index(index.manifests()));
         }
         let manifest: ImageManifest = parse(document, String::new).ok()?;
         let digest = parse_digest(manifest.config().digest()).ok()?;

@@ -79,8 +79,12 @@ impl Blobs for BlobsService {
         let asked = request.into_inner();
         let store = self.transfers.store().clone();
         let found = tokio::task::spawn_blocking(move || {
-            let platform = asked.platform.parse().ok();
+            let platform = asked.platform.parse::<rcon_image::Platform>().ok();
             let image = store.resolve_for(&asked.image, platform.as_ref()).ok()?;
+            // A 32-bit copy would run there too, but the registry may have a better image.
+            if platform.is_some_and(|wanted| wanted.architecture() != image.platform.architecture()) {
+                return None;
+            }
             let manifest_bytes = store.content().size(&image.manifest).ok()?;
             Some(v1::FindImageResponse {
                 manifest: image.manifest.to_bytes().to_vec().into(),

@@ -42,6 +42,7 @@ impl PullProgress {
     /// The lines for one update of the pull of `name`.
     pub fn lines(&mut self, name: &Name, update: v1::TransferUpdate) -> Vec<Value> {
         match update.update {
+            Some(Update::Note(note)) if note.starts_with("WARNING: ") => vec![status_line(&note)],
             Some(Update::Note(_)) => {
                 let id = name.tag.clone().unwrap_or_else(|| name.to_string());
                 vec![json!({"status": format!("Pulling from {}", name.path), "id": id})]
