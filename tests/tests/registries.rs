@@ -1,11 +1,11 @@
 //! Registries as they are: with tokens, outages, rate limits, mirrors, certificates of their own, and behind slow links.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{
     Cluster, IMAGE, eventually, machine_can,
-    registry::{Layout, Registry, Security, TokenService, Troublemaker},
+    registry::{Hub, Layout, Registry, Security, TokenRequest, TokenService, Troublemaker, response},
 };
 
 /// A host with an image, a registry on its loopback, and a proxy in front of that.
@@ -129,6 +129,123 @@ fn an_unchanged_image_costs_no_download_of_its_manifest() {
     scene.proxy.refuse("HEAD", 405);
     scene.run("pull REGISTRY/web:1").unwrap();
     assert_eq!(scene.count("GET /v2/web/manifests/"), 1, "a registry without HEAD is asked by GET");
+}
+
+#[test]
+fn a_registry_shaped_like_docker_hub_serves_anonymous_pulls_within_its_limit() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    let (h1, hub) = (cluster.rconctl("h1"), Hub::start(&cluster.lab, "h1"));
+    let name = format!("{}/library/web", hub.front.address);
+    assert_eq!(h1.run(&["run", "--rm", "--network", "none", &name]).unwrap(), "the second page");
+    assert_eq!(hub.tokens().requests(), [TokenRequest::Anonymous]);
+    assert_eq!(hub.remaining(), 98, "the index and one manifest");
+    assert_eq!(hub.cdn.requests().len(), 8, "two hops for the configuration and for each layer");
+
+    hub.set_remaining(0);
+    assert!(h1.run(&["pull", &name]).unwrap().contains("up to date"));
+    h1.run(&["rmi", &name]).unwrap();
+    let complaint = h1.fail(&["pull", &name]).unwrap();
+    assert!(complaint.contains("pull rate limit") && complaint.contains("21600 s") && complaint.contains("log in"), "{complaint}");
+    hub.set_remaining(100);
+    assert!(h1.fail(&["pull", &format!("{}/team/private", hub.front.address)]).unwrap().contains("denied"));
+}
+
+#[test]
+fn a_name_that_redirects_gets_anonymous_tokens_and_its_login_stays_with_it() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    let (h1, hub) = (cluster.rconctl("h1"), Hub::start(&cluster.lab, "h1"));
+    let alias = Troublemaker::before(&cluster.lab, "h1", &hub.front.address, "127.0.0.1");
+    let target = hub.front.address.clone();
+    alias.intercept(move |request, _| Some(response(307, &[&format!("Location: http://{target}{}", request.split_once(' ')?.1)], b"")));
+    let logins = cluster.lab.directory().join("docker");
+    fs::create_dir(&logins).unwrap();
+    // The registry's account, in base64.
+    fs::write(logins.join("config.json"), format!(r#"{{"auths": {{"{}": {{"auth": "YW5uOnNlY3JldA=="}}}}}}"#, alias.address)).unwrap();
+    let logins = logins.to_str().unwrap();
+
+    h1.run(&["--config", logins, "pull", &format!("{}/library/web", alias.address)]).unwrap();
+    for command in [vec!["pull", &format!("{}/team/private", alias.address)], vec!["login", "-u", "ann", "-p", "wrong", &alias.address]] {
+        let complaint = h1.fail(&[&["--config", logins][..], &command[..]].concat()).unwrap();
+        assert!(complaint.contains("gets no credentials"), "{complaint}");
+    }
+    assert!(hub.tokens().requests().iter().all(|request| *request == TokenRequest::Anonymous));
+}
+
+#[test]
+fn a_front_end_that_fails_head_requests_and_redirects_writes_serves_a_push_and_a_pull() {
+    let Some(scene) = Scene::new(Security::None) else { return };
+    let target = scene.registry.address.clone();
+    scene.proxy.intercept(move |request, _| match request.split_once(' ')? {
+        ("HEAD", _) => Some(response(500, &[], b"")),
+        ("PUT", path) => Some(response(307, &[&format!("Location: http://{target}{path}")], b"")),
+        _ => None,
+    });
+    scene.push_as("web:1");
+    scene.remove_images();
+    scene.run("pull REGISTRY/web:1").unwrap();
+
+    scene.proxy.intercept(|request, _| Some(response(302, &[&format!("Location: {}", request.split_once(' ')?.1)], b"")));
+    assert!(scene.run("pull REGISTRY/web:1").unwrap_err().contains("redirects more than 10 times"));
+}
+
+#[test]
+fn a_pull_waits_for_a_cache_that_answers_after_more_than_half_a_minute() {
+    let Some(scene) = Scene::new(Security::None) else { return };
+    scene.push_as("web:1");
+    let id = scene.run(&format!("image inspect --format '{{{{.Id}}}}' {IMAGE}")).unwrap();
+    scene.remove_images();
+    let cache = Troublemaker::before(&scene.cluster.lab, "h1", &scene.registry.address, "127.0.0.1");
+    cache.delay(Duration::from_secs(32));
+    let target = cache.address.clone();
+    scene.proxy.intercept(move |request, _| {
+        let path = request.strip_prefix("GET ").filter(|path| path.contains("/blobs/") && !path.contains(id.trim()))?;
+        Some(response(307, &[&format!("Location: http://{target}{path}")], b""))
+    });
+    scene.run("pull REGISTRY/web:1").unwrap();
+    assert_eq!(cache.requests().len(), 1);
+}
+
+#[test]
+fn a_plain_layer_is_pushed_compressed_once_and_the_image_stays_as_it_is_stored() {
+    let Some(scene) = Scene::new(Security::None) else { return };
+    let shell = |line: &str| scene.cluster.lab.run("h1", &["sh", "-c", line]).unwrap().success().unwrap();
+    shell("tar -C / -c etc/passwd | rconctl import - plain");
+    scene.run("tag plain REGISTRY/plain").unwrap();
+    let saved = || scene.run("save plain | sha256sum").unwrap();
+    let before = saved();
+    scene.run("push REGISTRY/plain").unwrap();
+    let manifest = shell(&format!("skopeo inspect --raw --tls-verify=false docker://{}/plain", scene.registry.address));
+    assert!(manifest.contains("layer.v1.tar+gzip"), "{manifest}");
+
+    scene.proxy.requests();
+    scene.run("push REGISTRY/plain").unwrap();
+    assert!(scene.run("pull REGISTRY/plain").unwrap().contains("up to date"));
+    assert!(!scene.proxy.requests().iter().any(|request| request.contains("/blobs/") && !request.starts_with("HEAD")));
+    assert_eq!(saved(), before);
+    scene.remove_images();
+    let told = scene.run("pull --platform linux/s390x REGISTRY/plain").unwrap();
+    assert!(told.contains("WARNING") && told.contains("(linux/s390x)"), "{told}");
+}
+
+#[test]
+fn another_node_gets_a_pushed_image_by_its_digest_without_the_registry() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    // Only h1 can reach it.
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    let (h1, name) = (cluster.rconctl("h1"), format!("{}/plain", registry.address));
+    cluster.lab.run("h1", &["sh", "-c", &format!("tar -C / -c etc/passwd | rconctl import - {name}")]).unwrap().success().unwrap();
+    h1.run(&["push", &name]).unwrap();
+    let pinned = h1.run(&["image", "inspect", "--format", "{{index .RepoDigests 0}}", &name]).unwrap();
+    cluster.rconctl("h2").run(&["pull", &pinned]).unwrap();
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use rcon_lab::{Lab, rootfs};
+use serde_json::{Value, json};
 
 /// An OCI layout with `base`, `changed` on top of it, and `several` for two machines.
 #[derive(Debug)]
@@ -60,6 +61,46 @@ impl Layout {
         let mut random = fs::File::open("/dev/urandom").unwrap().take(bytes);
         io::copy(&mut random, &mut fs::File::create(directory.join("file")).unwrap()).unwrap();
         tool("umoci", &["insert", "--image", &format!("{}:{tag}", self.0.display()), &text(&directory), "/random"]);
+    }
+
+    /// Adds the tag `name` for an index as BuildKit makes it: the image `tag` for this machine, and its attestation.
+    pub fn add_attested_index(&self, tag: &str, name: &str) {
+        const REF_NAME: &str = "org.opencontainers.image.ref.name";
+        let read = |path: PathBuf| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
+        let blob = |entry: &Value| read(self.0.join("blobs").join(entry["digest"].as_str().unwrap().replace(':', "/")));
+        let mut listing = read(self.0.join("index.json"));
+        let mut image =
+            listing["manifests"].as_array().unwrap().iter().find(|entry| entry["annotations"][REF_NAME] == tag).unwrap().clone();
+        image["platform"] = json!({"os": "linux", "architecture": blob(&blob(&image)["config"])["architecture"]});
+
+        let unknown = json!({"os": "unknown", "architecture": "unknown"});
+        let statement = self.put("application/vnd.in-toto+json", &json!({"_type": "https://in-toto.io/Statement/v0.1"}));
+        let mut configuration = unknown.clone();
+        configuration["rootfs"] = json!({"type": "layers", "diff_ids": [statement["digest"]]});
+        let configuration = self.put("application/vnd.oci.image.config.v1+json", &configuration);
+        let document = |media_type: &str, mut fields: Value| {
+            fields["schemaVersion"] = 2.into();
+            fields["mediaType"] = media_type.into();
+            self.put(media_type, &fields)
+        };
+        let mut attestation =
+            document("application/vnd.oci.image.manifest.v1+json", json!({"config": configuration, "layers": [statement]}));
+        attestation["platform"] = unknown;
+        attestation["annotations"] =
+            json!({"vnd.docker.reference.type": "attestation-manifest", "vnd.docker.reference.digest": image["digest"]});
+        let mut index = document("application/vnd.oci.image.index.v1+json", json!({"manifests": [attestation, image]}));
+        index["annotations"] = json!({REF_NAME: name});
+        listing["manifests"].as_array_mut().unwrap().push(index);
+        fs::write(self.0.join("index.json"), listing.to_string()).unwrap();
+    }
+
+    /// Stores a document, and returns its descriptor.
+    fn put(&self, media_type: &str, document: &Value) -> Value {
+        let (path, bytes) = (self.0.join("new"), document.to_string());
+        fs::write(&path, &bytes).unwrap();
+        let hex = tool("sha256sum", &[&text(&path)])[..64].to_owned();
+        fs::rename(path, self.0.join("blobs/sha256").join(&hex)).unwrap();
+        json!({"mediaType": media_type, "digest": format!("sha256:{hex}"), "size": bytes.len()})
     }
 
     /// How skopeo names one of them.

@@ -1,5 +1,6 @@
 //! Debian's docker-registry on a host of a lab: the real thing for pulls and pushes.
 
+mod hub;
 mod images;
 mod tokens;
 mod troublemaker;
@@ -16,9 +17,10 @@ use rcon_lab::Lab;
 
 use crate::eventually;
 
+pub use hub::Hub;
 pub use images::{Layout, tool};
 pub use tokens::{TokenRequest, TokenService};
-pub use troublemaker::{Trouble, Troublemaker};
+pub use troublemaker::{Trouble, Troublemaker, response};
 
 /// The account of a registry that wants one: user, password, and the password as htpasswd(1) writes it.
 const ACCOUNT: [&str; 3] = ["ann", "secret", "$2y$05$pgDuLrwdYdZtagqtaS8rlO.EJinpthX0oah/3ZIS9Bj20SUywXGZm"];
@@ -47,6 +49,8 @@ pub struct Registry {
     pub authority: Option<PathBuf>,
     /// Who gives tokens for it, where that is wanted.
     pub tokens: Option<TokenService>,
+    /// The directory of its content.
+    storage: PathBuf,
     process: Child,
 }
 
@@ -123,7 +127,7 @@ impl Registry {
             ensure!(lab.run(host, &["bash", "-c", &connect])?.status.success(), "nobody listens");
             Ok(())
         });
-        Self { address: address.to_owned(), authority, tokens, process }
+        Self { address: address.to_owned(), authority, tokens, storage: directory.join("data"), process }
     }
 }
 

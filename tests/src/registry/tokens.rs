@@ -8,7 +8,7 @@ use std::{
     net::{TcpListener, TcpStream},
     sync::{Arc, Mutex},
     thread,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use base64::{
@@ -55,6 +55,9 @@ struct Log {
     scopes: Vec<String>,
     /// How many of the next requests are answered with 503.
     outage: u32,
+    /// Whether everybody may pull from `library/`.
+    has_public_library: bool,
+    delay: Duration,
 }
 
 impl TokenService {
@@ -94,6 +97,16 @@ impl TokenService {
     /// The scopes of each request since the last time, separated by spaces.
     pub fn scopes(&self) -> Vec<String> {
         std::mem::take(&mut self.log.lock().unwrap().scopes)
+    }
+
+    /// Lets anonymous clients pull from `library/`.
+    pub(super) fn open_library(&self) {
+        self.log.lock().unwrap().has_public_library = true;
+    }
+
+    /// Holds every request from now on for so long.
+    pub(super) fn delay(&self, delay: Duration) {
+        self.log.lock().unwrap().delay = delay;
     }
 
     /// Answers the next requests with 503.
@@ -139,6 +152,9 @@ fn serve(mut client: TcpStream, key: &KeyPair, certificate: &[u8], noted: &Mutex
         }
         None => (TokenRequest::Anonymous, true),
     };
+    let delay = noted.lock().unwrap().delay;
+    #[expect(clippy::disallowed_methods, reason = "the delay is what is simulated")]
+    thread::sleep(delay);
     let mut log = noted.lock().unwrap();
     log.requests.push(how);
     log.scopes.push(scopes.clone());
@@ -146,8 +162,10 @@ fn serve(mut client: TcpStream, key: &KeyPair, certificate: &[u8], noted: &Mutex
         log.outage -= 1;
         ("503 Service Unavailable", json!({"details": "try again"}))
     } else if is_known {
+        let is_public =
+            log.has_public_library && scopes.split(' ').all(|one| one.starts_with("repository:library/") && one.ends_with(":pull"));
         // Nobody may do nothing.
-        let scope = if how == TokenRequest::Anonymous { "" } else { scopes.as_str() };
+        let scope = if how == TokenRequest::Anonymous && !is_public { "" } else { scopes.as_str() };
         let token = token(key, certificate, scope);
         let mut answer = if how == TokenRequest::Identity { json!({"access_token": token}) } else { json!({"token": token}) };
         if how == TokenRequest::Password && asked("offline_token") == "true" {

@@ -1,6 +1,7 @@
 //! Between a host and its registry: counts what is asked for, and spoils what it is told to.
 
 use std::{
+    fmt,
     fs::File,
     io::{self, BufRead, BufReader, Write},
     net::{Shutdown, TcpListener, TcpStream},
@@ -40,6 +41,24 @@ struct Shared {
     requests: Mutex<Vec<String>>,
     refusals: Mutex<Vec<(String, u16)>>,
     delay: Mutex<Duration>,
+    interceptor: Mutex<Option<Interceptor>>,
+}
+
+type Answerer = dyn Fn(&str, bool) -> Option<Vec<u8>> + Send;
+
+struct Interceptor(Box<Answerer>);
+
+impl fmt::Debug for Interceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Interceptor")
+    }
+}
+
+/// An HTTP response, for [`Troublemaker::intercept`].
+pub fn response(status: u16, headers: &[&str], body: &[u8]) -> Vec<u8> {
+    let headers: String = headers.iter().flat_map(|header| [*header, "\r\n"]).collect();
+    let head = format!("HTTP/1.1 {status} Intercepted\r\n{headers}Content-Length: {}\r\nConnection: close\r\n\r\n", body.len());
+    [head.as_bytes(), body].concat()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -79,6 +98,12 @@ impl Troublemaker {
     /// Answers the next request whose method and path start so with a status, and does not pass it on.
     pub fn refuse(&self, request: &str, status: u16) {
         lock(&self.shared.refusals).push((request.to_owned(), status));
+    }
+
+    /// Asks a function for the response to each request from now on. It gets the method and path, and whether the request has an
+    /// `Authorization`. A request that it does not answer is passed on.
+    pub fn intercept(&self, answer: impl Fn(&str, bool) -> Option<Vec<u8>> + Send + 'static) {
+        *lock(&self.shared.interceptor) = Some(Interceptor(Box::new(answer)));
     }
 
     /// Holds every request from now on for so long.
@@ -124,6 +149,13 @@ fn serve(client: TcpStream, registry: &str, shared: &Shared) -> io::Result<()> {
         write!(&client, "HTTP/1.1 {status} Refused\r\nRetry-After: 0\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
         // Closing with unread data would reset the connection before the answer is read.
         return io::copy(&mut from_client, &mut io::sink()).map(drop);
+    }
+    let is_authorized = head.iter().any(|line| line.to_ascii_lowercase().starts_with("authorization:"));
+    let intercepted = lock(&shared.interceptor).as_ref().and_then(|interceptor| (interceptor.0)(&request, is_authorized));
+    if let Some(response) = intercepted {
+        let length = head.iter().find_map(|line| line.to_ascii_lowercase().strip_prefix("content-length:")?.trim().parse::<u64>().ok());
+        io::copy(&mut io::Read::take(&mut from_client, length.unwrap_or(0)), &mut io::sink())?;
+        return (&client).write_all(&response);
     }
     if request.starts_with("GET")
         && request.contains("/manifests/")
