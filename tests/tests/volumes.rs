@@ -197,6 +197,19 @@ fn no_link_in_an_image_leads_a_mount_or_a_volumes_content_out_of_its_root() {
 }
 
 #[test]
+fn a_subpath_may_be_a_file_and_an_empty_directory_is_populated() {
+    let Some(cluster) = host() else { return };
+    let h1 = cluster.rconctl("h1");
+    shell(&h1, &["-v", "data:/d"], IMAGE, "echo setting > /d/app.conf; mkdir /d/empty").unwrap();
+    let mounts = ["--mount", "src=data,dst=/app.conf,volume-subpath=app.conf", "--mount", "src=data,dst=/bin,volume-subpath=empty"];
+    h1.run(&[&["run", "-d", "--name", "one", "--network", "none"], &mounts[..], &[IMAGE, "sleep", "1000"]].concat()).unwrap();
+    assert_eq!(h1.run(&["exec", "one", "cat", "/app.conf"]).unwrap(), "setting");
+    assert!(h1.run(&["cp", "one:/app.conf", "-"]).unwrap().contains("setting"));
+    h1.run(&["rm", "-f", "one"]).unwrap();
+    assert_eq!(shell(&h1, &["-v", "data:/d"], IMAGE, "cat /d/app.conf; ls /d/empty/sh").unwrap(), "setting\n/d/empty/sh");
+}
+
+#[test]
 fn a_volume_moves_to_another_node_with_all_its_files() {
     if !machine_can() {
         return;

@@ -1,6 +1,7 @@
 //! Containers and exec.
 
 mod compose;
+mod order;
 mod streams;
 
 use rcon_tests::{Client, Cluster, DOCKER_SOCKET, Docker, IMAGE, eventually, machine_can};

@@ -13,13 +13,13 @@ use serde_json::{Value, json};
 
 use super::host;
 
-const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
+pub(super) const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
 /// The key and its answer are the example of RFC 6455, section 1.3.
 const WEBSOCKET: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
 const WEBSOCKET_ACCEPT: &str = "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
 
 /// Sends a request, and returns the connection with the head of the response.
-fn open(docker: &Docker<'_>, request: &str, headers: &str, body: &str) -> (UnixStream, String) {
+pub(super) fn open(docker: &Docker<'_>, request: &str, headers: &str, body: &str) -> (UnixStream, String) {
     let mut stream = UnixStream::connect(docker.socket_from_outside()).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     write!(stream, "{request} HTTP/1.1\r\nHost: x\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len()).unwrap();
@@ -36,13 +36,13 @@ fn read<const N: usize>(stream: &mut UnixStream) -> [u8; N] {
     bytes
 }
 
-fn rest(mut stream: UnixStream) -> String {
+pub(super) fn rest(mut stream: UnixStream) -> String {
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
     text
 }
 
-fn post(docker: &Docker<'_>, target: &str, body: &Value) -> String {
+pub(super) fn post(docker: &Docker<'_>, target: &str, body: &Value) -> String {
     let response = docker.request("POST", target, body).unwrap();
     assert!(response.status < 300, "{target}: {response:?}");
     if response.status == 201 { response.json()["Id"].as_str().unwrap().to_owned() } else { response.body }
