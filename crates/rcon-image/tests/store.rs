@@ -379,3 +379,16 @@ fn a_damaged_index_is_moved_away_and_its_images_are_kept() {
     let options = ImageStoreOptions { data_dir: dir.path().to_owned(), unpacker: Unpacker::Thread, limits: UnpackLimits::default() };
     assert!(matches!(ImageStore::open(options), Err(ImageError::IndexVersion { version: 2, .. })));
 }
+
+#[test]
+fn a_full_id_wins_over_a_tag_that_is_spelt_like_it() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    store.import(&request("meant", &[]), &mut &archive("one")[..]).unwrap();
+    let id = store.resolve("meant").unwrap().id;
+    store.import(&request(&id.to_string(), &[]), &mut &archive("two")[..]).unwrap();
+    assert_eq!(store.resolve(&id.to_string()).unwrap().id, id);
+}

@@ -256,6 +256,10 @@ impl ImageStore {
 
 /// An image by name, id, or start of an id; the name too, when it was that.
 fn find(images: &BTreeMap<ImageId, Arc<Image>>, text: &str) -> Result<(Arc<Image>, Option<Reference>), ImageError> {
+    // `sha256:HEX` is also a repository with a tag.
+    if let Some(image) = text.parse::<ImageId>().ok().and_then(|id| images.get(&id)) {
+        return Ok((image.clone(), None));
+    }
     if let Ok(name) = text.parse::<ImageName>() {
         let found = images.values().find(|image| match &name.digest {
             // An image that no registry has is pinned by its manifest, and may have lost its name since.
