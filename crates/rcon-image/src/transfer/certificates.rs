@@ -46,7 +46,10 @@ impl Certificates {
                     none if none.is_empty() => found.unusable.push(path),
                     authorities => found.authorities.extend(authorities),
                 },
-                Some("cert") if found.client.is_none() => found.client = Some(Arc::new(ClientCertificate::read(path)?)),
+                Some("cert") if found.client.is_none() => {
+                    let key_path = path.with_extension("key");
+                    found.client = Some(Arc::new(ClientCertificate::read(path, key_path)?));
+                }
                 _ => {}
             }
         }
@@ -55,9 +58,9 @@ impl Certificates {
 }
 
 impl ClientCertificate {
-    fn read(path: PathBuf) -> Result<Self, ImageError> {
+    pub(super) fn read(path: PathBuf, key_path: PathBuf) -> Result<Self, ImageError> {
         let invalid = |path: &Path, reason: &str| ImageError::io("use", path)(io::Error::new(io::ErrorKind::InvalidData, reason));
-        let (chain, key_path) = (parse_certificates(&read_file(&path)?), path.with_extension("key"));
+        let chain = parse_certificates(&read_file(&path)?);
         if chain.is_empty() {
             return Err(invalid(&path, "it has no certificate"));
         }
@@ -70,12 +73,12 @@ impl ClientCertificate {
     }
 }
 
-fn read_file(path: &Path) -> Result<Vec<u8>, ImageError> {
+pub(super) fn read_file(path: &Path) -> Result<Vec<u8>, ImageError> {
     File::open(path).and_then(|file| read_bytes(file, FILE_LIMIT_BYTES)).map_err(ImageError::io("read", path))
 }
 
 /// The certificates of a file in PEM, or the one of a file in DER.
-fn parse_certificates(bytes: &[u8]) -> Vec<CertificateDer<'static>> {
+pub(super) fn parse_certificates(bytes: &[u8]) -> Vec<CertificateDer<'static>> {
     if x509_parser::parse_x509_certificate(bytes).is_ok() {
         return vec![CertificateDer::from(bytes.to_vec())];
     }

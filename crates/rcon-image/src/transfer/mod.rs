@@ -19,6 +19,7 @@ mod registry_error;
 mod resolve;
 mod sink;
 mod tag_lookup;
+mod tls_files;
 
 use std::{
     fmt,
@@ -39,6 +40,7 @@ pub use registry::BlobStream;
 pub use registry::fuzzing;
 pub use registry_error::RegistryError;
 pub use resolve::{Resolved, TagLookup};
+pub use tls_files::TlsFiles;
 
 use crate::{
     error::ImageError, limits::TRANSFERS, reference::ReferenceError, repository::Repository, store::ImageStore,

@@ -29,6 +29,7 @@ use reqwest::{
 use serde::Deserialize;
 
 pub(crate) use retry::backoff;
+pub(crate) use tls::tls_config;
 pub(crate) use web::WebServer;
 
 use crate::{

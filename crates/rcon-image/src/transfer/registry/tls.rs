@@ -36,15 +36,20 @@ struct Trust {
 
 /// Blocks. A host without root certificates is no error until a certificate cannot be verified.
 pub(super) fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, RegistryError> {
+    tls_config(endpoint.verify, &endpoint.certificates)
+}
+
+/// As [`client_config`], for any server.
+pub(crate) fn tls_config(verify: bool, certificates: &Certificates) -> Result<ClientConfig, RegistryError> {
     let provider = Arc::new(provider());
-    let trust = endpoint.verify.then(|| Trust::new(rustls_native_certs::load_native_certs().certs, &endpoint.certificates));
+    let trust = verify.then(|| Trust::new(rustls_native_certs::load_native_certs().certs, certificates));
     let verifier = Arc::new(Verifier { trust, algorithms: provider.signature_verification_algorithms });
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| RegistryError::Other(error.to_string()))?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
-    let Some(client) = &endpoint.certificates.client else { return Ok(builder.with_no_client_auth()) };
+    let Some(client) = &certificates.client else { return Ok(builder.with_no_client_auth()) };
     builder
         .with_client_auth_cert(client.chain.clone(), client.key.clone_key())
         .map_err(|error| RegistryError::Other(format!("`{}` and its key cannot be used: {error}", client.path.display())))
