@@ -9,6 +9,7 @@ use std::{
 use rcon_engine::Engine;
 use rcon_identity::IdentityStore;
 use rcon_image::Transfers;
+use rcon_logdriver::LogForwarder;
 use rcon_net::{Capabilities, HostNet};
 use rcon_rpc::{
     Routes,
@@ -121,6 +122,7 @@ pub struct Agent {
     routes: Routes,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
+    log_forwarder: LogForwarder,
 }
 
 impl Agent {
@@ -154,7 +156,8 @@ impl Agent {
         let peers = Peers::new(Members::new(membership.clone()));
         let starter = Starter::new(options.engine.clone(), networking.clone());
         let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
-        let wiring = Wiring { options, facts, ledger, events, networking, membership, peers, starter, inventory };
+        let log_forwarder = LogForwarder::start(options.engine.clone());
+        let wiring = Wiring { options, log_forwarder, facts, ledger, events, networking, membership, peers, starter, inventory };
 
         let stop = CancellationToken::new();
         let mut tasks = wiring.spawn_loops(reconciler, &stop);
@@ -168,7 +171,15 @@ impl Agent {
         let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
         tasks.push(until(&stop, runner.run()));
         let routes = wiring.local_routes(&operations);
-        Ok(Self { membership: wiring.membership, ledger: wiring.ledger, operations, routes, stop, tasks })
+        Ok(Self {
+            membership: wiring.membership,
+            ledger: wiring.ledger,
+            operations,
+            routes,
+            stop,
+            tasks,
+            log_forwarder: wiring.log_forwarder,
+        })
     }
 
     /// The operations of this host, for front ends beside gRPC.
@@ -207,6 +218,7 @@ impl Agent {
             let _ = task.await;
         }
         self.ledger.flush().await;
+        self.log_forwarder.shut_down().await;
     }
 }
 
@@ -221,6 +233,7 @@ struct Wiring {
     peers: Peers,
     starter: Starter,
     inventory: VolumeInventory,
+    log_forwarder: LogForwarder,
 }
 
 impl Wiring {
@@ -319,7 +332,8 @@ impl Wiring {
 
     fn figures(&self) -> Figures {
         let AgentOptions { net, engine, side, version, .. } = &self.options;
-        Figures { version, net: net.clone(), networking: self.networking.clone(), engine: engine.clone(), side: side.clone() }
+        let logs = self.log_forwarder.counters();
+        Figures { version, logs, net: net.clone(), networking: self.networking.clone(), engine: engine.clone(), side: side.clone() }
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
 
 /// The built-in drivers.
 const NETWORK_DRIVERS: [&str; 6] = ["bridge", "cni", "host", "macvlan", "null", "overlay"];
-const LOG_DRIVERS: [&str; 3] = ["journald", "json-file", "local"];
+const LOG_DRIVERS: [&str; 6] = ["fluentd", "gelf", "journald", "json-file", "local", "syslog"];
 
 fn stopped(info: &v1::InfoResponse) -> u32 {
     info.containers.saturating_sub(info.containers_running + info.containers_paused)

@@ -10,6 +10,7 @@ pub mod filters;
 pub mod image;
 pub mod info;
 pub mod labels;
+pub mod log_driver;
 pub mod network;
 pub mod node;
 pub mod prune;

@@ -72,7 +72,7 @@ pub use error::EngineError;
 pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
 pub use health::{Health, HealthCheck, HealthRequest, HealthStatus, Probe};
 pub use idmapped::Remap;
-pub use log::{LogDriver, LogSettings, log_drivers};
+pub use log::{Cursor, ForwardedLog, LogDriver, LogSettings, OpenLine, SequenceReader, log_drivers};
 pub use mounts::{MountPoint, MountPointSource};
 pub use paths::ContainerFiles;
 pub use processes::Processes;

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_compat::container::{names, options::check_log_driver};
+use rcon_compat::container::{
+    names,
+    options::{check_log_driver, check_log_settings},
+};
 use rcon_oci::{Architecture, CgroupVersion, HostFacts, KernelVersion, rules, signal};
 use rcon_proto::{mounts, v1};
 use rcon_types::{ContainerId, Failure, FailureKind};
@@ -19,6 +22,7 @@ pub fn check(container: &v1::CreateContainerRequest) -> Result<(), Failure> {
     process(container)?;
     of_flag("--mount", mount_list(&container.mounts))?;
     of_flag("--log-driver", container.log.iter().try_for_each(|log| check_log_driver(&log.driver)))?;
+    container.log.iter().try_for_each(|log| check_log_settings(log).map(drop))?;
     container.names.iter().try_for_each(names::check)?;
     container.resources.iter().try_for_each(|limits| resources(limits, &host))?;
     let Some(wanted) = &container.security else { return Ok(()) };

@@ -58,7 +58,8 @@ fn what_every_node_would_reject_is_refused_with_its_flag() {
         ("--mount", |container, _, _| container.mounts = (0..1025).map(|n| tmpfs(&format!("/{n}"))).collect()),
         ("--mount", |container, _, _| container.mounts = vec![tmpfs("/a"), tmpfs("/a/")]),
         ("--mount", |container, _, _| container.mounts = vec![tmpfs("a")]),
-        ("--log-driver", |container, _, _| container.log.get_or_insert_default().driver = "gelf".into()),
+        ("--log-driver", |container, _, _| container.log.get_or_insert_default().driver = "splunk".into()),
+        ("--log-opt", |container, _, _| container.log.get_or_insert_default().driver = "gelf".into()),
         ("host `db:nowhere`", |container, _, _| container.names.get_or_insert_default().extra_hosts.push("db:nowhere".into())),
         ("`a b`", |container, _, _| container.names.get_or_insert_default().search.push("a b".into())),
     ];

@@ -150,7 +150,7 @@ impl Containers {
                 stop_timeout_s: asked.stop_timeout_s,
                 init: asked.init,
                 health: life::health_request(asked.health),
-                log: life::log_settings(asked.log)?,
+                log: life::log_settings(asked.log).await?,
                 restart: life::restart_policy(asked.restart),
                 mounts,
                 volumes_from: asked.volumes_from,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rcon_compat::container::options::check_log_driver;
+use rcon_compat::container::options::check_log_settings;
 use rcon_engine::{ContainerRecord, Health, HealthCheck, HealthRequest, LogDriver, LogSettings, Probe, RestartPolicy, Rotation};
 use rcon_proto::v1::{self, restart_policy::Kind};
 use rcon_types::Failure;
@@ -58,13 +58,21 @@ fn health_view(health: &Health) -> v1::Health {
 /// What is to be kept of its output.
 ///
 /// # Errors
-/// When there is no such log driver.
-pub fn log_settings(wire: Option<v1::LogSettings>) -> Result<LogSettings, Failure> {
-    let wire = wire.unwrap_or_default();
-    check_log_driver(&wire.driver)?;
+/// When there is no such log driver, an option is wrong, or a TLS file cannot be used.
+pub async fn log_settings(wire: Option<v1::LogSettings>) -> Result<LogSettings, Failure> {
+    let mut wire = wire.unwrap_or_default();
+    if let Some(forwarding) = check_log_settings(&wire)? {
+        rcon_logdriver::check_tls_files(&forwarding.address).await?;
+        wire.max_bytes = forwarding.cache_max_bytes.or(wire.max_bytes);
+        wire.max_files = forwarding.cache_max_files.unwrap_or(wire.max_files);
+        wire.buffer_bytes = forwarding.buffer_bytes.max(wire.buffer_bytes);
+    }
     let driver = match wire.driver.as_str() {
         "journald" => LogDriver::Journald,
         "none" => LogDriver::None,
+        "syslog" => LogDriver::Syslog,
+        "gelf" => LogDriver::Gelf,
+        "fluentd" => LogDriver::Fluentd,
         // Docker's `local` is what ours does anyway: files that are rotated.
         _ => LogDriver::JsonFile,
     };
@@ -73,7 +81,15 @@ pub fn log_settings(wire: Option<v1::LogSettings>) -> Result<LogSettings, Failur
         max_bytes: wire.max_bytes.unwrap_or(usual.max_bytes),
         max_files: if wire.max_files == 0 { usual.max_files } else { wire.max_files },
     };
-    Ok(LogSettings { driver, rotation, buffer_bytes: wire.buffer_bytes, labels: wire.labels, env: wire.env, tag: wire.tag })
+    Ok(LogSettings {
+        driver,
+        rotation,
+        buffer_bytes: wire.buffer_bytes,
+        labels: wire.labels,
+        env: wire.env,
+        tag: wire.tag,
+        options: wire.options,
+    })
 }
 
 /// What `logs --details` says of each line.
@@ -83,20 +99,15 @@ pub fn log_details(record: &ContainerRecord) -> String {
 }
 
 fn log_view(settings: &LogSettings) -> v1::LogSettings {
-    let driver = match settings.driver {
-        LogDriver::JsonFile => "json-file",
-        LogDriver::Journald => "journald",
-        LogDriver::None => "none",
-    };
     v1::LogSettings {
-        driver: driver.to_owned(),
+        driver: settings.driver.name().to_owned(),
         max_bytes: Some(settings.rotation.max_bytes),
         max_files: settings.rotation.max_files,
         buffer_bytes: settings.buffer_bytes,
         labels: settings.labels.clone(),
         env: settings.env.clone(),
         tag: settings.tag.clone(),
-        options: Default::default(),
+        options: settings.options.clone(),
     }
 }
 

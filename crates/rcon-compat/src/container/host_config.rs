@@ -26,7 +26,7 @@ pub fn log_config(settings: &v1::LogSettings) -> Value {
     if !settings.tag.is_empty() {
         config["tag"] = settings.tag.clone().into();
     }
-    if settings.buffer_bytes > 0 {
+    if settings.buffer_bytes > 0 && !settings.options.contains_key("mode") {
         config["mode"] = "non-blocking".into();
         config["max-buffer-size"] = settings.buffer_bytes.to_string().into();
     }
@@ -34,6 +34,9 @@ pub fn log_config(settings: &v1::LogSettings) -> Value {
         if !words.is_empty() {
             config[key] = words.join(",").into();
         }
+    }
+    for (key, value) in &settings.options {
+        config[key] = value.clone().into();
     }
     json!({"Type": settings.driver, "Config": if settings.driver == "none" { json!({}) } else { config }})
 }

@@ -3,13 +3,16 @@
 use rcon_proto::v1;
 use rcon_types::{ByteSize, Failure};
 
-use crate::invalid;
+use crate::{
+    invalid,
+    log_driver::{FORWARDING_DRIVERS, Forwarding, SELECTORS, check_selectors, check_tag},
+};
 
 /// How much waits for a log that is slow, unless it is said: Docker's default, bytes.
 const BUFFER_BYTES: u64 = 1024 * 1024;
 
 /// The log drivers that nodes have. The first is the default.
-pub const LOG_DRIVERS: [&str; 4] = ["json-file", "local", "journald", "none"];
+pub const LOG_DRIVERS: [&str; 7] = ["json-file", "local", "journald", "syslog", "gelf", "fluentd", "none"];
 
 /// Checks the name of a log driver; the empty one means the default.
 ///
@@ -20,7 +23,25 @@ pub fn check_log_driver(driver: &str) -> Result<(), Failure> {
         return Ok(());
     }
     Err(invalid(format!("unknown log driver `{}`", driver.escape_debug()))
-        .hint("valid drivers: json-file (the default), journald and none"))
+        .hint("valid drivers: json-file (the default), journald, syslog, gelf, fluentd and none"))
+}
+
+/// Checks settings whoever has made them, and returns those of a driver that forwards to a collector.
+///
+/// # Errors
+/// When there is no such driver, or an option is unknown or malformed.
+pub fn check_log_settings(settings: &v1::LogSettings) -> Result<Option<Forwarding>, Failure> {
+    check_log_driver(&settings.driver)?;
+    let forwards = FORWARDING_DRIVERS.contains(&settings.driver.as_str());
+    let is_misplaced = |key: &str| if forwards { ["tag", "labels", "env"].contains(&key) } else { !SELECTORS.contains(&key) };
+    if let Some(key) = settings.options.keys().find(|key| is_misplaced(key)) {
+        return Err(invalid(format!("--log-opt: `{}` does not belong in the options of this log driver", key.escape_debug())));
+    }
+    if !forwards {
+        return check_selectors(&settings.options).map(|()| None);
+    }
+    check_tag(&settings.tag)?;
+    Forwarding::parse(&settings.driver, &settings.options).map(Some)
 }
 
 /// The settings for a log driver and its options.
@@ -28,12 +49,15 @@ pub fn check_log_driver(driver: &str) -> Result<(), Failure> {
 /// # Errors
 /// When an option is unknown or malformed.
 pub fn log_settings<'a>(driver: &str, options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<v1::LogSettings, Failure> {
-    let is_journal = driver == "journald";
+    let (is_journal, forwards) = (driver == "journald", FORWARDING_DRIVERS.contains(&driver));
     let mut settings = v1::LogSettings { driver: driver.to_owned(), ..Default::default() };
     let (mut waits, mut buffer) = (true, None);
     for (key, value) in options {
         let words = || value.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
         match key {
+            _ if SELECTORS.contains(&key) || (forwards && !matches!(key, "tag" | "labels" | "env")) => {
+                settings.options.insert(key.to_owned(), value.to_owned());
+            }
             "max-size" | "max-file" if is_journal => {
                 return Err(invalid(format!("--log-opt: {key}: the journal's retention is set in the host's journald.conf")));
             }
@@ -54,7 +78,7 @@ pub fn log_settings<'a>(driver: &str, options: impl IntoIterator<Item = (&'a str
             "env" => settings.env = words(),
             _ => {
                 return Err(invalid(format!(
-                    "--log-opt: `{key}` is unknown; valid values: max-size, max-file, labels, env, tag, mode and max-buffer-size"
+                    "--log-opt: `{key}` is unknown; valid values: max-size, max-file, labels, labels-regex, env, env-regex, tag, mode and max-buffer-size"
                 )));
             }
         }
@@ -64,6 +88,9 @@ pub fn log_settings<'a>(driver: &str, options: impl IntoIterator<Item = (&'a str
         (false, Some(0)) => return Err(invalid("--log-opt: max-buffer-size must be greater than 0")),
         (true, None) => {}
         (false, _) => settings.buffer_bytes = buffer.unwrap_or(BUFFER_BYTES),
+    }
+    if forwards || !settings.options.is_empty() {
+        check_log_settings(&settings)?;
     }
     Ok(settings)
 }

@@ -13,6 +13,7 @@ mod create;
 mod diff;
 mod end;
 mod files;
+mod forwarded_logs;
 mod images;
 mod mounts;
 mod open;

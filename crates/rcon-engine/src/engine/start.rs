@@ -177,11 +177,12 @@ impl Inner {
             run_dir: run.path().to_owned(),
             log: match record.log.driver {
                 LogDriver::None => LogTarget::Nowhere,
-                LogDriver::JsonFile => LogTarget::File(paths.log()),
+                LogDriver::JsonFile | LogDriver::Syslog | LogDriver::Gelf | LogDriver::Fluentd => LogTarget::File(paths.log()),
                 LogDriver::Journald => LogTarget::Journal(JournalOptions { fields: paths.journal_fields(), socket: JOURNAL_SOCKET.into() }),
             },
             rotation: record.log.rotation,
             log_buffer_bytes: record.log.buffer_bytes,
+            log_sequence: self.first_log_sequence(&record).await.map_err(|error| failure_of(&error))?,
             runtime: self.options.runtime.clone(),
             stdin: record.open_stdin,
             stdin_once: record.stdin_once,

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rcon_oci::log::{LogRecord, LogStream, rotated_name};
+use rcon_oci::log::{LogRecord, LogStream, record_sequence, rotated_name};
 use rustix::fs::{FlockOperation, flock};
 
 use crate::{
@@ -98,6 +98,32 @@ impl LogReader {
             }
         }
         Ok(entries)
+    }
+
+    /// As [`LogReader::batch`] for a log with sequence numbers: the next records whose number is at least `from`.
+    pub(super) fn numbered_batch(&mut self, from: u64) -> io::Result<Vec<(u64, LogRecord)>> {
+        self.take_up_new_files()?;
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while bytes < LOG_BATCH_BYTES {
+            let Some(line) = self.line()? else { break };
+            if let Some(sequence) = record_sequence(&line).filter(|sequence| *sequence >= from)
+                && let Ok(record) = LogRecord::parse(&line)
+            {
+                bytes += line.len();
+                records.push((sequence, record));
+            }
+        }
+        Ok(records)
+    }
+
+    /// Reads the next line that has a sequence number, and returns that.
+    pub(super) fn next_sequence(&mut self) -> io::Result<Option<u64>> {
+        while let Some(line) = self.line()? {
+            if let Some(sequence) = record_sequence(&line) {
+                return Ok(Some(sequence));
+            }
+        }
+        Ok(None)
     }
 
     /// Whether nothing wanted can follow any more.

@@ -7,6 +7,7 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
+use rcon_compat::log_driver::{FORWARDING_DRIVERS, LOG_OPTIONS_LEVEL};
 use rcon_proto::{
     Message, convert,
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, HOST_NETWORK_PORTS_LEVEL, INGRESS_NETWORK},
@@ -36,6 +37,9 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     secrets::normalise(state, task)?;
     let container = task.container.get_or_insert_default();
     container_settings(container)?;
+    if container.log.as_ref().is_some_and(|log| FORWARDING_DRIVERS.contains(&log.driver.as_str()) || !log.options.is_empty()) {
+        crate::feature_level::require_level(state, LOG_OPTIONS_LEVEL, "use this log driver or these log options in a service")?;
+    }
     networks(state, &mut container.networks)?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
     if spec.endpoint.iter().any(|endpoint| !endpoint.ports.is_empty()) && container.networks.iter().any(|on| on.network == "host") {

@@ -7,7 +7,7 @@ mod splitter;
 mod timestamp;
 
 pub use journal::{JOURNAL_SOCKET, encode_field, field_name};
-pub use record::{LogRecord, LogRecordError, LogStream, RecordEncoder};
+pub use record::{LogRecord, LogRecordError, LogStream, RecordEncoder, record_sequence};
 pub use settings::Rotation;
 pub use splitter::{LineSplitter, MAX_LINE_BYTES};
 pub use timestamp::{TimestampError, format_timestamp, parse_timestamp};

@@ -59,9 +59,27 @@ struct Line<'a> {
 pub struct RecordEncoder {
     end: String,
     of: Option<(LogStream, u64)>,
+    /// The sequence number of the next record, if records are numbered.
+    sequence: Option<u64>,
+}
+
+/// What precedes the sequence number in a line. It cannot occur in the text, whose quotes are escaped.
+const SEQUENCE_KEY: &[u8] = b",\"seq\":";
+
+/// The sequence number in a line that a [`RecordEncoder::numbered_from`] has written.
+#[must_use]
+pub fn record_sequence(line: &[u8]) -> Option<u64> {
+    let start = line.windows(SEQUENCE_KEY.len()).rposition(|window| window == SEQUENCE_KEY)? + SEQUENCE_KEY.len();
+    std::str::from_utf8(line[start..].split(|byte| *byte == b',').next()?).ok()?.parse().ok()
 }
 
 impl RecordEncoder {
+    /// An encoder that gives its records consecutive numbers, so that a reader can count those it has missed.
+    #[must_use]
+    pub fn numbered_from(first: u64) -> Self {
+        Self { sequence: Some(first), ..Self::default() }
+    }
+
     /// Appends the line of a record, with its end. Bytes that are no UTF-8 become U+FFFD, as in Docker.
     ///
     /// # Errors
@@ -74,6 +92,11 @@ impl RecordEncoder {
         }
         out.extend_from_slice(b"{\"log\":");
         serde_json::to_writer(&mut *out, &String::from_utf8_lossy(text)).map_err(|source| LogRecordError::Malformed { source })?;
+        if let Some(sequence) = &mut self.sequence {
+            out.extend_from_slice(SEQUENCE_KEY);
+            out.extend_from_slice(sequence.to_string().as_bytes());
+            *sequence = sequence.saturating_add(1);
+        }
         out.extend_from_slice(self.end.as_bytes());
         Ok(())
     }

@@ -21,6 +21,8 @@ pub struct ShimOptions {
     pub rotation: Rotation,
     /// How much output may wait for a log that is slow, bytes; what comes on top is lost. 0: the container waits.
     pub log_buffer_bytes: u64,
+    /// The sequence number of the first record in a log file; `None`: records are not numbered.
+    pub log_sequence: Option<u64>,
     /// Another OCI runtime than the shim itself, e.g. `/usr/sbin/runc`.
     pub runtime: Option<PathBuf>,
     /// Keep standard input open for attachments; else it is empty.
@@ -103,6 +105,9 @@ impl ShimOptions {
         if self.log_buffer_bytes > 0 {
             path("--log-buffer-bytes", &self.log_buffer_bytes.to_string().into());
         }
+        if let Some(first) = self.log_sequence {
+            path("--log-sequence", &first.to_string().into());
+        }
         if let Some(runtime) = &self.runtime {
             path("--runtime", runtime);
         }
@@ -123,7 +128,7 @@ impl ShimOptions {
         let (mut id, mut bundle, mut run_dir, mut log, mut runtime) = (None, None, None, None, None);
         let (mut fields, mut socket) = (None, None);
         let (mut stdin, mut stdin_once) = (false, false);
-        let (mut rotation, mut log_buffer_bytes) = (Rotation::default(), 0);
+        let (mut rotation, mut log_buffer_bytes, mut log_sequence) = (Rotation::default(), 0, None);
         let mut args = args.into_iter();
         while let Some(argument) = args.next() {
             let mut value = |option| args.next().ok_or(OptionsError::NoValue { option });
@@ -135,6 +140,7 @@ impl ShimOptions {
                 Some("--log-max-bytes") => rotation.max_bytes = number("--log-max-bytes", value("--log-max-bytes")?)?,
                 Some("--log-max-files") => rotation.max_files = number("--log-max-files", value("--log-max-files")?)?,
                 Some("--log-buffer-bytes") => log_buffer_bytes = number("--log-buffer-bytes", value("--log-buffer-bytes")?)?,
+                Some("--log-sequence") => log_sequence = Some(number("--log-sequence", value("--log-sequence")?)?),
                 Some("--journal-fields") => fields = Some(PathBuf::from(value("--journal-fields")?)),
                 Some("--journal-socket") => socket = Some(PathBuf::from(value("--journal-socket")?)),
                 Some("--runtime") => runtime = Some(PathBuf::from(value("--runtime")?)),
@@ -158,6 +164,7 @@ impl ShimOptions {
             log,
             rotation,
             log_buffer_bytes,
+            log_sequence,
             runtime,
             stdin,
             stdin_once,
@@ -183,6 +190,7 @@ mod tests {
             log: LogTarget::File("/l".into()),
             rotation: Rotation { max_bytes: 5, max_files: 6 },
             log_buffer_bytes: 7,
+            log_sequence: Some(8),
             runtime: Some("/usr/sbin/runc".into()),
             stdin: true,
             stdin_once: true,
@@ -191,6 +199,7 @@ mod tests {
             log: LogTarget::Nowhere,
             rotation: Rotation::default(),
             log_buffer_bytes: 0,
+            log_sequence: None,
             runtime: None,
             stdin: false,
             stdin_once: false,

@@ -22,7 +22,7 @@ impl Log {
     pub fn open(options: &ShimOptions) -> Result<Option<Self>, RunError> {
         let log = match &options.log {
             LogTarget::Nowhere => return Ok(None),
-            LogTarget::File(path) => Self::File(LogFile::open(path.clone(), options.rotation)?),
+            LogTarget::File(path) => Self::File(LogFile::open(path.clone(), options.rotation)?.numbered_from(options.log_sequence)),
             LogTarget::Journal(journal) => Self::Journal(Journal::open(journal)?),
         };
         Ok(Some(if options.log_buffer_bytes == 0 { log } else { Self::Queue(LogQueue::start(log, options.log_buffer_bytes)?) }))

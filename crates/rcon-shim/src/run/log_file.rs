@@ -62,6 +62,11 @@ impl LogFile {
         })
     }
 
+    /// Numbers the records from `first` on, if that is given.
+    pub fn numbered_from(self, first: Option<u64>) -> Self {
+        Self { encoder: first.map(RecordEncoder::numbered_from).unwrap_or_default(), ..self }
+    }
+
     /// Records what was read from a stream at `time_ns`.
     pub fn write(&mut self, stream: LogStream, bytes: &[u8], time_ns: u64) {
         let (encoder, buffer) = (&mut self.encoder, &mut self.buffer);

@@ -92,6 +92,7 @@ impl Container {
             log: LogTarget::File(directory.path().join("log")),
             rotation: log::Rotation::default(),
             log_buffer_bytes: 0,
+            log_sequence: None,
             runtime: None,
             stdin: false,
             stdin_once: false,

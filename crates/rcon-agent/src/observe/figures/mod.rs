@@ -12,6 +12,7 @@ use std::{
 use futures::future::join_all;
 use rcon_clock::now_ms;
 use rcon_engine::{Engine, ListFilter};
+use rcon_logdriver::LogCounters;
 use rcon_net::{Counters, HostNet, Refused};
 use rcon_proto::v1::{self, Assignments};
 use rcon_types::{Failure, NetworkId};
@@ -38,6 +39,8 @@ pub struct Figures {
     pub networking: Arc<Networking>,
     /// The containers.
     pub engine: Engine,
+    /// What the log drivers have sent and dropped.
+    pub logs: LogCounters,
     /// Has the metrics of services, on a manager.
     pub side: Arc<dyn ClusterSide>,
 }
@@ -108,7 +111,7 @@ impl Figures {
         let containers = self.engine.list(ListFilter::All);
         let running = containers.iter().filter(|record| record.is_alive()).count();
         let host = page::Host { version: self.version, revision: set.revision, applied, containers: containers.len(), running };
-        Ok(page::text(&host, &traffic) + &self.side.manager_metrics())
+        Ok(page::text(&host, &traffic) + &page::log_drivers(&self.logs.read()) + &self.side.manager_metrics())
     }
 }
 

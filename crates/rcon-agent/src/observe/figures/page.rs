@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use rcon_logdriver::DriverCounts;
 use rcon_proto::v1::{Counters, HostTraffic, NetworkTraffic, PeerTraffic};
 
 /// What is said of the host as a whole.
@@ -82,6 +83,19 @@ pub fn text(host: &Host, traffic: &HostTraffic) -> String {
     page.0
 }
 
+/// The metrics of the log drivers that forward to a collector.
+#[must_use]
+pub fn log_drivers(drivers: &[DriverCounts]) -> String {
+    let mut page = Page::default();
+    let mut counter = |name: &str, help: &str, count: fn(&DriverCounts) -> u64| {
+        page.metric("counter", name, help, drivers.iter().map(|counts| (labels(&[("driver", counts.driver)]), number(count(counts)))));
+    };
+    counter("log_sent_lines_total", "Log lines sent to collectors.", |counts| counts.sent);
+    counter("log_dropped_lines_total", "Log lines dropped before their collector got them.", |counts| counts.dropped);
+    counter("log_collector_errors_total", "Failed attempts to connect or send to a log collector.", |counts| counts.errors);
+    page.0
+}
+
 /// A page on which every metric appears, with zero values. The reference of metrics is generated from it.
 #[must_use]
 pub fn sample_metrics() -> String {
@@ -97,7 +111,7 @@ pub fn sample_metrics() -> String {
     };
     let tunnel_dropped = [(String::new(), 0)].into();
     let traffic = HostTraffic { networks: vec![network], peers: vec![peer], tunnel_dropped, ..Default::default() };
-    text(&Host { version: "", revision: 0, applied: 0, containers: 0, running: 0 }, &traffic)
+    text(&Host { version: "", revision: 0, applied: 0, containers: 0, running: 0 }, &traffic) + &log_drivers(&[DriverCounts::default()])
 }
 
 fn networks(page: &mut Page, traffic: &HostTraffic) {

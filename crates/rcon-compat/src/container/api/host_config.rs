@@ -237,7 +237,7 @@ impl HostConfig {
         match driver.as_str() {
             // Docker does not look at the options of `none`.
             "none" => log_settings(driver, []),
-            "" | "json-file" | "local" | "journald" => {
+            _ if crate::container::options::check_log_driver(driver).is_ok() => {
                 log_settings(driver, config.iter().map(|(key, value)| (key.as_str(), value.as_str())))
             }
             _ => Err(invalid(format!("logger: no log driver named '{driver}' is registered"))),

@@ -72,6 +72,21 @@ fn a_refusal_names_the_flag() {
 }
 
 #[test]
+fn forwarding_log_drivers_and_log_options_need_feature_level_6() {
+    let state = Fixture::new().state;
+    let mut snapshot = state.snapshot();
+    snapshot.cluster.as_mut().unwrap().feature_level = 5;
+    let older = rcon_state::State::from_snapshot(snapshot).unwrap();
+    for (driver, options) in [("fluentd", vec![]), ("json-file", vec![("env-regex", "^APP_")])] {
+        let mut spec = service_spec("web", &[], None);
+        container(&mut spec).log = Some(rcon_compat::container::options::log_settings(driver, options).unwrap());
+        assert!(normalise(&state, spec.clone()).is_ok());
+        let failure = normalise(&older, spec).unwrap_err();
+        assert!(failure.message.ends_with("it is at feature level 5, and that needs 6"), "{failure}");
+    }
+}
+
+#[test]
 fn a_task_on_the_hosts_network_may_have_ports_in_host_mode() {
     let mut spec = service_spec("exporter", &[], Some(9100));
     container(&mut spec).networks = vec![attachment("host")];

@@ -9,10 +9,10 @@ use crate::report::{Report, invalid};
 /// What is kept of the container's output.
 #[derive(Debug, Args)]
 pub struct LogFlags {
-    /// Log driver: json-file (or its alias local), journald or none
+    /// Log driver: json-file (or its alias local), journald, syslog, gelf, fluentd or none
     #[arg(long, value_name = "DRIVER", default_value = "json-file")]
     pub log_driver: String,
-    /// Log driver option: max-size=10m, max-file=3, labels=KEY,…, env=KEY,…, tag={{.Name}}, mode=non-blocking, max-buffer-size=1m (repeatable)
+    /// Log driver option: max-size=10m, max-file=3, labels=KEY,…, env=KEY,…, tag={{.Name}}, mode=non-blocking, syslog-address=URL, gelf-address=URL, fluentd-address=HOST:PORT and Docker's others (repeatable)
     #[arg(long, value_name = "KEY=VALUE")]
     pub log_opt: Vec<String>,
 }

@@ -62,7 +62,7 @@ pub struct ContainerSettings {
     /// Time between the stop signal and SIGKILL, rounded up to seconds (default 10s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     stop_grace_period: Option<u64>,
-    /// Log driver: json-file (default), journald or none
+    /// Log driver: json-file (default), journald, syslog, gelf, fluentd or none
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Option of the log driver, as for `run` (repeatable); these replace all earlier options
