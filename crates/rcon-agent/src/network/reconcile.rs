@@ -37,7 +37,7 @@ use crate::{
         lingering::Lingering,
         local::{LocalNetworks, LocalTable},
         names::NameServer,
-        ports::Ports,
+        ports::{Ports, kept_from_mesh},
     },
     session::ledger::{Ledger, only_tasks_differ},
 };
@@ -276,7 +276,7 @@ impl Reconciler {
         let mut desired = self.desired.compute(set, table, locals, self.capabilities.backend);
         // Reserved first: a port that a process of the host has must not be redirected.
         let cluster_ports = ClusterPort::of_assignments(set);
-        let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests, &cluster_ports).await;
+        let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests, &kept_from_mesh(&cluster_ports, &desired.network)).await;
         desired.grant(&mesh_ports.granted);
         let Desired { network: mut wanted, malformed, .. } = desired;
         if set.node.is_none() {

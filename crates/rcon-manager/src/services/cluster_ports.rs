@@ -22,6 +22,17 @@ pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(),
     Err(refusal)
 }
 
+/// Names the ports of the cluster that a service from an older release still publishes, with the remedy.
+pub(super) fn warnings(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
+    let Some((cluster, (_, node))) = state.cluster().zip(state.nodes().next()) else { return Vec::new() };
+    let is_published = |own: &ClusterPort| spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| own.is_published_by(port));
+    let warning = |port: ClusterPort| {
+        let Failure { message, hint, .. } = port.refusal();
+        format!("{message}, so nodes that need it do not publish it for this service; {}", hint.unwrap_or_default())
+    };
+    ClusterPort::of_node(node, cluster.data_path_port, cluster.encrypted_port).into_iter().filter(is_published).map(warning).collect()
+}
+
 /// Refuses to move a port of the cluster to one that a service publishes.
 pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
     let ports = |cluster: &v1::Cluster| ClusterPort::of_node(&v1::Node::default(), cluster.data_path_port, cluster.encrypted_port);
@@ -64,6 +75,8 @@ mod tests {
         let mut fixture = Fixture::new();
         let stored = publishing(51820, "udp", v1::PublishMode::Host);
         fixture.create_service(stored.clone());
+        assert!(warnings(&fixture.state, &stored).concat().ends_with("`rconctl swarm update --encrypted-port PORT`"));
+        assert!(warnings(&fixture.state, &publishing(51820, "tcp", v1::PublishMode::Host)).is_empty());
         assert_eq!(check_service(&fixture.state, &v1::ServiceSpec { replicas: Some(0), ..stored }), Ok(()));
         assert!(check_service(&fixture.state, &publishing(4789, "udp", v1::PublishMode::Host)).is_err());
     }

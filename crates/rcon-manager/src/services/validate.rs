@@ -64,6 +64,7 @@ fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) ->
         Ok(mut spec) => {
             validated.changed = current.and_then(|service| service.spec.as_ref()) != Some(&spec);
             validated.warnings = rcon_planner::volumes::warnings(state, current.and_then(|service| service.spec.as_ref()), &spec);
+            validated.warnings.extend(super::cluster_ports::warnings(state, &spec));
             forget_planned_ids(state, &preview.state, &mut spec);
             validated.network_names = views::network_names(state, [&spec]);
             validated.spec = Some(spec);

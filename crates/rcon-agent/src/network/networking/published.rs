@@ -30,6 +30,7 @@ impl Networking {
         };
         if !split.translated.is_empty() {
             let cluster = ClusterPort::of_assignments(&self.ledger.current());
+            let cluster = if guest.id.task().is_some() { self.ports.kept_from_task(&cluster, &split.translated) } else { cluster };
             self.ports.publish(&split.translated, options.binding, &cluster, write_down).await?;
         } else if !split.direct.is_empty() {
             write_down(Vec::new())?;

@@ -20,6 +20,7 @@ use std::{
 };
 
 use choose::{Host, Unavailable, choose};
+pub use cluster::kept_from_mesh;
 pub use mesh::{MeshPorts, MeshRequest};
 use rcon_netplan::{
     PublishedPort,
