@@ -39,6 +39,7 @@ mod layout;
 mod lists;
 mod live_restore;
 mod locking;
+mod log_drivers;
 mod lost_records;
 mod manager_connections;
 mod manual;
