@@ -3,6 +3,7 @@
 use rcon_compat::task_template;
 use rcon_proto::{
     convert::id_bytes,
+    devices,
     v1::{self, TaskState, op::Op},
 };
 use rcon_state::State;
@@ -63,11 +64,15 @@ impl Batch<'_> {
         let (mut volumes, mut hostname) = (None, String::new());
         if let Some(task) = self.tables.pending(id) {
             volumes = volumes::planned(self.state, task, node);
+            let (taken, mut devices) = (self.tables.reserved_devices(node), Vec::new());
             if let Some((template, node)) = self.state.template_of(task).zip(self.state.node(node)) {
                 hostname = task_template::hostname(template, task, node);
+                // The state makes the same choice when it applies the assignment.
+                let asked = template.task.as_ref().zip(node.description.as_ref());
+                devices = asked.and_then(|(spec, node)| devices::assign(spec, node, taken).ok()).unwrap_or_default();
             }
             let status = Some(v1::TaskStatus { state: TaskState::Assigned.into(), ..v1::TaskStatus::default() });
-            self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, ..task.clone() });
+            self.tables.assume(self.state, id, &v1::Task { node_id: id_bytes(node), status, devices, ..task.clone() });
         }
         self.ops.push(CompactOp::AssignTask(v1::AssignTask { task_id: id_bytes(id), node_id: id_bytes(node), volumes, hostname }));
     }

@@ -1,6 +1,7 @@
 //! Tests of the planner against the real state machine and model agents, as one program.
 
 mod dependencies;
+mod devices;
 mod finished_work;
 mod harness;
 mod jobs;

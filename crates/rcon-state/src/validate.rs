@@ -75,6 +75,11 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
             return Err(Refusal::invalid(format!("a node has at most {MAX_LABELS} drivers and kinds of resources")));
         }
     }
+    let devices = description.cdi_devices.iter().flat_map(|device| device.parts.iter().chain([&device.name]));
+    let most = rcon_proto::devices::MAX_NODE_DEVICE_NAMES;
+    if devices.enumerate().any(|(position, name)| position >= most || rcon_types::device::split_name(name).is_none()) {
+        return Err(Refusal::invalid(format!("a node reports at most {most} names of CDI devices, each VENDOR/CLASS=NAME")));
+    }
     if !description.wireguard_public_key.is_empty() {
         bytes("wireguard_public_key", &description.wireguard_public_key, 32)?;
     }

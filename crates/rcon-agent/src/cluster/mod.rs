@@ -3,6 +3,7 @@
 mod addresses;
 pub mod cluster_side;
 pub mod control;
+mod devices;
 mod duplicate;
 mod keys;
 mod member_cache;

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
 use crate::{
-    cluster::{duplicate::answers_as_this_node, moving::moved, parts::Parts, settings::NodeSettings},
+    cluster::{devices, duplicate::answers_as_this_node, moving::moved, parts::Parts, settings::NodeSettings},
     host::{Attributes, Facts},
     limits,
     network::{host_routes, name_settings::Resolvers, underlay::underlay_mtu},
@@ -86,12 +86,15 @@ impl Presence {
         let mut ticks = tokio::time::interval(limits::ADDRESS_LOOK);
         let mut narrowest = place.narrowest.subscribe();
         let mut described = Instant::now();
+        let mut cdi_versions = Vec::new();
         loop {
             let is_new = tokio::select! {
                 _ = ticks.tick() => false,
                 () = changed.notified() => true,
                 narrowed = narrowest.changed() => narrowed.is_ok(),
             };
+            let cdi_before = std::mem::replace(&mut cdi_versions, self.attributes.cdi_dirs.versions());
+            let is_new = is_new || cdi_before != cdi_versions;
             // An address that is missing may come at any moment, as a host's network does while it starts.
             let is_missing = place.unreachable.borrow().is_some();
             let before = place.settings.borrow().clone();
@@ -160,6 +163,7 @@ impl Presence {
         says.engine_version = self.version.to_owned();
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
+        says.cdi_devices = devices::reported(&self.attributes.cdi_dirs).await?;
         (says.volume_drivers, says.log_drivers) = (rcon_engine::volume_drivers(), rcon_engine::log_drivers());
         // Whatever is wrong with its certificate, others hear of the host.
         if let Ok(Some((issuer, roots))) = self.store.trust() {

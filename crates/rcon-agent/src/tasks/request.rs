@@ -2,13 +2,16 @@
 
 use rcon_compat::task_template::{self, TaskContext};
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, NetworkId};
+use rcon_types::{Failure, FailureKind, NetworkId, device::DeviceRequest};
 
 use crate::operations::SERVICE_NAME_LABEL;
 
 /// Makes IPv4 sockets send without the DF flag, unless they ask for it. With 3, unlike 1, an ICMP error does not drop a path's MTU to the
 /// minimum (`Documentation/networking/ip-sysctl.rst`).
 const ALLOW_FRAGMENTS: (&str, &str) = ("net.ipv4.ip_no_pmtu_disc", "3");
+
+/// The label of a task's container with the CDI devices that the task has reserved, separated by commas.
+pub(super) const DEVICES_LABEL: &str = "rcon.task.devices";
 
 /// The request that creates the container of `task` on `node`.
 pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::Node) -> Result<v1::CreateContainerRequest, Failure> {
@@ -20,6 +23,13 @@ pub fn container_request(template: &v1::Template, task: &v1::Task, node: &v1::No
     (request.restart, request.auto_remove) = (None, false);
     request.command.splice(..0, spec.entrypoint_args.iter().cloned());
     request.labels.extend(swarm_labels(context).map(|(key, value)| (key.to_owned(), value)));
+    request.labels.remove(DEVICES_LABEL);
+    if !task.devices.is_empty() {
+        let held: Vec<&str> = task.devices.iter().flat_map(v1::CdiDevice::held).map(String::as_str).collect();
+        request.labels.insert(DEVICES_LABEL.to_owned(), held.join(","));
+        let names = task.devices.iter().map(|device| device.name.clone()).collect();
+        request.security.get_or_insert_default().device_requests.push(DeviceRequest::of_names(names).into());
+    }
     request.publications = host_ports(template).map(publication).collect();
     // The mesh's MTU may be below the task's, and no server resends a UDP reply after an ICMP error.
     if has_udp_in_mesh(template) {

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use rcon_proto::v1::{self, TaskState, mount::Source};
 
-use super::{inputs::Assignment, request::container_request};
+use super::{
+    inputs::Assignment,
+    request::{DEVICES_LABEL, container_request},
+};
 
 const SERVICE_ID_LABEL: &str = "com.docker.swarm.service.id";
 
@@ -20,6 +23,8 @@ pub struct Footprint {
     /// Whether the leader has said that it does not overlap with other tasks of its slot.
     stop_first: bool,
     mounts: Vec<Mounted>,
+    /// The CDI devices that it has reserved.
+    devices: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,6 +92,7 @@ impl Footprint {
             service_id: request.labels.get(SERVICE_ID_LABEL).cloned().unwrap_or_default(),
             stop_first: false,
             mounts: request.mounts.iter().filter_map(mounted).collect(),
+            devices: request.labels.get(DEVICES_LABEL).into_iter().flat_map(|names| names.split(',')).map(str::to_owned).collect(),
         }
     }
 
@@ -99,6 +105,7 @@ impl Footprint {
             let (theirs, is_same_service) = (&other.footprint, other.footprint.service_id == self.service_id);
             match (theirs.slot() == self.slot(), is_same_service) {
                 _ if theirs.container == self.container => false,
+                _ if theirs.devices.iter().any(|device| self.devices.contains(device)) => true,
                 (true, true) => self.stop_first || self.contended(theirs).any(is_local),
                 // The service was removed and created again.
                 (true, false) => self.contended(theirs).next().is_some(),
@@ -131,7 +138,21 @@ mod tests {
     fn footprint(container: &str, service_id: &str, mount: &str) -> Footprint {
         let source = mount.trim_end_matches(":ro").to_owned();
         let mounts = vec![Mounted { is_local_volume: !source.starts_with('/'), is_writable: source == mount, source }];
-        Footprint { container: container.to_owned(), service_id: service_id.to_owned(), stop_first: false, mounts }
+        Footprint { container: container.to_owned(), service_id: service_id.to_owned(), stop_first: false, mounts, devices: Vec::new() }
+    }
+
+    #[test]
+    fn a_task_waits_for_a_container_that_has_its_device_under_any_name() {
+        let holding = |service: &str, name: &str, parts: &[&str]| {
+            let spec = v1::TaskSpec { container: Some(Default::default()), ..Default::default() };
+            let template = v1::Template { service_name: service.into(), task: Some(spec), ..Default::default() };
+            let devices = vec![v1::CdiDevice { name: name.into(), parts: parts.iter().map(|part| (*part).to_owned()).collect() }];
+            let task = v1::Task { id: vec![3; 16].into(), slot: 1, devices, ..Default::default() };
+            Footprint::of_task(&template, &task, &v1::Node::default()).unwrap()
+        };
+        let old = Occupant { footprint: Arc::new(holding("old", "a/gpu=0", &[])), is_leaving: false };
+        assert!(holding("new", "a/gpu=uuid", &["a/gpu=0"]).rival([&old], &|_| false).is_some());
+        assert!(holding("new", "a/gpu=1", &[]).rival([&old], &|_| false).is_none());
     }
 
     #[test]

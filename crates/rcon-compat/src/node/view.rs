@@ -62,7 +62,7 @@ pub fn object(view: &v1::NodeView) -> Value {
         "Description": {
             "Hostname": description.hostname,
             "Platform": {"Architecture": description.architecture, "OS": "linux"},
-            "Resources": service::resources(&description.resources.clone().unwrap_or_default()),
+            "Resources": resources(&description),
             "Engine": {"EngineVersion": description.engine_version, "Labels": description.engine_labels, "Plugins": plugins},
             "SupportsTasks": description.feature_level >= SERVICES_LEVEL,
             "Architecture": description.architecture,
@@ -91,6 +91,15 @@ pub fn object(view: &v1::NodeView) -> Value {
             "Reachability": rank_text(view.rank).to_lowercase().replace("leader", "reachable"),
         })),
     })
+}
+
+/// Among the generic resources are the CDI devices, each under one name.
+fn resources(description: &v1::NodeDescription) -> Value {
+    let mut object = service::resources(&description.resources.clone().unwrap_or_default());
+    if let Some(generic) = object["GenericResources"].as_array_mut() {
+        generic.extend(description.cdi_devices.iter().filter(|device| device.parts.is_empty()).map(service::named_resource));
+    }
+    object
 }
 
 /// The same for people, for `node inspect --pretty`.
@@ -153,6 +162,12 @@ fn scheduling_lines(description: &v1::NodeDescription) -> Vec<String> {
         lines.push(format!(" CPUs:\t\t\t{}", resources.nano_cpus as f64 / 1e9));
         lines.push(format!(" Memory:\t\t{}", ByteSize(resources.memory_bytes)));
         lines.extend(resources.generic.iter().map(|(kind, count)| format!(" {}:\t\t\t{count}", printable(kind))));
+    }
+    if !description.cdi_devices.is_empty() {
+        lines.push("CDI Devices:".to_owned());
+        for v1::CdiDevice { name, parts } in &description.cdi_devices {
+            lines.push(printable(&if parts.is_empty() { format!(" - {name}") } else { format!(" - {name} ({})", parts.join(", ")) }));
+        }
     }
     lines
 }

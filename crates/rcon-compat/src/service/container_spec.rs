@@ -49,6 +49,9 @@ pub fn object(container: &v1::CreateContainerRequest, entrypoint_args: &[String]
     object["SecurityOpt"] = security_options(&security).into();
     object["ShmSize"] = security.shm_size_bytes().into();
     object["Devices"] = security.devices.iter().map(device).collect();
+    if !security.device_requests.is_empty() {
+        object["DeviceRequests"] = crate::container::device_requests::objects(&security.device_requests);
+    }
     if let Some(check) = container.health.as_ref().filter(|check| **check != v1::HealthCheck::default()) {
         object["Healthcheck"] = check_object(check);
         if check.command.is_empty() {

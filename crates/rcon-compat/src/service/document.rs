@@ -80,6 +80,9 @@ pub fn task_object(view: &v1::TaskView, spec: Option<&v1::TaskSpec>, networks: &
     if task.assigned_ms != 0 {
         object["Status"]["ContainerStatus"] = json!({"ContainerID": view.container_id, "ExitCode": status.exit_code()});
     }
+    if !task.devices.is_empty() {
+        object["GenericResources"] = task.devices.iter().map(spec::named_resource).collect();
+    }
     if let Some(iteration @ 1..) = task.origin.map(|origin| origin.job_iteration) {
         object["JobIteration"] = json!({"Index": iteration});
     }

@@ -19,5 +19,5 @@ pub use document::{service_object, task_object};
 pub use filter::{ServiceFilter, TaskFilter};
 pub use pretty::pretty;
 pub use rows::{service_row, task_row};
-pub(crate) use spec::resources;
 pub use spec::service_spec;
+pub(crate) use spec::{named_resource, resources};

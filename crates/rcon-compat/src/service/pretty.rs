@@ -137,6 +137,7 @@ impl Page {
         self.optional(" User: ", &container["User"]);
         self.optional(" Privileged:\t", &container["Privileged"]);
         self.optional(" Devices:\t", &items(&container["Devices"]).map(|device| device["PathOnHost"].clone()).collect());
+        self.optional(" CDI Devices:\t", &items(&container["DeviceRequests"]).map(|request| request["DeviceIDs"].clone()).collect());
         self.section("Capabilities:", |page| {
             for (label, key) in [(" Add: ", "CapabilityAdd"), (" Drop: ", "CapabilityDrop")] {
                 page.optional(label, &items(&container[key]).map(text).collect::<Vec<_>>().join(", ").into());
@@ -172,6 +173,13 @@ impl Page {
         self.optional("  CPU:\t\t", &amount("NanoCPUs").map(|nanos| (nanos as f64 / 1e9).to_string()).into());
         self.optional("  Memory:\t", &amount("MemoryBytes").map(|bytes| ByteSize(bytes).to_string()).into());
         self.optional("  PIDs:\t\t", &resources["Pids"]);
+        for request in items(&resources["DeviceRequests"]) {
+            let count = if request["Count"].as_i64().is_some_and(|count| count < 0) { "all".to_owned() } else { text(&request["Count"]) };
+            let amount =
+                if request["DeviceIDs"].is_null() { format!("count={count}") } else { format!("device={}", text(&request["DeviceIDs"])) };
+            let words = [amount, text(&request["Driver"]), text(&request["Capabilities"])];
+            self.line("  Devices:\t", &words.into_iter().filter(|word| !word.is_empty()).collect());
+        }
         for resource in items(&resources["GenericResources"]).map(|resource| &resource["DiscreteResourceSpec"]) {
             self.line(&format!("  {}:\t\t", text(&resource["Kind"])), &resource["Value"]);
         }

@@ -1,7 +1,7 @@
 //! Docker's `ServiceSpec` and `TaskSpec`, with defaults filled in and durations in nanoseconds.
 //!
 //! Docker omits empty values from its JSON, yet its templates can read them; here they are present, so that both uses work.
-//! `Schedule`, `RescheduleAfter`, `StopDrain`, `Deadline` and a port's `HostIP` are additions.
+//! `Schedule`, `RescheduleAfter`, `StopDrain`, `Deadline`, `DeviceRequests` and a port's `HostIP` are additions.
 
 use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_RESTART_DELAY_MS, DEFAULT_UPDATE_DEADLINE_MS},
@@ -86,7 +86,18 @@ pub fn task_spec(task: &v1::TaskSpec) -> Value {
 /// What a task reserves or a node has.
 pub fn resources(resources: &v1::Resources) -> Value {
     let generic = resources.generic.iter().map(|(kind, count)| json!({"DiscreteResourceSpec": {"Kind": kind, "Value": count}}));
-    json!({"NanoCPUs": resources.nano_cpus, "MemoryBytes": resources.memory_bytes, "GenericResources": generic.collect::<Value>()})
+    let mut object =
+        json!({"NanoCPUs": resources.nano_cpus, "MemoryBytes": resources.memory_bytes, "GenericResources": generic.collect::<Value>()});
+    if !resources.devices.is_empty() {
+        object["DeviceRequests"] = crate::container::device_requests::objects(&resources.devices);
+    }
+    object
+}
+
+/// A CDI device as an entry of `GenericResources`.
+pub(crate) fn named_resource(device: &v1::CdiDevice) -> Value {
+    let (kind, name) = device.name.split_once('=').unwrap_or_default();
+    json!({"NamedResourceSpec": {"Kind": kind, "Value": name}})
 }
 
 pub fn ports(ports: &[v1::ServicePort]) -> Value {

@@ -10,6 +10,7 @@ mod tests;
 use rcon_compat::log_driver::{FORWARDING_DRIVERS, LOG_OPTIONS_LEVEL};
 use rcon_proto::{
     Message, convert,
+    devices::{self, DEVICES_LEVEL},
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, HOST_NETWORK_PORTS_LEVEL, INGRESS_NETWORK},
     v1::{self, PublishMode, ServiceMode},
 };
@@ -17,7 +18,7 @@ use rcon_state::{
     State,
     limits::{MAX_ALIASES, MAX_SERVICE_PORTS},
 };
-use rcon_types::{ContainerName, Failure, FailureKind};
+use rcon_types::{ContainerName, Failure, FailureKind, device};
 
 use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
 
@@ -34,6 +35,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
+    device_requests(state, task)?;
     secrets::normalise(state, task)?;
     let container = task.container.get_or_insert_default();
     container_settings(container)?;
@@ -115,6 +117,18 @@ fn task_settings(task: &mut v1::TaskSpec, mode: ServiceMode) -> Result<(), Failu
     duration("--restart-delay", restart.delay_ms.unwrap_or(0))?;
     duration("--restart-window", restart.window_ms)?;
     duration("--stop-drain", task.stop_drain_ms)
+}
+
+fn device_requests(state: &State, task: &v1::TaskSpec) -> Result<(), Failure> {
+    for (flag, wire) in [("--gpus", task.reserved_devices()), ("--device", task.shared_devices())] {
+        let requests = devices::requests(wire);
+        let checked = device::check_limits(&requests).and_then(|()| requests.iter().try_for_each(device::DeviceRequest::check));
+        checked.map_err(|reason| refusal(flag, reason))?;
+    }
+    if task.requests_devices() {
+        crate::feature_level::require_level(state, DEVICES_LEVEL, "give CDI devices to tasks")?;
+    }
+    Ok(())
 }
 
 fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), Failure> {

@@ -1,9 +1,11 @@
 //! The filters that a node must pass to get a task, and their explanations.
 
 use rcon_proto::{
+    devices,
     services::SERVICES_LEVEL,
     v1::{self, Availability, NodeState},
 };
+use rcon_types::device::Unavailable;
 
 use super::usage::Load;
 use crate::{
@@ -18,6 +20,8 @@ pub(crate) enum Filter {
     FeatureLevel,
     Secrets,
     Resources,
+    MissingDevices,
+    ReservedDevices,
     Drivers,
     Constraints,
     Platform,
@@ -27,7 +31,8 @@ pub(crate) enum Filter {
 
 const OF_NODE: [Filter; 6] =
     [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Drivers, Filter::Constraints, Filter::Platform];
-const OF_LOAD: [Filter; 3] = [Filter::Resources, Filter::HostPorts, Filter::ReplicasPerNode];
+const OF_LOAD: [Filter; 5] =
+    [Filter::Resources, Filter::MissingDevices, Filter::ReservedDevices, Filter::HostPorts, Filter::ReplicasPerNode];
 
 impl Filter {
     fn passes(self, template: &v1::Template, node: &v1::Node, load: &Load) -> bool {
@@ -37,9 +42,10 @@ impl Filter {
             Self::FeatureLevel => description.is_none_or(|node| node.feature_level >= SERVICES_LEVEL),
             Self::Secrets => description.is_none_or(|node| node.feature_level >= template.node_level()),
             Self::Resources => {
-                let capacity = description.and_then(|description| description.resources.as_ref());
-                task.and_then(|task| task.reservations.as_ref()).is_none_or(|wanted| has_room(wanted, &load.usage.reserved, capacity))
+                task.and_then(|task| task.reservations.as_ref()).is_none_or(|wanted| has_room(wanted, &load.usage.reserved, description))
             }
+            Self::MissingDevices => matches!(unavailable_device(template, node, load), None | Some(Unavailable::Reserved(_))),
+            Self::ReservedDevices => !matches!(unavailable_device(template, node, load), Some(Unavailable::Reserved(_))),
             Self::Drivers => {
                 let container = task.and_then(|task| task.container.as_ref()).zip(description);
                 container
@@ -63,6 +69,8 @@ impl Filter {
             Self::FeatureLevel => format!("rcond is too old for services on {nodes}: upgrade it"),
             Self::Secrets => format!("rcond is too old for secrets and configs on {nodes}: upgrade it"),
             Self::Resources => format!("insufficient resources on {nodes}"),
+            Self::MissingDevices => format!("insufficient resources on {nodes}: missing CDI devices"),
+            Self::ReservedDevices => format!("insufficient resources on {nodes}: CDI devices reserved by other tasks"),
             Self::Drivers => format!("missing plugin on {nodes}"),
             Self::Constraints => format!("scheduling constraints not satisfied on {nodes}"),
             Self::Platform => format!("unsupported platform on {nodes}"),
@@ -92,11 +100,18 @@ pub(super) fn failures(template: &v1::Template, node: &v1::Node, load: &Load) ->
     OF_NODE.into_iter().chain(OF_LOAD).filter(|filter| !filter.passes(template, node, load)).collect()
 }
 
-fn has_room(wanted: &v1::Resources, reserved: &v1::Resources, capacity: Option<&v1::Resources>) -> bool {
+/// Why a task cannot get its CDI devices on a node.
+pub(super) fn unavailable_device(template: &v1::Template, node: &v1::Node, load: &Load) -> Option<Unavailable> {
+    devices::assign(template.task.as_ref()?, node.description.as_ref()?, &load.usage.devices).err()
+}
+
+fn has_room(wanted: &v1::Resources, reserved: &v1::Resources, node: Option<&v1::NodeDescription>) -> bool {
+    let capacity = node.and_then(|node| node.resources.as_ref());
+    let mut counted = wanted.generic.keys().filter(|kind| !node.is_some_and(|node| node.has_device_kind(kind)));
     let fits = |amount: &dyn Fn(&v1::Resources) -> u64| amount(wanted) <= capacity.map_or(0, amount).saturating_sub(amount(reserved));
     fits(&|resources| resources.nano_cpus)
         && fits(&|resources| resources.memory_bytes)
-        && wanted.generic.keys().all(|kind| fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
+        && counted.all(|kind| fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
 }
 
 /// A volume plugin of the container that the node lacks.

@@ -4,9 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::v1::{self, Availability, NodeState};
+use rcon_proto::{
+    devices::DEVICES_LEVEL,
+    v1::{self, Availability, NodeState},
+};
 use rcon_state::State;
-use rcon_types::{NetworkId, NodeId, TaskId};
+use rcon_types::{NetworkId, NodeId, TaskId, device::Unavailable};
 
 use super::{
     Tables,
@@ -47,7 +50,9 @@ impl Remedies<'_> {
         for (id, load) in nodes {
             let Some(node) = self.state.node(id) else { continue };
             let obstacles = filter::failures(self.template, node, &load);
-            let is_hard = |filter: &Filter| matches!(filter, Filter::FeatureLevel | Filter::Secrets | Filter::Drivers | Filter::Platform);
+            let is_hard = |filter: &Filter| {
+                matches!(filter, Filter::FeatureLevel | Filter::Secrets | Filter::MissingDevices | Filter::Drivers | Filter::Platform)
+            };
             let effort = (node.state() != NodeState::Ready || obstacles.iter().any(is_hard), obstacles.len());
             candidates.entry((effort, obstacles)).or_insert(Candidate { id, node, load, peers: 0 }).peers += 1;
         }
@@ -114,6 +119,7 @@ impl Remedies<'_> {
                     );
                 }
                 Filter::Resources => flags.extend(self.reservation_flags(candidate)),
+                Filter::MissingDevices | Filter::ReservedDevices => steps.extend(self.device_step(candidate, &host)),
                 Filter::HostPorts => flags.extend(self.port_flags(candidate)),
                 Filter::ReplicasPerNode => {
                     let limit = candidate.load.replicas + self.waiting_tasks().div_ceil(candidate.peers);
@@ -148,9 +154,31 @@ impl Remedies<'_> {
         let memory = lowered(&|resources| resources.memory_bytes).map(|share| share >> 20);
         let memory =
             memory.map(|mib| if mib < LEAST_MEMORY_MIB { " --reserve-memory 0".to_owned() } else { format!(" --reserve-memory {mib}m") });
-        let lacking =
-            wanted.generic.keys().filter(|kind| lowered(&|resources| resources.generic.get(*kind).copied().unwrap_or(0)).is_some());
+        let is_counted = |kind: &&String| !candidate.node.description.as_ref().is_some_and(|node| node.has_device_kind(kind));
+        let lacking = wanted
+            .generic
+            .keys()
+            .filter(is_counted)
+            .filter(|kind| lowered(&|resources| resources.generic.get(*kind).copied().unwrap_or(0)).is_some());
         cpus.into_iter().chain(memory).chain(lacking.map(|kind| format!(" --generic-resource-rm {}", constraint::quoted(kind)))).collect()
+    }
+
+    /// What gives the node the CDI devices of the task.
+    fn device_step(&self, candidate: &Candidate<'_>, host: &str) -> Option<String> {
+        let node = candidate.node.description.as_ref()?;
+        Some(match filter::unavailable_device(self.template, candidate.node, &candidate.load)? {
+            _ if node.feature_level < DEVICES_LEVEL => format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)"),
+            Unavailable::Reserved(name) => {
+                let wanted = node.cdi_devices.iter().find(|device| device.name == name)?.held();
+                let holds = |task: &v1::Task| task.devices.iter().flat_map(v1::CdiDevice::held).any(|held| wanted.contains(held));
+                let (_, holder) = self.state.tasks_of_node(candidate.id).find(|(_, task)| task.is_active() && holds(task))?;
+                let service = &self.state.template_of(holder)?.service_name;
+                format!(
+                    "free {name} on node {host} by scaling down service {service} with `rconctl service scale`, or add a node with such a device"
+                )
+            }
+            missing => format!("install the device and its CDI specification on node {host} ({missing})"),
+        })
     }
 
     /// Replaces each host port that is taken by one that the node chooses.

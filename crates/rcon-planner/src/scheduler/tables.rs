@@ -96,6 +96,11 @@ impl Tables {
         self.nodes.get(&node).map_or(0, |node| node.tasks)
     }
 
+    /// The CDI devices that the tasks of a node have reserved.
+    pub fn reserved_devices(&self, node: NodeId) -> &[v1::CdiDevice] {
+        self.nodes.get(&node).map_or(&[], |node| &node.usage.devices)
+    }
+
     /// Until when a node ranks last for a template, if it ever did.
     pub(super) fn failing_until_ms(&self, template: TemplateId, node: NodeId) -> Option<u64> {
         let mut failures = self.failures.get(&(template, node))?.clone();
@@ -123,7 +128,7 @@ impl Tables {
     pub(super) fn load_beside(&self, node: NodeId, template: &v1::Template, task: &v1::Task, replaced: &[TaskId]) -> Load {
         let (now, later) = (self.load_without(node, template, &[]), self.load_without(node, template, replaced));
         let ports = if task.desired_state() == TaskState::Ready { later.usage.ports } else { now.usage.ports };
-        Load { usage: Usage { reserved: now.usage.reserved, ports }, replicas: later.replicas }
+        Load { usage: Usage { reserved: now.usage.reserved, devices: now.usage.devices, ports }, replicas: later.replicas }
     }
 
     fn replace(&mut self, id: TaskId, new: Option<Entry>) {
@@ -199,7 +204,7 @@ impl Entry {
             },
             (_, Some(node)) if task.is_active() => Phase::Active {
                 node,
-                usage: state.template_of(task).map(Usage::of).unwrap_or_default(),
+                usage: state.template_of(task).map(|template| Usage::of(template, task)).unwrap_or_default(),
                 meant_to_run: !task.is_meant_to_stop(),
             },
             _ => Phase::Ended,

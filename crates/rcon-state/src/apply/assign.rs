@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_proto::{
-    convert,
+    convert, devices,
     services::{INGRESS_NETWORK, TRAFFIC_LEVEL, endpoint_id, host_ports, ports_conflict},
     v1::{self, TaskState},
     volumes::VOLUMES_LEVEL,
@@ -33,6 +33,7 @@ impl Transition {
         if self.state.feature_level() >= PLACEMENT_CHECK_LEVEL && !self.fits_beside_others(node, &task, &template) {
             return Ok(());
         }
+        let Some(devices) = self.free_devices(node, &template) else { return Ok(()) };
         let needs_claims = uses_claims && task.slot > 0 && template.task.iter().flat_map(v1::TaskSpec::named_volumes).next().is_some();
         let claimant = Claimant { service: &template.service_name, slot: task.slot, node };
         let volumes = match assign.volumes.as_ref().filter(|_| needs_claims) {
@@ -54,7 +55,7 @@ impl Transition {
             self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));
             self.endpoint_changed(ids);
         }
-        task = v1::Task { assigned_ms: self.time_ms.max(1), status: Some(self.status(TaskState::Assigned)), ..assigned };
+        task = v1::Task { assigned_ms: self.time_ms.max(1), status: Some(self.status(TaskState::Assigned)), devices, ..assigned };
         task.volumes = volumes.iter().filter_map(|volume| self.claim(claimant, volume)).collect();
         task.pinned_slot = needs_pin && pin.is_none();
         if task.pinned_slot {
@@ -79,7 +80,17 @@ impl Transition {
         };
         fits(&|resources| resources.nano_cpus)
             && fits(&|resources| resources.memory_bytes)
-            && wanted.generic.keys().all(|kind| fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
+            && wanted
+                .generic
+                .keys()
+                .all(|kind| description.has_device_kind(kind) || fits(&|resources| resources.generic.get(kind).copied().unwrap_or(0)))
+    }
+
+    /// The CDI devices that a task of the template gets on a node; `None` if they are missing or reserved.
+    fn free_devices(&self, node: NodeId, template: &v1::Template) -> Option<Vec<v1::CdiDevice>> {
+        let Some(spec) = &template.task else { return Some(Vec::new()) };
+        let taken = self.state.tasks_of_node(node).filter(|(_, task)| task.is_active()).flat_map(|(_, task)| &task.devices);
+        devices::assign(spec, self.state.node(node)?.description.as_ref()?, taken).ok()
     }
 
     /// Whether the node's tasks leave it its host ports, and a place within `--replicas-max-per-node`.

@@ -49,6 +49,7 @@ impl Transition {
             withdrawn_revision: 0,
             pinned_slot: false,
             volumes: Vec::new(),
+            devices: Vec::new(),
             ..asked.clone()
         };
         if names_template {

@@ -36,6 +36,7 @@ pub async fn tasks(agent: &Agent, request: v1::ListTasksRequest) -> Result<Vec<v
 
 /// Checks specifications without storing them. The answers are in their order.
 pub async fn validate(agent: &Agent, request: v1::ValidateServicesRequest) -> Result<Vec<v1::ValidatedService>, Report> {
+    require_devices(agent, &request.specs).await?;
     Ok(Box::pin(collect(agent.services().validate(request))).await.map_err(explain)?.services)
 }
 
@@ -57,6 +58,7 @@ pub async fn update(
             login: login.clone(),
             ..Default::default()
         };
+        require_devices(agent, request.spec.as_slice()).await?;
         match call(agent.services().update(request)).await {
             Err(report) if report.kind() == FailureKind::Conflict && attempts < UPDATE_ATTEMPTS => attempts += 1,
             outcome => return outcome,
@@ -71,6 +73,14 @@ pub async fn require_support(agent: &Agent) -> Result<(), Report> {
         Err(status) if is_unknown_method(&status) => Err(explain(status)),
         _ => Ok(()),
     }
+}
+
+/// Fails if the specifications request CDI devices, and the daemon would ignore that.
+pub async fn require_devices(agent: &Agent, specs: &[v1::ServiceSpec]) -> Result<(), Report> {
+    if specs.iter().filter_map(|spec| spec.task.as_ref()).any(v1::TaskSpec::requests_devices) {
+        crate::older_daemon::require_cdi(agent).await?;
+    }
+    Ok(())
 }
 
 /// The id of a service.

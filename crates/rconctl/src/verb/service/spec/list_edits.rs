@@ -83,6 +83,9 @@ pub struct ListEdits {
     /// Remove a generic resource
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
+    /// Replace the GPUs that each task reserves: a count, all, or device=ID; 0 for none
+    #[arg(long, value_name = "REQUEST")]
+    gpus: Vec<String>,
     /// Add an entry to /etc/hosts
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = values::host)]
     host_add: Vec<String>,
@@ -125,10 +128,10 @@ pub struct ListEdits {
     /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
-    /// Add a device of the node, e.g. /dev/fuse
+    /// Add a device of the node, e.g. /dev/fuse, or a CDI device that the tasks share, e.g. nvidia.com/gpu=0
     #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
     device_add: Vec<String>,
-    /// Remove a device, by its path on the node or in the container
+    /// Remove a device, by its path on the node or in the container, or by its CDI name
     #[arg(long, value_name = "PATH")]
     device_rm: Vec<String>,
     /// Add a security option: no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
@@ -157,6 +160,7 @@ impl ListEdits {
             constraint: self.constraint_add.clone(),
             placement_pref: self.placement_pref_add.clone(),
             generic_resource: self.generic_resource_add.clone(),
+            gpus: self.gpus.clone(),
             extra_host: self.host_add.clone(),
             dns: self.dns_add.clone(),
             dns_search: self.dns_search_add.clone(),
@@ -213,6 +217,10 @@ impl ListEdits {
         security
             .devices
             .retain(|device| !self.device_rm.iter().any(|path| !path.is_empty() && [&device.host, &device.inside].contains(&path)));
+        security.device_requests.retain_mut(|request| {
+            request.device_ids.retain(|name| !self.device_rm.contains(name));
+            request.count != 0 || !request.device_ids.is_empty()
+        });
         for option in &self.security_opt_rm {
             match key_of(option) {
                 "no-new-privileges" => security.no_new_privileges = false,

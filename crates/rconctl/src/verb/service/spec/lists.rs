@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Args;
+use rcon_compat::container::device_requests;
 use rcon_proto::{convert, v1};
 
 use super::{capabilities::CapabilityFlags, edit, values};
@@ -59,6 +60,9 @@ pub struct Lists {
     /// Generic resource that each task reserves, e.g. gpu=1
     #[arg(long, value_name = "KIND=COUNT", value_parser = values::generic_resource)]
     pub(super) generic_resource: Vec<(String, u64)>,
+    /// GPUs that each task reserves for itself: a count, all, or device=ID
+    #[arg(long, value_name = "REQUEST")]
+    pub(super) gpus: Vec<String>,
     /// Entry for /etc/hosts
     #[arg(long = "host", value_name = "NAME:ADDRESS", value_parser = values::host)]
     pub(super) extra_host: Vec<String>,
@@ -80,7 +84,7 @@ pub struct Lists {
     /// Ulimit, e.g. nofile=1024:4096
     #[arg(long, value_name = "NAME=SOFT[:HARD]")]
     pub(super) ulimit: Vec<String>,
-    /// Device of the node, e.g. /dev/fuse
+    /// Device of the node, e.g. /dev/fuse, or a CDI device that the tasks share, e.g. nvidia.com/gpu=0
     #[arg(long, value_name = "HOST[:INSIDE][:rwm]")]
     pub(super) device: Vec<String>,
     /// Security option: no-new-privileges, seccomp=unconfined|FILE, apparmor=PROFILE or systempaths=unconfined
@@ -105,6 +109,11 @@ impl Lists {
         let task = spec.task.get_or_insert_default();
         upsert(&mut task.secrets, [&self.secret[..], &self.config[..]].concat(), v1::SecretReference::path);
         edit(&mut task.reservations, |reservations| reservations.generic.extend(self.generic_resource.clone()));
+        if !self.gpus.is_empty() {
+            let mut gpus = self.gpus.iter().map(|text| device_requests::gpus(text)).collect::<Result<Vec<_>, _>>()?;
+            gpus.retain(|request| request.count != 0 || !request.device_ids.is_empty());
+            edit(&mut task.reservations, |reservations| reservations.devices = gpus.clone());
+        }
         edit(&mut task.placement, |placement| {
             upsert(&mut placement.constraints, self.constraint.clone(), |constraint| without_spaces(constraint));
             upsert(&mut placement.spread, self.placement_pref.clone(), String::clone);
@@ -161,7 +170,14 @@ impl Lists {
         upsert(&mut security.group_add, self.group.clone(), String::clone);
         upsert(&mut security.ulimits, self.ulimit.iter().map(|text| ulimit(text)).collect::<Result<_, _>>()?, |limit| limit.name.clone());
         let inside = |device: &v1::DeviceMapping| if device.inside.is_empty() { device.host.clone() } else { device.inside.clone() };
-        upsert(&mut security.devices, self.device.iter().map(|text| device(text)).collect::<Result<_, _>>()?, inside);
+        let (named, paths) = device_requests::split_devices(&self.device);
+        if let Some(named) = named {
+            match security.device_requests.iter_mut().find(|request| request.driver == named.driver) {
+                Some(request) => upsert(&mut request.device_ids, named.device_ids, String::clone),
+                None => security.device_requests.push(named),
+            }
+        }
+        upsert(&mut security.devices, paths.iter().map(|text| device(text)).collect::<Result<_, _>>()?, inside);
         self.security_opt.iter().try_for_each(|option| security_option(option, security))
     }
 }

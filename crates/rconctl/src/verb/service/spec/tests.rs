@@ -142,6 +142,7 @@ fn the_add_flags_of_update_match_the_flags_of_create_and_the_rm_flags_undo_them(
         ("sysctl", "k=v", "k"),
         ("ulimit", "nofile=1:2", "nofile"),
         ("device", "/dev/a:/dev/b", "/dev/b"),
+        ("device", "vendor.com/gpu=0", "vendor.com/gpu=0"),
         ("security-opt", "apparmor=mine", "apparmor"),
     ] {
         let plain = create("img").unwrap();
