@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use rcon_types::device::split_name;
+
 use crate::{
     node::{Node, Tag, Value},
     yaml,
@@ -96,6 +98,9 @@ fn identity(item: &Node, path: &[&str]) -> String {
         (["services", _, "secrets"], true) => below("/run/secrets"),
         (["services", _, "configs"], true) => below(""),
         (["services", _, "devices"], true) => or("target", item.text_of("source")),
+        (["services", _, "devices"], false) if item.text().is_some_and(|text| split_name(text).is_some()) => {
+            item.text().unwrap_or_default().to_owned()
+        }
         (["services", _, "devices"], false) => part(1).filter(|target| target.starts_with('/')).or(part(0)).unwrap_or_default().to_owned(),
         (["services", _, "tmpfs"], false) => part(0).unwrap_or_default().to_owned(),
         (["networks", _, "ipam", "config"], true) => or("subnet", ""),

@@ -85,6 +85,36 @@ fn restart_is_used_where_there_is_no_restart_policy() {
 }
 
 #[test]
+fn gpus_and_reserved_devices_are_reserved_and_cdi_names_are_shared() {
+    let requests = |keys: &str| {
+        let files = web(keys);
+        assert!(files.diagnostics().warnings.is_empty(), "{keys}");
+        let task = files.spec("web").task.unwrap();
+        let text = |request: &v1::DeviceRequest| {
+            let capabilities: Vec<String> = request.capabilities.iter().map(|all| all.names.join("+")).collect();
+            format!("{}|{}|{}|{}", request.driver, request.count, request.device_ids.join(","), capabilities.join(","))
+        };
+        [task.reserved_devices(), task.shared_devices()].map(|list| list.iter().map(text).collect::<Vec<_>>().join(" "))
+    };
+    let reserving = |item: &str| format!("deploy: {{resources: {{reservations: {{devices: [{item}]}}}}}}");
+    for (keys, expected) in [
+        ("gpus: all".to_owned(), ["|-1||gpu", ""]),
+        ("gpus: [{driver: amd, count: 2}, {device_ids: [0]}]".to_owned(), ["amd|2||gpu |0|0|gpu", ""]),
+        (reserving("{driver: nvidia, capabilities: [gpu, utility]}"), ["nvidia|-1||gpu+utility", ""]),
+        (reserving("{driver: cdi, capabilities: [gpu], device_ids: [a.com/gpu=1]}"), ["cdi|0|a.com/gpu=1|gpu", ""]),
+        (
+            "devices: ['a.com/gpu=0:1', /dev/a, {source: a.com/gpu=2, target: a.com/gpu=2}]".to_owned(),
+            ["", "cdi|0|a.com/gpu=0:1,a.com/gpu=2|"],
+        ),
+    ] {
+        assert_eq!(requests(&keys), expected, "{keys}");
+    }
+    for keys in ["gpus: some".to_owned(), "gpus: [{count: 1, device_ids: [0]}]".to_owned(), reserving("{count: 1}")] {
+        assert_eq!(web(&keys).diagnostics().errors.len(), 1, "{keys}");
+    }
+}
+
+#[test]
 fn containers_get_privileges_devices_and_health_checks() {
     let files = web(
         "entrypoint: sh -c, command: [ls], privileged: true, cap_add: [net_admin], devices: ['/dev/a:/dev/b:r'], shm_size: 1g, tmpfs: /run, \

@@ -82,7 +82,7 @@ services:
       - /a:/a:z
       - {type: bind, source: /b, target: /b, volume: {nocopy: true}}
     deploy:
-      resources: {reservations: {devices: []}}
+      resources: {reservations: {devices: [{capabilities: [gpu], options: {a: b}}]}}
 networks:
   front: {driver: bridge, driver_opts: {colour: red}}
   spare:
@@ -97,7 +97,7 @@ networks:
         "9 services.web.networks.front.ipv4_address",
         "11 services.web.volumes[0]",
         "12 services.web.volumes[1].volume",
-        "14 services.web.deploy.resources.reservations.devices",
+        "14 services.web.deploy.resources.reservations.devices[0].options",
         "16 networks.front.driver",
         "16 networks.front.driver_opts.colour",
         "17 networks.spare",

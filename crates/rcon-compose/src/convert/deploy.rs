@@ -32,7 +32,7 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
     let task = spec.task.get_or_insert_default();
     task.stop_drain_ms = extensions.get("stop_drain").milliseconds().unwrap_or(0);
     task.restart = Some(restart_policy(deploy.get("restart_policy"), service.get("restart")));
-    task.reservations = Some(reservations(deploy.get("resources").get("reservations")));
+    task.reservations = Some(reservations(deploy.get("resources").get("reservations"), service.get("gpus")));
     task.placement = Some(placement(deploy.get("placement"), service.get("platform"), mode));
 }
 
@@ -76,7 +76,7 @@ fn restart_policy(policy: Field<'_>, restart: Field<'_>) -> v1::TaskRestartPolic
     }
 }
 
-fn reservations(reservations: Field<'_>) -> v1::Resources {
+fn reservations(reservations: Field<'_>, gpus: Field<'_>) -> v1::Resources {
     let generic = |item: Field<'_>| {
         let resource = item.get("discrete_resource_spec");
         resource.require("value")?;
@@ -86,7 +86,7 @@ fn reservations(reservations: Field<'_>) -> v1::Resources {
         nano_cpus: reservations.get("cpus").nano_cpus().unwrap_or(0),
         memory_bytes: reservations.get("memory").bytes().unwrap_or(0),
         generic: reservations.get("generic_resources").items().filter_map(generic).collect(),
-        devices: Vec::new(),
+        devices: super::devices::reserved(gpus, reservations.get("devices")),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod container;
 mod deploy;
+mod devices;
 mod field;
 mod ignored;
 mod logging;

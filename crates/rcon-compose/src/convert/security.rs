@@ -2,13 +2,17 @@
 
 use rcon_compat::container::options;
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{
+    Failure, FailureKind,
+    device::{DeviceRequest, split_name},
+};
 
 use super::field::Field;
 use crate::{Host, path};
 
 pub fn settings(service: Field<'_>, host: &dyn Host) -> v1::Security {
     let score = |text: &str| text.parse::<i32>().ok().filter(|score| (-1_000..=1_000).contains(score));
+    let cdi_names: Vec<String> = service.get("devices").items().filter_map(cdi_name).collect();
     let mut security = v1::Security {
         privileged: service.get("privileged").is_true(),
         read_only: service.get("read_only").is_true(),
@@ -19,7 +23,8 @@ pub fn settings(service: Field<'_>, host: &dyn Host) -> v1::Security {
         ulimits: service.get("ulimits").entries().filter_map(|(name, limit)| ulimit(name, limit)).collect(),
         shm_size_bytes: service.get("shm_size").bytes().filter(|bytes| *bytes > 0),
         sysctls: service.get("sysctls").pairs(),
-        devices: service.get("devices").items().filter_map(device).collect(),
+        devices: service.get("devices").items().filter(|item| cdi_name(*item).is_none()).filter_map(device).collect(),
+        device_requests: (!cdi_names.is_empty()).then(|| DeviceRequest::of_names(cdi_names).into()).into_iter().collect(),
         device_cgroup_rules: service.get("device_cgroup_rules").strings(),
         ..Default::default()
     };
@@ -38,6 +43,17 @@ fn capabilities(list: Field<'_>) -> Vec<String> {
 fn ulimit(name: &str, limit: Field<'_>) -> Option<v1::Ulimit> {
     let value = |key: &str| limit.text().or_else(|| limit.require(key))?.parse::<i64>().ok();
     Some(v1::Ulimit { name: name.to_owned(), soft: value("soft")?, hard: value("hard")? })
+}
+
+/// `docker compose config` writes a CDI name as both the source and the target, with all permissions.
+fn cdi_name(item: Field<'_>) -> Option<String> {
+    let name = item.text().or_else(|| item.get("source").text()).filter(|name| split_name(name).is_some())?;
+    for (key, default) in [("target", name), ("permissions", "rwm")] {
+        if item.get(key).text() != Some(default) {
+            item.get(key).ignore("the CDI specification of the device sets it");
+        }
+    }
+    Some(name.to_owned())
 }
 
 fn device(item: Field<'_>) -> Option<v1::DeviceMapping> {

@@ -63,7 +63,8 @@ const SERVICE: Kind = Object(&[
         "blkio_config",
         Object(&[("weight", INTEGER), ("weight_device device_read_bps device_read_iops device_write_bps device_write_iops", Any)]),
     ),
-    ("credential_spec develop gpus models provider pre_start post_start pre_stop", Any),
+    ("gpus", Short(short::gpus, &DEVICE_REQUESTS)),
+    ("credential_spec develop models provider pre_start post_start pre_stop", Any),
 ]);
 
 const BUILD: Kind = Object(&[
@@ -135,8 +136,11 @@ const RESERVATIONS: Kind = Object(&[
     ("cpus", CPUS),
     ("memory", SIZE),
     ("generic_resources", List(&Object(&[("discrete_resource_spec", Object(&[("kind", TEXT), ("value", INTEGER)]))]))),
-    ("devices", Any),
+    ("devices", DEVICE_REQUESTS),
 ]);
+
+const DEVICE_REQUESTS: Kind =
+    List(&Object(&[("driver", TEXT), ("count", Scalar(scalars::device_count)), ("capabilities device_ids", TEXTS), ("options", Pairs)]));
 
 const NETWORK: Kind = Object(&[
     ("name driver", TEXT),

@@ -26,6 +26,12 @@ pub fn integer(node: &Node, text: &str) -> Checked {
     text.trim().parse::<i64>().map(literal).map_err(|_| wrong(node, text, "a whole number", "write one such as 3"))
 }
 
+/// A number of devices; `all` is -1.
+pub fn device_count(node: &Node, text: &str) -> Checked {
+    let count = if text.eq_ignore_ascii_case("all") { Ok(-1) } else { text.trim().parse::<i64>() };
+    count.map(literal).map_err(|_| wrong(node, text, "a number of devices", "write one such as 1, or all"))
+}
+
 pub fn number(node: &Node, text: &str) -> Checked {
     let number = text.trim().parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
     number.map(literal).ok_or_else(|| wrong(node, text, "a number of 0 or more", "write one such as 2 or 0.5"))

@@ -26,6 +26,10 @@ pub fn source(node: &Node, text: &str) -> Checked {
     Ok(Value::Map(node.derive_map(&[("source", text)])))
 }
 
+pub fn gpus(node: &Node, text: &str) -> Checked {
+    Ok(Value::List(vec![node.derive(Value::Map(node.derive_map(&[("count", text)])))]))
+}
+
 pub fn health_test(node: &Node, text: &str) -> Checked {
     Ok(Value::List(vec![node.derive_text("CMD-SHELL"), node.derive_text(text)]))
 }
