@@ -35,6 +35,16 @@ impl DockerEngine {
         Self::start_with(lab, host, &[])
     }
 
+    /// Starts one without networks of its own that reads the CDI specifications of `directory` only; none where it is older than 28.
+    pub fn start_with_cdi(lab: &Lab, host: &str, directory: &Path) -> Result<Option<Self>, LabError> {
+        let version = lab.run(host, &["sh", "-c", "PATH=$0$PATH exec dockerd --version", &current_engine_path()])?.stdout;
+        let major = version.split([' ', '.']).find_map(|word| word.parse::<u32>().ok());
+        if major.is_none_or(|major| major < 28) {
+            return Ok(None);
+        }
+        Self::start_with(lab, host, &[&WITHOUT_NETWORKS[..], &["--cdi-spec-dir", &directory.display().to_string()]].concat())
+    }
+
     fn start_with(lab: &Lab, host: &str, options: &[&str]) -> Result<Option<Self>, LabError> {
         if !lab.run(host, &["sh", "-c", "command -v dockerd docker"])?.status.success() {
             return Ok(None);
