@@ -15,6 +15,7 @@ mod dashboard;
 mod database;
 mod demo;
 mod deploy;
+mod devices;
 mod disaster;
 mod dns_settings;
 mod docker_api;

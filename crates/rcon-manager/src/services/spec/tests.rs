@@ -137,3 +137,20 @@ fn a_stored_container_that_nodes_reject_does_not_block_other_changes() {
     container(&mut scaled).hostname.clear();
     assert!(normalise(&fixture.state, scaled).is_ok());
 }
+
+#[test]
+fn requests_for_devices_are_checked_and_need_their_feature_level() {
+    let state = Fixture::new().state;
+    let reserving = |driver: &str| {
+        let mut spec = service_spec("web", &[], None);
+        let devices = vec![v1::DeviceRequest { driver: driver.to_owned(), count: 1, ..Default::default() }];
+        spec.task.as_mut().unwrap().reservations = Some(v1::Resources { devices, ..Default::default() });
+        spec
+    };
+    normalise(&state, reserving("nvidia")).unwrap();
+    assert!(normalise(&state, reserving("cdi")).unwrap_err().message.starts_with("--gpus: "));
+    let mut snapshot = state.snapshot();
+    snapshot.cluster.as_mut().unwrap().feature_level = rcon_proto::devices::DEVICES_LEVEL - 1;
+    let older = rcon_state::State::from_snapshot(snapshot).unwrap();
+    assert!(normalise(&older, reserving("nvidia")).unwrap_err().message.contains("feature level"));
+}

@@ -1,0 +1,63 @@
+//! What containers get, and when.
+
+use std::fs;
+
+use rcon_tests::{Cluster, IMAGE, machine_can};
+use serde_json::json;
+
+use super::{LOOK, Vendor};
+
+#[test]
+fn a_container_gets_all_edits_of_its_devices_as_they_are_at_each_start() {
+    if !machine_can() {
+        return;
+    }
+    let vendor = Vendor::new();
+    let cluster = Cluster::hosts_with(vec![vendor.host()]);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    let run = |flags: &[&str], script: &str| h1.run(&[&["run", "--rm", "--network", "none"], flags, &[IMAGE, "sh", "-c", script]].concat());
+
+    h1.run(&["create", "--name", "early", "--network", "none", "--gpus", "all", IMAGE, "sh", "-c", "echo /dev/gpu*"]).unwrap();
+    let refusal = h1.fail(&["start", "early"]).unwrap();
+    assert!(refusal.contains("could not select device driver") && refusal.contains("no CDI specification"), "{refusal}");
+    fs::write(vendor.path("cdi/broken.yaml"), "kind: [").unwrap();
+    for (count, nodes) in [(1, "/dev/gpu0"), (2, "/dev/gpu0 /dev/gpu1")] {
+        vendor.install(count);
+        assert_eq!(h1.run(&["start", "-a", "early"]).unwrap(), nodes);
+    }
+    let info = h1.run(&["info"]).unwrap();
+    assert!(info.contains(" cdi: vendor.com/gpu=GPU-1") && info.contains("broken.yaml` is ignored"), "{info}");
+
+    vendor.take_log();
+    let expected = "/dev/gpu1 1:5 666 0:0\n/dev/vendor/control 3c:1 640 0:44\n2\ncdi\n0 44\ndriver\nlinked\nstarted\n\
+                    No such device or address\nOperation not permitted\nRead-only file system";
+    assert_eq!(run(&["--device", "vendor.com/gpu=1", "-e", "VENDOR=own"], LOOK).unwrap(), expected);
+    assert_eq!(vendor.take_log(), "prestart ran, createRuntime ran, createContainer ran, poststart ran, poststop ran, ");
+    assert_eq!(run(&["--gpus", "1"], "echo /dev/gpu*").unwrap(), "/dev/gpu0");
+    assert_eq!(run(&["--gpus", "device=GPU-1", "-t"], "echo /dev/gpu*").unwrap(), "/dev/gpu1");
+    assert_eq!(run(&[], "echo /dev/gpu* $VENDOR").unwrap(), "/dev/gpu*");
+    assert!(run(&["--gpus", "3"], "true").unwrap_err().to_string().contains("3 requested, 2 present"));
+}
+
+#[test]
+fn a_hook_that_fails_prevents_the_start_but_not_the_removal() {
+    if !machine_can() {
+        return;
+    }
+    let vendor = Vendor::new();
+    let script = format!("echo failed >> {}; exit 3", vendor.path("log").display());
+    let device = |stage: &str| json!({"name": stage, "containerEdits": {"hooks": [{"hookName": stage, "path": "/bin/sh", "args": ["sh", "-c", script]}]}});
+    vendor.write(
+        "bad.json",
+        &json!({"cdiVersion": "1.0.0", "kind": "vendor.com/bad", "devices": (["createContainer", "poststop"].map(device))}),
+    );
+    let cluster = Cluster::hosts_with(vec![vendor.host()]);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    let run = |stage: &str| h1.line(&format!("run --rm --network none --device vendor.com/bad={stage} {IMAGE} echo ran"));
+    let refusal = run("createContainer").unwrap_err().to_string();
+    assert!(refusal.contains("hook") && refusal.contains("code: 3"), "{refusal}");
+    assert_eq!(run("poststop").unwrap(), "ran");
+    assert_eq!((vendor.take_log().as_str(), h1.run(&["ps", "-aq"]).unwrap().as_str()), ("failed, failed, ", ""));
+}
