@@ -13,9 +13,10 @@ use crate::request::NetworkFiles;
 
 /// The text of `/etc/hosts`: loopback as Docker has it, or all that the host has where the container is in its network; then the names.
 pub(crate) fn hosts(files: &NetworkFiles, of_host: &str) -> String {
-    let loopback = String::from(
-        "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::\tip6-localnet\nff00::\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n",
-    );
+    let mut loopback = String::from("127.0.0.1\tlocalhost\n");
+    loopback.extend((!files.without_ipv6).then_some(
+        "::1\tlocalhost ip6-localhost ip6-loopback\nfe00::\tip6-localnet\nff00::\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n",
+    ));
     let mut text = if files.of_host { format!("{}\n", of_host.trim_end()) } else { loopback };
     for (address, names) in &files.hosts {
         let _ = writeln!(text, "{address}\t{}", names.join(" "));

@@ -111,6 +111,8 @@ pub struct NetworkFiles {
     pub options: Vec<String>,
     /// The container is in the host's own network: both files begin as the host's are.
     pub of_host: bool,
+    /// IPv6 is turned off on its loopback, so `localhost` must not resolve to `::1`.
+    pub without_ipv6: bool,
     /// `KEY=VALUE`; what the container has of its own goes over it. Read when it starts.
     pub env: Vec<String>,
 }

@@ -76,6 +76,8 @@ fn a_container_that_turns_ipv6_off_has_no_such_address() {
         ["near", "wide"].map(|network| networks[network]["GlobalIPv6Address"] != "")
     };
     assert_eq!([run("all", "all"), run("first", "eth0"), run("second", "eth1")], [[false, false], [false, true], [true, false]]);
+    let hosts = h1.run(&["exec", "all", "cat", "/etc/hosts"]).unwrap();
+    assert!(!hosts.contains(':'), "{hosts}");
 
     let sysctl = "--sysctl=net.ipv6.conf.all.disable_ipv6=1";
     h1.run(&["service", "create", "--name", "web", sysctl, "--network", "wide", IMAGE, "sleep", "600"]).unwrap();

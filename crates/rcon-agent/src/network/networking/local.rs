@@ -5,7 +5,10 @@ use std::{net::IpAddr, path::PathBuf, time::Duration};
 use ipnet::IpNet;
 use rcon_engine::{NetworkFiles, NetworkNamespace};
 use rcon_proto::{convert, v1};
-use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, NetworkId, network_options::IgnoredOptions};
+use rcon_types::{
+    ContainerId, ContainerName, Failure, FailureKind, NetworkId,
+    network_options::{IgnoredOptions, disables_ipv6},
+};
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -251,7 +254,8 @@ impl Networking {
         linked.dedup();
         let place = Place { hostname: guest.hostname, addresses: &addresses, asks, host: self.host_address(guest).await, linked: &linked };
         let inherited = inherited_dns(&attached, &self.ledger.current(), &self.locals.current());
-        guest.names.inheriting(inherited).files(place, &Resolvers::of_host())
+        let files = guest.names.inheriting(inherited).files(place, &Resolvers::of_host());
+        NetworkFiles { without_ipv6: disables_ipv6(guest.sysctls, "lo"), ..files }
     }
 
     /// The running containers that link to `target`.
