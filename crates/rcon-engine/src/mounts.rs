@@ -92,7 +92,9 @@ impl MountWishes<'_> {
             points.insert(target.clone(), MountPoint { target, read_only, source, api_socket: None });
         }
         for declared in self.image_volumes {
-            let target = clean_target(declared).map_err(|error: MountError| invalid(format!("the image's volume: {error}")))?;
+            // Docker mounts a relative path below the root. One with a colon is a mistyped `-v`, whose data would be in an anonymous volume.
+            let path = if declared.starts_with('/') || declared.contains(':') { declared.clone() } else { format!("/{declared}") };
+            let target = clean_target(&path).map_err(|error: MountError| invalid(format!("the image's volume: {error}")))?;
             if !points.contains_key(&target) {
                 let source = plan.volume(&target, VolumeMount::default(), &mut fresh_name)?;
                 points.insert(target.clone(), MountPoint { target, read_only: false, source, api_socket: None });
@@ -167,6 +169,12 @@ mod tests {
         let names = |requests: &[VolumeRequest]| requests.iter().map(|r| r.name.as_ref().unwrap().to_string()).collect::<Vec<_>>();
         assert_eq!((names(&plan.named), names(&plan.anonymous)), (vec!["own".into()], vec!["anonymous1".into(), "anonymous2".into()]));
         assert_eq!(plan.fill, ["/b", "/c", "/d"], "inherited volumes are as they are");
+    }
+
+    #[test]
+    fn a_declared_volume_may_have_a_relative_path() {
+        assert_eq!(plan(&[], Vec::new(), &["data"]).unwrap().points, [point("/data", "anonymous1")]);
+        assert!(plan(&[], Vec::new(), &["x:/data"]).is_err());
     }
 
     #[test]

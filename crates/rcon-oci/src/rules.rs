@@ -31,10 +31,10 @@ impl From<Invalid> for Failure {
 /// Checks a host name.
 ///
 /// # Errors
-/// When it is too long, or has other characters than those of names.
+/// When it is too long, or has whitespace or control characters, which would add entries to `/etc/hosts`.
 pub fn check_hostname(name: &str) -> Result<(), Invalid> {
-    let is_valid = name.len() <= HOSTNAME_BYTES && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-    require(is_valid, "host name", || "it must have at most 64 letters, digits, `-`, `_` and `.`".to_owned())
+    let is_valid = name.len() <= HOSTNAME_BYTES && !name.contains(|c: char| c.is_whitespace() || c.is_control());
+    require(is_valid, "host name", || "it must have at most 64 bytes, and no whitespace or control characters".to_owned())
 }
 
 /// Checks an NIS domain name.

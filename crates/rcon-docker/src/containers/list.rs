@@ -84,7 +84,11 @@ pub async fn inspect(State(api): State<Api>, version: ApiVersion, query: Query, 
     let containers = &api.operations.containers;
     containers.add_inactive_endpoints(&mut view);
     let size = if query.flag("size") { Some(containers.size(&view.id).await?) } else { None };
-    Ok(json(&documents::inspect(&view, &containers.exec_ids(&view.id), size, version.0)))
+    let mut document = documents::inspect(&view, &containers.exec_ids(&view.id), size, version.0);
+    if let Some(volumes) = containers.image_volumes(&view.image_id) {
+        documents::set_declared_volumes(&mut document, &view, &volumes);
+    }
+    Ok(json(&document))
 }
 
 pub async fn prune(State(api): State<Api>, query: Query) -> ApiResult {

@@ -91,7 +91,8 @@ impl Resources {
         }
         drop_unless(controllers.memory, &mut self.memory, "memory", warnings);
         drop_unless(controllers.memory_reservation, &mut self.memory_reservation_bytes, "the memory reservation", warnings);
-        if self.memory.is_none() {
+        // Unlimited swap stays for a memory limit that an update may add.
+        if !controllers.memory {
             self.memory_and_swap = None;
         }
         if self.oom_kill_disable && !controllers.oom_kill_disable {

@@ -179,3 +179,9 @@ fn shares_become_weights_on_the_same_scale_as_at_the_start() {
         assert_eq!(written(&Resources::default(), &asked, CgroupVersion::V2), [format!("cpu.weight={weight}")], "{shares}");
     }
 }
+
+#[test]
+fn unlimited_swap_is_kept_without_a_memory_limit() {
+    let asked = resources(|r| r.memory_and_swap = Some(Ceiling::Unlimited));
+    assert_eq!(asked.checked(&host(CgroupVersion::V1)).unwrap().0, asked);
+}

@@ -36,6 +36,11 @@ impl Containers {
         self.engine.images().resolve(name).ok().map(|image| (image.id.to_string(), image.defaults.command.clone()))
     }
 
+    /// The paths that an image declares as volumes; `None` if this host does not have it.
+    pub fn image_volumes(&self, image: &str) -> Option<Vec<String>> {
+        self.engine.images().resolve(image).ok().map(|image| image.defaults.volumes.clone())
+    }
+
     /// Gives a stopped container an endpoint without addresses for each network of this host that it joins when it starts.
     pub fn add_inactive_endpoints(&self, view: &mut v1::ContainerView) {
         if !view.endpoints.is_empty() {

@@ -81,6 +81,17 @@ impl HealthConfig {
         self.with_shell(&[])
     }
 
+    /// The check of a container. As in Docker, a test of an unknown type switches it off.
+    pub(super) fn for_container(&self, shell: &[String], warnings: &mut Vec<String>) -> Result<v1::HealthCheck, Failure> {
+        match self.test.first().filter(|kind| !["", "NONE", "CMD", "CMD-SHELL"].contains(&kind.as_str())) {
+            Some(kind) => {
+                warnings.push(format!("Healthcheck has no effect: Test starts with `{kind}`, not with CMD or CMD-SHELL"));
+                Self { test: vec!["NONE".to_owned()], ..self.clone() }.with_shell(shell)
+            }
+            None => self.with_shell(shell),
+        }
+    }
+
     pub(super) fn with_shell(&self, shell: &[String]) -> Result<v1::HealthCheck, Failure> {
         let time = |name: &str, nanos: i64| match nanos {
             0 => Ok(None),

@@ -79,7 +79,7 @@ pub fn creation(body: Value, version: u32) -> Result<Creation, Failure> {
         storage_bytes: host.storage_bytes()?,
         auto_remove: host.auto_remove,
         restart: resources.restart()?,
-        health: config.healthcheck.as_ref().map(|check| check.with_shell(&config.shell)).transpose()?,
+        health: config.healthcheck.as_ref().map(|check| check.for_container(&config.shell, &mut warnings)).transpose()?,
         log: Some(host.log()?),
         init: host.init.unwrap_or(false),
         resources: Some(v1::ResourceLimits { block_io: host.block_io(), pids: limits.pids.filter(|limit| *limit > 0), ..limits }),

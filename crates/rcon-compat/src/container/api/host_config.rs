@@ -136,6 +136,7 @@ impl HostConfig {
             ("KernelMemoryTCP", self.kernel_memory_tcp > 0, "kernel memory counts towards Memory"),
             ("Cgroup", !self.cgroup.is_empty(), "use CgroupParent"),
             ("DeviceRequests.Options", items(&self.device_requests).iter().any(ApiRequest::has_options), "CDI devices have no options"),
+            ("UsernsMode", !["", "host", "private"].contains(&self.userns_mode.as_str()), "the only other mode than the default is host"),
             ("CpuCount", self.cpu_count != 0, "it is for Windows"),
             ("CpuPercent", self.cpu_percent != 0, "it is for Windows"),
             ("IOMaximumIOps", self.io_maximum_iops != 0, "it is for Windows"),
@@ -150,7 +151,7 @@ impl HostConfig {
             inside: device.path_in_container.clone(),
             access: device.cgroup_permissions.clone(),
         };
-        let ulimit = |limit: &Ulimit| v1::Ulimit { name: limit.name.clone(), soft: limit.soft, hard: limit.hard };
+        let ulimit = |limit: &Ulimit| v1::Ulimit { name: limit.name.to_ascii_lowercase(), soft: limit.soft, hard: limit.hard };
         let oom_score_adj = i32::try_from(self.oom_score_adj).ok().filter(|score| (-1000..=1000).contains(score));
         let oom_score_adj = oom_score_adj
             .ok_or_else(|| invalid(format!("Invalid value {}, range for oom score adj is [-1000, 1000]", self.oom_score_adj)))?;
@@ -165,12 +166,12 @@ impl HostConfig {
             pid: self.pid_mode.clone(),
             ipc: self.ipc_mode.clone(),
             uts: self.uts_mode.clone(),
-            userns: self.userns_mode.clone(),
+            userns: if self.userns_mode == "host" { self.userns_mode.clone() } else { String::new() },
             cgroup_parent: self.cgroup_parent.clone(),
             oom_score_adj: Some(oom_score_adj).filter(|score| *score != 0),
             ulimits: items(&self.ulimits).iter().map(ulimit).collect(),
             shm_size_bytes: Some(shm_size).filter(|bytes| *bytes > 0),
-            sysctls: self.sysctls.clone(),
+            sysctls: self.sysctls.iter().map(|(name, value)| (dotted_sysctl(name), value.clone())).collect(),
             devices: items(&self.devices).iter().map(device).collect(),
             device_requests: items(&self.device_requests).iter().map(ApiRequest::to_wire).collect(),
             device_cgroup_rules: items(&self.device_cgroup_rules).to_vec(),
@@ -251,4 +252,9 @@ impl HostConfig {
         let size = self.storage_opt.get("size").map(|text| text.parse::<ByteSize>()).transpose();
         Ok(size.map_err(|error| invalid(format!("StorageOpt: size: {error}")))?.map(|size| size.0))
     }
+}
+
+/// sysctl(8) also takes slashes as separators.
+fn dotted_sysctl(name: &str) -> String {
+    if name.contains('.') { name.to_owned() } else { name.replace('/', ".") }
 }

@@ -11,11 +11,11 @@ use super::{
     endpoints::endpoints,
     host_config::HostConfig,
     networks::BRIDGE,
-    submitted::{Submitted, fields, variable_name},
+    submitted::{Submitted, fields, usual_spelling, variable_name},
     summary::{mount_points, network_mode},
     to_value,
 };
-use crate::container::object;
+use crate::{container::object, text::mac_text};
 
 /// Fields of `HostConfig` that the daemon fills in or resolves.
 const RESOLVED: [&str; 5] = ["CgroupnsMode", "IpcMode", "PidMode", "Runtime", "ShmSize"];
@@ -49,6 +49,14 @@ pub fn inspect(container: &v1::ContainerView, exec_ids: &[String], size: Option<
     document
 }
 
+/// Makes `Config.Volumes` of a container of the API what Docker has: the client's and the image's, without the anonymous volumes of
+/// `Mounts` or of other containers.
+pub fn set_declared_volumes(document: &mut Value, container: &v1::ContainerView, of_image: &[String]) {
+    let Some(submitted) = Submitted::of(container) else { return };
+    let volumes: Map<String, Value> = submitted.volumes.iter().chain(of_image).map(|path| (path.clone(), json!({}))).collect();
+    document["Config"]["Volumes"] = if volumes.is_empty() { Value::Null } else { volumes.into() };
+}
+
 fn config(mut config: Map<String, Value>, container: &v1::ContainerView, submitted: Option<&Submitted>) -> Map<String, Value> {
     config.retain(|name, value| match name.as_str() {
         "StopSignal" => *value != "SIGTERM",
@@ -65,12 +73,15 @@ fn config(mut config: Map<String, Value>, container: &v1::ContainerView, submitt
     let variables = environment(&container.env, submitted.map_or(&[][..], |submitted| &submitted.variables));
     config.insert("Env".into(), json!(Some(variables).filter(|variables| !variables.is_empty())));
     config.insert("OnBuild".into(), Value::Null);
+    if let Some(first) = container.networks.first().filter(|first| !first.mac.is_empty()) {
+        config.insert("MacAddress".into(), mac_text(&first.mac).into());
+    }
     let volumes = config.entry("Volumes").or_insert(Value::Null);
     let Some(submitted) = submitted else { return config };
     submitted.volumes.iter().for_each(|path| volumes[path] = json!({}));
-    if let Some(Value::Object(ports)) = config.get_mut("ExposedPorts") {
-        for port in &submitted.bare_ports {
-            ports.remove(&format!("{port}/tcp"));
+    for port in &submitted.bare_ports {
+        if let Value::Object(ports) = config.entry("ExposedPorts").or_insert(json!({})) {
+            ports.remove(&usual_spelling(port));
             ports.insert(port.clone(), json!({}));
         }
     }
@@ -97,6 +108,7 @@ fn environment<'a>(effective: &'a [String], sent: &'a [String]) -> Vec<&'a str> 
 
 fn host_config(mut host: Map<String, Value>, container: &v1::ContainerView, submitted: Option<Submitted>) -> Map<String, Value> {
     let driver = host["LogConfig"]["Type"].clone();
+    let has_device_weights = !is_empty(&host["BlkioWeightDevice"]);
     let zero = fields(&HostConfig::default());
     if let Some(submitted) = submitted {
         host.extend(zero.into_iter().chain(submitted.host_config).filter(|(name, _)| !RESOLVED.contains(&name.as_str())));
@@ -118,6 +130,10 @@ fn host_config(mut host: Map<String, Value>, container: &v1::ContainerView, subm
     host.insert("Links".into(), links(&host["Links"], container));
     if host["LogConfig"]["Type"] == "" {
         host["LogConfig"]["Type"] = driver;
+    }
+    if !has_device_weights && host["BlkioWeightDevice"].is_array() {
+        // The kernel has none, so they were dropped.
+        host["BlkioWeightDevice"] = json!([]);
     }
     if host["PidsLimit"] == -1 {
         host["PidsLimit"] = 0.into();

@@ -30,7 +30,7 @@ pub use commit::commit_changes;
 pub use config::HealthConfig;
 pub use create::{CreateOptions, Creation, creation};
 pub use exec::{ExecConfig, ExecInstance, ExecStart, ExecState};
-pub use inspect::inspect;
+pub use inspect::{inspect, set_declared_volumes};
 pub use logs::{log_line, log_time_ns};
 pub use mounts::MountSpec;
 pub use networks::EndpointSettings;

@@ -125,13 +125,23 @@ pub(super) fn attachments(
 }
 
 pub(super) fn names(host: &HostConfig) -> Result<v1::NameSettings, Failure> {
+    // Docker copies these texts into the container's files, so one entry may have several words.
+    let words = |list: &[String]| list.iter().flat_map(|text| text.split_whitespace()).map(str::to_owned).collect();
     Ok(v1::NameSettings {
         servers: items(&host.dns).iter().map(|text| address("DNS server", text)).collect::<Result<_, _>>()?,
-        search: items(&host.dns_search).to_vec(),
-        options: items(&host.dns_options).to_vec(),
-        extra_hosts: items(&host.extra_hosts).to_vec(),
+        search: words(items(&host.dns_search)),
+        options: words(items(&host.dns_options)),
+        extra_hosts: items(&host.extra_hosts).iter().flat_map(|text| one_host_each(text)).collect(),
         links: items(&host.links).to_vec(),
     })
+}
+
+/// `NAME:ADDRESS` for each name of `NAME [NAME…]:ADDRESS`.
+fn one_host_each(text: &str) -> Vec<String> {
+    match text.split_once(['=', ':']).filter(|(names, _)| !names.trim().is_empty()) {
+        Some((names, address)) => names.split_whitespace().map(|name| format!("{name}:{address}")).collect(),
+        None => vec![text.to_owned()],
+    }
 }
 
 /// A port without any binding gets a free port of the host.
@@ -150,7 +160,8 @@ pub(super) fn publications(host: &HostConfig) -> Result<Vec<v1::PortPublication>
 
 pub(super) fn exposed_ports(config: &Config) -> Result<Vec<String>, Failure> {
     let mut exposed = Vec::new();
-    for text in config.exposed_ports.keys() {
+    // Nothing can listen on port 0, but images declare it.
+    for text in config.exposed_ports.keys().filter(|text| text.split('/').next() != Some("0")) {
         let ports = ContainerPort::from_expose_flag(text).map_err(|_| invalid(format!("invalid port `{text}` in ExposedPorts")))?;
         exposed.extend(ports.iter().map(ToString::to_string));
         if exposed.len() > MAX_EXPOSED_PORTS {

@@ -45,7 +45,8 @@ impl Resources {
             nano_cpus: set(self.nano_cpus),
             cpu_shares: set(self.cpu_shares),
             cpu_period_us: set(self.cpu_period),
-            cpu_quota_us: set(self.cpu_quota),
+            // The kernel takes every negative quota as none.
+            cpu_quota_us: set(self.cpu_quota.max(-1)),
             cpuset_cpus: set(self.cpuset_cpus.clone()),
             cpuset_mems: set(self.cpuset_mems.clone()),
             blkio_weight: set(self.blkio_weight),
@@ -60,8 +61,8 @@ impl Resources {
     pub fn restart(&self) -> Result<Option<v1::RestartPolicy>, Failure> {
         let RestartPolicy { name, maximum_retry_count } = &self.restart_policy;
         let kind = match name.as_str() {
-            "" => return Ok(None),
-            "no" => Kind::No,
+            "" if *maximum_retry_count == 0 => return Ok(None),
+            "" | "no" => Kind::No,
             "on-failure" => Kind::OnFailure,
             "always" => Kind::Always,
             "unless-stopped" => Kind::UnlessStopped,

@@ -20,7 +20,7 @@ pub(super) struct Submitted {
     pub variables: Vec<String>,
     /// The keys of `Volumes`.
     pub volumes: Vec<String>,
-    /// The keys of `ExposedPorts` that were sent without a protocol only.
+    /// The keys of `ExposedPorts` that the view does not have in the spelling that was sent.
     pub bare_ports: Vec<String>,
 }
 
@@ -33,7 +33,7 @@ impl Submitted {
 
 /// The record of a request, and the flags that it stands for.
 pub(super) fn declared_options(config: &Config, host: &HostConfig) -> Vec<String> {
-    let is_bare = |port: &&String| !port.contains('/') && !config.exposed_ports.contains_key(&format!("{port}/tcp"));
+    let is_bare = |port: &&String| port.starts_with("0/") || !config.exposed_ports.contains_key(&usual_spelling(port));
     let submitted = Submitted {
         bare_ports: config.exposed_ports.keys().filter(is_bare).cloned().collect(),
         config: set_fields(config),
@@ -49,6 +49,11 @@ pub(super) fn declared_options(config: &Config, host: &HostConfig) -> Vec<String
     options.extend(items(&host.volumes_from).iter().map(|other| format!("volumes-from={other}")));
     options.push(format!("{OPTION}={}", to_value(&submitted)));
     options
+}
+
+/// A port with its protocol, in lower case.
+pub(super) fn usual_spelling(port: &str) -> String {
+    if port.contains('/') { port.to_ascii_lowercase() } else { format!("{port}/tcp") }
 }
 
 pub(super) fn variable_name(variable: &str) -> &str {

@@ -154,6 +154,7 @@ pub(super) fn mount_points(container: &v1::ContainerView) -> Vec<MountPoint<'_>>
             _ if driver == "local" => "z",
             _ => "",
         };
+        let source = Some(source.trim_end_matches('/')).filter(|trimmed| !trimmed.is_empty()).unwrap_or(source.as_str());
         MountPoint { r#type, name, source, destination, driver, mode, rw: !read_only, propagation }
     });
     points.collect()

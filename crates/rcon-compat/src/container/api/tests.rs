@@ -206,3 +206,37 @@ fn a_derived_mac_address_that_is_sent_back_is_not_kept() {
         assert_eq!(!create(body).unwrap().request.networks[0].mac.is_empty(), is_kept, "{mac} {address}");
     }
 }
+
+#[test]
+fn spellings_that_docker_passes_on_are_accepted() {
+    let host = json!({
+        "CpuQuota": -2, "UsernsMode": "private", "Sysctls": {"net/core/somaxconn": "9"}, "Ulimits": [{"Name": "NOFILE"}],
+        "ExtraHosts": ["one two:::1"], "DnsOptions": ["ndots:2 rotate"],
+    });
+    let made = create(json!({"Healthcheck": {"Test": ["true"]}, "ExposedPorts": {"0/tcp": {}}, "HostConfig": host})).unwrap();
+    let (security, names) = (made.request.security.unwrap(), made.request.names.unwrap());
+    assert_eq!((security.userns.as_str(), security.ulimits[0].name.as_str()), ("", "nofile"));
+    assert!(security.sysctls.contains_key("net.core.somaxconn") && made.request.exposed_ports.is_empty());
+    assert_eq!([names.extra_hosts, names.options].concat(), ["one:::1", "two:::1", "ndots:2", "rotate"]);
+    assert_eq!((made.request.resources.unwrap().cpu_quota_us, made.request.health.unwrap().disabled), (Some(-1), true));
+    assert_eq!(made.warnings.len(), 1, "{:?}", made.warnings);
+}
+
+#[test]
+fn inspect_has_the_declared_volumes_the_requested_mac_address_and_ports_as_they_were_spelled() {
+    let ports = json!({"0/tcp": {}, "96/TCP": {}});
+    let endpoints = json!({"EndpointsConfig": {"back": {"MacAddress": "02:00:00:00:00:01"}}});
+    let request = create(json!({"Volumes": {"/data/": {}}, "ExposedPorts": ports, "NetworkingConfig": endpoints})).unwrap().request;
+    let view = v1::ContainerView {
+        mounts: vec![v1::MountView { name: "a".repeat(64), destination: "/inherited".into(), ..Default::default() }],
+        networks: request.networks,
+        exposed_ports: request.exposed_ports,
+        declared_options: request.declared_options,
+        ..Default::default()
+    };
+    let mut document = inspect(&view, &[], None, 50);
+    set_declared_volumes(&mut document, &view, &["/image".to_owned()]);
+    let config = &document["Config"];
+    assert_eq!((&config["Volumes"], &config["ExposedPorts"]), (&json!({"/data/": {}, "/image": {}}), &ports));
+    assert_eq!(config["MacAddress"], "02:00:00:00:00:01");
+}
