@@ -15,9 +15,9 @@ use serde_json::json;
 
 use super::{
     attach::window_size,
-    lifecycle::not_runnable,
     lookup::{Container, require_running, require_unpaused},
     session::{self, Input, Outputs, Session},
+    start_error::not_runnable,
     transport,
 };
 use crate::{

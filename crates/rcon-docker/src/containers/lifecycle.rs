@@ -12,10 +12,13 @@ use rcon_proto::v1::{self, ContainerState};
 use rcon_types::{Failure, FailureKind};
 use serde_json::json;
 
-use super::lookup::{Container, require_running};
+use super::{
+    lookup::{Container, require_running},
+    start_error::start_error,
+};
 use crate::{
     Api,
-    http::{ApiError, ApiResult, ApiVersion, Query, error_message, json_lines, no_content},
+    http::{ApiError, ApiResult, ApiVersion, Query, json_lines, no_content},
 };
 
 /// A longer body than this is more than `{}` or `null`.
@@ -55,38 +58,10 @@ pub async fn restart(State(api): State<Api>, query: Query, Container { view, .. 
 }
 
 fn started(container: &v1::ContainerView, outcome: Result<v1::StartContainerResponse, Failure>) -> ApiResult {
-    let failure = match outcome {
-        Ok(started) => {
-            // The response has no place for them.
-            started.warnings.iter().for_each(|warning| tracing::warn!(container = container.name, "{warning}"));
-            return Ok(no_content());
-        }
-        Err(failure) => failure,
-    };
-    Err(match failure.exit_code {
-        Some(126 | 127) => ApiError::bad_request(not_runnable(&container.command, &failure)),
-        Some(_) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error_message(&failure)),
-        // Test frameworks retry with another port when they see these words.
-        None if failure.message.contains(" is published by ") => port_error(&failure, "port is already allocated"),
-        None if failure.message.contains(" is in use by ") => port_error(&failure, "address already in use"),
-        None => failure.into(),
-    })
-}
-
-fn port_error(failure: &Failure, words: &str) -> ApiError {
-    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("{}: {words}", failure.message))
-}
-
-/// Why a command could not be run. Docker's CLI derives its exit code from these words.
-pub fn not_runnable(command: &[String], failure: &Failure) -> String {
-    let program = command.first().map_or("", String::as_str);
-    let reason = match failure.exit_code {
-        Some(127) if program.contains('/') => "no such file or directory",
-        Some(127) => "executable file not found in $PATH",
-        _ if failure.message.to_lowercase().contains("format error") => "exec format error",
-        _ => "permission denied",
-    };
-    format!("unable to start container process: exec: {program:?}: {reason}")
+    let started = outcome.map_err(|failure| start_error(container, failure))?;
+    // The response has no place for them.
+    started.warnings.iter().for_each(|warning| tracing::warn!(container = container.name, "{warning}"));
+    Ok(no_content())
 }
 
 pub async fn stop(State(api): State<Api>, query: Query, Container { view, .. }: Container) -> ApiResult {

@@ -9,6 +9,7 @@ mod list;
 mod logs;
 mod lookup;
 mod session;
+mod start_error;
 mod stats;
 mod transport;
 

@@ -26,9 +26,9 @@ pub fn differences(left: &Value, right: &Value) -> BTreeMap<String, (String, Str
     paths.map(|path| (path.clone(), (value(&left, path), value(&right, path)))).collect()
 }
 
-/// Values by path, without empty ones and with ids and the container's name masked.
+/// Values by path, without empty ones and with ids, the hosts' names and the container's name masked.
 fn settings(inspected: &Value) -> BTreeMap<String, String> {
-    static ID: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b([0-9a-f]{64}|[0-9a-f]{12})\b").unwrap());
+    static ID: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b([0-9a-f]{64}|[0-9a-f]{12}|h[12])\b").unwrap());
     let mut values = BTreeMap::new();
     for section in ["Path", "Args", "Config", "HostConfig"] {
         flatten(section.to_owned(), &inspected[section], &mut values);
