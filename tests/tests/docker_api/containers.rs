@@ -60,6 +60,8 @@ fn routes_answer_with_dockers_status_codes() {
         ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"NetworkMode": "absent"}}), 400),
         ("POST", "/containers/create", json!({"Image": IMAGE, "Cmd": ["x"], "HostConfig": {"DeviceRequests": [{"Count": "1"}]}}), 400),
         ("POST", "/containers/create", json!({"Image": "one:two:three"}), 400),
+        ("POST", "/images/create?fromSrc=-&repo=empty", Value::Null, 200),
+        ("GET", "/images/empty/json", Value::Null, 200),
         ("GET", "/images/UPPER/json", Value::Null, 400),
         ("POST", "/images/create?fromSrc=%252Fnowhere", Value::Null, 400),
         (
@@ -134,6 +136,7 @@ fn a_body_must_be_json_an_exec_needs_its_container_and_a_late_health_check_keeps
         anyhow::ensure!(log.contains("timed out after 1000 ms: waiting"), "{log}");
         Ok(())
     });
+    assert_eq!(docker.request("PUT", "/containers/web/archive?path=/tmp", &Value::Null).unwrap().status, 200, "an archive of no bytes");
     let exec = docker.request("POST", "/containers/web/exec", &json!({"Cmd": ["true"], "Tty": true})).unwrap().json();
     let resize = format!("/exec/{}/resize?h=30&w=90", exec["Id"].as_str().unwrap());
     docker.sh("rconctl stop -t 0 web").unwrap();

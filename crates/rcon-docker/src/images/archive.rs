@@ -1,12 +1,18 @@
 //! Images as archives: import, load and save.
 
+use std::future::ready;
+
 use axum::{body::Body, http::uri::Authority};
 use futures::{StreamExt, stream};
+use rcon_agent::operations::Upload;
 use rcon_compat::image::api as docker;
 use rcon_proto::v1;
 
 use super::{Call, find_for, parse_name};
 use crate::http::{ApiError, ApiResult, byte_stream, error_message, json_lines, upload};
+
+/// The two blocks of zeros that end a tar archive.
+const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
 
 pub(super) async fn import(call: &Call, body: Body) -> ApiResult {
     let source = call.query.get("fromSrc").ok_or_else(|| ApiError::bad_request("either fromImage or fromSrc is required"))?;
@@ -22,7 +28,7 @@ pub(super) async fn import(call: &Call, body: Body) -> ApiResult {
     };
     let mut lines = Vec::new();
     let archive = if source == "-" {
-        upload(body)
+        or_empty_archive(upload(body)).await
     } else {
         let url = if source.contains("://") { source.to_owned() } else { format!("http://{source}") };
         check_url(&url)?;
@@ -32,6 +38,16 @@ pub(super) async fn import(call: &Call, body: Body) -> ApiResult {
     let imported = call.images().import(head, archive).await?;
     lines.push(docker::status_line(&imported.id));
     Ok(json_lines(stream::iter(lines)))
+}
+
+/// Docker imports a body of no bytes as an image without files.
+async fn or_empty_archive(upload: Upload) -> Upload {
+    let mut pieces = upload.filter(|piece| ready(!piece.as_ref().is_ok_and(|bytes| bytes.is_empty())));
+    let first = pieces.next().await;
+    match first {
+        Some(first) => stream::once(ready(first)).chain(pieces).boxed(),
+        None => stream::once(ready(Ok(EMPTY_ARCHIVE.into()))).boxed(),
+    }
 }
 
 /// Refuses a URL whose scheme or host is malformed: that is the client's fault, where a failed download is not.

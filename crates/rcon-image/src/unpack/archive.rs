@@ -29,6 +29,8 @@ pub(super) struct Archive<'input> {
     padding: u64,
     entries: u64,
     limit: u64,
+    /// Whether a stream of no bytes is an archive without entries. Otherwise it is taken for a sender that has failed.
+    pub(super) may_be_empty: bool,
 }
 
 /// What extensions say about the entry that follows them.
@@ -41,7 +43,7 @@ struct Extensions {
 
 impl<'input> Archive<'input> {
     pub(super) fn new(source: Source<'input>, limits: &UnpackLimits) -> Self {
-        Self { source, data: 0, padding: 0, entries: 0, limit: limits.entries }
+        Self { source, data: 0, padding: 0, entries: 0, limit: limits.entries, may_be_empty: false }
     }
 
     /// Entries read so far.
@@ -129,7 +131,7 @@ impl<'input> Archive<'input> {
     fn header(&mut self) -> Result<Option<Header>, UnpackError> {
         let mut block = [0; BLOCK];
         match self.source.fill(&mut block)? {
-            0 if self.source.offset() == 0 => return Err(self.malformed("it is empty")),
+            0 if self.source.offset() == 0 && !self.may_be_empty => return Err(self.malformed("it is empty")),
             0 => return Ok(None),
             BLOCK => {}
             _ => return Err(self.malformed("it is truncated within a header")),

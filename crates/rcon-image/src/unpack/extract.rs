@@ -58,6 +58,7 @@ pub(super) fn extract(
     let source = Source::new(input, *limits)?;
     let media_type = source.compression().media_type().to_owned();
     let mut archive = Archive::new(source, limits);
+    archive.may_be_empty = matches!(purpose, Purpose::Copy { .. });
     let reach = if matches!(purpose, Purpose::Copy { .. }) { Reach::Inhabited } else { Reach::Fresh };
     let tree = Tree::new(root, reach).map_err(|error| UnpackError::write("open", b"/", error.into()))?;
     let mut extractor = Extractor {
