@@ -5,6 +5,9 @@ use rcon_proto::{convert::id_bytes, v1};
 use rcon_state::State;
 use rcon_types::{NodeId, TemplateId, VolumeName};
 
+/// The usual way to give each replica a volume of its own.
+const SLOT_PLACEHOLDER: &str = "{{.Task.Slot}}";
+
 /// One volume of a slot, however often it is mounted.
 #[derive(Debug, Clone)]
 pub(super) struct SlotVolume {
@@ -67,8 +70,10 @@ pub(super) fn current_template<'a>(state: &'a State, service: &str) -> Option<&'
 
 /// The name and the pattern of a source.
 pub(super) fn expand(state: &State, template: &v1::Template, source: &str, slot: u64, node: Option<NodeId>) -> Option<(String, String)> {
-    if !source.contains("{{") {
-        return source.parse::<VolumeName>().is_ok().then(|| (source.to_owned(), String::new()));
+    // Each decision about a slot comes here, and rendering a template three times would take most of the planner's time.
+    let plain = if slot > 0 { source.replace(SLOT_PLACEHOLDER, &slot.to_string()) } else { source.to_owned() };
+    if !plain.contains("{{") {
+        return plain.parse::<VolumeName>().is_ok().then_some((plain, String::new()));
     }
     let name_for = |task: u8, node: &v1::Node| {
         let task = v1::Task { id: vec![task; 16].into(), slot, node_id: node.id.clone(), ..v1::Task::default() };
@@ -87,4 +92,20 @@ fn sample_node(number: u8) -> v1::Node {
     let description =
         v1::NodeDescription { hostname: format!("node{number}"), architecture: format!("arch{number}"), ..Default::default() };
     v1::Node { id: id_bytes(NodeId::from_bytes([number; 16])), description: Some(description), ..v1::Node::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_usual_placeholder_of_the_slot_gives_the_name_that_the_template_engine_gives() {
+        let (state, template) = (State::new(), v1::Template { service_name: "db".into(), ..v1::Template::default() });
+        for source in ["db-@", "@", "@-@", "db-@/", "{@", "{{.Service.Name}}-@", "{{.Node.ID}}-@", "{{.Task.ID}}-@"] {
+            for slot in [0, 1, 12] {
+                let name = |placeholder| expand(&state, &template, &source.replace('@', placeholder), slot, None).map(|(name, _)| name);
+                assert_eq!(name(SLOT_PLACEHOLDER), name("{{ .Task.Slot }}"), "{source} in slot {slot}");
+            }
+        }
+    }
 }
