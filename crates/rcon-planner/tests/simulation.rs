@@ -28,11 +28,10 @@ const STEPS_PER_EPISODE: u64 = 500;
 /// Returns the number of steps.
 fn episode(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Result<u64, Violation> {
     let mut world = World::new(seed, scenario, bug);
-    for _ in 0..STEPS_PER_EPISODE {
-        world.random_event()?;
-        world.step(true)?;
-    }
-    world.recover().map(|()| world.steps)
+    let with_faults = (0..STEPS_PER_EPISODE).try_for_each(|_| world.random_event().and_then(|()| world.step(true)));
+    let outcome = with_faults.and_then(|()| world.recover());
+    world.note_records();
+    outcome.map(|()| world.steps)
 }
 
 fn first_violation(scenario: Scenario, bug: Bug) -> Option<Violation> {
@@ -52,7 +51,10 @@ fn the_invariants_hold_under_random_commands_and_faults() {
         println!("RCON_SEED={seed}");
         match episode(seed, Scenario::of_seed(seed), None) {
             Ok(taken) => steps += taken,
-            Err(violation) => failures.push(format!("RCON_SEED={seed}: {violation:?}")),
+            Err(violation) => {
+                println!("{violation:?}");
+                failures.push(format!("RCON_SEED={seed}: {violation:?}"));
+            }
         }
     }
     println!("{steps} steps");

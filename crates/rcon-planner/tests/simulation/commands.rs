@@ -205,9 +205,10 @@ impl World {
         let slots = slots_of(answer);
         self.excuse_tasks(name, |host, slot| Some(host) != adopted && (obsolete.contains(&host) || slots.contains(slot)));
         for number in obsolete {
+            let names = [format!("h{number}"), node_id(self.hosts[&number].node).to_string()];
             if let Some(volume) = self.hosts.get_mut(&number).unwrap().volumes.get_mut(name) {
                 // Another replica may have claimed the same files under the host's new id.
-                volume.is_given_up = name != PER_REPLICA || answer.obsolete_nodes.contains(&format!("h{number}"));
+                volume.is_given_up = name != PER_REPLICA || answer.obsolete_nodes.iter().any(|node| names.contains(node));
                 volume.files.into_iter().for_each(|files| self.data.discard(files.id));
             }
         }

@@ -148,6 +148,7 @@ impl World {
         self.hosts.values_mut().flat_map(|host| host.workers.values_mut()).for_each(|worker| worker.is_abandoned = true);
         self.hosts.values_mut().for_each(Host::end_session);
         self.log.restore(&state);
+        self.note_records();
         self.delayed.clear();
         self.moves.clear();
         self.checker = Default::default();

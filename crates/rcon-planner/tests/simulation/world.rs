@@ -82,6 +82,31 @@ impl World {
         }
     }
 
+    /// Prints what the cluster has recorded of volumes.
+    pub fn note_records(&self) {
+        let Some(records) = self.is_traced.then(|| self.log.state.snapshot().volumes).flatten() else { return };
+        for copy in &records.copies {
+            let v1::VolumeCopy { name, used, exists, creator, reset, .. } = copy;
+            self.note(|| {
+                format!(
+                    "copy {name}@{}: {:?}, used={used} exists={exists} creator={creator} reset={reset}",
+                    id(&copy.node_id),
+                    copy.state()
+                )
+            });
+        }
+        for claim in &records.claims {
+            let (v1::VolumeClaim { name, started, reset, epoch, .. }, time_ms) = (claim, since_start(claim.claimed_ms));
+            self.note(|| {
+                format!(
+                    "claim {} has {name}@{} since {time_ms}, started={started} reset={reset} epoch={epoch}",
+                    claim.slot_name(),
+                    id(&claim.node_id)
+                )
+            });
+        }
+    }
+
     pub fn has_claims(&self) -> bool {
         self.log.state.feature_level() >= VOLUMES_LEVEL
     }
@@ -197,8 +222,9 @@ impl World {
             return;
         }
         let report = host.sent_report.take().unwrap_or_else(|| host.inventory());
-        // It repeats even an acknowledged report from time to time.
-        if host.stored_report.as_ref() == Some(&report) && !self.steps.is_multiple_of(120) {
+        // It repeats even an acknowledged report from time to time, and when a heartbeat asks for that.
+        let is_asked = host.hears && self.log.state.copies_awaiting_report(node).next().is_some();
+        if host.stored_report.as_ref() == Some(&report) && !is_asked && !self.steps.is_multiple_of(120) {
             return;
         }
         host.stored_report = None;
@@ -259,7 +285,6 @@ impl World {
     }
 
     fn describe(&self, op: &Op) -> String {
-        let id = |bytes: &[u8]| format!("{:x}", u128::from_be_bytes(bytes.try_into().unwrap_or_default()));
         let state = &self.log.state;
         let task = |bytes: &[u8]| {
             let task = rcon_types::TaskId::from_slice(bytes).ok().and_then(|id| state.task(id));
@@ -283,7 +308,7 @@ impl World {
                 format!("report {} {:?} {} never_started={}", task(task_id), status.state(), status.error, status.never_started)
             }
             Op::UpdateVolumeInventory(update) => {
-                let changed: Vec<_> = update.changed.iter().map(|volume| (&volume.name, volume.content())).collect();
+                let changed: Vec<String> = update.changed.iter().map(describe_volume).collect();
                 format!("inventory of node {}: {changed:?}, without {:?}", id(&update.node_id), update.removed)
             }
             Op::EditVolumes(edit) => {
@@ -298,4 +323,18 @@ impl World {
             other => format!("{other:?}").chars().take_while(char::is_ascii_alphabetic).collect(),
         }
     }
+}
+
+fn id(bytes: &[u8]) -> String {
+    format!("{:x}", u128::from_be_bytes(bytes.try_into().unwrap_or_default()))
+}
+
+/// A manager's clock may be behind the start of the episode.
+const fn since_start(time_ms: u64) -> i64 {
+    time_ms.wrapping_sub(EPOCH_MS).cast_signed()
+}
+
+fn describe_volume(volume: &v1::NodeVolume) -> String {
+    let uses = volume.uses.iter().map(|used| format!(", {}.{} since {}", used.service, used.slot, since_start(used.claimed_ms)));
+    format!("{} {:?}{}", volume.name, volume.content(), uses.collect::<String>())
 }
