@@ -38,6 +38,7 @@ pub(crate) fn decide(context: &Context<'_>, slot: Slot, permit: Option<TaskCause
     } else {
         planner.plan_replica();
     }
+    planner.summarize_open_rejection();
     planner.decision
 }
 
@@ -50,6 +51,8 @@ pub(crate) struct Orchestrator {
     dirty: Option<BTreeSet<Slot>>,
     /// The decisions of the current plan that have operations. A later decision about a slot replaces an earlier one.
     decisions: BTreeMap<Slot, Decision>,
+    /// The slots to decide again when any node changes.
+    watching_nodes: BTreeSet<Slot>,
     /// Whether the slots were decided while the update waited for its dependencies.
     was_held: bool,
 }
@@ -59,6 +62,14 @@ impl Orchestrator {
         if let Some(dirty) = &mut self.dirty {
             dirty.insert(slot);
         }
+    }
+
+    /// Notes that some node has changed. Returns whether that concerns a slot which has no task there.
+    pub fn any_node_changed(&mut self) -> bool {
+        if let Some(dirty) = &mut self.dirty {
+            dirty.extend(&self.watching_nodes);
+        }
+        !self.watching_nodes.is_empty()
     }
 
     /// How many slots a node has. A task that is being replaced does not count.
@@ -106,6 +117,11 @@ impl Orchestrator {
     fn record(&mut self, slot: Slot, decision: Decision) {
         self.census.set(slot, decision.summary);
         self.timers.set(slot, decision.wake_at_ms);
+        if decision.depends_on_all_nodes {
+            self.watching_nodes.insert(slot);
+        } else {
+            self.watching_nodes.remove(&slot);
+        }
         if decision.has_operations() {
             self.decisions.insert(slot, decision);
         } else {

@@ -158,6 +158,7 @@ impl Cache {
         for (service, _) in state.services().filter(|(_, service)| service.spec.as_ref().is_some_and(|spec| spec.mode().is_global())) {
             self.slot_changed(service, Slot::Node(id));
         }
+        self.dirty.extend(self.services.iter_mut().filter_map(|(service, slots)| slots.any_node_changed().then_some(*service)));
         self.set_orphan_timer(state, id, clock);
         self.tables.rankings.node_changed(id);
         self.tables.queue.wake_all();

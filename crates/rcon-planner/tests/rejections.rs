@@ -2,7 +2,7 @@
 
 use rcon_proto::v1::{self, RestartCondition, UpdateState, op::Op};
 
-use crate::harness::{Cluster, specs::*};
+use crate::harness::{Cluster, agent::report, specs::*};
 
 #[test]
 fn a_rejected_task_goes_to_another_node_at_once_whatever_the_restart_policy() {
@@ -40,4 +40,20 @@ fn a_task_that_every_node_rejects_is_tried_five_times_and_then_follows_the_resta
         assert!(cluster.run(10).is_empty());
         assert_eq!(cluster.view().exhausted_slots, 1);
     }
+}
+
+#[test]
+fn a_rejection_that_a_leader_with_a_slow_clock_has_not_acknowledged_keeps_its_permit_and_goes_to_a_new_node() {
+    let mut cluster = Cluster::running(1, web(2));
+    cluster.update(web(2).image("not-on-h1").on_failure(v1::FailureAction::Continue).monitor(0));
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    let task = cluster.tasks().into_iter().find(|task| task.running_ms == 0).unwrap().clone();
+    cluster.log.now_ms += 20_000;
+    cluster.log.apply(vec![report(&task, v1::TaskStatus { state: v1::TaskState::Rejected.into(), ..Default::default() })]);
+    cluster.log.now_ms -= 20_000;
+    cluster.log.change_leader();
+    assert!(cluster.run(2).is_empty());
+    cluster.add_node(2);
+    assert_eq!(cluster.run(2), ["1 down 1 v1", "2 up 1 not-on-h1"]);
 }

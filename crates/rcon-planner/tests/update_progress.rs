@@ -149,3 +149,14 @@ fn an_update_skips_a_slot_that_cannot_leave_a_paused_node_and_says_so() {
         assert_eq!((cluster.view().deferred_slots, cluster.view().converged), (0, true));
     }
 }
+
+#[test]
+fn a_slot_whose_task_the_update_has_stopped_on_a_paused_node_holds_the_update_up() {
+    let mut cluster = Cluster::running(1, web(12).on_small_network());
+    cluster.update(web(12).on_small_network().image("v2").monitor(0));
+    // The new task finds no address, so the old one is stopped before the new one has a node.
+    assert!(cluster.run(0).is_empty());
+    cluster.set_availability(1, Availability::Pause);
+    assert_eq!(cluster.run(20), ["1 down 1 v1"]);
+    assert_eq!(cluster.pending_reasons().len(), 1);
+}

@@ -1,6 +1,6 @@
 //! Judges a task that replaces another: when it settled, and whether it failed.
 
-use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_proto::v1::{self, Availability, TaskCause, TaskState};
 
 use super::{
     Context,
@@ -123,7 +123,13 @@ impl SlotPlanner<'_> {
     fn is_stranded(&self, newest: &v1::Task) -> bool {
         let (context, is_alone) = (self.context, self.live.len() == 1);
         let has_lost_node = |old: &v1::Task| {
-            context.node_of(old).zip(context.state.template_of(old)).is_none_or(|(node, template)| check_node(template, node).is_err())
+            let Some((node, template)) = context.node_of(old).zip(context.state.template_of(old)) else { return true };
+            // A paused node keeps its tasks, so it is the update that has taken this one away.
+            let was_stopped = old.running_ms != 0 && task::end(old).is_some_and(|end| !end.by_itself);
+            if was_stopped && node.availability() == Availability::Pause {
+                return check_node(template, &v1::Node { availability: Availability::Active.into(), ..node.clone() }).is_err();
+            }
+            check_node(template, node).is_err()
         };
         // One that waits for its predecessor's address has a node to go to.
         let has_no_node = newest.state() == TaskState::Pending && !lacks_address(newest);

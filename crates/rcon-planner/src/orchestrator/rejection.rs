@@ -6,7 +6,10 @@
 use rcon_proto::v1::{self, TaskCause, TaskState};
 use rcon_state::Slot;
 
-use super::{slot::SlotPlanner, task::origin};
+use super::{
+    slot::SlotPlanner,
+    task::{is_rolling, origin, status_ms},
+};
 use crate::scheduler::check_node;
 
 /// The most rejections in a row that are followed by another try at once. Where all nodes reject a task, the cause is not theirs.
@@ -18,6 +21,16 @@ impl SlotPlanner<'_> {
         let Some(task) = self.newest().filter(|task| self.may_succeed_elsewhere(task)) else { return false };
         self.create(origin(task).clone());
         true
+    }
+
+    /// A rejection is not acknowledged while this manager's clock is behind its time. Until then any node that becomes available may take
+    /// the task, so the slot keeps its permit.
+    pub fn summarize_open_rejection(&mut self) {
+        let Some(task) = self.newest().filter(|task| task.state() == TaskState::Rejected && !task.is_meant_to_stop()) else { return };
+        if !self.reached(status_ms(task)) {
+            self.decision.depends_on_all_nodes = true;
+            self.decision.summary.busy |= is_rolling(origin(task).cause());
+        }
     }
 
     fn may_succeed_elsewhere(&self, task: &v1::Task) -> bool {

@@ -20,6 +20,8 @@ pub(crate) struct Decision {
     create: Option<v1::Task>,
     /// When the decision would differ, even if nothing changes.
     pub wake_at_ms: Option<u64>,
+    /// Whether a change of a node on which the slot has no task may change the decision.
+    pub depends_on_all_nodes: bool,
     /// The slot as it will be after the operations.
     pub summary: Summary,
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_planner::{is_current, pending_reasons, view};
-use rcon_proto::v1::{self, ServiceMode, TaskCause, TaskState, UpdateState, op::Op};
+use rcon_proto::v1::{self, Availability, NodeState, ServiceMode, TaskCause, TaskState, UpdateState, op::Op};
 use rcon_state::{Slot, State};
 use rcon_types::{ServiceId, TaskId};
 
@@ -121,13 +121,26 @@ impl Checker {
     }
 }
 
-/// A replacement stops counting when it runs, ends, is superseded or overdue, or is drained and has nowhere to go.
+/// A replacement stops counting when it runs, ends, is superseded or overdue, or has nowhere to go after its slot has lost its node.
 fn is_displacing(log: &Log, task: &v1::Task) -> bool {
     let Some(service) = log.state.service(ServiceId::from_slice(&task.service_id).unwrap()) else { return false };
     let deadline_ms = task.created_ms + service.spec.as_ref().unwrap().update.unwrap().deadline_ms();
     let has_no_node = task.state() == TaskState::Pending && !lacks_address(task);
-    let is_stranded = task.origin.as_ref().unwrap().cause() == TaskCause::Drain && has_no_node;
+    let is_stranded = has_no_node && (task.origin.as_ref().unwrap().cause() == TaskCause::Drain || has_lost_node(&log.state, task));
     is_live(task) && task.running_ms == 0 && log.now_ms < deadline_ms && is_current(&log.state, service, task) && !is_stranded
+}
+
+/// Whether the task before this one would have ended without the update, and its node takes no other.
+fn has_lost_node(state: &State, task: &v1::Task) -> bool {
+    let slot = state.tasks_of_slot(ServiceId::from_slice(&task.service_id).unwrap(), Slot::of(task));
+    let Some((_, old)) = slot.filter(|(_, old)| old.assigned_ms != 0).last().filter(|(_, old)| !is_live(old)) else { return false };
+    state.node(old.node().unwrap()).is_none_or(|node| {
+        let has_constraint = spec_of(state, old).placement.as_ref().is_some_and(|placement| !placement.constraints.is_empty());
+        node.state() == NodeState::Down
+            || node.availability() == Availability::Drain
+            || (node.availability() == Availability::Pause && old.state() == TaskState::Failed)
+            || (has_constraint && node.labels.get("zone").is_some_and(|zone| zone == "none"))
+    })
 }
 
 fn check_assignment(state: &State, assign: &v1::AssignTask) -> Result<(), Violation> {
