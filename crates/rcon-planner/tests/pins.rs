@@ -97,3 +97,20 @@ fn the_volume_that_a_rollback_needs_is_migrated_too() {
     cluster.run(1);
     assert_eq!(cluster.copies(), ["data h1 web.1", "other h1 web.1"]);
 }
+
+#[test]
+fn a_forgotten_volume_whose_node_was_removed_before_the_upgrade_is_not_mounted_when_its_host_joins_again() {
+    let mut cluster = running(1, web(1).volume("local"));
+    cluster.remove_node(1);
+    cluster.edit_cluster(|cluster| cluster.feature_level = VOLUMES_LEVEL);
+    cluster.run(10);
+    cluster.forget("data", "", "").unwrap();
+    cluster.log.node_level = VOLUMES_LEVEL;
+    cluster.disks.insert(2, cluster.disks[&1].clone());
+    cluster.add_node(2);
+    cluster.run(20);
+    assert_eq!((cluster.nodes_of("web"), cluster.copies()), (vec![], vec!["data h2 obsolete".to_owned()]));
+    cluster.adopt("data", 2, "").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [2]);
+}

@@ -14,6 +14,7 @@ mod moves;
 mod operator;
 mod random;
 mod regressions;
+mod restores;
 mod worker;
 mod workloads;
 mod world;

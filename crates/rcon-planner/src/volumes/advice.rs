@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{constraint, scheduler::check_node};
 
-/// The most nodes for which a message tries whether a move would be accepted.
+/// The most nodes for which a message tries whether a move or an `adopt` would be accepted.
 const TRIED_DESTINATIONS: usize = 8;
 
 pub(crate) struct Advice<'a> {
@@ -81,7 +81,14 @@ impl Advice<'_> {
                 "no suitable node (volume `{name}` exists on {}, and the right copy is not known); choose one, as with \
                  `rconctl volume adopt {name} {}`",
                 node_list(self.state, name, nodes),
-                self.name(name, *nodes.first()?)
+                self.name(
+                    name,
+                    *nodes
+                        .iter()
+                        .take(TRIED_DESTINATIONS)
+                        .find(|node| super::adopt(self.state, name, **node, "").is_ok())
+                        .or(nodes.first())?
+                )
             ),
             Obstacle::InUse { name, node } if is_down(self.state, *node) && self.state.volume_copy(name, *node).is_some() => {
                 self.on_lost_node(name, *node)
@@ -231,8 +238,12 @@ impl Advice<'_> {
         if self.state.volume_copy(name, node).is_some_and(v1::VolumeCopy::is_current) {
             let otherwise = if may_adopt {
                 format!("share that copy with `rconctl volume adopt {name} {host}`")
+            } else if let Some((lost, _)) =
+                self.state.volume_copies(name).find(|(_, copy)| copy.is_current() && is_unavailable(self.state, copy))
+            {
+                format!("first replace the unavailable copy on node {}: {}", self.name(name, lost), self.replacement(name, lost))
             } else {
-                "first replace the copy that `rconctl volume ls --cluster` shows as unavailable".to_owned()
+                "free one of the copies that `rconctl volume ls --cluster` lists".to_owned()
             };
             return format!(
                 "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or \

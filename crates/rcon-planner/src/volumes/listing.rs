@@ -60,7 +60,11 @@ pub(crate) fn node_name(state: &State, volume: &str, node: NodeId) -> String {
         Err(_) => state.node(node).is_none(),
     };
     // `--from` also matches the copies of removed nodes.
-    let is_unique_copy = state.volume_copy(volume, node).is_none_or(|copy| !copy.is_current()) || copy_on(state, volume, name).is_ok();
+    let is_unique_copy = match state.volume_copy(volume, node) {
+        Some(copy) => !copy.is_current() || copy_on(state, volume, name).is_ok(),
+        None if is_down(state, node) && state.reported_volume(volume, node).is_some() => matches!(copy_on(state, volume, name), Ok(None)),
+        None => true,
+    };
     let is_plain = !name.is_empty() && name.chars().all(|character| character.is_ascii_alphanumeric() || "-._".contains(character));
     if is_unique && is_unique_copy && is_plain { name.to_owned() } else { node.to_string() }
 }

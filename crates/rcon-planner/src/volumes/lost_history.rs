@@ -45,6 +45,34 @@ pub(super) fn last_node(state: &State, name: &str, service: &str, slot: u64) -> 
     last_use(state, name, is_meant).map(|(_, node)| node)
 }
 
+/// The node on which a slot has run last under this name of its service.
+pub(super) fn own_last_node(state: &State, name: &str, service: &str, slot: u64) -> Option<NodeId> {
+    last_use(state, name, |used| used.slot == slot && used.service == service).map(|(_, node)| node)
+}
+
+/// Whether a slot may have the volume on which it has run last. Not if the slots that it shared it with have got another copy since.
+///
+/// A claim of a removed service on another copy may be this slot's, under an earlier name of its service. It would go back to that claim
+/// if it were created again, so only one of the two copies may stay.
+pub(super) fn is_latest(state: &State, name: &str, slot: u64, found: NodeId) -> Result<bool, Obstacle> {
+    let Some(volume) = state.reported_volume(name, found).filter(|_| state.volume_copy(name, found).is_none()) else { return Ok(true) };
+    let others = state.volume_copies(name).filter(|(_, copy)| !copy.external);
+    let claims = others.flat_map(|(node, _)| state.claims_on(name, Some(node)).map(move |claim| (node, claim)));
+    let mut outcome = Ok(true);
+    for (claimed, claim) in claims.filter(|(_, claim)| claim.slot == slot) {
+        let is_removed = state.service_by_name(&claim.service).is_none();
+        let uses = || volume.uses.iter().filter(|used| used.slot == slot);
+        if state.epoch() > 1 && uses().any(|used| used.claimed_ms > claim.claimed_ms && (is_removed || used.service == claim.service)) {
+            return Err(Obstacle::Outdated { name: name.to_owned(), claimed: Some(claimed), later: found });
+        } else if uses().any(|used| used.service == claim.service) {
+            outcome = Ok(false);
+        } else if is_removed && matches!(outcome, Ok(true)) {
+            outcome = Err(Obstacle::Ambiguous { name: name.to_owned(), nodes: [claimed, found].into() });
+        }
+    }
+    outcome
+}
+
 /// The time and the node of the last matching use of a volume that has data.
 fn last_use(state: &State, name: &str, matches: impl Fn(&v1::VolumeUse) -> bool) -> Option<(u64, NodeId)> {
     let with_data = state.reported_volumes(name).filter(|(_, volume)| volume.has_data());

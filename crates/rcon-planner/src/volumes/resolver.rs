@@ -167,7 +167,14 @@ impl<'a> Resolver<'a> {
         let is_found =
             |node: &NodeId| survey.copies.contains_key(node) && state.volume_copy(name, *node).is_none_or(|copy| copy.creator.is_empty());
         let last_node = lost_history::last_node(state, name, &template.service_name, slot);
-        if let Some(node) = last_node.filter(is_found) {
+        // The claim on a copy of another service is lost if the backup is older than the slot's first task.
+        let is_borrowed = |node: &NodeId| {
+            survey.copies.get(node).is_some_and(|copy| !copy.is_own)
+                && lost_history::own_last_node(state, name, &template.service_name, slot) == Some(*node)
+        };
+        if let Some(node) = last_node.filter(|node| is_found(node) || is_borrowed(node))
+            && lost_history::is_latest(state, name, slot, node)?
+        {
             return Ok((Place::Among { nodes: [node].into(), most: 1 }, Effect::AllSlots));
         }
         let is_shared = !survey.is_creator && survey.copies.values().any(|copy| !copy.foreign_slots.is_empty());
@@ -178,8 +185,9 @@ impl<'a> Resolver<'a> {
         let free = || survey.nodes(|copy| !copy.is_own && if is_shared { !copy.foreign_slots.is_empty() } else { !copy.has_foreign_user });
         let nodes = if same_slot.is_empty() { free() } else { same_slot };
         if !nodes.is_empty() {
-            // A reader may have been given the same files on many nodes.
-            let takes_any = !volume.writable && !template.mode().is_job();
+            // A reader may have been given the same files on many nodes. A volume that `forget` has started afresh has other files.
+            let resets: BTreeSet<u64> = nodes.iter().filter_map(|node| Some(survey.copies.get(node)?.reset)).collect();
+            let takes_any = !volume.writable && !template.mode().is_job() && resets.len() == 1;
             let open_slots = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(survey.own_claims).max(1);
             return Ok((Place::Among { nodes, most: if takes_any { usize::MAX } else { open_slots } }, effect));
         }

@@ -23,7 +23,7 @@ impl World {
         if self.has_claims() && self.random.one_in(3) {
             let number = self.random_host(|_| true).unwrap();
             self.import("data", number).unwrap();
-            self.data.keep("data", self.hosts[&number].volumes["data"].files.unwrap());
+            self.data.keep_imported("data", self.hosts[&number].volumes["data"].files.unwrap());
         }
         // Without claims a guest is placed anywhere, which would hide all other ways to an empty volume.
         let has_claims = self.has_claims();
@@ -180,6 +180,9 @@ impl World {
             unknown.into_iter().for_each(|files| self.data.discard(files.id));
         }
         self.data.redirect(&request.volume, &slots_of(&decision.answer), None);
+        if !request.service.is_empty() {
+            self.data.separate(&request.volume, &slots_of(&decision.answer));
+        }
         Ok(())
     }
 

@@ -38,6 +38,10 @@ pub struct Data {
     excused: BTreeSet<(TaskId, String)>,
     /// The slots that have not run since a command gave them files. Only the cluster knows of that command, and a restore undoes it.
     redirected: BTreeSet<Use>,
+    /// The files of the first import, until a slot mounts them.
+    imported: Option<u64>,
+    /// The slots that were told to start empty beside the other services, which keep their copy.
+    separated: BTreeSet<Use>,
     /// How many commands have changed which copy of a volume is the right one.
     commands: BTreeMap<String, u64>,
     last_id: u64,
@@ -63,8 +67,19 @@ impl Data {
         Files { id: self.last_id, writes: 0 }
     }
 
+    /// Notes that the files were imported for the first deployment.
+    pub fn keep_imported(&mut self, name: &str, files: Files) {
+        self.keep(name, files);
+        self.imported = Some(files.id);
+    }
+
+    /// Notes that nothing tells the cluster, once this volume's node is removed, that the imported files exist and are wanted.
+    pub fn lose_track_of_import(&mut self, volume: &Volume) {
+        self.unclaimed.extend(self.imported.filter(|id| volume.files.is_some_and(|files| files.id == *id)));
+    }
+
     /// Makes files count that no task has written.
-    pub fn keep(&mut self, name: &str, files: Files) {
+    fn keep(&mut self, name: &str, files: Files) {
         self.kept.insert(files.id, name.to_owned());
     }
 
@@ -88,6 +103,7 @@ impl Data {
                     }
                     if let Some(files) = volume.files.filter(|_| !is_excused) {
                         self.keep(name, files);
+                        self.imported.take_if(|id| *id == files.id);
                         self.redirected.remove(&key);
                         self.expected.insert(key, Expected::Exactly(files));
                         if is_new_run {
@@ -162,12 +178,21 @@ impl Data {
         self.count_command(name);
         for slot in slots {
             self.redirected.insert((name.to_owned(), slot.clone()));
+            self.separated.remove(&(name.to_owned(), slot.clone()));
             self.expected.insert((name.to_owned(), slot.clone()), files.map_or(Expected::Anything, Expected::Exactly));
         }
         files.into_iter().for_each(|files| self.keep(name, files));
         // The slots that have lost the only files of this name must share the next ones.
         if !self.kept.values().any(|kept| kept == name) {
-            self.expected.retain(|(other, _), _| other != name);
+            self.expected.retain(|key, _| key.0 != name || self.separated.contains(key));
+        }
+    }
+
+    /// Notes that a command has given these slots an empty volume of their own.
+    pub fn separate(&mut self, name: &str, slots: &[String]) {
+        for key in slots.iter().map(|slot| (name.to_owned(), slot.clone())) {
+            self.expected.insert(key.clone(), Expected::Anything);
+            self.separated.insert(key);
         }
     }
 
@@ -175,13 +200,16 @@ impl Data {
         *self.commands.entry(name.to_owned()).or_default() += 1;
     }
 
-    /// Notes that a host's node was removed.
-    pub fn node_removed(&mut self, volumes: &BTreeMap<String, Volume>) {
-        for files in volumes.values().filter_map(|volume| volume.files) {
-            if self.unclaimed.contains(&files.id) {
+    /// Notes that a host's node was removed. Returns the volumes of which the cluster knows nothing now.
+    pub fn node_removed(&mut self, volumes: &BTreeMap<String, Volume>) -> Vec<String> {
+        let mut unknown = Vec::new();
+        for (name, volume) in volumes {
+            if let Some(files) = volume.files.filter(|files| self.unclaimed.contains(&files.id)) {
                 self.discard(files.id);
+                unknown.push(name.clone());
             }
         }
+        unknown
     }
 
     /// Notes that the cluster has gone back to a backup. Returns the volumes of which it does not know the last commands.

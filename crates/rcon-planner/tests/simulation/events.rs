@@ -103,10 +103,24 @@ impl World {
 
     pub fn remove_node(&mut self, node: NodeId) {
         self.note(|| format!("node rm {node}"));
+        let (state, host) = (&self.log.state, &self.hosts[&self.node_hosts[&node]]);
+        let is_last_id = node_id(host.node) == node || state.node(node_id(host.node)).is_none();
+        let specs = state.services().map(|(_, service)| service.spec.as_ref().unwrap().task.as_ref().unwrap());
+        let is_mounted = specs.flat_map(v1::TaskSpec::named_volumes).any(|(_, volume)| volume.name == "data");
+        let is_known = state.volume_copy("data", node).is_some() || (is_mounted && state.reported_volume("data", node).is_some());
+        if let Some(volume) = host.volumes.get("data").filter(|_| is_last_id && !is_known) {
+            self.data.lose_track_of_import(volume);
+        }
         self.log.apply(vec![Op::RemoveNode(id_bytes(node))]);
-        let host = &self.hosts[&self.node_hosts[&node]];
-        if node_id(host.node) == node || self.log.state.node(node_id(host.node)).is_none() {
-            self.data.node_removed(&host.volumes);
+        if is_last_id {
+            self.lose_unclaimed_volumes(self.node_hosts[&node]);
+        }
+    }
+
+    /// A host that is cut off goes on writing to them, which gives its slots no new right to them.
+    fn lose_unclaimed_volumes(&mut self, number: u16) {
+        for name in self.data.node_removed(&self.hosts[&number].volumes) {
+            self.excuse_tasks(&name, |host, _| host == number);
         }
     }
 
@@ -158,7 +172,7 @@ impl World {
             if host.is_connected() && self.log.state.node(node_id(host.node)).is_none() {
                 self.join(number);
             } else if self.log.state.node(node_id(host.node)).is_none() {
-                self.data.node_removed(&host.volumes);
+                self.lose_unclaimed_volumes(number);
             }
         }
     }

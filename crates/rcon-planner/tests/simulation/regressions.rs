@@ -314,7 +314,72 @@ fn a_message_names_a_copy_by_its_node_id_if_another_copy_has_the_same_host_name(
         assert_eq!(reasons.len(), 2, "{reasons:?}");
         for reason in reasons {
             let from = reason.split("`rconctl volume forget --from ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
-            assert_eq!(cluster.forget("data", from, "").unwrap().slots.len(), 1);
+            assert_eq!(cluster.forget("data", from, "").unwrap().obsolete_nodes.len(), 1);
         }
     }
+}
+
+#[test]
+fn a_copy_that_was_given_up_stays_so_after_a_cancelled_move_to_its_host_under_a_new_id() {
+    let mut cluster = Cluster::running(2, db());
+    cluster.remove_node(1);
+    cluster.forget("data", "", "").unwrap();
+    cluster.run(20);
+    cluster.disks.insert(3, cluster.disks[&1].clone());
+    cluster.add_node(3);
+    let moved = cluster.begin_move("data", 3).unwrap();
+    cluster.end_move(&moved, false).unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.copies(), ["data h2 web.1", "data h3 obsolete"]);
+}
+
+#[test]
+fn imported_data_that_a_service_is_waiting_for_is_not_forgotten_with_its_node() {
+    let mut cluster = Cluster::new(2);
+    cluster.put_volume(1, "data", VolumeContent::Data);
+    cluster.put_volume(1, "unrelated", VolumeContent::Data);
+    cluster.disconnect(1);
+    cluster.create(db());
+    cluster.remove_node(1);
+    cluster.run(20);
+    assert_eq!((cluster.nodes_of("web"), cluster.copies()), (vec![], vec!["data h1 node removed".to_owned()]));
+    cluster.forget("data", "", "").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [2]);
+}
+
+#[test]
+fn a_slot_that_was_scaled_away_keeps_its_copy_when_another_slot_takes_that_too() {
+    let mut cluster = Cluster::running(3, web(2).volume("local"));
+    // Slot 1 has no claim, as if it had never started.
+    let (claim, copy) = (cluster.log.state.volume_claim("web", 1, "data"), cluster.log.state.volume_copies("data").next());
+    let edit = v1::EditVolumes {
+        removed_claims: vec![claim.unwrap().clone()],
+        removed_copies: vec![copy.unwrap().1.clone()],
+        ..Default::default()
+    };
+    cluster.update(web(0).volume("local"));
+    cluster.run(20);
+    cluster.log.apply(vec![v1::op::Op::EditVolumes(edit)]);
+    cluster.remove_volume(1, "data");
+    for replicas in [1, 2] {
+        cluster.update(web(replicas).volume("local"));
+        cluster.run(20);
+    }
+    assert_eq!(cluster.nodes_of("web"), [2, 2]);
+}
+
+#[test]
+fn a_slot_that_is_kept_from_the_last_node_by_a_missing_copy_names_the_command_that_frees_it() {
+    let mut cluster = Cluster::running(3, web(3).volume("local"));
+    cluster.update(web(2).volume("local"));
+    cluster.run(20);
+    cluster.remove_volume(3, "data");
+    cluster.remove_node(1);
+    cluster.forget("data", "h1", "").unwrap();
+    cluster.run(20);
+    assert!(cluster.pending_reasons()[0].ends_with("`rconctl volume forget --from h3 data`"), "{:?}", cluster.pending_reasons());
+    cluster.forget("data", "h3", "").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [3, 2]);
 }

@@ -66,18 +66,21 @@ impl Transition {
         let copy = self.state.volume_copy(name, node).filter(|copy| copy.is_current()).cloned().unwrap_or_else(|| {
             self.new_copy(claimant, name, reported.as_ref(), old.as_ref().map_or_else(|| self.awaited_reset(name), |old| old.reset))
         });
-        // The slot takes the place of one that is gone: another of its own, or the same slot of a removed service. The creator's claims
-        // stay, as it would otherwise get a new volume for that slot when it comes back.
-        let is_gone = |other: &v1::VolumeClaim| {
+        // The slot takes the place of the same slot of a removed service. The claims of the creator and of slots that were scaled away
+        // stay, as those would otherwise get a new volume when they come back.
+        let is_replaced = |other: &&v1::VolumeClaim| {
             other.slot == slot && other.service != copy.creator && self.state.service_by_name(&other.service).is_none()
         };
-        let is_replaced = |other: &&v1::VolumeClaim| is_gone(other) || (other.service == service && self.state.is_claim_idle(other));
         let replaced: Vec<v1::VolumeClaim> = self.state.claims_on(name, Some(node)).filter(is_replaced).cloned().collect();
         replaced.iter().for_each(|other| self.volumes_mut().remove_claim(other));
         old.iter().for_each(|old| self.release_claim(old));
         let claimed = v1::TaskVolume { name: name.clone(), must_exist: copy.used && copy.exists, claimed_ms: claim.claimed_ms };
         // Such a claim must not end with a task that never starts: it may be the only record of which copy is the right one.
-        let started = !replaced.is_empty() || (copy.external && old.is_some_and(|old| old.started));
+        // After a restore the slot may have run here under a later claim than `old`. The time of the new one would hide that.
+        let has_run_here = old.as_ref().zip(reported.as_ref()).is_some_and(|(old, volume)| {
+            volume.uses.iter().any(|used| used.service == service && used.slot == slot && used.claimed_ms > old.claimed_ms)
+        });
+        let started = !replaced.is_empty() || (has_run_here && copy.used) || (copy.external && old.is_some_and(|old| old.started));
         let (node_id, pattern) = (copy.node_id.clone(), volume.pattern.clone());
         self.volumes_mut().write_copy(name, node, Some(copy));
         self.volumes_mut().put_claim(v1::VolumeClaim { node_id, started, reset, pattern, ..claim });

@@ -10,7 +10,12 @@ use rcon_proto::{
 use rcon_types::{NodeId, ServiceId, VolumeName};
 
 use super::{Halt, Transition};
-use crate::{Audience, ObjectKey, error::Refusal, limits::MAX_INVENTORY_CHANGES, volumes::Volumes};
+use crate::{
+    Audience, ObjectKey,
+    error::Refusal,
+    limits::MAX_INVENTORY_CHANGES,
+    volumes::{Inventory, Volumes},
+};
 
 impl Transition {
     pub(super) fn update_volume_inventory(&mut self, update: &v1::UpdateVolumeInventory) -> Result<(), Halt> {
@@ -105,6 +110,7 @@ impl Transition {
 
     /// Forgets what a node that was removed has reported. Its copies stay recorded, unless it has joined again and they follow it.
     pub(super) fn remove_volume_inventory(&mut self, node: NodeId, hostname: &str) {
+        self.record_wanted_volumes(node);
         if self.state.workloads.volumes.remove_inventory(node) {
             self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
         }
@@ -128,6 +134,47 @@ impl Transition {
         self.state.node(node).and_then(|node| node.description.as_ref()).map(|description| description.hostname.clone()).unwrap_or_default()
     }
 
+    /// Records the volumes of a node that slots would find there, and have not claimed. Without its inventory they would start empty.
+    fn record_wanted_volumes(&mut self, node: NodeId) {
+        let state = &self.state;
+        let specs = state.services().filter_map(|(_, service)| service.spec.as_ref()).filter(|spec| !spec.mode().is_global());
+        let mounts = specs.flat_map(|spec| spec.task.iter().flat_map(v1::TaskSpec::named_volumes));
+        let mounted: BTreeSet<&str> = mounts.filter(|(_, volume)| !volume.is_external()).map(|(_, volume)| volume.name.as_str()).collect();
+        let mut wanted = Vec::new();
+        for volume in state.volume_inventory(node).into_iter().flat_map(Inventory::volumes).filter(|volume| volume.has_data()) {
+            let name = volume.name.as_str();
+            let others =
+                || state.reported_volumes(name).filter(|(other, there)| *other != node && there.has_data()).map(|(_, there)| there);
+            let is_known = state.volume_copies(name).any(|(other, copy)| other == node || copy.created_ms == volume.created_ms)
+                || others().any(|there| there.created_ms == volume.created_ms);
+            if is_known {
+                continue;
+            }
+            // By the slot's number alone, as its service may have had another name.
+            let is_last = |used: &&v1::VolumeUse| {
+                let nodes = state.volume_copies(name).map(|(other, _)| Some(other)).chain([None]);
+                !nodes.flat_map(|other| state.claims_on(name, other)).any(|claim| claim.slot == used.slot)
+                    && !others().flat_map(|there| &there.uses).any(|later| later.slot == used.slot && later.claimed_ms > used.claimed_ms)
+            };
+            let uses: Vec<v1::VolumeUse> = volume.uses.iter().filter(is_last).cloned().collect();
+            let is_only_data = others().next().is_none() && !state.volume_copies(name).any(|(_, copy)| copy.is_current());
+            if !uses.is_empty() || (is_only_data && mounted.contains(name) && state.claims_on(name, None).next().is_none()) {
+                wanted.push((volume.clone(), uses));
+            }
+        }
+        for (volume, uses) in wanted {
+            let (name, node_id, epoch) = (&volume.name, convert::id_bytes(node), self.state.epoch());
+            let mut copy = v1::VolumeCopy { name: name.clone(), node_id: node_id.clone(), used: true, ..v1::VolumeCopy::default() };
+            copy.observe(&volume);
+            self.volumes_mut().write_copy(name, node, Some(copy));
+            for v1::VolumeUse { service, slot, claimed_ms } in uses {
+                let claim = v1::VolumeClaim { service, slot, claimed_ms, epoch, started: true, ..v1::VolumeClaim::default() };
+                self.volumes_mut().put_claim(v1::VolumeClaim { name: name.clone(), node_id: node_id.clone(), ..claim });
+            }
+            self.decide_again(self.claimants(name, node).collect());
+        }
+    }
+
     fn volume_reported(&mut self, volume: &v1::NodeVolume, node: NodeId) {
         let Some(old) = self.state.volume_copy(&volume.name, node).cloned() else {
             let is_left_behind =
@@ -143,11 +190,11 @@ impl Transition {
             VolumeCopyState::Current => copy.observe(volume),
             // It was removed, and this is another volume of its name.
             VolumeCopyState::Obsolete if ![0, volume.created_ms].contains(&old.created_ms) && volume.created_ms != 0 => {
-                return self.volumes_mut().write_copy(&volume.name, node, None);
+                return self.report_in_place_of_copy(volume, node);
             }
             // The move was cancelled, and no attempt of it has made this volume.
             VolumeCopyState::Incoming if !old.incoming_move_ids.contains(&volume.created_ms) && !self.state.is_move_destination(&old) => {
-                return self.volumes_mut().write_copy(&volume.name, node, None);
+                return self.report_in_place_of_copy(volume, node);
             }
             VolumeCopyState::Obsolete if old.created_ms == 0 => copy.created_ms = volume.created_ms,
             VolumeCopyState::Obsolete | VolumeCopyState::Incoming => {}
@@ -156,6 +203,12 @@ impl Transition {
             self.volumes_mut().write_copy(&volume.name, node, Some(copy));
             self.decide_again(self.claimants(&volume.name, node).filter(|_| old.external != volume.is_external()).collect());
         }
+    }
+
+    /// The volume is not the one that is recorded for its node. It may be recorded under an earlier id of its host.
+    fn report_in_place_of_copy(&mut self, volume: &v1::NodeVolume, node: NodeId) {
+        self.volumes_mut().write_copy(&volume.name, node, None);
+        self.volume_reported(volume, node);
     }
 
     /// From this report on, the inventory tells whether the node has these copies.
@@ -202,9 +255,23 @@ impl Transition {
                 && self.hostname(*other) == self.hostname(node)
                 && self.is_same_volume(copy, node, volume)
         };
-        let Some(old) = self.state.volume_copies(&volume.name).find(is_given_up).map(|(_, copy)| copy.clone()) else { return };
-        let copy = v1::VolumeCopy { node_id: convert::id_bytes(node), created_ms: volume.created_ms, moved_generation: None, ..old };
+        let given_up = self.state.volume_copies(&volume.name).find(is_given_up).map(|(_, copy)| copy);
+        let Some(old) = given_up.or_else(|| self.unidentified_copy(volume, node)).cloned() else { return };
+        let (node_id, hostname) = (convert::id_bytes(node), self.hostname(node));
+        let copy = v1::VolumeCopy { node_id, hostname, created_ms: volume.created_ms, moved_generation: None, ..old };
         self.volumes_mut().write_copy(&volume.name, node, Some(copy));
+    }
+
+    /// An obsolete copy that a volume may be, which its host has brought along when it joined.
+    ///
+    /// The pin of a node that was removed before the upgrade has neither a host name nor a creation time by which to recognise its volume.
+    fn unidentified_copy(&self, volume: &v1::NodeVolume, node: NodeId) -> Option<&v1::VolumeCopy> {
+        let copies = || self.state.volume_copies(&volume.name).map(|(_, copy)| copy);
+        let is_first_report = self.state.volume_inventory(node).is_none_or(|inventory| inventory.epoch == 0);
+        let is_unknown = volume.has_data() && volume.uses.is_empty() && !copies().any(|copy| self.is_same_volume(copy, node, volume));
+        let is_unidentified =
+            |copy: &&v1::VolumeCopy| copy.state() == VolumeCopyState::Obsolete && copy.hostname.is_empty() && copy.created_ms == 0;
+        copies().find(is_unidentified).filter(|_| is_first_report && is_unknown)
     }
 
     /// Records a copy and its claims under the id that its host has now.

@@ -1,0 +1,151 @@
+//! The shortest form of the bugs that the simulation has found in slots whose claims a restore has lost.
+
+use rcon_proto::v1::{self, VolumeContent};
+
+use crate::harness::{Cluster, specs::*};
+
+fn db() -> Spec {
+    web(1).volume("local")
+}
+
+/// Stores with a node's volume that a slot was started with it under a claim of this moment.
+fn record_use(cluster: &mut Cluster, node: u16, service: &str, slot: u64) {
+    cluster.skip(1);
+    let used = v1::VolumeUse { service: service.into(), slot, claimed_ms: cluster.log.now_ms };
+    cluster.disks.get_mut(&node).unwrap().get_mut("data").unwrap().uses.push(used);
+    cluster.run(1);
+}
+
+#[track_caller]
+fn assert_advises(cluster: &Cluster, command: &str) {
+    let reasons = cluster.pending_reasons();
+    assert!(!reasons.is_empty() && reasons.iter().all(|reason| reason.contains(&format!("`rconctl {command}`"))), "{reasons:?}");
+}
+
+#[test]
+fn a_service_has_the_same_copy_under_both_of_its_names() {
+    for (node, from) in [(1, ""), (2, "h1")] {
+        let mut cluster = Cluster::running(2, db());
+        cluster.remove_service("web");
+        cluster.run(10);
+        let backup = cluster.log.state.clone();
+        // In the history that is lost, the service came back under another name, and ran with an adopted copy.
+        cluster.put_volume(2, "data", VolumeContent::Data);
+        record_use(&mut cluster, 2, "renamed", 1);
+        cluster.log.restore(&backup);
+        cluster.create(db().named("renamed"));
+        cluster.run(20);
+        assert_advises(&cluster, "volume adopt --from h1 data h2");
+        cluster.adopt("data", node, from).unwrap();
+        cluster.run(20);
+        assert_eq!(cluster.nodes_of("renamed"), [node]);
+        cluster.remove_service("renamed");
+        cluster.create(db());
+        cluster.run(20);
+        assert_eq!(cluster.nodes_of("web"), [node]);
+    }
+}
+
+#[test]
+fn a_slot_without_a_claim_stays_with_the_slot_that_it_shared_a_copy_with() {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    record_use(&mut cluster, 2, "web", 1);
+    record_use(&mut cluster, 2, "report", 1);
+    cluster.log.restore(&backup);
+    cluster.create(db().named("report"));
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("report"), [0; 0]);
+    assert_advises(&cluster, "volume adopt data h1");
+    cluster.adopt("data", 1, "").unwrap();
+    // The host of the other copy joins again after its record is lost.
+    cluster.remove_service("report");
+    cluster.run(20);
+    cluster.add_node(3);
+    cluster.disks.insert(3, cluster.disks[&2].clone());
+    cluster.disks.get_mut(&3).unwrap().get_mut("data").unwrap().uses[1].service = "audit".into();
+    cluster.run(1);
+    cluster.create(db().named("audit"));
+    cluster.run(20);
+    assert_eq!((cluster.nodes_of("web"), cluster.nodes_of("audit")), (vec![1], vec![1]));
+}
+
+#[test]
+fn a_reader_goes_back_to_its_copy_and_otherwise_does_not_choose_between_a_copy_and_a_fresh_volume() {
+    let reader = |name| db().named(name).container(|container| container.mounts[0].read_only = true);
+    let mut cluster = Cluster::running(2, db());
+    cluster.create(db().named("other"));
+    cluster.run(10);
+    cluster.forget("data", "", "other").unwrap();
+    cluster.run(20);
+    cluster.create(reader("new"));
+    cluster.run(20);
+    assert_advises(&cluster, "volume adopt data h1");
+    cluster.remove_service("new");
+
+    let backup = cluster.log.state.clone();
+    record_use(&mut cluster, 2, "report", 1);
+    cluster.log.restore(&backup);
+    cluster.set_availability(2, v1::Availability::Pause);
+    cluster.create(reader("report"));
+    cluster.run(20);
+    assert_advises(&cluster, "node update --availability active h2");
+}
+
+#[test]
+fn the_commands_for_a_replica_whose_unrecorded_volume_is_on_a_lost_node_work() {
+    for has_backup in [false, true] {
+        let mut cluster = Cluster::running(3, db());
+        let backup = cluster.log.state.clone();
+        cluster.put_volume(2, "data", VolumeContent::Data);
+        record_use(&mut cluster, 2, "web", 2);
+        cluster.log.restore(&backup);
+        cluster.run(1);
+        cluster.disconnect(2);
+        cluster.update(web(2).volume("local"));
+        cluster.run(20);
+        if has_backup {
+            assert_advises(&cluster, "volume adopt --from h2 data h3");
+            cluster.put_volume(3, "data", VolumeContent::Data);
+            assert_eq!(cluster.adopt("data", 3, "h2").unwrap().slots, ["web.2"]);
+        } else {
+            assert_advises(&cluster, "volume forget --from h2 data");
+            assert_eq!(cluster.forget("data", "h2", "").unwrap().obsolete_nodes, ["h2"]);
+        }
+        cluster.run(20);
+        assert_eq!(cluster.nodes_of("web"), [1, 3]);
+    }
+}
+
+#[test]
+fn a_slot_that_was_to_start_empty_keeps_its_later_copy_when_a_task_fails_to_start_there() {
+    let spec = web(2).volume("local");
+    let mut cluster = Cluster::running(2, spec.clone());
+    cluster.forget("data", "h1", "").unwrap();
+    cluster.update(spec.clone().image("missing").parallelism(0));
+    cluster.run(20);
+    let backup = cluster.log.state.clone();
+    // In the history that is lost, slot 1 was told to share the copy of slot 2.
+    record_use(&mut cluster, 2, "web", 1);
+    cluster.log.restore(&backup);
+    cluster.run(20);
+    cluster.add_node(3);
+    cluster.update(spec);
+    cluster.run(60);
+    assert_eq!(cluster.nodes_of("web"), [2, 2]);
+}
+
+#[test]
+fn a_replica_whose_claim_was_lost_keeps_waiting_for_its_volume_when_that_node_is_removed() {
+    let mut cluster = Cluster::running(3, db());
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    record_use(&mut cluster, 2, "web", 2);
+    cluster.log.restore(&backup);
+    cluster.run(1);
+    cluster.remove_node(2);
+    cluster.update(web(2).volume("local"));
+    cluster.run(20);
+    assert_advises(&cluster, "volume forget --from h2 data");
+}
