@@ -243,7 +243,10 @@ impl Transition {
         let is_same = if copy.created_ms == 0 {
             copy.hostname == self.hostname(node) && volume.has_data()
         } else {
+            // The volumes of replicas may be created in the same millisecond. Then only the host's name tells them apart.
+            let is_twin = |(_, other): (NodeId, &v1::VolumeCopy)| other.created_ms == copy.created_ms && other.hostname != copy.hostname;
             copy.created_ms == volume.created_ms
+                && (copy.hostname == self.hostname(node) || !self.state.volume_copies(&copy.name).any(is_twin))
         };
         is_same && copy.state() != VolumeCopyState::Incoming && self.state.volume_copy(&copy.name, node).is_none()
     }
