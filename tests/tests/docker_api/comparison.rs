@@ -2,6 +2,7 @@
 //!
 //! A script in `scripts/` has one bash command a line; all run in one shell. `retry COMMAND` repeats a command until it succeeds.
 //! `shape PATH [except FIELD…]` compares the JSON types of the document at that path instead of its text.
+//! A line that ends in `# current` depends on the version, and is compared only with the current CLI and Engine, at API 1.50.
 
 mod mask;
 mod shape;
@@ -13,9 +14,12 @@ use rcon_tests::{Client, Cluster, Docker, IMAGE, machine_can};
 
 const SCRIPTS: [&str; 3] = ["containers", "resources", "swarm"];
 
-/// What each script can use. The API version is the newest that Debian's Engine has.
+/// The mark of a line that differs with Docker 20.10 or its API version, 1.41.
+const CURRENT_ONLY: &str = " # current";
+
+/// What each script can use.
 const PRELUDE: &str = r#"
-export DOCKER_API_VERSION=1.41 DOCKER_CLI_HINTS=false
+export DOCKER_CLI_HINTS=false
 retry() { local end=$((SECONDS + 60)); until "$@" >/dev/null 2>&1; do ((SECONDS < end)) || return 1; sleep 0.1; done; }
 shape() { curl -sSfg --unix-socket "${DOCKER_HOST#unix://}" "http://localhost/v$DOCKER_API_VERSION$1"; }
 "#;
@@ -81,19 +85,25 @@ fn compare(script: &str, client: Client) {
         eprintln!("SKIPPED: no Docker Engine is installed");
         return;
     };
+    let is_current = client == Client::CurrentCli && Docker::engine(lab, "h2", &engine).get("/v1.50/version").is_ok();
+    if !is_current && lines.iter().any(|line| line.ends_with(CURRENT_ONLY)) {
+        eprintln!("SKIPPED: the lines of `{script}` that need the current CLI and Docker Engine 28");
+    }
+    let api_version = if is_current { "1.50" } else { "1.41" };
+    let commands: Vec<String> = lines.iter().map(|line| line.trim_end_matches(CURRENT_ONLY).to_owned()).collect();
     let root = lab.directory().join("rootfs");
     rootfs::make(&root, "a page\n").unwrap();
     let run = |docker: Docker<'_>, number: u8| {
         let docker = docker.with_cli(&cli);
         docker.sh(&format!("tar -C {} -c . | docker import - {IMAGE}", root.display())).unwrap();
-        run_script(&docker, &lines, lab.directory().join(format!("script-h{number}")), &format!("10.99.0.1{number}"))
+        run_script(&docker, &commands, lab.directory().join(format!("script-h{number}")), &format!("10.99.0.1{number}"), api_version)
     };
     let (ours, theirs) = thread::scope(|scope| {
         let theirs = scope.spawn(|| run(Docker::engine(lab, "h2", &engine), 2));
         (run(Docker::rcon(lab, "h1"), 1), theirs.join().unwrap())
     });
-    let differences: Vec<String> =
-        lines.iter().zip(ours.iter().zip(&theirs)).filter_map(|(line, (ours, theirs))| difference(line, ours, theirs)).collect();
+    let compared = (0..lines.len()).filter(|&number| is_current || !lines[number].ends_with(CURRENT_ONLY));
+    let differences: Vec<String> = compared.filter_map(|number| difference(&commands[number], &ours[number], &theirs[number])).collect();
     assert!(differences.is_empty(), "{} of {} lines differ:\n\n{}", differences.len(), lines.len(), differences.join("\n\n"));
 }
 
@@ -105,10 +115,10 @@ pub(super) fn read_script(name: &str) -> Vec<String> {
     text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-fn run_script(docker: &Docker<'_>, lines: &[String], directory: PathBuf, address: &str) -> Vec<Outcome> {
+fn run_script(docker: &Docker<'_>, lines: &[String], directory: PathBuf, address: &str, api_version: &str) -> Vec<Outcome> {
     let work = directory.join("work");
     fs::create_dir_all(&work).unwrap();
-    let mut script = format!("{PRELUDE}ADDRESS={address}\ncd {}\n", work.display());
+    let mut script = format!("{PRELUDE}export DOCKER_API_VERSION={api_version}\nADDRESS={address}\ncd {}\n", work.display());
     for (number, line) in lines.iter().enumerate() {
         let command = shape::parse(line).map_or_else(|| line.clone(), |(path, _)| format!("shape \"{path}\""));
         let file = directory.join(number.to_string());

@@ -56,6 +56,7 @@ pub fn task_documents(read: &v1::ReadClusterResponse) -> Vec<Value> {
         let mut object = omit_empty::to_json(&object);
         object["Spec"] = spec.clone();
         object["Labels"] = json!({});
+        object["Volumes"] = Value::Null;
         if let Some(status) = object["Status"].get_mut("ContainerStatus") {
             // Managers do not know the process id.
             status["PID"] = 0.into();

@@ -83,11 +83,11 @@ pub async fn kill(State(api): State<Api>, query: Query, Container { name, view }
     match api.operations.containers.kill(v1::KillContainerRequest { container: view.id.clone(), signal: signal.clone() }).await {
         Ok(()) => Ok(no_content()),
         Err(failure) => match failure.kind {
-            FailureKind::InvalidArgument => Err(ApiError::bad_request(format!("Invalid signal: {signal}"))),
+            FailureKind::InvalidArgument => Err(ApiError::bad_request(format!("cannot kill container: {name}: invalid signal: {signal}"))),
             // It was between two runs; a signal that stops it has cancelled the next.
             FailureKind::FailedPrecondition if view.state() == ContainerState::Restarting => Ok(no_content()),
             FailureKind::FailedPrecondition => {
-                Err(ApiError::conflict(format!("Cannot kill container: {name}: Container {} is not running", view.id)))
+                Err(ApiError::conflict(format!("cannot kill container: {name}: container {} is not running", view.id)))
             }
             _ => Err(failure.into()),
         },
@@ -127,21 +127,19 @@ pub async fn wait(State(api): State<Api>, version: ApiVersion, query: Query, Con
     Ok(json_lines(stream::once(document)))
 }
 
-pub async fn remove(State(api): State<Api>, query: Query, Container { view, .. }: Container) -> ApiResult {
+pub async fn remove(State(api): State<Api>, query: Query, Container { name, view }: Container) -> ApiResult {
     if query.flag("link") {
         return Err(remove_link().await);
     }
     let force = query.flag("force");
     let refusal = match view.state() {
-        ContainerState::Running => Some(("running", "Stop")),
-        ContainerState::Restarting => Some(("restarting", "Stop")),
-        ContainerState::Paused => Some(("paused", "Unpause and then stop")),
+        ContainerState::Running => Some("running: stop the container before removing or force remove"),
+        ContainerState::Restarting => Some("restarting: stop the container before removing or force remove"),
+        ContainerState::Paused => Some("paused and must be unpaused first"),
         _ => None,
     };
-    if let Some((state, remedy)) = refusal.filter(|_| !force) {
-        let message =
-            format!("You cannot remove a {state} container {}. {remedy} the container before attempting removal or force remove", view.id);
-        return Err(ApiError::conflict(message));
+    if let Some(state) = refusal.filter(|_| !force) {
+        return Err(ApiError::conflict(format!("cannot remove container {name:?}: container is {state}")));
     }
     api.operations.containers.remove(v1::RemoveContainerRequest { container: view.id, force, volumes: query.flag("v") }).await?;
     Ok(no_content())

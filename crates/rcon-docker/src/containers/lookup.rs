@@ -40,7 +40,7 @@ pub fn require_running(container: &v1::ContainerView) -> ApiResult<()> {
         ContainerState::Restarting => {
             Err(ApiError::conflict(format!("Container {} is restarting, wait until the container is running", container.id)))
         }
-        _ => Err(ApiError::conflict(format!("Container {} is not running", container.id))),
+        _ => Err(ApiError::conflict(format!("container {} is not running", container.id))),
     }
 }
 

@@ -10,6 +10,7 @@ use rcon_compat::{
     prune,
     text::id_text,
 };
+use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind, id::NetworkKind};
 use serde_json::json;
 
@@ -78,7 +79,13 @@ pub async fn remove(State(api): State<Api>, Path(term): Path<String>) -> ApiResu
             Err(ApiError::bad_request(error_message(&failure)))
         }
         Err(failure) if failure.kind == FailureKind::FailedPrecondition => {
-            Err(forbidden(format!("error while removing network: network {name} id {id} has active endpoints")))
+            let running = api.operations.containers.list(&v1::StreamContainersRequest::default())?.containers;
+            let text = |endpoint: &serde_json::Value, field: &str| endpoint[field].as_str().unwrap_or_default().to_owned();
+            let endpoints: Vec<String> = rcon_compat::network::api::containers(&network, &running)
+                .values()
+                .map(|endpoint| format!("name:{:?} id:\"{:.12}\"", text(endpoint, "Name"), text(endpoint, "EndpointID")))
+                .collect();
+            Err(forbidden(format!("error while removing network: network {name} has active endpoints ({})", endpoints.join(", "))))
         }
         removed => removed.or_not_found(|| not_found(&term)).map(|()| no_content()),
     }

@@ -18,7 +18,9 @@ use crate::operations::{Messages, streams};
 
 /// Chunks of output that may wait for a slow client.
 const OUTPUT_CHUNKS: usize = 16;
-/// The exit code of a command that could not be started, for whatever reason; clients of Docker expect it.
+/// The exit code of a command that does not exist.
+const NOT_FOUND: u8 = 127;
+/// The exit code of a command that could not be started for any other reason; clients of Docker expect it.
 const NOT_STARTED: i32 = 126;
 /// The exit code of a command whose shim died.
 const LOST: i32 = 255;
@@ -79,8 +81,9 @@ impl Containers {
         let session = match self.engine.exec(container, exec_request(instance.head.clone())).await {
             Ok(session) => session,
             Err(error) => {
-                self.finish_exec(&instance, NOT_STARTED);
-                return Err(error.into());
+                let failure = Failure::from(error);
+                self.finish_exec(&instance, if failure.exit_code == Some(NOT_FOUND) { i32::from(NOT_FOUND) } else { NOT_STARTED });
+                return Err(failure);
             }
         };
         if let Ok(entry) = self.exec_table().get(id) {
