@@ -41,7 +41,12 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
     let service = service_fn(move |request: Request<Incoming>| {
         let (routes, hijacks) = (routes.clone(), hijacks.clone());
         async move {
+            let has_body = !hyper::body::Body::is_end_stream(request.body());
             let mut response = routes.respond(request.map(Body::new)).await;
+            if has_body {
+                // hyper must see that a body was dropped unread before it writes the head, or it closes without `Connection: close`.
+                tokio::task::yield_now().await;
+            }
             let Some(hijack) = response.extensions_mut().remove::<Hijack>() else { return Ok::<_, Infallible>(response) };
             let _ = hijacks.try_send((response.into_parts().0, hijack));
             // hyper must not write anything; this future is dropped with its connection.

@@ -99,6 +99,9 @@ fn no_client_waits_for_nothing_or_misses_a_refusal_or_an_event() {
     client.read_to_string(&mut response).unwrap();
     assert!(response.contains("not a directory"), "{response}");
 
+    let (_, head) = open(&docker, "GET /nothing", "", &" ".repeat(8 << 20));
+    assert!(head.contains("Connection: close"), "{head}");
+
     let script = "for round in $(seq 10); do
         api() { curl -sS --unix-socket ${DOCKER_HOST#unix://} \"$@\"; }
         time=$(api -X POST localhost/containers/idle/rename?name=round$round --next --unix-socket ${DOCKER_HOST#unix://} localhost/info |
