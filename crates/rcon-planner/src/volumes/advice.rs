@@ -40,6 +40,13 @@ impl Advice<'_> {
                     "volume `{name}` is being moved to node {to}, which is gone; cancel that with `rconctl volume move{option} {name} {from}`"
                 )
             }
+            Obstacle::Moving { name, from, to } if super::begin_move(self.state, name, &from.to_string(), *to, 0).is_err() => {
+                let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
+                format!(
+                    "volume `{name}` is being moved from node {from} to {to}; if that was interrupted, it cannot be finished: cancel it with \
+                     `rconctl volume move{option} {name} {from}`"
+                )
+            }
             Obstacle::Moving { name, from, to } => {
                 let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
                 format!(

@@ -52,25 +52,32 @@ pub(super) fn own_last_node(state: &State, name: &str, service: &str, slot: u64)
 
 /// Whether a slot may have the volume on which it has run last. Not if the slots that it shared it with have got another copy since.
 ///
-/// A claim of a removed service on another copy may be this slot's, under an earlier name of its service. It would go back to that claim
-/// if it were created again, so only one of the two copies may stay.
+/// While the same slot of another service has claimed another copy, nothing tells whether the two were kept apart or one copy has replaced
+/// the other. That service may also be this one under an earlier name, which would go back to its claim if it were created again.
 pub(super) fn is_latest(state: &State, name: &str, slot: u64, found: NodeId) -> Result<bool, Obstacle> {
     let Some(volume) = state.reported_volume(name, found).filter(|_| state.volume_copy(name, found).is_none()) else { return Ok(true) };
+    let uses = || volume.uses.iter().filter(|used| used.slot == slot);
     let others = state.volume_copies(name).filter(|(_, copy)| !copy.external);
     let claims = others.flat_map(|(node, _)| state.claims_on(name, Some(node)).map(move |claim| (node, claim)));
-    let mut outcome = Ok(true);
-    for (claimed, claim) in claims.filter(|(_, claim)| claim.slot == slot) {
-        let is_removed = state.service_by_name(&claim.service).is_none();
-        let uses = || volume.uses.iter().filter(|used| used.slot == slot);
-        if state.epoch() > 1 && uses().any(|used| used.claimed_ms > claim.claimed_ms && (is_removed || used.service == claim.service)) {
-            return Err(Obstacle::Outdated { name: name.to_owned(), claimed: Some(claimed), later: found });
-        } else if uses().any(|used| used.service == claim.service) {
-            outcome = Ok(false);
-        } else if is_removed && matches!(outcome, Ok(true)) {
-            outcome = Err(Obstacle::Ambiguous { name: name.to_owned(), nodes: [claimed, found].into() });
-        }
+    let Some((claimed, claim)) = claims.filter(|(_, claim)| claim.slot == slot).max_by_key(|(_, claim)| claim.claimed_ms) else {
+        return Ok(true);
+    };
+    let was_shared = uses().any(|used| state.volume_claim(&used.service, slot, name).is_some_and(|other| other.node() == Some(claimed)));
+    if state.epoch() > 1 && uses().any(|used| used.claimed_ms > claim.claimed_ms) {
+        Err(Obstacle::Outdated { name: name.to_owned(), claimed: Some(claimed), later: found })
+    } else if was_shared {
+        Ok(false)
+    } else {
+        Err(Obstacle::Ambiguous { name: name.to_owned(), nodes: [claimed, found].into() })
     }
-    outcome
+}
+
+/// Holds a slot back from a copy that a task from before a restore was about to create. The data may be on another node by now.
+pub(super) fn check_unused(state: &State, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
+    match copy.node().filter(|node| !copy.used && state.claims_on(&copy.name, Some(*node)).any(|claim| claim.epoch < state.epoch())) {
+        Some(node) => Err(Obstacle::InUse { name: copy.name.clone(), node }),
+        None => Ok(()),
+    }
 }
 
 /// The time and the node of the last matching use of a volume that has data.

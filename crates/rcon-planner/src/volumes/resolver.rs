@@ -7,7 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::{v1, volumes::VOLUMES_LEVEL};
+use rcon_proto::{
+    v1::{self, VolumeContent},
+    volumes::VOLUMES_LEVEL,
+};
 use rcon_state::{Slot, State};
 use rcon_types::{NodeId, ServiceId};
 
@@ -167,12 +170,15 @@ impl<'a> Resolver<'a> {
         let is_found =
             |node: &NodeId| survey.copies.contains_key(node) && state.volume_copy(name, *node).is_none_or(|copy| copy.creator.is_empty());
         let last_node = lost_history::last_node(state, name, &template.service_name, slot);
-        // The claim on a copy of another service is lost if the backup is older than the slot's first task.
+        // The claim on a copy that was made for another slot is lost if the backup is older than this slot's first task.
         let is_borrowed = |node: &NodeId| {
-            survey.copies.get(node).is_some_and(|copy| !copy.is_own)
+            survey.copies.get(node).is_some_and(|copy| !copy.is_own || state.epoch() > 1)
                 && lost_history::own_last_node(state, name, &template.service_name, slot) == Some(*node)
         };
-        if let Some(node) = last_node.filter(|node| is_found(node) || is_borrowed(node))
+        // A volume that is only in use, as by a reader, is no reason to pass over one that has files.
+        let has_files = |node: &NodeId| state.reported_volume(name, *node).is_some_and(|there| there.content() == VolumeContent::Data);
+        let has_better = |node: &NodeId| !has_files(node) && survey.nodes(|copy| !copy.is_own).iter().any(has_files);
+        if let Some(node) = last_node.filter(|node| (is_found(node) || is_borrowed(node)) && !has_better(node))
             && lost_history::is_latest(state, name, slot, node)?
         {
             return Ok((Place::Among { nodes: [node].into(), most: 1 }, Effect::AllSlots));
@@ -206,10 +212,11 @@ impl<'a> Resolver<'a> {
         Ok((Place::New { excluded, preferred }, effect))
     }
 
-    /// Leaves out the copies that are missing or being moved. If no other is left, the slot waits for the first of them.
+    /// Leaves out the copies that are missing, being moved or in doubt. If no other is left, the slot waits for the first of them.
     fn without_unusable(&self, name: &str, place: Place) -> Result<Place, Obstacle> {
         let Place::Among { nodes, most } = place else { return Ok(place) };
-        let check = |node: &NodeId| self.state.volume_copy(name, *node).map_or(Ok(()), |copy| self.check_copy(copy));
+        let check_copy = |copy| self.check_copy(copy).and_then(|()| lost_history::check_unused(self.state, copy));
+        let check = |node: &NodeId| self.state.volume_copy(name, *node).map_or(Ok(()), check_copy);
         if most < nodes.len() || nodes.iter().all(|node| check(node).is_err()) {
             nodes.iter().try_for_each(check)?;
         }

@@ -35,7 +35,9 @@ impl World {
 
     pub fn create_service(&mut self, workload: &Workload, is_renamed: bool) {
         let mut spec = Spec(workload.spec.0.with_secret_version(SECRET, self.log.state.secret(SECRET).unwrap().data_version));
-        if is_renamed {
+        if let Some(name) = self.fixed_names.get(&workload.spec.0.name) {
+            spec = spec.named(name);
+        } else if is_renamed {
             spec = spec.named(&other_name(&workload.spec.0.name));
         }
         self.note(|| format!("service create {}", spec.0.name));
@@ -164,6 +166,9 @@ impl World {
         });
         self.give_up(name, &decision.answer, Some(number));
         self.data.redirect(name, &slots_of(&decision.answer), adopted);
+        if self.has_copy_beside(name, Some(node)) {
+            self.data.separate(name, &slots_of(&decision.answer), adopted);
+        }
         Ok(())
     }
 
@@ -180,10 +185,17 @@ impl World {
             unknown.into_iter().for_each(|files| self.data.discard(files.id));
         }
         self.data.redirect(&request.volume, &slots_of(&decision.answer), None);
+        if !request.service.is_empty() || self.has_copy_beside(&request.volume, None) {
+            self.data.separate(&request.volume, &slots_of(&decision.answer), None);
+        }
         if !request.service.is_empty() {
-            self.data.separate(&request.volume, &slots_of(&decision.answer));
+            self.fixed_names.insert(first_name(&request.service).to_owned(), request.service);
         }
         Ok(())
+    }
+
+    fn has_copy_beside(&self, name: &str, node: Option<NodeId>) -> bool {
+        self.log.state.volume_copies(name).any(|(other, copy)| Some(other) != node && copy.is_current())
     }
 
     /// Excuses the tasks that mount a volume and match, by their host and their slot.

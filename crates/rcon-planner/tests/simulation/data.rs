@@ -40,7 +40,7 @@ pub struct Data {
     redirected: BTreeSet<Use>,
     /// The files of the first import, until a slot mounts them.
     imported: Option<u64>,
-    /// The slots that were told to start empty beside the other services, which keep their copy.
+    /// The slots that a command has given another volume than other slots keep.
     separated: BTreeSet<Use>,
     /// How many commands have changed which copy of a volume is the right one.
     commands: BTreeMap<String, u64>,
@@ -121,11 +121,14 @@ impl Data {
         let details = || format!("{key:?}, {task}: expected {expected:?}, found {volume:?}");
         let went_to_another_slot =
             |id: u64| self.expected.iter().any(|(other, has)| other != key && matches!(has, Expected::Exactly(files) if files.id == id));
+        let is_separate = |id: u64| {
+            self.separated.iter().any(|other| matches!(self.expected.get(other), Some(Expected::Exactly(files)) if files.id == id))
+        };
         let may_be_empty = match expected {
             Some(Expected::Exactly(_)) => false,
             Some(Expected::Something(id)) => name == PER_REPLICA && went_to_another_slot(*id),
             Some(Expected::Anything) => true,
-            None => name == PER_REPLICA || !self.kept.values().any(|kept| kept == name),
+            None => name == PER_REPLICA || !self.kept.iter().any(|(id, kept)| kept == name && !is_separate(*id)),
         };
         require(volume.files.is_some() || may_be_empty, NEVER_EMPTY, details)?;
         let is_right = match (expected, volume.files) {
@@ -188,10 +191,10 @@ impl Data {
         }
     }
 
-    /// Notes that a command has given these slots an empty volume of their own.
-    pub fn separate(&mut self, name: &str, slots: &[String]) {
+    /// Notes that a command has given these slots the files, or none, while other slots keep their copy.
+    pub fn separate(&mut self, name: &str, slots: &[String], files: Option<Files>) {
         for key in slots.iter().map(|slot| (name.to_owned(), slot.clone())) {
-            self.expected.insert(key.clone(), Expected::Anything);
+            self.expected.insert(key.clone(), files.map_or(Expected::Anything, Expected::Exactly));
             self.separated.insert(key);
         }
     }

@@ -113,7 +113,15 @@ impl Checker {
             state.tasks_of_service(service).filter(|(_, task)| is_live(task) && in_this_run(task)).count()
         } else if before.tasks_of_slot(service, Slot::of(task)).any(|(old, _)| state.task(old).is_some_and(v1::Task::is_serving)) {
             self.displacing.insert(id);
-            state.tasks_of_service(service).filter(|(id, _)| self.displacing.contains(id)).count()
+            // A drain does not wait for an update that waits for its dependencies, and has stopped nothing.
+            let may_be_held =
+                origin.cause() == TaskCause::Drain && !state.service(service).unwrap().spec.as_ref().unwrap().depends_on.is_empty();
+            let is_held = |other: &v1::Task| {
+                let mut slot = state.tasks_of_slot(service, Slot::of(other));
+                let is_waiting = other.state() == TaskState::Pending && other.origin.as_ref().unwrap().cause() == TaskCause::Update;
+                may_be_held && is_waiting && !slot.any(|(_, old)| old.is_active() && old.is_meant_to_stop())
+            };
+            state.tasks_of_service(service).filter(|(id, other)| self.displacing.contains(id) && !is_held(other)).count()
         } else {
             0
         };

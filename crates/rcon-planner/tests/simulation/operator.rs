@@ -9,6 +9,7 @@ use rcon_types::{Failure, FailureKind, NodeId, TaskId};
 use super::{
     bugs::Bug,
     invariants::{self, ADVICE, Violation, require},
+    worker::Worker,
     world::World,
 };
 use crate::harness::specs::Spec;
@@ -74,7 +75,12 @@ impl World {
             ["volume", "adopt", name, node] => self.adopt(name, self.find_node(node)?, option("--from")),
             ["volume", "move", name, node] => self.begin_move(name, option("--from"), self.find_node(node)?),
             ["volume", "import", name, "FILE"] => self.import(name, self.find_host(option("--node"))?),
-            ["volume", "rm", name] => self.remove_volume(name, self.find_host(option("--node"))?),
+            ["volume", "rm", name] => {
+                let number = self.find_host(option("--node"))?;
+                // The managers know nothing of a container from before its host joined again. The operator waits until it has stopped.
+                let is_left_over = |worker: &Worker| worker.holds(name) && self.log.state.node(worker.task.node().unwrap()).is_none();
+                if self.hosts[&number].workers.values().any(is_left_over) { Ok(()) } else { self.remove_volume(name, number) }
+            }
             ["volume", "forget", name] => {
                 let (volume, from_node, service) = (name.into(), option("--from").into(), option("--service").into());
                 self.forget(v1::ForgetVolumeRequest { volume, from_node, service, dry_run: false })

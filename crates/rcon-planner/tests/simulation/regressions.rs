@@ -383,3 +383,16 @@ fn a_slot_that_is_kept_from_the_last_node_by_a_missing_copy_names_the_command_th
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web"), [3, 2]);
 }
+
+#[test]
+fn volumes_of_the_same_creation_time_follow_their_own_hosts() {
+    let mut cluster = Cluster::running(2, web(2).volume("local"));
+    assert_eq!(cluster.disks[&1]["data"].created_ms, cluster.disks[&2]["data"].created_ms);
+    cluster.remove_node(1);
+    cluster.remove_node(2);
+    cluster.disks.insert(3, cluster.disks[&2].clone());
+    cluster.add_node(3);
+    cluster.log.describe_node(3, |node| node.hostname = "h2".into());
+    cluster.run(20);
+    assert_eq!(cluster.copies(), ["data h1 web.1 node removed", "data h2 web.2"]);
+}

@@ -149,3 +149,67 @@ fn a_replica_whose_claim_was_lost_keeps_waiting_for_its_volume_when_that_node_is
     cluster.run(20);
     assert_advises(&cluster, "volume forget --from h2 data");
 }
+
+#[test]
+fn a_slot_without_a_claim_does_not_part_from_another_service_without_asking() {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    // In the history that is lost, this copy was adopted, and only a new service has run since.
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    record_use(&mut cluster, 2, "report", 1);
+    cluster.log.restore(&backup);
+    cluster.create(db().named("report"));
+    cluster.run(20);
+    assert_advises(&cluster, "volume adopt --from h1 data h2");
+}
+
+#[test]
+fn a_slot_does_not_go_back_to_a_volume_without_files_while_another_has_some() {
+    let mut cluster = Cluster::new(2);
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(1, "data", VolumeContent::Data);
+    cluster.put_volume(2, "data", VolumeContent::InUse);
+    record_use(&mut cluster, 2, "web", 1);
+    cluster.log.restore(&backup);
+    cluster.create(db());
+    cluster.run(20);
+    assert_advises(&cluster, "volume adopt data h1");
+}
+
+#[test]
+fn no_slot_joins_a_volume_that_a_task_of_the_backup_was_about_to_create() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(1);
+    cluster.create(db());
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    let backup = cluster.log.state.clone();
+    cluster.log.restore(&backup);
+    cluster.create(db().named("report"));
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    assert!(cluster.log.state.volume_claim("report", 1, "data").is_none());
+}
+
+#[test]
+fn a_replica_goes_back_to_the_volume_that_it_shared_with_another() {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    record_use(&mut cluster, 1, "web", 2);
+    cluster.log.restore(&backup);
+    cluster.update(web(2).volume("local"));
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [1, 1]);
+}
+
+#[test]
+fn a_move_whose_destination_has_got_another_volume_can_only_be_cancelled() {
+    let mut cluster = Cluster::running(2, db());
+    cluster.begin_move("data", 2).unwrap();
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.log.restore(&backup);
+    cluster.run(20);
+    assert_advises(&cluster, "volume move data h1");
+    assert!(!cluster.pending_reasons()[0].contains("volume move data h2"));
+}

@@ -33,6 +33,9 @@ pub struct World {
     /// The host of every node that there has been.
     pub node_hosts: BTreeMap<NodeId, u16>,
     pub workloads: Vec<Workload>,
+    /// The names that services keep, by their first name. After `volume forget --service`, their other name has another volume, and
+    /// nothing tells the cluster that it is not another service's.
+    pub fixed_names: BTreeMap<String, String>,
     pub moves: Vec<Move>,
     pub backup: Option<(State, Data)>,
     pub checker: Checker,
@@ -61,6 +64,7 @@ impl World {
             hosts: Hosts::new(),
             node_hosts: BTreeMap::new(),
             workloads: scenario.workloads(&mut random),
+            fixed_names: BTreeMap::new(),
             moves: Vec::new(),
             backup: None,
             checker: Checker::default(),
