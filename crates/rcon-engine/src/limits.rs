@@ -68,3 +68,6 @@ pub(crate) const REMOVAL_RETENTION: Duration = Duration::from_secs(120);
 pub(crate) const STORE_HEADROOM_BYTES: u64 = 512 << 10;
 /// How often reserved disk space that was used is replenished.
 pub(crate) const RESERVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long an inspection waits for a start that is under way.
+pub(crate) const START_PATIENCE: Duration = Duration::from_secs(5);

@@ -272,3 +272,18 @@ async fn a_program_can_tell_that_it_runs_in_a_container_and_in_which() {
     assert!(host.data_dir().join(format!("image/overlayfs/layerdb/mounts/{id}/mount-id")).is_file());
     engine.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inspection_can_wait_for_a_start_that_is_under_way() {
+    let Some(host) = Host::new() else { return };
+    let engine = host.engine().await;
+    let id = create(&engine, "slow", "sleep 1000").await;
+    assert_eq!(engine.inspect_after_start(id).await.unwrap().state, ContainerState::Created);
+    let inspecting = async {
+        until("the start", || engine.inspect(id).unwrap().state != ContainerState::Created).await;
+        engine.inspect_after_start(id).await.unwrap().state
+    };
+    assert_eq!(tokio::join!(host.start(&engine, id), inspecting).1, ContainerState::Running);
+    within(engine.remove(id, true, true)).await.unwrap();
+    engine.close().await;
+}

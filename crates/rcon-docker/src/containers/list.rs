@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::lookup::Container;
 use crate::{
     Api,
-    http::{ApiError, ApiResult, ApiVersion, Query, json},
+    http::{ApiError, ApiResult, ApiVersion, OrNotFound, Query, json},
 };
 
 const FILTERS: [&str; 15] = [
@@ -80,8 +80,12 @@ fn filter_error(failure: Failure) -> ApiError {
     Failure { message: failure.message.replacen("--filter", "invalid filter", 1), ..failure }.into()
 }
 
-pub async fn inspect(State(api): State<Api>, version: ApiVersion, query: Query, Container { mut view, .. }: Container) -> ApiResult {
+pub async fn inspect(State(api): State<Api>, version: ApiVersion, query: Query, Container { name, mut view }: Container) -> ApiResult {
     let containers = &api.operations.containers;
+    if view.state() == v1::ContainerState::Created {
+        // Docker's inspect waits for a start. cAdvisor asks when the cgroup appears, and ignores a container that is not running then.
+        view = containers.inspect_after_start(&view.id).await.or_not_found(|| format!("No such container: {name}"))?;
+    }
     containers.add_inactive_endpoints(&mut view);
     let size = if query.flag("size") { Some(containers.size(&view.id).await?) } else { None };
     let mut document = documents::inspect(&view, &containers.exec_ids(&view.id), size, version.0);

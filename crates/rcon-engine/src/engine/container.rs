@@ -133,6 +133,12 @@ impl Container {
         }
     }
 
+    /// Waits until a start that is under way has succeeded or failed.
+    pub(super) async fn not_starting(&self) {
+        let mut life = self.life.subscribe();
+        let _ = life.wait_for(|life| life.gone || life.record.state != ContainerState::Starting).await;
+    }
+
     /// Waits until what follows the end of that run is done.
     pub(super) async fn over(&self, run: u32) {
         let mut life = self.life.subscribe();

@@ -15,6 +15,11 @@ impl Containers {
         Ok(self.engine.counters(self.target(container)?).await?)
     }
 
+    /// [`Containers::inspect`] after a start that is under way.
+    pub async fn inspect_after_start(&self, container: &str) -> Result<v1::ContainerView, Failure> {
+        Ok(self.view(self.engine.inspect_after_start(self.target(container)?).await?))
+    }
+
     /// Measures a container's files.
     pub async fn size(&self, container: &str) -> Result<Size, Failure> {
         let (written_bytes, image_bytes) = self.engine.size(self.target(container)?).await?;

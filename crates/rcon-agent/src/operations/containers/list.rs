@@ -56,7 +56,7 @@ impl Containers {
         Ok(stats::processes(&self.engine, asked).await?)
     }
 
-    fn view(&self, record: ContainerRecord) -> v1::ContainerView {
+    pub(super) fn view(&self, record: ContainerRecord) -> v1::ContainerView {
         let endpoints = self.networking.endpoints(record.id);
         let (notes, published) = (Notes::parse(&record.notes), self.networking.ports(record.id));
         let has_namespace = record.is_alive() && notes.mode == NetworkMode::Own;
