@@ -1,6 +1,6 @@
 //! Container edits: what a container needs to use a device.
 
-use serde::{Deserialize, de::IgnoredAny};
+use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
 /// The permissions of a node that cannot be opened.
 pub(crate) const NO_PERMISSIONS: &str = "none";
@@ -8,12 +8,18 @@ pub(crate) const NO_PERMISSIONS: &str = "none";
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(crate) struct Edits {
+    #[serde(default, deserialize_with = "or_default")]
     pub env: Vec<String>,
+    #[serde(default, deserialize_with = "or_default")]
     pub device_nodes: Vec<DeviceNode>,
+    #[serde(default, deserialize_with = "or_default")]
     pub mounts: Vec<Mount>,
+    #[serde(default, deserialize_with = "or_default")]
     pub hooks: Vec<Hook>,
+    #[serde(default, deserialize_with = "or_default")]
     pub additional_gids: Vec<u32>,
     intel_rdt: Option<IgnoredAny>,
+    #[serde(default, deserialize_with = "or_default")]
     net_devices: Vec<IgnoredAny>,
 }
 
@@ -40,6 +46,7 @@ pub(crate) struct Mount {
     pub host_path: String,
     pub container_path: String,
     pub r#type: String,
+    #[serde(default, deserialize_with = "or_default")]
     pub options: Vec<String>,
 }
 
@@ -48,9 +55,9 @@ pub(crate) struct Mount {
 pub(crate) struct Hook {
     pub hook_name: Stage,
     pub path: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     pub args: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     pub env: Vec<String>,
     /// Seconds.
     #[serde(default)]
@@ -121,6 +128,11 @@ impl Mount {
     pub fn has_bind_option(&self) -> bool {
         self.options.iter().any(|option| option == "bind" || option == "rbind")
     }
+}
+
+/// Go writes an empty list as `null`.
+pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(deserializer: D) -> Result<T, D::Error> {
+    Option::<T>::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 fn check_env(env: &[String]) -> Result<(), String> {

@@ -6,7 +6,7 @@ use rcon_types::device::{is_kind, split_name};
 use serde::{Deserialize, de::IgnoredAny};
 
 use crate::{
-    edits::Edits,
+    edits::{Edits, or_default},
     limits::{MAX_DEVICES, MAX_EXPANDED_BYTES, MAX_VALUES},
 };
 
@@ -20,7 +20,7 @@ pub struct Specification {
     _annotations: Option<BTreeMap<String, IgnoredAny>>,
     pub(crate) devices: Vec<Device>,
     /// Applied once to a container that has any of the devices.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     pub(crate) container_edits: Edits,
 }
 

@@ -37,10 +37,10 @@ fn observe(docker: &Docker<'_>, vendor: &Vendor) -> Vec<String> {
         "--device vendor.com/gpu=all -u 1000:100",
         "--device vendor.com/gpu=GPU-0 --device vendor.com/gpu=1 --device /dev/null:/dev/gpu9 --read-only",
     ] {
-        let script = format!("docker run --name c --network none {flags} {IMAGE} sh /look 2>&1");
+        let script = format!("docker run --name gpu --network none {flags} {IMAGE} sh /look 2>&1");
         seen.push(docker.sh(&script).unwrap());
-        seen.push(docker.get("/containers/c/json").unwrap()["HostConfig"]["DeviceRequests"].to_string());
-        docker.sh("docker rm c").unwrap();
+        seen.push(docker.get("/containers/gpu/json").unwrap()["HostConfig"]["DeviceRequests"].to_string());
+        docker.sh("docker rm gpu").unwrap();
         seen.push(vendor.take_log());
     }
     for request in [
@@ -51,10 +51,10 @@ fn observe(docker: &Docker<'_>, vendor: &Vendor) -> Vec<String> {
         json!({"Count": 1}),
     ] {
         let body = json!({"Image": IMAGE, "Cmd": ["true"], "HostConfig": {"NetworkMode": "none", "DeviceRequests": [request]}});
-        let created = docker.request("POST", "/containers/create?name=c", &body).unwrap().status;
-        let started = docker.request("POST", "/containers/c/start", &Value::Null).unwrap().status;
-        seen.push(format!("{created} {started} {}", docker.get("/containers/c/json").unwrap()["HostConfig"]["DeviceRequests"]));
-        docker.sh("docker rm -f c").unwrap();
+        let created = docker.request("POST", "/containers/create?name=gpu", &body).unwrap().status;
+        let started = docker.request("POST", "/containers/gpu/start", &Value::Null).unwrap().status;
+        seen.push(format!("{created} {started} {}", docker.get("/containers/gpu/json").unwrap()["HostConfig"]["DeviceRequests"]));
+        docker.sh("docker rm -f gpu").unwrap();
     }
     seen
 }

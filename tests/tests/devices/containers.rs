@@ -57,7 +57,7 @@ fn a_hook_that_fails_prevents_the_start_but_not_the_removal() {
     let h1 = cluster.rconctl("h1");
     let run = |stage: &str| h1.line(&format!("run --rm --network none --device vendor.com/bad={stage} {IMAGE} echo ran"));
     let refusal = run("createContainer").unwrap_err().to_string();
-    assert!(refusal.contains("hook") && refusal.contains("code: 3"), "{refusal}");
+    assert!(refusal.contains("create container hooks") && refusal.contains("NonZeroExitCode(3)"), "{refusal}");
     assert_eq!(run("poststop").unwrap(), "ran");
     assert_eq!((vendor.take_log().as_str(), h1.run(&["ps", "-aq"]).unwrap().as_str()), ("failed, failed, ", ""));
 }

@@ -17,7 +17,7 @@ echo "$1 $MARK" >> "$2"
 if [ "$1" = createContainer ]; then
     bundle=$(echo "$state" | sed 's/.*"bundle":"\([^"]*\)".*/\1/')
     root=$(sed 's/.*"root":{"path":"\([^"]*\)".*/\1/' "$bundle/config.json")
-    echo linked > "$root/by-hook"
+    echo linked > "${root:?}/by-hook"
 fi
 "#;
 
