@@ -15,14 +15,19 @@ use crate::error::EngineError;
 /// Directories and nodes of `/dev` that each container has of its own.
 const OWN: [&str; 6] = ["pts", "shm", "mqueue", "fd", "console", "ptmx"];
 
-/// Adds a container's devices to its specification. libcontainer creates nodes below `/dev` only; elsewhere the host's node is bound.
+/// Adds a container's devices to its specification. libcontainer creates nodes below `/dev` only, and in a user namespace only at the
+/// host's own paths; elsewhere the host's node is bound.
 pub(crate) fn add_to(specification: &mut ContainerSpec, wanted: &Security) -> Result<(), EngineError> {
-    let (nodes, elsewhere): (Vec<_>, Vec<_>) = devices(wanted)?.into_iter().partition(|device| device.path.starts_with("/dev"));
+    let has_users = specification.users.is_some();
+    let is_bound = |mapping: &&DeviceMapping| !mapping.inside.starts_with("/dev") || (has_users && mapping.inside != mapping.host);
+    let bound: Vec<&DeviceMapping> = wanted.devices.iter().filter(is_bound).collect();
+    let is_created = |device: &Device| !bound.iter().any(|mapping| device.path.starts_with(&mapping.inside));
+    let (nodes, elsewhere): (Vec<_>, Vec<_>) = devices(wanted)?.into_iter().partition(is_created);
     specification.devices = nodes;
     for Device { kind, major, minor, access, .. } in elsewhere {
         specification.device_rules.push(DeviceRule { kind: Some(kind), major: Some(major), minor: Some(minor), access });
     }
-    for mapping in wanted.devices.iter().filter(|mapping| !mapping.inside.starts_with("/dev")) {
+    for mapping in bound {
         let kind = MountKind::Bind { source: mapping.host.clone(), propagation: Propagation::default(), recursion: Recursion::default() };
         specification.mounts.push(MountSpec { destination: mapping.inside.clone(), kind, read_only: false });
     }

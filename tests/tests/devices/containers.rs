@@ -1,7 +1,8 @@
 //! What containers get, and when.
 
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt};
 
+use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{Cluster, IMAGE, machine_can};
 use serde_json::json;
 
@@ -60,4 +61,37 @@ fn a_hook_that_fails_prevents_the_start_but_not_the_removal() {
     assert!(refusal.contains("create container hooks") && refusal.contains("NonZeroExitCode(3)"), "{refusal}");
     assert_eq!(run("poststop").unwrap(), "ran");
     assert_eq!((vendor.take_log().as_str(), h1.run(&["ps", "-aq"]).unwrap().as_str()), ("failed, failed, ", ""));
+}
+
+#[test]
+fn devices_and_hooks_work_in_a_user_namespace() {
+    if !machine_can() {
+        return;
+    }
+    let vendor = Vendor::new();
+    // The hook runs as the container's root, which is nobody on the host.
+    fs::write(vendor.path("log"), "").unwrap();
+    for (name, mode) in [("", 0o755), ("log", 0o666)] {
+        fs::set_permissions(vendor.path(name), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let hook = json!({"hookName": "createContainer", "path": vendor.path("hook"), "args": ["hook", "createContainer", vendor.path("log")]});
+    let edits = json!({"deviceNodes": [{"path": "/dev/gpu0", "hostPath": "/dev/zero"}], "hooks": [hook]});
+    vendor
+        .write("gpu.json", &json!({"cdiVersion": "1.0.0", "kind": "vendor.com/gpu", "devices": [{"name": "0", "containerEdits": edits}]}));
+    let (config, settings) = (vendor.path("rcond.toml"), format!("cdi_spec_dirs = [{:?}]\n", vendor.path("cdi")));
+    fs::write(&config, &settings).unwrap();
+    let daemon = Daemon::Rcond { arguments: vec!["--config".to_owned(), config.display().to_string()] };
+    let cluster = Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }]);
+    cluster.import_image("h1");
+    // The daemon allocates its ids in /etc, so the host gets a copy.
+    let own = vendor.path("etc").display().to_string();
+    cluster.lab.run("h1", &["sh", "-c", &format!("cp -a /etc {own} && mount --bind {own} /etc")]).unwrap().success().unwrap();
+    fs::write(&config, settings + "userns_remap = \"default\"\n").unwrap();
+    cluster.lab.kill("h1", None).unwrap();
+    cluster.lab.start("h1").unwrap();
+    let h1 = cluster.rconctl("h1");
+    h1.line(&format!("run -d --name gpu --network none --gpus 1 --device /dev/zero:/dev/renamed {IMAGE} sleep 1000")).unwrap();
+    let look = "for node in gpu0 renamed; do head -c 2 /dev/$node | wc -c; done; cat /by-hook";
+    assert_eq!(h1.run(&["exec", "gpu", "sh", "-c", look]).unwrap(), "2\n2\nlinked");
+    h1.line("rm -f gpu").unwrap();
 }

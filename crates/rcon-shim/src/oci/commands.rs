@@ -61,14 +61,25 @@ fn create_from(arguments: &Arguments, create: &CreateArguments, private: &Privat
     confinement.cgroups = CgroupMounts::take(&mut given, &arguments.id).map_err(|reason| OciError::Mount { reason })?;
     confinement.dev = DevMounts::take(&mut given);
     let is_staged = stage::is_needed(spec);
+    let mut staged_bundle = None;
     if is_staged {
-        stage::bring_within_reach(&mut given).map_err(|reason| OciError::Mount { reason })?;
+        staged_bundle = stage::bring_within_reach(&mut given, private.path()).map_err(|reason| OciError::Mount { reason })?;
     }
     private.give(given)?;
     let (read, write) = report_pipe()?;
     let executor = ConfinedExecutor::new(Part::First, confinement, write);
     let built = builder(arguments, create.pid_file.as_deref(), create.console_socket.as_deref(), executor)
-        .and_then(|builder| builder.as_init(private.path()).with_systemd(false).with_detach(true).build());
+        .and_then(|builder| {
+            builder.as_init(staged_bundle.as_deref().unwrap_or(private.path())).with_systemd(false).with_detach(true).build()
+        })
+        .and_then(|mut container| {
+            if staged_bundle.is_some() {
+                // Later commands do not see the stage.
+                container.state.bundle = private.path().to_owned();
+                container.save()?;
+            }
+            Ok(container)
+        });
     let pid = built.as_ref().ok().and_then(|container| container.pid());
     outcome(arguments, "create", built.map(drop), read)?;
     if is_staged {

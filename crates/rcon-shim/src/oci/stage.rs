@@ -29,8 +29,8 @@ fn namespaces(spec: &Spec) -> Vec<LinuxNamespace> {
     spec.linux().as_ref().and_then(|linux| linux.namespaces().clone()).unwrap_or_default()
 }
 
-/// Has a specification name places that the container's root can reach.
-pub fn bring_within_reach(spec: &mut Spec) -> Result<(), String> {
+/// Has a specification name places that the container's root can reach. Returns such a place for `bundle` if there are hooks, which read it.
+pub fn bring_within_reach(spec: &mut Spec, bundle: &Path) -> Result<Option<PathBuf>, String> {
     let mut namespaces = namespaces(spec);
     let mut stage = Stage::open().map_err(|error| format!("could not create `{STAGE}`: {error}"))?;
     if let Some(root) = spec.root_mut() {
@@ -52,7 +52,7 @@ pub fn bring_within_reach(spec: &mut Spec) -> Result<(), String> {
     if let Some(linux) = spec.linux_mut() {
         linux.set_namespaces(Some(namespaces));
     }
-    Ok(())
+    spec.hooks().as_ref().map(|_| stage.show(bundle, false)).transpose()
 }
 
 /// Makes this process one of a container's users, whose first process is `pid`: libcontainer has a later process join all of the container's
