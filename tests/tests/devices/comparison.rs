@@ -34,10 +34,11 @@ fn observe(docker: &Docker<'_>, vendor: &Vendor) -> Vec<String> {
     let mut seen = vec![info["CDISpecDirs"].to_string(), info["DiscoveredDevices"].to_string()];
     for flags in [
         "--device vendor.com/gpu=1 -e VENDOR=own",
-        "--device vendor.com/gpu=all -u 1000:100",
+        "--device vendor.com/gpu=all",
         "--device vendor.com/gpu=GPU-0 --device vendor.com/gpu=1 --device /dev/null:/dev/gpu9 --read-only",
     ] {
-        let script = format!("docker run --name gpu --network none {flags} {IMAGE} sh /look 2>&1");
+        // Engine 28 drops `additionalGids`, which the specification says to apply.
+        let script = format!("docker run --name gpu --network none --group-add 44 {flags} {IMAGE} sh /look 2>&1");
         seen.push(docker.sh(&script).unwrap());
         seen.push(docker.get("/containers/gpu/json").unwrap()["HostConfig"]["DeviceRequests"].to_string());
         docker.sh("docker rm gpu").unwrap();

@@ -35,6 +35,7 @@ fn a_container_gets_all_edits_of_its_devices_as_they_are_at_each_start() {
                     No such device or address\nOperation not permitted\nRead-only file system";
     assert_eq!(run(&["--device", "vendor.com/gpu=1", "-e", "VENDOR=own"], LOOK).unwrap(), expected);
     assert_eq!(vendor.take_log(), "prestart ran, createRuntime ran, createContainer ran, poststart ran, poststop ran, ");
+    assert_eq!(run(&["--gpus", "1", "-u", "1000:100"], "stat -c %u:%g /dev/gpu0; id -G").unwrap(), "1000:100\n100 44");
     assert_eq!(run(&["--gpus", "1"], "echo /dev/gpu*").unwrap(), "/dev/gpu0");
     assert_eq!(run(&["--gpus", "device=GPU-1", "-t"], "echo /dev/gpu*").unwrap(), "/dev/gpu1");
     assert_eq!(run(&[], "echo /dev/gpu* $VENDOR").unwrap(), "/dev/gpu*");
