@@ -136,6 +136,8 @@ fn a_body_must_be_json_an_exec_needs_its_container_and_a_late_health_check_keeps
         anyhow::ensure!(log.contains("timed out after 1000 ms: waiting"), "{log}");
         Ok(())
     });
+    let guest = json!({"Image": IMAGE, "Cmd": "true", "HostConfig": {"NetworkMode": "container:web", "Dns": ["192.0.2.53"]}});
+    assert!(docker.request("POST", "/containers/create", &guest).unwrap().body.contains("have no effect"));
     assert_eq!(docker.request("PUT", "/containers/web/archive?path=/tmp", &Value::Null).unwrap().status, 200, "an archive of no bytes");
     let exec = docker.request("POST", "/containers/web/exec", &json!({"Cmd": ["true"], "Tty": true})).unwrap().json();
     let resize = format!("/exec/{}/resize?h=30&w=90", exec["Id"].as_str().unwrap());

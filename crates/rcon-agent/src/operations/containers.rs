@@ -161,7 +161,8 @@ impl Containers {
                 notes: notes.to_text(),
             })
             .await?;
-        Ok(v1::CreateContainerResponse { id: created.id.to_string(), name: created.name.to_string(), warnings: created.warnings })
+        let warnings = created.warnings.into_iter().chain(places::ignored_names(&notes)).collect();
+        Ok(v1::CreateContainerResponse { id: created.id.to_string(), name: created.name.to_string(), warnings })
     }
 
     /// Connects a container to its networks and starts it. One that is running already is left alone.

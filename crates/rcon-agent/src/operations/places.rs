@@ -88,6 +88,15 @@ pub fn refuse_settings(notes: &Notes, sysctls: &BTreeMap<String, String>) -> Res
     rcon_request::check_shared_network(sysctls, whose)
 }
 
+/// The warning for a container that has settings for names, and gets the files of the container whose network it shares.
+pub fn ignored_names(notes: &Notes) -> Option<String> {
+    let NameSettings { servers, search, options, extra_hosts, links, .. } = &notes.names;
+    let has_any = !(servers.is_empty() && search.is_empty() && options.is_empty() && extra_hosts.is_empty() && links.is_empty());
+    let warning =
+        "--dns, --dns-search, --dns-option, --add-host and --link have no effect: set them on the container that owns the network";
+    (has_any && matches!(notes.mode, NetworkMode::Container(_))).then(|| warning.to_owned())
+}
+
 /// Ports belong to whoever has the network, too: those of the host are open without being published.
 pub fn refuse_ports(notes: &Notes) -> Result<(), Failure> {
     match notes.mode {
