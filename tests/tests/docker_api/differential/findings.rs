@@ -55,7 +55,7 @@ impl Findings {
         };
         self.compared += 1;
         self.refused += usize::from(outcome.is_refused);
-        for (difference, details) in &outcome.differences {
+        for difference in outcome.differences.keys() {
             if self.known.iter().any(|known| known.covers(flags, difference)) {
                 continue;
             }
@@ -63,7 +63,8 @@ impl Findings {
             // Of several faults, each engine may report another one first.
             let is_refused_alone = |flag: &&str| trials.outcome(&[*flag], depth).is_ok_and(|alone| alone.is_refused);
             if !(outcome.is_refused && cause.len() > 1 && cause.iter().any(is_refused_alone)) {
-                self.report(difference, &cause.join("  "), details, origin);
+                let reduced = trials.outcome(&cause, depth).unwrap();
+                self.report(difference, &cause.join("  "), &reduced.differences[difference], origin);
             }
         }
     }
