@@ -72,12 +72,16 @@ pub(super) fn is_latest(state: &State, name: &str, slot: u64, found: NodeId) -> 
     }
 }
 
-/// Holds a slot back from a copy that a task from before a restore was about to create. The data may be on another node by now.
-pub(super) fn check_unused(state: &State, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
-    match copy.node().filter(|node| !copy.used && state.claims_on(&copy.name, Some(*node)).any(|claim| claim.epoch < state.epoch())) {
-        Some(node) => Err(Obstacle::InUse { name: copy.name.clone(), node }),
-        None => Ok(()),
+/// Holds a slot back from sharing a copy while the claims on it are in doubt after a restore.
+///
+/// That includes a copy which a task of the backup was about to create: the data may be on another node by now.
+pub(super) fn check_shared(state: &State, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
+    let oldest = state.claims_on(&copy.name, copy.node()).min_by_key(|claim| claim.epoch);
+    let Some((claim, node)) = oldest.zip(copy.node()) else { return Ok(()) };
+    if !copy.used && claim.epoch < state.epoch() {
+        return Err(Obstacle::InUse { name: copy.name.clone(), node });
     }
+    check_claim(state, claim, node)
 }
 
 /// The time and the node of the last matching use of a volume that has data.

@@ -215,7 +215,7 @@ impl<'a> Resolver<'a> {
     /// Leaves out the copies that are missing, being moved or in doubt. If no other is left, the slot waits for the first of them.
     fn without_unusable(&self, name: &str, place: Place) -> Result<Place, Obstacle> {
         let Place::Among { nodes, most } = place else { return Ok(place) };
-        let check_copy = |copy| self.check_copy(copy).and_then(|()| lost_history::check_unused(self.state, copy));
+        let check_copy = |copy| self.check_copy(copy).and_then(|()| lost_history::check_shared(self.state, copy));
         let check = |node: &NodeId| self.state.volume_copy(name, *node).map_or(Ok(()), check_copy);
         if most < nodes.len() || nodes.iter().all(|node| check(node).is_err()) {
             nodes.iter().try_for_each(check)?;

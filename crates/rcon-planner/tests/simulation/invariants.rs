@@ -140,8 +140,8 @@ fn is_displacing(log: &Log, task: &v1::Task) -> bool {
 
 /// Whether the task before this one would have ended without the update, and its node takes no other.
 fn has_lost_node(state: &State, task: &v1::Task) -> bool {
-    let slot = state.tasks_of_slot(ServiceId::from_slice(&task.service_id).unwrap(), Slot::of(task));
-    let Some((_, old)) = slot.filter(|(_, old)| old.assigned_ms != 0).last().filter(|(_, old)| !is_live(old)) else { return false };
+    let mut slot = state.tasks_of_slot(ServiceId::from_slice(&task.service_id).unwrap(), Slot::of(task));
+    let Some((_, old)) = slot.rfind(|(_, old)| old.assigned_ms != 0).filter(|(_, old)| !is_live(old)) else { return false };
     state.node(old.node().unwrap()).is_none_or(|node| {
         let has_constraint = spec_of(state, old).placement.as_ref().is_some_and(|placement| !placement.constraints.is_empty());
         node.state() == NodeState::Down

@@ -213,3 +213,16 @@ fn a_move_whose_destination_has_got_another_volume_can_only_be_cancelled() {
     assert_advises(&cluster, "volume move data h1");
     assert!(!cluster.pending_reasons()[0].contains("volume move data h2"));
 }
+
+#[test]
+fn a_new_slot_shares_a_copy_of_the_backup_only_when_the_nodes_have_reported() {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    cluster.log.restore(&backup);
+    cluster.create(db().named("report"));
+    let plan = cluster.log.plan_if_due();
+    cluster.log.apply(plan);
+    assert!(cluster.log.state.volume_claim("report", 1, "data").is_none());
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("report"), [1]);
+}
