@@ -396,3 +396,17 @@ fn volumes_of_the_same_creation_time_follow_their_own_hosts() {
     cluster.run(20);
     assert_eq!(cluster.copies(), ["data h1 web.1 node removed", "data h2 web.2"]);
 }
+
+#[test]
+fn a_report_from_before_the_end_of_its_task_does_not_open_a_copy_that_was_given_up() {
+    let mut cluster = just_assigned();
+    cluster.forget("data", "", "").unwrap();
+    let task = cluster.tasks()[0].clone();
+    cluster.log.apply(vec![report(&task, v1::TaskStatus { state: TaskState::Shutdown.into(), ..Default::default() })]);
+    for is_closed in [true, false] {
+        let update = rcon_planner::volumes::inventory_update(&cluster.log.state, task.node().unwrap(), &Default::default());
+        cluster.log.apply(vec![v1::op::Op::UpdateVolumeInventory(update.unwrap())]);
+        let state = &cluster.log.state;
+        assert_eq!(state.is_copy_closed(state.volume_copies("data").next().unwrap().1), is_closed);
+    }
+}

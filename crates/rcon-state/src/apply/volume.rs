@@ -211,10 +211,13 @@ impl Transition {
         self.volume_reported(volume, node);
     }
 
-    /// From this report on, the inventory tells whether the node has these copies.
+    /// From the second report on, the inventory tells whether the node has these copies. A node makes a report only after its last one
+    /// was answered, so the second is newer than the end of their tasks.
     fn confirm_obsolete_copies(&mut self, node: NodeId) {
         for copy in self.state.copies_awaiting_report(node).cloned().collect::<Vec<_>>() {
-            self.volumes_mut().write_copy(&copy.name.clone(), node, Some(v1::VolumeCopy { awaits_report: false, ..copy }));
+            let is_first = !copy.has_earlier_report;
+            let copy = v1::VolumeCopy { awaits_report: is_first, has_earlier_report: is_first, ..copy };
+            self.volumes_mut().write_copy(&copy.name.clone(), node, Some(copy));
         }
     }
 
