@@ -1,6 +1,6 @@
 //! Jobs and one-off services run again only when their tasks change.
 
-use rcon_proto::v1::{Availability, RestartCondition};
+use rcon_proto::v1::{Availability, FailureAction, RestartCondition, UpdateState};
 
 use crate::harness::{Cluster, specs::*};
 
@@ -58,4 +58,19 @@ fn a_completed_task_does_not_run_again_when_its_node_stops_matching_a_later_cons
     cluster.run(10);
     cluster.label(1, "disk", "slow");
     assert!(!runs_slot_1(&mut cluster));
+}
+
+#[test]
+fn an_exit_with_0_fails_an_update_only_in_place_of_a_running_task() {
+    for condition in [RestartCondition::None, RestartCondition::OnFailure] {
+        for (old, new, succeeds) in [("batch", "batch", true), ("v1", "batch", false)] {
+            let spec = |image| web(1).image(image).on_failure(FailureAction::Rollback).restart(|policy| policy.set_condition(condition));
+            let mut cluster = Cluster::running(1, spec(old));
+            cluster.update(spec(new).forced());
+            let events = cluster.run(40);
+            let starts = events.iter().filter(|event| event.contains("up 1 ")).count();
+            let expected = if succeeds { (UpdateState::Completed, 1) } else { (UpdateState::RollbackCompleted, 2) };
+            assert_eq!((cluster.update_state(), starts), expected, "{condition:?}, {old} to {new}: {events:?}");
+        }
+    }
 }

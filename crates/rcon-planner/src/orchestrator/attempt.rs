@@ -1,6 +1,7 @@
 //! Judges a task that replaces another: when it settled, and whether it failed.
 
-use rcon_proto::v1::{self, Availability, TaskCause, TaskState};
+use rcon_proto::v1::{self, Availability, RestartCondition, TaskCause, TaskState};
+use rcon_state::Slot;
 
 use super::{
     Context,
@@ -28,7 +29,8 @@ impl Attempt {
         let monitored_until_ms = running_ms.map_or(u64::MAX, |time_ms| time_ms.saturating_add(context.rollout.monitor_ms));
         // An unhealthy task is withdrawn by its node long before it has ended.
         let is_withdrawn = task.state() == TaskState::Running && !task.is_meant_to_stop() && !task.is_serving();
-        let ended_early = end.is_some_and(|end| end.by_itself && end.time_ms <= monitored_until_ms)
+        let ended_early = end
+            .is_some_and(|end| end.by_itself && end.time_ms <= monitored_until_ms && !has_finished_its_work(context, task))
             || (is_withdrawn && context.clock.now_ms < monitored_until_ms);
         Self { settled_ms: missed_ms.or(settled_ms), failed: missed_ms.is_some() || ended_early }
     }
@@ -143,6 +145,17 @@ impl SlotPlanner<'_> {
                 TaskCause::Restart | TaskCause::Eviction | TaskCause::Rebalance => false,
             }
     }
+}
+
+/// Whether a task of a one-off service has exited with 0. One that has replaced a running task was meant to keep running instead.
+fn has_finished_its_work(context: &Context<'_>, task: &v1::Task) -> bool {
+    let condition = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
+    if task.state() != TaskState::Complete || condition == RestartCondition::Any {
+        return false;
+    }
+    let mut tasks = context.state.tasks_of_slot(context.id, Slot::of(task)).map(|(_, other)| other);
+    let replaced = tasks.rfind(|old| old.sequence < task.sequence && old.template_id != task.template_id);
+    replaced.and_then(task::end).is_some_and(|end| end.by_itself && end.time_ms <= context.service.updated_ms)
 }
 
 /// A task has the update deadline to get a node, and that time again to run there.

@@ -168,9 +168,17 @@ fn of_stalled_update(view: &v1::ServiceView, tasks: &[v1::TaskView], update: &v1
 fn exhausted(view: &v1::ServiceView, tasks: &[v1::TaskView], name: &str) -> Verdict {
     let slots = if view.exhausted_slots == 1 { "1 slot".to_owned() } else { format!("{} slots", view.exhausted_slots) };
     let message = format!("service `{name}` cannot converge: its restart policy allows no further task in {slots}");
-    let hint = format!("see `rconctl service logs {name}`; `rconctl service update --force {name}` tries again");
+    let is_job = view.service.as_ref().and_then(|service| service.spec.as_ref()).is_some_and(|spec| spec.mode().is_job());
+    let completed =
+        tasks.iter().find(|view| view.current && view.task.as_ref().is_some_and(|task| task.state() == v1::TaskState::Complete));
+    let mut cause = problems(tasks).first().map(|problem| format!("{}: {}", problem.task, problem.error));
+    let mut hint = format!("see `rconctl service logs {name}`; `rconctl service update --force {name}` tries again");
+    if let Some(completed) = completed.filter(|_| cause.is_none() && !is_job) {
+        cause = Some(format!("{}: exited with code 0", printable(&completed.name)));
+        hint = format!("if it is meant to finish, create it with the mode `replicated-job` or `global-job`; otherwise {hint}");
+    }
     let mut failure = Failure::new(FailureKind::FailedPrecondition, message).hint(hint);
-    failure.causes.extend(problems(tasks).first().map(|problem| format!("{}: {}", problem.task, problem.error)));
+    failure.causes.extend(cause);
     Verdict::Failed(failure)
 }
 
@@ -329,6 +337,18 @@ mod tests {
         let exhausted = |state| first_verdict(&v1::ServiceView { exhausted_slots: 1, ..view(false, state, |_| {}) });
         assert!(matches!(exhausted(None), Verdict::Failed(_)));
         assert_eq!(exhausted(Some(UpdateState::Updating)), Verdict::Converging);
+    }
+
+    #[test]
+    fn a_service_whose_task_has_completed_is_pointed_to_jobs() {
+        let seen = v1::ServiceView { exhausted_slots: 1, ..view(false, None, |_| {}) };
+        for (state, error, cause, names_jobs) in
+            [(v1::TaskState::Complete, "", "web.1: exited with code 0", true), (v1::TaskState::Failed, "exit 3", "web.1: exit 3", false)]
+        {
+            let [Verdict::Failed(failure)] = verdicts(&seen, &task(state, TaskCause::New, error), [0]) else { panic!("it has not failed") };
+            assert_eq!(failure.causes, [cause]);
+            assert_eq!(failure.hint.unwrap().contains("replicated-job"), names_jobs);
+        }
     }
 
     #[test]
