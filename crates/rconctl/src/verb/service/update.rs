@@ -59,6 +59,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if edited.mode().is_job() && edited.schedule.is_empty() && args.image.is_none() && edited == client::spec(&current) {
         crate::output::warnings(&["nothing has changed, so the job does not run again; add --force to run it".to_owned()]);
     }
+    crate::output::warnings(&args.warnings(&client::spec(&current)));
     let current_image = edited.task.and_then(|task| task.container).unwrap_or_default().image;
     let image = match &args.image {
         Some(image) => Some(args.resolution.resolve_update(agent, image, &current_image).await?),
@@ -77,6 +78,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 }
 
 impl Args {
+    /// Warnings for flags that do not do to `spec` what they seem to.
+    pub(super) fn warnings(&self, spec: &v1::ServiceSpec) -> Vec<String> {
+        self.lists.warnings(spec)
+    }
+
     /// The service's specification with the changes of all flags but `--image`.
     pub(super) fn edit(&self, view: &v1::ServiceView) -> Result<v1::ServiceSpec, Report> {
         let mut spec = client::spec(view);

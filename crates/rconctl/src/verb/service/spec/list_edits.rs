@@ -176,6 +176,26 @@ impl ListEdits {
         additions.add_to(spec, network_names)
     }
 
+    /// Warnings for each `--publish-rm` that removes no port of `spec`, or another published port than it names.
+    pub fn warnings(&self, spec: &v1::ServiceSpec) -> Vec<String> {
+        let ports = || spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        let flags = || self.publish_rm.iter().flatten();
+        let unmatched = self.publish_rm.iter().filter(|range| !range.iter().any(|flag| ports().any(|port| removes_port(flag, port))));
+        let unmatched = unmatched.filter_map(|range| range.first()).map(|flag| {
+            format!("--publish-rm: no published port has the target {}/{}; name the port inside the container", flag.target, flag.protocol)
+        });
+        let unnamed = ports().filter(|port| {
+            let removers = || flags().filter(|flag| removes_port(flag, port));
+            port.published != 0 && removers().next().is_some() && removers().all(|flag| ![0, port.published].contains(&flag.published))
+        });
+        let unnamed = unnamed.map(|v1::ServicePort { published, target, protocol, .. }| {
+            format!(
+                "--publish-rm selects ports by their target, so it also removes {published}:{target}/{protocol}; --publish-add restores it"
+            )
+        });
+        unmatched.chain(unnamed).collect()
+    }
+
     fn remove(&self, spec: &mut v1::ServiceSpec, network_names: &BTreeMap<String, String>) -> Result<(), Report> {
         spec.labels.retain(|key, _| !has_key(&self.label_rm, key));
         edit(&mut spec.endpoint, |endpoint| {

@@ -181,6 +181,23 @@ fn an_update_replaces_entries_by_their_keys_and_turns_settings_off() {
 }
 
 #[test]
+fn publish_rm_warns_if_it_removes_nothing_or_a_port_that_it_does_not_name() {
+    let spec = create("-p 8080:80 -p 8081:80 -p 53:53/udp img").unwrap();
+    for (flags, expected) in [
+        ("--publish-rm 80 --publish-rm 53/udp", None),
+        ("--publish-rm 8080:80 --publish-rm 8081:80", None),
+        ("--publish-rm 8080", Some("no published port has the target 8080/")),
+        ("--publish-rm 53", Some("no published port has the target 53/")),
+        ("--publish-rm 8081:80", Some("also removes 8080:80/")),
+    ] {
+        let Service::Update(args) = verb(&format!("update {flags} web")).unwrap() else { panic!("not update") };
+        let warnings = args.warnings(&spec);
+        assert_eq!(warnings.len(), usize::from(expected.is_some()), "{flags}: {warnings:?}");
+        assert!(expected.is_none_or(|text| warnings[0].contains(text)), "{flags}: {warnings:?}");
+    }
+}
+
+#[test]
 fn a_bad_specification_is_refused_with_the_name_of_the_flag() {
     for flags in [
         "--name a.b",
