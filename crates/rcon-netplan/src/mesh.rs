@@ -23,7 +23,7 @@ use crate::{
 /// The key of the mesh's overlay in [`HostNetwork::networks`](crate::HostNetwork::networks).
 pub const MESH_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-routingmesh");
 /// Its VNI, below those that the cluster allocates.
-pub const MESH_VNI: Vni = Vni::new(1).expect("it fits into 24 bits");
+pub const MESH_VNI: Vni = Vni::MESH;
 /// The IPv4 addresses of nodes.
 pub const SUBNET_V4: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(100, 112, 0, 0), 13);
 /// Their IPv6 addresses, which end in the IPv4 address.

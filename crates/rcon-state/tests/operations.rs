@@ -156,7 +156,7 @@ fn networks_get_one_subnet_after_the_other_and_numbers_from_4096() {
 #[test]
 fn a_network_gets_the_vxlan_id_that_it_requests_if_that_is_free() {
     let mut world = World::new();
-    for (n, requested, vni) in [(1, "4097", 4097), (2, "4097", 4096), (3, "7,8", 4098), (4, "100", 100)] {
+    for (n, requested, vni) in [(1, "4097", 4097), (2, "4097", 4096), (3, "7,8", 4098), (4, "100", 100), (5, "1", 4099), (6, "0", 4100)] {
         let mut network = network(n, &format!("n{n}"), &[]);
         network.spec.as_mut().unwrap().options.insert(rcon_types::network_options::VXLAN_ID.to_owned(), requested.to_owned());
         world.apply([Op::CreateNetwork(network)]).unwrap();

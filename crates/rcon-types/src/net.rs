@@ -15,6 +15,8 @@ use thiserror::Error;
 pub struct Vni(u32);
 
 impl Vni {
+    /// That of the routing mesh, which no network may request.
+    pub const MESH: Self = Self(1);
     /// The first identifier that the cluster gives out.
     pub const FIRST: Self = Self(4096);
     /// The largest that fits into 24 bits.

@@ -52,7 +52,7 @@ impl Transition {
         let in_use = |vni: Vni| self.state.index.vnis.contains_key(&vni.get());
         if self.has_level(NETWORK_OPTIONS_LEVEL) {
             let requested = spec.options.get(VXLAN_ID).and_then(|text| Vni::new(text.parse().ok()?));
-            if let Some(vni) = requested.filter(|vni| vni.get() != 0 && !in_use(*vni)) {
+            if let Some(vni) = requested.filter(|vni| *vni > Vni::MESH && !in_use(*vni)) {
                 return Ok(vni);
             }
             spec.options.remove(VXLAN_ID);
