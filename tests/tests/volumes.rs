@@ -207,6 +207,9 @@ fn a_subpath_may_be_a_file_and_an_empty_directory_is_populated() {
     assert!(h1.run(&["cp", "one:/app.conf", "-"]).unwrap().contains("setting"));
     h1.run(&["rm", "-f", "one"]).unwrap();
     assert_eq!(shell(&h1, &["-v", "data:/d"], IMAGE, "cat /d/app.conf; ls /d/empty/sh").unwrap(), "setting\n/d/empty/sh");
+
+    h1.run(&["create", "--network", "none", "--mount", "src=new,dst=/bin,volume-subpath=later", IMAGE, "true"]).unwrap();
+    assert_eq!(shell(&h1, &["-v", "new:/d"], IMAGE, "ls -A /d").unwrap(), "", "the root of a new volume gets nothing");
 }
 
 #[test]

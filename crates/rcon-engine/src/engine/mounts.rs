@@ -166,6 +166,8 @@ impl Inner {
             let (volumes, root, target) = (self.volumes.clone(), self.root(record), point.target.clone());
             let filling = Filling { volumes, root, target, name: name.clone(), subpath };
             match self.volumes.table.get(&name) {
+                // A new volume has no subdirectory, and its root is not what is mounted.
+                None if !filling.subpath.is_empty() => {}
                 // What a driver brings covers the directory.
                 None if claimed.fresh.iter().any(|volume| volume.record.name == name && is_elsewhere(volume)) => {}
                 None => blocking(move || filling.fill(&filling.volumes.paths.new_data(&name))).await.map(drop)?,
