@@ -35,7 +35,8 @@ impl Subpath {
             reason: format!("the volume has no directory or file `{subpath}`{why}"),
         };
         let failed = |error: Errno| EngineError::io("open", subpath)(error.into());
-        let within = if subpath.is_empty() { "." } else { subpath };
+        // Compose files may have a leading slash, which means the volume's root.
+        let within = Some(subpath.trim_start_matches('/')).filter(|rest| !rest.is_empty()).unwrap_or(".");
         let handle = loop {
             match openat2(&volume, within, flags, Mode::empty(), ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS) {
                 // Something was renamed during the lookup.
@@ -84,10 +85,10 @@ mod tests {
             symlink(target, volume.path().join(name)).unwrap();
         }
         let is_directory = |subpath| Subpath::open(volume.path(), subpath).map(|found| found.is_directory);
-        for (subpath, expected) in [("", true), ("dir", true), ("file", false), ("dir/inside", false)] {
+        for (subpath, expected) in [("", true), ("dir", true), ("file", false), ("dir/inside", false), ("/", true), ("/file", false)] {
             assert_eq!(is_directory(subpath).unwrap(), expected, "{subpath}");
         }
-        for subpath in ["missing", "file/below", "root", "absolute", "up", "up/x"] {
+        for subpath in ["missing", "file/below", "root", "absolute", "up", "up/x", "/..", "/etc"] {
             assert!(matches!(is_directory(subpath), Err(EngineError::Invalid { .. })), "{subpath}");
         }
     }
