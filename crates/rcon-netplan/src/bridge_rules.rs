@@ -188,7 +188,7 @@ fn source_nat_rules(bridge: &BridgeNetwork) -> impl Iterator<Item = String> + '_
 }
 
 /// Opens published ports at the containers' own addresses, on routed subnets and for trusted interfaces. A routed subnet is open to
-/// everybody, so what is published on the loopback only stays closed there.
+/// everybody, so what is published on one address of the host stays closed there.
 pub(crate) fn open_direct_ports(table: &mut Table, desired: &HostNetwork) {
     let is_routed = |bridge: &BridgeNetwork| bridge.subnets.iter().any(|subnet| subnet.inbound == Inbound::Pings);
     let bridges = desired.bridges.values().filter(|bridge| !bridge.internal);
@@ -207,7 +207,7 @@ pub(crate) fn open_direct_ports(table: &mut Table, desired: &HostNetwork) {
 fn is_open_at(bridge: &BridgeNetwork, address: IpAddr, port: &PublishedPort) -> bool {
     let Some(published_at) = port.addresses().into_iter().find(|at| at.is_ipv4() == address.is_ipv4()) else { return false };
     match bridge.subnet_of(address) {
-        Some(subnet) if subnet.inbound == Inbound::Pings => !published_at.is_loopback(),
+        Some(subnet) if subnet.inbound == Inbound::Pings => published_at.is_unspecified(),
         _ => !bridge.routing.trusted_interfaces.is_empty(),
     }
 }
@@ -246,6 +246,17 @@ mod tests {
     #[test]
     fn a_host_without_bridges_has_no_rules_for_them() {
         assert_eq!(elements(&[]), "");
+    }
+
+    #[test]
+    fn a_routed_subnet_does_not_open_a_port_that_is_bound_to_one_address_of_the_host() {
+        let mut routed = bridge("rcn1", "10.1.0.0/24");
+        routed.subnets[0].inbound = Inbound::Pings;
+        for (address, port, is_open) in [("0.0.0.0", 0, true), ("0.0.0.0", 80, true), ("192.0.2.1", 80, false), ("127.0.0.1", 80, false)] {
+            let protocol = rcon_types::Protocol::Tcp;
+            let published = PublishedPort { protocol, address: address.parse().ok(), port, container_port: 80, own_number: port };
+            assert_eq!(is_open_at(&routed, [10, 1, 0, 2].into(), &published), is_open, "{address}:{port}");
+        }
     }
 
     #[test]
