@@ -55,6 +55,7 @@ pub(super) fn own_options(driver: &str) -> Option<&'static [&'static str]> {
 
 pub(super) fn syslog(values: &Values<'_>) -> Result<Driver, Failure> {
     let tls = syslog_tls(values)?;
+    let has_certificates = tls.ca_certificate.is_some() || tls.client.is_some();
     let expected = "an address such as udp://HOST:514, tcp://HOST:514, tcp+tls://HOST:6514, unix:///PATH or unixgram:///PATH";
     let address = values.parse("syslog-address", expected, |text| {
         let url = Url::parse(text)?;
@@ -67,6 +68,11 @@ pub(super) fn syslog(values: &Values<'_>) -> Result<Driver, Failure> {
             _ => None,
         }
     })?;
+    // Docker ignores them, and sends in cleartext.
+    if has_certificates && matches!(address, Some(Address::Udp(_) | Address::Tcp(_))) {
+        return Err(invalid("--log-opt: syslog-address has no TLS, so the log would be sent in cleartext in spite of its certificates")
+            .hint("use tcp+tls://HOST:PORT, or remove the syslog-tls options"));
+    }
     let facility = values.parse("syslog-facility", "a facility such as daemon or local0, or a number from 0 to 23", facility)?;
     let format = values.parse("syslog-format", "rfc3164, rfc5424 or rfc5424micro", |text| match text {
         "rfc3164" => Some(SyslogFormat::Rfc3164),

@@ -47,6 +47,8 @@ fn a_wrong_option_is_refused_and_named() {
         ("syslog", "syslog-facility=local8", "syslog-facility"),
         ("syslog", "syslog-format=json", "rfc5424micro"),
         ("syslog", "syslog-tls-cert=/a", "syslog-tls-key"),
+        ("syslog", "syslog-address=tcp://a:6514 syslog-tls-ca-cert=/a", "cleartext"),
+        ("syslog", "syslog-address=udp://a syslog-tls-cert=/a syslog-tls-key=/b", "cleartext"),
         ("syslog", "syslog-tls-skip-verify=no", "true or false"),
         ("syslog", "max-size=1m", "max-size"),
         ("syslog", "gelf-address=udp://a:1", "gelf-address"),
