@@ -60,6 +60,8 @@ pub const QUICK_ANSWER: Duration = Duration::from_secs(60);
 pub const REDIRECTS: u32 = 10;
 /// Most other origins whose challenges a client answers.
 pub const CHALLENGING_ORIGINS: usize = 16;
+/// Most prefixes of a malformed challenge that are tried.
+pub const CHALLENGE_PREFIXES: usize = 64;
 /// Attempts at a HEAD request before another method is tried.
 pub const HEAD_ATTEMPTS: u32 = 2;
 /// Attempts at a request that a registry answers with 429 or 5xx, or that breaks off.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use http_auth::{ChallengeRef, parse_challenges};
 use rcon_types::go_json;
 use reqwest::{
     Method, RequestBuilder, Url,
@@ -15,7 +16,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::{
-    limits::TOKEN_BYTES,
+    limits::{CHALLENGE_PREFIXES, TOKEN_BYTES},
     repository::Repository,
     transfer::{
         Credentials, RegistryError, TOKEN_USER,
@@ -111,8 +112,8 @@ impl Scopes {
 impl Challenge {
     /// The challenge of a response that we can answer; bearer rather than basic.
     pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
-        let values = headers.get_all(WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
-        let offered: Vec<_> = values.filter_map(|value| http_auth::parse_challenges(value).ok()).flatten().collect();
+        let values: Vec<_> = headers.get_all(WWW_AUTHENTICATE).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+        let offered: Vec<_> = values.iter().flat_map(|value| well_formed_part(value)).collect();
         let bearer = offered.iter().filter(|challenge| challenge.scheme.eq_ignore_ascii_case("bearer")).find_map(|challenge| {
             let parameter =
                 |name: &str| challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_unescaped());
@@ -123,6 +124,13 @@ impl Challenge {
     }
 }
 
+/// The challenges of a header up to its first malformed parameter, as Docker reads them. Servers send realms that lack quotes or are not ASCII.
+fn well_formed_part(header: &str) -> Vec<ChallengeRef<'_>> {
+    let separators = header.match_indices([',', ' ']).map(|(position, _)| position).take(CHALLENGE_PREFIXES);
+    let ends: Vec<usize> = separators.chain([header.len()]).collect();
+    ends.into_iter().rev().find_map(|end| parse_challenges(&header[..end]).ok()).unwrap_or_default()
+}
+
 impl Authorizer {
     pub(super) fn new(credentials: Option<Credentials>) -> Self {
         Self { credentials, challenge: None, demanded: BTreeMap::new(), tokens: BTreeMap::new(), identity_token: None }
@@ -130,6 +138,13 @@ impl Authorizer {
 
     /// Takes note of the challenge to a request that had the header `sent`, and says whether another attempt may succeed.
     pub(super) fn accept(&mut self, challenge: Challenge, scopes: &Scopes, sent: Option<&HeaderValue>) -> bool {
+        // Harbor refuses every token with a basic challenge, which must not turn the following requests away from its token service.
+        let challenge = match (challenge, &self.challenge) {
+            (Challenge::Basic, Some(Challenge::Bearer { service, .. })) if sent.is_some() => {
+                Challenge::Bearer { service: service.clone(), scopes: self.demanded.get(scopes).cloned().unwrap_or_default() }
+            }
+            (other, _) => other,
+        };
         let has_fixed_token = self.credentials.as_ref().is_some_and(|credentials| credentials.user.is_empty());
         let may_succeed = match &challenge {
             Challenge::Bearer { scopes: demanded, .. } if !has_fixed_token => {
@@ -239,6 +254,32 @@ mod tests {
         assert_eq!(challenge(&[r#"Basic realm="x""#, bearer]), Some(expected));
         assert_eq!(challenge(&["Negotiate", r#"BASIC realm="x""#]), Some(Challenge::Basic));
         assert_eq!(challenge(&[r#"Bearer service="without a realm""#]), None);
+    }
+
+    #[test]
+    fn a_challenge_counts_up_to_its_first_malformed_parameter() {
+        let of = |text: &str| Challenge::of(&HeaderMap::from_iter([(WWW_AUTHENTICATE, HeaderValue::from_bytes(text.as_bytes()).unwrap())]));
+        for basic in ["Basic realm=Registry Realm", r#"Basic realm="Geschützter Bereich""#, "Basic realm=https://r.test/"] {
+            assert_eq!(of(basic), Some(Challenge::Basic), "{basic}");
+        }
+        let bearer = r#"Bearer realm="https://auth.test/token",service="a, b""#;
+        assert!(of(bearer).is_some());
+        for rest in [r#" scope="repository:a:pull""#, ",scope=repository:a:pull", r#",error_description="ungültig""#] {
+            assert_eq!(of(&format!("{bearer}{rest}")), of(bearer), "{rest}");
+        }
+        assert_eq!(of(r#"Bearer realm="https://auth.test/ token"#), None);
+    }
+
+    #[test]
+    fn a_token_that_is_refused_with_a_basic_challenge_is_renewed() {
+        let mut authorizer = Authorizer::new(None);
+        let (bearer, scopes) = (challenge(&[r#"Bearer realm="https://auth.test/token""#]).unwrap(), Scopes::parse("repository:a:pull"));
+        assert!(authorizer.accept(bearer.clone(), &scopes, None));
+        let header = HeaderValue::from_static("Bearer refused");
+        authorizer.tokens.insert(scopes.clone(), Token { header: header.clone(), renew_at: Instant::now() });
+        assert!(authorizer.accept(Challenge::Basic, &scopes, Some(&header)));
+        assert_eq!(authorizer.challenge, Some(bearer));
+        assert!(authorizer.tokens.is_empty());
     }
 
     #[test]
