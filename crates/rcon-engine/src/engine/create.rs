@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::DirBuilderExt, sync::Arc};
 
+use rcon_image::Platform;
 use rcon_types::{ContainerId, ContainerName};
 
 use crate::{
@@ -34,7 +35,7 @@ impl Engine {
 
 impl Inner {
     async fn create(&self, request: CreateRequest) -> Result<Created, EngineError> {
-        let (request, warnings) = self.confinable(request)?;
+        let (request, mut warnings) = self.confinable(request)?;
         if request.size_bytes.is_some() && self.options.storage == StorageDriver::Btrfs {
             // Before the turn: others need not wait for it.
             let data_dir = self.options.data_dir.clone();
@@ -50,6 +51,7 @@ impl Inner {
             Ok(image)
         })
         .await?;
+        warnings.extend(platform_warning(&image.platform, request.platform.as_ref(), &Platform::host()));
         let id = request.task.map_or_else(random_id, |task| Ok(ContainerId::of_task(task)))?;
         if self.table().get(id).is_some() || self.unrecorded.containers.contains_key(&id) {
             return Err(EngineError::NameTaken { name: request.name, holder: id.short() });
@@ -142,6 +144,13 @@ pub(super) fn make_dirs(root: &ContainerRoot) -> Result<(), EngineError> {
     root.make()
 }
 
+/// Says why the start is likely to fail with `exec format error`, in Docker's words. Whoever names a platform knows.
+fn platform_warning(image: &Platform, requested: Option<&Platform>, host: &Platform) -> Option<String> {
+    (requested.is_none() && !image.fits(host)).then(|| {
+        format!("The requested image's platform ({image}) does not match the detected host platform ({host}) and no specific platform was requested")
+    })
+}
+
 fn random_id() -> Result<ContainerId, EngineError> {
     // An id whose short form is all digits would be taken for a number here and there; Docker draws again, too.
     loop {
@@ -156,4 +165,17 @@ pub(super) fn random<const N: usize>() -> Result<[u8; N], EngineError> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| EngineError::io("read", "/dev/urandom")(std::io::Error::other(error)))?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_for_another_platform_gets_a_warning_unless_that_was_requested() {
+        let [host, older, other] = ["linux/amd64/v3", "linux/amd64", "linux/arm64"].map(|text| text.parse::<Platform>().unwrap());
+        assert!(platform_warning(&other, None, &host).unwrap().contains("(linux/arm64) does not match"));
+        assert_eq!(platform_warning(&other, Some(&other), &host), None);
+        assert_eq!(platform_warning(&older, None, &host), None);
+    }
 }
