@@ -54,7 +54,7 @@ impl DeviceRequest {
             }
         }
         if self.count != 0 && !self.device_ids.is_empty() {
-            return Err("it has both a count and device ids".to_owned());
+            return Err(r#"it has both a count and device ids; a list of ids needs quotes, as in --gpus '"device=0,1"'"#.to_owned());
         }
         if self.driver.is_empty() && self.capabilities.iter().all(Vec::is_empty) {
             return Err("it has neither a driver nor a capability such as `gpu`".to_owned());

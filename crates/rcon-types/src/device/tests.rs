@@ -62,7 +62,7 @@ fn a_request_that_cannot_be_granted_says_why() {
     for (request, expected) in [
         (request("cdi", 1, "", ""), "no count"),
         (request("cdi", 0, "0", ""), "not a CDI device name"),
-        (request("", 1, "0", "gpu"), "both a count and device ids"),
+        (request("", 1, "0", "gpu"), "both a count and device ids; a list of ids needs quotes"),
         (request("", 1, "", ""), "neither a driver nor a capability"),
         (request("", 0, "2", "gpu"), "unresolvable CDI device `nvidia.com/gpu=2`"),
         (request("amd", 1, "", "gpu"), "could not select device driver \"amd\" with capabilities: [[gpu]]"),
