@@ -16,7 +16,8 @@ use super::{
 const SCRIPT: &str = r#"echo "plain <a&b> \"é\""; echo; printf "tab\there\r\n"; seq -s "" 4600; echo bad >&2; printf last"#;
 const CONTAINER: &str = "--name web --network none --label tier=front --label _own=1 --label other=x --env APP_MODE=test --env B=2";
 const SELECTED: &str = "labels=tier,absent labels-regex=^_ env-regex=^APP_";
-const TAG: &str = "tag={{.DaemonName}}/{{.ImageName}}/{{.Name}}/{{.ID}}/{{.ImageID}}/{{.Hostname}}/{{.ContainerLabels.tier|upper}}";
+/// Without `.ImageID`, which Engine 28 cuts to `sha256:` and five digits.
+const TAG: &str = "tag={{.DaemonName}}/{{.ImageName}}/{{.Name}}/{{.ID}}/{{.ImageFullID}}/{{.Hostname}}/{{.ContainerLabels.tier|upper}}";
 
 /// What differs from run to run. Each pattern pins the format of what it hides.
 const MASKS: [(&str, &str); 7] = [
@@ -147,7 +148,7 @@ fn describe_message_pack(rest: &mut &[u8]) -> Option<String> {
 /// Sorted, because the two streams of a container have no common order.
 fn masked(messages: &[String], ids: &str) -> Vec<String> {
     let (container, image) = ids.split_once(" sha256:").unwrap();
-    let ids = [(container, "CONTAINER"), (&container[..12], "SHORT_CONTAINER"), (image, "IMAGE"), (&image[..12], "SHORT_IMAGE")];
+    let ids = [(container, "CONTAINER"), (&container[..12], "SHORT_CONTAINER"), (image, "IMAGE")];
     let masks = MASKS.map(|(pattern, mask)| (Regex::new(pattern).unwrap(), mask));
     let mask = |message: &String| {
         let message = ids.iter().fold(message.clone(), |text, (id, mask)| text.replace(id, mask));
