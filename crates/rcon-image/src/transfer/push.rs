@@ -164,7 +164,9 @@ impl Push<'_> {
         for (digest, bytes) in blocking(move || Ok(store.gzipped_forms(&plain))).await?.into_iter().take(MOUNT_SOURCES) {
             let _transfer = self.inner.transfers.acquire().await.map_err(|_| ImageError::Stopping)?;
             if self.is_there(&digest).await.map_err(|error| self.failed(error))? {
-                self.tell(Outgoing { digest, bytes, is_layer: true }, PartStep::ExistsThere).await;
+                for step in [PartStep::Waiting, PartStep::ExistsThere] {
+                    self.tell(Outgoing { digest, bytes, is_layer: true }, step).await;
+                }
                 return Ok((digest, bytes));
             }
         }
