@@ -69,6 +69,8 @@ fn run_exec_and_attach_work_on_a_terminal() {
 
     let mut exec = docker(&["exec", "-it", "shell", "sh"]);
     exec.expect("# ");
+    // The prompt can come before the CLI has sent its first size and listens for changes.
+    await_size(&mut exec, "24 80");
     exec.resize(40, 120);
     await_size(&mut exec, "40 120");
     exec.press("exit 6\r");
