@@ -29,6 +29,9 @@ pub const LINGER_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long it may stall in that time.
 pub const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long input is discarded after an attach or exec has ended, so that the client can read the end of the output.
+pub const SESSION_LINGER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How many clients beyond a socket's limit may finish sending their requests at once, and for how long.
 pub const REFUSED_CLIENTS: (usize, Duration) = (16, Duration::from_secs(2));
 

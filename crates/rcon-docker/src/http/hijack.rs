@@ -43,16 +43,17 @@ impl RawStream {
 }
 
 /// Tells a client that has closed its connection from one that has only finished sending.
-pub struct Hangup(UnixStream);
+#[derive(Clone)]
+pub struct Hangup(Arc<UnixStream>);
 
 impl Hangup {
     pub fn of(socket: &UnixStream) -> io::Result<Self> {
         // A descriptor of its own, so that clearing its readiness does not stall the socket's writer.
-        UnixStream::from_std(socket.as_fd().try_clone_to_owned()?.into()).map(Self)
+        UnixStream::from_std(socket.as_fd().try_clone_to_owned()?.into()).map(Arc::new).map(Self)
     }
 
     /// The client's socket.
-    pub const fn socket(&self) -> &UnixStream {
+    pub fn socket(&self) -> &UnixStream {
         &self.0
     }
 

@@ -85,8 +85,16 @@ async fn serve_requests(socket: UnixStream, routes: Routes, stop: CancellationTo
     let read_buf = [&read_buf[..], bytes::Buf::chunk(&start)].concat().into();
     let mut socket = reader.reunite(writer).map_err(io::Error::other)?;
     socket.write_all(&encode_head(&head)).await?;
-    hijack.run(RawStream::new(socket, read_buf, hangup)).await;
+    run_session(hijack, RawStream::new(socket, read_buf, hangup), &stop).await;
     Ok(())
+}
+
+/// Closing a socket with unread input resets it, and the client would report that in place of the exit code of its command.
+async fn run_session(hijack: Hijack, stream: RawStream, stop: &CancellationToken) {
+    let hangup = stream.hangup.clone();
+    // Dropping the stream's writer shuts our side down.
+    hijack.run(stream).await;
+    stop.run_until_cancelled(discard_input(hangup.socket(), limits::SESSION_LINGER_TIMEOUT)).await;
 }
 
 fn builder() -> http1::Builder {
@@ -112,4 +120,22 @@ fn encode_head(head: &Parts) -> Vec<u8> {
     }
     bytes.extend(b"\r\n");
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::hijack_with;
+
+    #[tokio::test]
+    async fn a_session_that_leaves_input_unread_ends_without_a_reset() {
+        let (mut client, server) = UnixStream::pair().unwrap();
+        client.write_all(b"unread").await.unwrap();
+        let mut response = hijack_with(axum::response::Response::default(), |stream| async move { drop(stream) });
+        let hangup = Hangup::of(&server).unwrap();
+        let (stream, stop) = (RawStream::new(server, bytes::Bytes::new(), hangup), CancellationToken::new());
+        let read = async move { client.read(&mut [0; 1]).await };
+        let ((), read) = tokio::join!(run_session(response.extensions_mut().remove::<Hijack>().unwrap(), stream, &stop), read);
+        assert_eq!(read.unwrap(), 0);
+    }
 }
