@@ -124,7 +124,9 @@ fn a_body_must_be_json_an_exec_needs_its_container_and_a_late_health_check_keeps
     }
     let cluster = host();
     let docker = Docker::rcon(&cluster.lab, "h1");
-    for (media_type, status) in [("text/plain", "400"), ("application/json; charset=utf-8", "201")] {
+    for (media_type, status) in
+        [("text/plain", "400"), ("application/x-www-form-urlencoded", "201"), ("application/json; charset=utf-8", "201")]
+    {
         let curl =
             format!("curl -s -o /dev/null -w '%{{http_code}}' --unix-socket {DOCKER_SOCKET} -H 'Content-Type: {media_type}' -d '{{}}'");
         assert_eq!(docker.sh(&format!("{curl} http://localhost/volumes/create")).unwrap(), status, "{media_type}");

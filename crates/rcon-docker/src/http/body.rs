@@ -41,7 +41,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for OptionalJsonBody<T> {
 
     async fn from_request(request: Request, _: &S) -> ApiResult<Self> {
         let declared = request.headers().get(CONTENT_TYPE).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        match (read_json(request.into_body()).await?, declared.filter(|declared| !is_json(declared))) {
+        match (read_json(request.into_body()).await?, declared.filter(|declared| !may_be_json(declared))) {
             (Some(_), Some(other)) => {
                 Err(ApiError::bad_request(format!("unsupported Content-Type header ({other}): must be 'application/json'")))
             }
@@ -50,8 +50,10 @@ impl<T: DeserializeOwned, S: Sync> FromRequest<S> for OptionalJsonBody<T> {
     }
 }
 
-fn is_json(content_type: &str) -> bool {
-    content_type.split(';').next().is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("application/json"))
+/// `curl -d` declares every body as a form. Docker refuses that, but scripts that were written against rcon rely on it.
+fn may_be_json(content_type: &str) -> bool {
+    let media_type = content_type.split(';').next().unwrap_or_default().trim();
+    ["application/json", "application/x-www-form-urlencoded"].iter().any(|accepted| media_type.eq_ignore_ascii_case(accepted))
 }
 
 /// Reads a body by Go's rules, whatever type it is declared as; `None` if it is empty.
