@@ -192,9 +192,12 @@ impl Networking {
             let message = format!("network `{}` could not be set up on this host", attached.network_name);
             return Err(match why {
                 Some(failure) => failure.during(message),
-                None => {
-                    Failure::new(FailureKind::DeadlineExceeded, message).hint("`rconctl info` shows whether this node reaches a manager")
-                }
+                None => Failure::new(
+                    FailureKind::DeadlineExceeded,
+                    format!("its interfaces were not ready within {} s", limits::APPLY.as_secs()),
+                )
+                .during(message)
+                .hint("check the host's load, and with `rconctl info` whether this node reaches a manager"),
             });
         }
         let pass = self.passes.borrow().clone();
