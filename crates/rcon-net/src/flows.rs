@@ -78,15 +78,34 @@ pub(crate) fn forget_overlays(overlay: &mut Netlink, host: &mut Netlink, address
     if replies.is_empty() {
         return Ok(());
     }
-    let of_one = |original: &conntrack::Tuple, _: &conntrack::Tuple| {
-        replies.iter().any(|reply| {
-            let mut ports = reply.ports.clone();
-            ports.rotate_left(reply.ports.len() / 2);
-            let same_ports = original.ports == ports || original.ports.len() != 4;
-            (original.source, original.destination, original.protocol) == (reply.destination, reply.source, reply.protocol) && same_ports
-        })
-    };
-    conntrack::delete(host, of_one).map(drop)
+    let masqueraded = Masqueraded::of(&replies);
+    conntrack::delete(host, |original, _| masqueraded.contains(original)).map(drop)
+}
+
+/// Connections as they arrive in the host, indexed: both tables may have many thousands.
+struct Masqueraded(BTreeSet<FlowKey>);
+
+/// Source, destination, protocol, and the two ports where the protocol has them.
+type FlowKey = (IpAddr, IpAddr, u8, Option<[u8; 4]>);
+
+impl Masqueraded {
+    /// From their reply directions in the namespace of the overlays.
+    fn of(replies: &BTreeSet<conntrack::Tuple>) -> Self {
+        let reversed = |reply: &conntrack::Tuple| {
+            let (source, destination, protocol, mut ports) = Self::key(reply);
+            ports.iter_mut().for_each(|ports| ports.rotate_left(2));
+            (destination, source, protocol, ports)
+        };
+        Self(replies.iter().map(reversed).collect())
+    }
+
+    fn contains(&self, original: &conntrack::Tuple) -> bool {
+        self.0.contains(&Self::key(original))
+    }
+
+    fn key(tuple: &conntrack::Tuple) -> FlowKey {
+        (tuple.source, tuple.destination, tuple.protocol, tuple.ports.as_slice().try_into().ok())
+    }
 }
 
 impl Settling {
@@ -149,6 +168,27 @@ impl Settling {
                 return tracing::warn!("a container reuses an address whose conntrack entries are not flushed yet");
             }
             state = self.shared.done.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tcp(source: (u8, u16), destination: (u8, u16)) -> conntrack::Tuple {
+        let address = |last| IpAddr::from([10, 0, 0, last]);
+        let ports = [source.1.to_be_bytes(), destination.1.to_be_bytes()].concat();
+        conntrack::Tuple { source: address(source.0), destination: address(destination.0), protocol: 6, ports }
+    }
+
+    /// Comparing each pair would not end within the time limit of a test.
+    #[test]
+    fn the_connections_of_a_busy_task_are_found_among_as_many_others() {
+        let masqueraded = Masqueraded::of(&(1024..=u16::MAX).map(|port| tcp((1, 80), (2, port))).collect());
+        for port in 1024..=u16::MAX {
+            assert!(masqueraded.contains(&tcp((2, port), (1, 80))));
+            assert!(!masqueraded.contains(&tcp((2, port), (1, 81))) && !masqueraded.contains(&tcp((1, 80), (2, port))));
         }
     }
 }
