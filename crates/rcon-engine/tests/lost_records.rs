@@ -38,7 +38,7 @@ async fn open_with(host: &Host, files: &[Option<Vec<u8>>; 2]) -> Engine {
         let path = host.data_dir().join(name);
         content.as_ref().map_or_else(|| fs::remove_file(&path), |content| fs::write(&path, content)).unwrap();
     }
-    within(Engine::open(host.options())).await.unwrap()
+    Box::pin(within(Engine::open(host.options()))).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
