@@ -292,7 +292,9 @@ impl Advice<'_> {
 
     /// The option that names one copy, where there are several.
     fn copy_option(&self, name: &str, node: NodeId) -> String {
-        let is_one_of_several = self.state.volume_copies(name).any(|(other, copy)| other != node && copy.is_current());
+        let state = self.state;
+        let is_one_of_several = state.volume_copies(name).any(|(other, copy)| other != node && copy.is_current())
+            || (state.volume_copy(name, node).is_none() && state.unrecorded_volumes(name).any(|other| other != node));
         if is_one_of_several { format!(" --from {}", self.name(name, node)) } else { String::new() }
     }
 

@@ -38,11 +38,13 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
     check_ready(state, name)?;
     let reported = reported_volume(state, name, node)?;
     // A volume without a record has no slots but those that are waiting.
-    let takes_waiting = from.is_empty() || is_unrecorded(state, name, from);
+    let unrecorded = unrecorded_node(state, name, from);
+    let takes_waiting = from.is_empty() || unrecorded.is_some();
+    let is_meant = |claim: &v1::VolumeClaim| takes_waiting && unrecorded.is_none_or(|old| may_run_on(state, claim, old));
     let own = state.volume_copy(name, node).filter(|copy| copy.is_current());
     let others: Vec<&v1::VolumeCopy> = current_copies(state, name).filter(|copy| copy.node() != Some(node)).collect();
     let stuck: Vec<v1::VolumeClaim> =
-        unclaimed_slots(state, name).filter(|claim| takes_waiting && !may_run_on(state, claim, node)).collect();
+        unclaimed_slots(state, name).filter(|claim| is_meant(claim) && !may_run_on(state, claim, node)).collect();
     let replaced = match own {
         // Without `--from`, running the command again must not take the copy of another replica.
         Some(_) if from.is_empty() && stuck.is_empty() && others.iter().any(|copy| is_unavailable(state, copy)) => {
@@ -52,7 +54,7 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
         _ => select(state, name, others, from)?,
     };
     // An import creates its volume first, so an empty one may be that of an import which has not finished, or is about to fail.
-    if own.is_none() && (!replaced.is_empty() || is_unrecorded(state, name, from)) && !reported.has_data() && !reported.is_external() {
+    if own.is_none() && (!replaced.is_empty() || unrecorded.is_some()) && !reported.has_data() && !reported.is_external() {
         let message =
             format!("volume `{name}` on node {} has no data, so it does not replace the slots' copy", node_name(state, name, node));
         let hint = format!("wait until an import into it has finished, or start empty with `rconctl volume forget {name}`");
@@ -69,7 +71,8 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
         check_name_on(state, claim, node)?;
         change.bind(v1::VolumeClaim { node_id: id_bytes(node), started: true, ..claim.clone() });
     }
-    if own.is_none() && replaced.is_empty() && !takes_waiting && current_copies(state, name).next().is_some() {
+    let has_slots = unrecorded.is_some() && !change.decision.edit.claims.is_empty();
+    if own.is_none() && replaced.is_empty() && !from.is_empty() && !has_slots && current_copies(state, name).next().is_some() {
         let message = format!("--from: no slot uses volume `{name}` on node `{}` any more", from.escape_debug());
         return Err(Failure::new(FailureKind::NotFound, message).hint("`rconctl volume ls --cluster` lists the volumes and their slots"));
     }
@@ -272,7 +275,7 @@ pub(super) fn check_name_on(state: &State, claim: &v1::VolumeClaim, node: NodeId
 
 /// The copies that a command is about: that on `from`, the only one, or the only one that cannot be used.
 fn select<'a>(state: &'a State, name: &str, copies: Vec<&'a v1::VolumeCopy>, from: &str) -> Result<Vec<&'a v1::VolumeCopy>, Failure> {
-    if is_unrecorded(state, name, from) {
+    if unrecorded_node(state, name, from).is_some() {
         return Ok(Vec::new());
     }
     if !from.is_empty() {
@@ -290,10 +293,13 @@ fn select<'a>(state: &'a State, name: &str, copies: Vec<&'a v1::VolumeCopy>, fro
     if unavailable.len() == 1 { Ok(unavailable) } else { Err(several(state, name, &copies)) }
 }
 
-/// Whether `--from` names a node whose volume has data and no record, as after a restore of the cluster.
-fn is_unrecorded(state: &State, name: &str, from: &str) -> bool {
-    let has_it = |(named, _)| state.unrecorded_volumes(name).any(|node| node == named);
-    !from.is_empty() && matches!(copy_on(state, name, from), Ok(None)) && state.node_by_reference(from).is_ok_and(has_it)
+/// The node that `--from` names, if its volume has data and no record, as after a restore of the cluster.
+fn unrecorded_node(state: &State, name: &str, from: &str) -> Option<NodeId> {
+    if from.is_empty() || !matches!(copy_on(state, name, from), Ok(None)) {
+        return None;
+    }
+    let (named, _) = state.node_by_reference(from).ok()?;
+    state.unrecorded_volumes(name).find(|node| *node == named)
 }
 
 /// Whether a local copy is missing, or its node is down or removed.

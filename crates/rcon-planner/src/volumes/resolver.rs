@@ -129,7 +129,14 @@ impl<'a> Resolver<'a> {
         let survey = self.survey(name);
         let mut waiting = [claim].into_iter().chain(state.claims_on(name, None).filter(|other| other.reset == reset));
         match waiting.find_map(|claim| lost_history::later_node(state, claim)) {
-            Some(later) if survey.copies.contains_key(&later) => return Ok(Place::Among { nodes: [later].into(), most: 1 }),
+            Some(later) if survey.copies.contains_key(&later) => {
+                // The slots of a copy that this one has replaced wait for the operator, who decides for all.
+                let replaced = survey.copies.keys().copied().find(|node| lost_history::replacement(state, name, *node) == Some(later));
+                return match replaced.filter(|_| state.volume_copy(name, later).is_none()) {
+                    None => Ok(Place::Among { nodes: [later].into(), most: 1 }),
+                    claimed => Err(Obstacle::Outdated { name: name.to_owned(), claimed, later }),
+                };
+            }
             Some(later) => return Err(Obstacle::Outdated { name: name.to_owned(), claimed: None, later }),
             None => {}
         }
@@ -153,7 +160,8 @@ impl<'a> Resolver<'a> {
         let is_recorded = state.volume_copies(name).any(|(_, copy)| copy.is_current());
         // A node that has never reported is new, and cannot have a further replica's copy of a recorded volume. After a restore any may.
         let unreported = self.unreported.get_or_insert_with(|| state.nodes_without_inventory().collect()).iter().copied();
-        let unreported: Vec<NodeId> = unreported.filter(|node| !is_recorded || state.volume_inventory(*node).is_some()).collect();
+        let may_have_it = |node: &NodeId| state.volume_inventory(*node).is_some() || (state.epoch() > 1 && tasks::is_down(state, *node));
+        let unreported: Vec<NodeId> = unreported.filter(|node| !is_recorded || may_have_it(node)).collect();
         let all_have_reported =
             if unreported.is_empty() { Ok(()) } else { Err(Obstacle::Unreported { name: name.clone(), nodes: unreported }) };
         if !is_recorded {
@@ -197,10 +205,10 @@ impl<'a> Resolver<'a> {
             let open_slots = usize::try_from(replicas).unwrap_or(usize::MAX).saturating_sub(survey.own_claims).max(1);
             return Ok((Place::Among { nodes, most: if takes_any { usize::MAX } else { open_slots } }, effect));
         }
+        all_have_reported?;
         if !survey.is_creator && !survey.copies.is_empty() {
             return Ok((Place::Among { nodes: survey.nodes(|copy| copy.is_own), most: usize::MAX }, Effect::OtherServices));
         }
-        all_have_reported?;
         let preferred: BTreeSet<NodeId> = survey.empty.difference(&tried).copied().collect();
         let effect = if preferred.is_empty() { Effect::OtherServices } else { Effect::AllSlots };
         let others = survey.nodes(|copy| !copy.is_own);

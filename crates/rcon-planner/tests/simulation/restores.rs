@@ -226,3 +226,72 @@ fn a_new_slot_shares_a_copy_of_the_backup_only_when_the_nodes_have_reported() {
     cluster.run(20);
     assert_eq!(cluster.nodes_of("report"), [1]);
 }
+
+#[test]
+fn a_slot_that_was_to_start_empty_waits_with_the_slots_whose_copy_its_later_one_has_replaced() {
+    let mut cluster = Cluster::running(3, db());
+    cluster.create(db().named("report"));
+    cluster.run(10);
+    cluster.update(web(0).volume("local"));
+    cluster.run(10);
+    cluster.forget("data", "", "").unwrap();
+    cluster.run(20);
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(3, "data", VolumeContent::Data);
+    record_use(&mut cluster, 3, "web", 1);
+    record_use(&mut cluster, 3, "report", 1);
+    cluster.log.restore(&backup);
+    cluster.update(db());
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    cluster.adopt("data", 3, "h2").unwrap();
+    cluster.run(20);
+    assert_eq!((cluster.nodes_of("web"), cluster.nodes_of("report")), (vec![3], vec![3]));
+}
+
+#[test]
+fn adopt_from_an_unrecorded_volume_takes_no_slot_that_is_waiting_for_something_else() {
+    let mut cluster = Cluster::running(3, db());
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    record_use(&mut cluster, 2, "report", 1);
+    cluster.log.restore(&backup);
+    cluster.create(db().named("report"));
+    cluster.run(20);
+    cluster.put_volume(3, "data", VolumeContent::Data);
+    assert!(cluster.adopt("data", 3, "h2").unwrap_err().message.contains("no slot uses"));
+}
+
+#[test]
+fn a_replica_shares_no_found_volume_while_its_own_may_be_on_a_node_that_is_down() {
+    for has_reported in [false, true] {
+        let mut cluster = Cluster::new(2);
+        if has_reported {
+            cluster.run(1);
+        }
+        let backup = cluster.log.state.clone();
+        cluster.put_volume(1, "data", VolumeContent::Data);
+        record_use(&mut cluster, 1, "web", 1);
+        cluster.log.restore(&backup);
+        cluster.create(db());
+        cluster.disconnect(2);
+        cluster.run(1);
+        cluster.adopt("data", 1, "").unwrap();
+        cluster.update(web(2).volume("local"));
+        cluster.run(20);
+        assert_eq!(cluster.nodes_of("web"), [1]);
+        assert_advises(&cluster, "node rm --force h2");
+    }
+}
+
+#[test]
+fn a_move_of_one_of_several_unrecorded_volumes_names_its_source() {
+    let mut cluster = Cluster::new(3);
+    cluster.put_volume(1, "data", VolumeContent::Data);
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    record_use(&mut cluster, 2, "web", 1);
+    cluster.set_availability(2, v1::Availability::Drain);
+    cluster.create(db());
+    cluster.run(20);
+    assert_advises(&cluster, "volume move --from h2 data h3");
+}
