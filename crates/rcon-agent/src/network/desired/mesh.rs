@@ -30,6 +30,8 @@ enum Role {
     Withdrawn,
     /// A node that sends clients for it has seen it serving before this node has.
     Starting,
+    /// It still runs after its withdrawal has ended, and may have closed its port.
+    Released,
 }
 
 /// Adds the mesh, if any service publishes a port. The host's ports are requested, not yet reserved.
@@ -94,7 +96,8 @@ fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&
             let Some((local, task)) = local.filter(|local| local.default_route).zip(tasks.get(&endpoint.task_id[..])) else { continue };
             let role = match (endpoint.serving, task.is_meant_to_stop()) {
                 (true, _) => Role::Serving,
-                (false, _) if task.state() == TaskState::Running => Role::Withdrawn,
+                (false, _) if task.state() == TaskState::Running && task.withdrawn_revision != 0 => Role::Withdrawn,
+                (false, _) if task.state() == TaskState::Running => Role::Released,
                 (false, true) => continue,
                 (false, false) => Role::Starting,
             };
@@ -108,7 +111,7 @@ fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&
 fn mesh_port(request: &MeshRequest, service: &v1::MeshService, tasks: &[LocalTask<'_>], peers: &BTreeMap<NodeId, MeshAddress>) -> MeshPort {
     let in_role =
         |role: Role| -> Vec<SocketAddr> { tasks.iter().filter(|task| task.role == role).flat_map(|task| task.targets(request)).collect() };
-    let withdrawn = in_role(Role::Withdrawn);
+    let standby = [Role::Withdrawn, Role::Starting, Role::Released].into_iter().map(in_role).find(|targets| !targets.is_empty());
     let node = |backend: &v1::MeshBackend| Some((*peers.get(&NodeId::from_slice(&backend.node_id).ok()?)?, backend.serving));
     MeshPort {
         protocol: request.protocol,
@@ -116,7 +119,7 @@ fn mesh_port(request: &MeshRequest, service: &v1::MeshService, tasks: &[LocalTas
         host: None,
         ipv6: service.ipv6,
         serving: in_role(Role::Serving),
-        standby: if withdrawn.is_empty() { in_role(Role::Starting) } else { withdrawn },
+        standby: standby.unwrap_or_default(),
         nodes: service.backends.iter().filter_map(node).collect(),
     }
 }

@@ -169,8 +169,19 @@ fn a_withdrawn_task_stands_by_before_one_that_is_starting() {
     let starting =
         Cluster::new().task(11, OWN, TaskState::Assigned, TaskState::Running).task(12, OWN, TaskState::Assigned, TaskState::Remove);
     assert_eq!(texts(&starting.mesh_port().standby), ["10.0.0.11:80"]);
-    let port = starting.task(13, OWN, TaskState::Running, TaskState::Shutdown).mesh_port();
+    let mut cluster = starting.task(13, OWN, TaskState::Running, TaskState::Shutdown);
+    cluster.set.tasks.last_mut().unwrap().withdrawn_revision = 5;
+    let port = cluster.mesh_port();
     assert_eq!((port.serving.len(), texts(&port.standby)), (0, vec!["10.0.0.13:80".to_owned()]));
+}
+
+/// No node sends clients for a released task, so those that arrive are meant for the new one.
+#[test]
+fn a_starting_task_stands_by_before_one_that_was_released() {
+    let released = Cluster::new().task(13, OWN, TaskState::Running, TaskState::Shutdown);
+    assert_eq!(texts(&released.mesh_port().standby), ["10.0.0.13:80"]);
+    let starting = released.task(11, OWN, TaskState::Assigned, TaskState::Running);
+    assert_eq!(texts(&starting.mesh_port().standby), ["10.0.0.11:80"]);
 }
 
 #[test]
