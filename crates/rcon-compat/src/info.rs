@@ -119,11 +119,10 @@ fn add_details(object: &mut Value, details: &v1::HostDetails, cgroup_version: &s
     ] {
         object[field] = value;
     }
-    if let Some(cdi) = &details.cdi {
+    // Without devices `CDISpecDirs` stays `null`, as released.
+    if let Some(cdi) = details.cdi.as_ref().filter(|cdi| !cdi.devices.is_empty()) {
         object["CDISpecDirs"] = json!(cdi.spec_dirs);
-        if !cdi.devices.is_empty() {
-            object["DiscoveredDevices"] = cdi.devices.iter().map(|name| json!({"Source": "cdi", "ID": name})).collect();
-        }
+        object["DiscoveredDevices"] = cdi.devices.iter().map(|name| json!({"Source": "cdi", "ID": name})).collect();
     }
 }
 

@@ -39,6 +39,8 @@ pub fn document(info: &v1::InfoResponse, daemon_id: &str, swarm: Value, minor: u
     document["ServerVersion"] = ENGINE_VERSION.into();
     document["Swarm"] = swarm;
     document["DriverStatus"] = json!([]);
+    let cdi = info.details.as_ref().and_then(|details| details.cdi.as_ref());
+    document["CDISpecDirs"] = json!(cdi.map_or(&[][..], |cdi| &cdi.spec_dirs));
     if let Some(fields) = document.as_object_mut().filter(|_| minor < 50) {
         fields.remove("DiscoveredDevices");
     }
