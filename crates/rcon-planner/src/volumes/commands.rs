@@ -77,7 +77,7 @@ pub fn adopt(state: &State, name: &str, node: NodeId, from: &str) -> Result<Deci
         return Err(Failure::new(FailureKind::NotFound, message).hint("`rconctl volume ls --cluster` lists the volumes and their slots"));
     }
     replaced.iter().for_each(|copy| change.give_up(copy));
-    change.give_up_unrecorded(Some(node));
+    change.give_up_unrecorded(unrecorded, Some(node));
     change.check_global_services()?;
     // What a move has left behind may be removed only for the copy that it made.
     let originals = state.volume_copies(name).filter(|(other, old)| *other != node && old.moved_generation.is_some());
@@ -116,12 +116,14 @@ pub fn forget(state: &State, request: &v1::ForgetVolumeRequest) -> Result<Decisi
             change.give_up(copy);
         }
     }
-    let concerns_all = !request.service.is_empty() || current_copies(state, name).count() == forgotten.len();
+    let unrecorded = unrecorded_node(state, name, &request.from_node);
+    let keeps_unrecorded = unrecorded.is_some_and(|named| state.unrecorded_volumes(name).any(|node| node != named));
+    let concerns_all = !keeps_unrecorded && (!request.service.is_empty() || current_copies(state, name).count() == forgotten.len());
     // A slot that has not run since an earlier `forget`, such as that of a scheduled job, has to share the next volume too.
     let follows = |claim: &&v1::VolumeClaim| concerns_all || forgotten.iter().any(|copy| copy.reset == claim.reset);
     let waiting = state.claims_on(name, None).filter(follows).cloned().chain(unclaimed_slots(state, name).filter(|_| concerns_all));
     waiting.filter(|claim| is_meant(&claim.service)).for_each(|claim| change.bind(reset(claim)));
-    change.give_up_unrecorded(None);
+    change.give_up_unrecorded(unrecorded, None);
     change.check_global_services()?;
     change.warn_of_slots_without_node();
     if change.decision == Decision::default() {
@@ -197,12 +199,16 @@ impl<'a> Change<'a> {
         Ok(())
     }
 
-    /// Otherwise a slot would find these, and take them for its data.
-    fn give_up_unrecorded(&mut self, except: Option<NodeId>) {
+    /// Otherwise a slot would find these, and take them for its data. If `--from` has `named` one of them, the others stay.
+    fn give_up_unrecorded(&mut self, named: Option<NodeId>, except: Option<NodeId>) {
         let (state, name) = (self.state, self.name);
         let given_up: Vec<NodeId> = self.decision.edit.copies.iter().filter_map(v1::VolumeCopy::node).collect();
         let is_kept = |node: NodeId| Some(node) == except || former_node(state, name, node).is_some_and(|old| !given_up.contains(&old));
-        state.unrecorded_volumes(name).filter(|node| !is_kept(*node)).for_each(|node| self.give_up(&record(state, name, node)));
+        let is_meant = |node: NodeId| named.is_none_or(|named| named == node);
+        state
+            .unrecorded_volumes(name)
+            .filter(|node| is_meant(*node) && !is_kept(*node))
+            .for_each(|node| self.give_up(&record(state, name, node)));
     }
 }
 

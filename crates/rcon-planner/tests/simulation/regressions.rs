@@ -410,3 +410,49 @@ fn a_report_from_before_the_end_of_its_task_does_not_open_a_copy_that_was_given_
         assert_eq!(state.is_copy_closed(state.volume_copies("data").next().unwrap().1), is_closed);
     }
 }
+
+#[test]
+fn forgetting_one_of_two_imports_leaves_the_other_to_the_slot() {
+    let mut cluster = Cluster::new(3);
+    for node in [1, 2] {
+        cluster.put_volume(node, "data", VolumeContent::Data);
+        cluster.run(1);
+    }
+    cluster.create(db());
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    assert_eq!(cluster.forget("data", "h2", "").unwrap().obsolete_nodes, ["h2"]);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [1]);
+}
+
+#[test]
+fn removing_the_node_of_one_of_two_imports_does_not_choose_the_other() {
+    let mut cluster = Cluster::new(3);
+    for node in [1, 2] {
+        cluster.put_volume(node, "data", VolumeContent::Data);
+        cluster.run(1);
+    }
+    cluster.create(db());
+    cluster.remove_node(2);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    cluster.adopt("data", 1, "").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [1]);
+}
+
+#[test]
+fn an_import_is_not_forgotten_with_its_node_because_an_obsolete_copy_exists() {
+    let mut cluster = Cluster::running(3, db());
+    cluster.remove_service("web");
+    cluster.run(20);
+    cluster.forget("data", "", "").unwrap();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    cluster.run(1);
+    cluster.disconnect(2);
+    cluster.create(db());
+    cluster.remove_node(2);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+}

@@ -295,3 +295,19 @@ fn a_move_of_one_of_several_unrecorded_volumes_names_its_source() {
     cluster.run(20);
     assert_advises(&cluster, "volume move --from h2 data h3");
 }
+
+#[test]
+fn a_slot_does_not_return_to_the_copy_of_a_backup_when_the_node_of_a_later_one_is_removed() {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::Data);
+    record_use(&mut cluster, 2, "web", 1);
+    cluster.log.restore(&backup);
+    cluster.run(20);
+    cluster.remove_node(2);
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [0; 0]);
+    cluster.adopt("data", 1, "h2").unwrap();
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("web"), [1]);
+}

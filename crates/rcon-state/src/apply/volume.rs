@@ -153,12 +153,14 @@ impl Transition {
             // By the slot's number alone, as its service may have had another name.
             let is_last = |used: &&v1::VolumeUse| {
                 let nodes = state.volume_copies(name).map(|(other, _)| Some(other)).chain([None]);
-                !nodes.flat_map(|other| state.claims_on(name, other)).any(|claim| claim.slot == used.slot)
+                !nodes
+                    .flat_map(|other| state.claims_on(name, other))
+                    .any(|claim| claim.slot == used.slot && claim.claimed_ms >= used.claimed_ms)
                     && !others().flat_map(|there| &there.uses).any(|later| later.slot == used.slot && later.claimed_ms > used.claimed_ms)
             };
             let uses: Vec<v1::VolumeUse> = volume.uses.iter().filter(is_last).cloned().collect();
-            let is_only_data = others().next().is_none() && !state.volume_copies(name).any(|(_, copy)| copy.is_current());
-            if !uses.is_empty() || (is_only_data && mounted.contains(name) && state.claims_on(name, None).next().is_none()) {
+            let has_no_copy = !state.volume_copies(name).any(|(_, copy)| copy.is_current());
+            if !uses.is_empty() || (has_no_copy && mounted.contains(name) && state.claims_on(name, None).next().is_none()) {
                 wanted.push((volume.clone(), uses));
             }
         }
