@@ -68,4 +68,4 @@ pub use ruleset::assess_firewall;
 pub use traffic::{Counters, NetworkTraffic};
 pub use tunnel_tables::tunnel_tables;
 pub use user_namespace::user_namespace;
-pub use wireguard::WireguardPeer;
+pub use wireguard::{WireguardDevice, WireguardPeer, private_key as wireguard_private_key};

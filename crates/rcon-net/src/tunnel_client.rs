@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use rcon_packet::control::{self, Command, FramingError, HEADER_BYTES, Reply, Request, Status, Tables};
+use rcon_packet::control::{self, Command, Endpoint, FramingError, HEADER_BYTES, Reply, Request, Status, Tables};
 use rcon_types::{Failure, FailureKind, Revision};
 use thiserror::Error;
 use tokio::{
@@ -63,6 +63,17 @@ pub async fn set_tables(stream: &mut UnixStream, tables: Tables) -> Result<Revis
 pub async fn status(stream: &mut UnixStream) -> Result<Status, TunnelClientError> {
     match ask(stream, Command::Status).await? {
         Reply::Status(status) => Ok(*status),
+        _ => Err(TunnelClientError::Confused),
+    }
+}
+
+/// Gives peers new endpoints.
+///
+/// # Errors
+/// When the tunnel does not answer, or is too old to know the request.
+pub async fn set_endpoints(stream: &mut UnixStream, endpoints: Vec<Endpoint>) -> Result<(), TunnelClientError> {
+    match ask(stream, Command::SetEndpoints(endpoints)).await? {
+        Reply::EndpointsSet => Ok(()),
         _ => Err(TunnelClientError::Confused),
     }
 }

@@ -8,12 +8,13 @@ use std::{
 };
 
 use rcon_netplan::names;
-use rcon_packet::control::{Peer, Tables};
+use rcon_packet::control::{Endpoint, Peer, Tables};
 
 use crate::{
     NetError,
     attribute::{self, Attributes},
     handle::Handle,
+    namespace,
     socket::{Message, Netlink},
 };
 
@@ -48,6 +49,7 @@ const ALLOWED_ADDRESS: u16 = 2;
 const ALLOWED_LENGTH: u16 = 3;
 const REMOVE_PEER: u32 = 1;
 const REPLACE_ALLOWED_IPS: u32 = 2;
+const UPDATE_ONLY: u32 = 4;
 
 /// Most peers in one message; one takes about 100 bytes, and an attribute has at most 64 KiB.
 const PEERS_PER_MESSAGE: usize = 256;
@@ -79,7 +81,17 @@ pub struct WireguardPeer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Change {
     Remove([u8; 32]),
-    Set { public_key: [u8; 32], vtep: Ipv4Addr, endpoint: Option<SocketAddr> },
+    Set {
+        public_key: [u8; 32],
+        vtep: Ipv4Addr,
+        endpoint: Option<SocketAddr>,
+    },
+    /// A peer without an endpoint gets no keepalive yet: the handshake that it starts would go nowhere, and the kernel makes the next one
+    /// only after 5 s.
+    Await {
+        public_key: [u8; 32],
+        vtep: Ipv4Addr,
+    },
 }
 
 /// What makes the peers `there` those that are `wanted`; nothing for those that are well, which keep their sessions.
@@ -95,12 +107,22 @@ fn changes(wanted: &[Peer], before: Option<&[Peer]>, there: &[WireguardPeer], no
     let set = wanted.iter().filter_map(|peer| {
         let public_key = peer.public_key.0;
         let Some(known) = by_key.get(&public_key) else {
-            return Some(Change::Set { public_key, vtep: peer.vtep, endpoint: peer.endpoint });
+            // After a key rotation, a peer of `rcond peer-paths` keeps the endpoint of its previous key.
+            let endpoint = peer.endpoint.or_else(|| there.iter().find(|known| known.vtep == Some(peer.vtep))?.endpoint);
+            return Some(match endpoint {
+                Some(_) => Change::Set { public_key, vtep: peer.vtep, endpoint },
+                None => Change::Await { public_key, vtep: peer.vtep },
+            });
         };
+        if peer.endpoint.is_none() && known.endpoint.is_none() {
+            return (known.vtep != Some(peer.vtep)).then_some(Change::Await { public_key, vtep: peer.vtep });
+        }
         let is_news = match said.as_ref().and_then(|said| said.get(&public_key)) {
-            Some(before) => *before != peer.endpoint,
-            // Told by a daemon before this one: where there is a session, it is right.
-            None => now_ms.saturating_sub(known.last_handshake_unix_ms) >= SESSION_MS,
+            Some(before @ Some(_)) => *before != peer.endpoint,
+            // Told by a daemon before this one, or by `rcond peer-paths`: where there is a session on a direct path, it is right.
+            _ => {
+                now_ms.saturating_sub(known.last_handshake_unix_ms) >= SESSION_MS || known.endpoint.is_some_and(|at| at.ip().is_loopback())
+            }
         };
         let endpoint = peer.endpoint.filter(|_| known.endpoint.is_none() || is_news).filter(|endpoint| known.endpoint != Some(*endpoint));
         let is_well = endpoint.is_none() && known.vtep == Some(peer.vtep) && known.keepalive_s == KEEPALIVE_S;
@@ -136,6 +158,52 @@ pub(crate) fn peers(overlay: &Handle) -> Result<Vec<WireguardPeer>, NetError> {
     overlay.run(ask).map_err(|source| NetError::Wireguard { what: "ask", source })
 }
 
+/// The kernel's WireGuard device, for a process that only reads and sets endpoints. It keeps the overlay namespace alive while it is open.
+#[derive(Debug)]
+pub struct WireguardDevice {
+    socket: Netlink,
+    family: u16,
+}
+
+impl WireguardDevice {
+    /// Opens a netlink socket in the overlay namespace, which is bound to `path`.
+    ///
+    /// # Errors
+    /// When the namespace does not exist, or the kernel has no WireGuard.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let (socket, family) = namespace::enter(&fs::File::open(path)?, open)?;
+        Ok(Self { socket, family })
+    }
+
+    /// The peers with their endpoints and counters.
+    ///
+    /// # Errors
+    /// When the device does not exist.
+    pub fn peers(&mut self) -> io::Result<Vec<WireguardPeer>> {
+        read(&mut self.socket, self.family)
+    }
+
+    /// Gives peers new endpoints, which starts the handshake with one that had none. Unknown keys are ignored.
+    ///
+    /// # Errors
+    /// When the device does not exist.
+    pub fn set_endpoints(&mut self, endpoints: &[Endpoint]) -> io::Result<()> {
+        let peers: Vec<Attributes> = endpoints.iter().map(moved).collect();
+        peers.chunks(PEERS_PER_MESSAGE).try_for_each(|chunk| {
+            let body = device(SET_DEVICE).nest(DEVICE_PEERS, list(chunk)).finish();
+            self.socket.execute(Message { kind: self.family, flags: 0, body })
+        })
+    }
+}
+
+fn moved(endpoint: &Endpoint) -> Attributes {
+    Attributes::default()
+        .bytes(PEER_PUBLIC_KEY, &endpoint.public_key.0)
+        .bytes(PEER_FLAGS, &UPDATE_ONLY.to_ne_bytes())
+        .bytes(PEER_ENDPOINT, &socket_address(endpoint.address))
+        .bytes(PEER_KEEPALIVE, &KEEPALIVE_S.to_ne_bytes())
+}
+
 fn open() -> io::Result<(Netlink, u16)> {
     let mut socket = Netlink::generic()?;
     let body = Attributes::after(&[CONTROLLER_GET_FAMILY, 1, 0, 0]).text(CONTROLLER_FAMILY_NAME, FAMILY).finish();
@@ -157,7 +225,8 @@ fn list(items: &[Attributes]) -> Attributes {
 fn described(change: &Change) -> Attributes {
     let (public_key, vtep, endpoint) = match change {
         Change::Remove(key) => return Attributes::default().bytes(PEER_PUBLIC_KEY, key).bytes(PEER_FLAGS, &REMOVE_PEER.to_ne_bytes()),
-        Change::Set { public_key, vtep, endpoint } => (public_key, vtep, endpoint),
+        Change::Set { public_key, vtep, endpoint } => (public_key, vtep, *endpoint),
+        Change::Await { public_key, vtep } => (public_key, vtep, None),
     };
     let family = u16::try_from(libc::AF_INET).unwrap_or(0);
     let allowed = Attributes::default()
@@ -169,9 +238,9 @@ fn described(change: &Change) -> Attributes {
         .bytes(PEER_FLAGS, &REPLACE_ALLOWED_IPS.to_ne_bytes())
         .nest(PEER_ALLOWED_IPS, list(&[allowed]));
     if let Some(endpoint) = endpoint {
-        described = described.bytes(PEER_ENDPOINT, &socket_address(*endpoint));
+        described = described.bytes(PEER_ENDPOINT, &socket_address(endpoint));
     }
-    described.bytes(PEER_KEEPALIVE, &KEEPALIVE_S.to_ne_bytes())
+    if matches!(change, Change::Await { .. }) { described } else { described.bytes(PEER_KEEPALIVE, &KEEPALIVE_S.to_ne_bytes()) }
 }
 
 /// `struct sockaddr_in` or `sockaddr_in6`.
@@ -231,7 +300,10 @@ fn endpoint(bytes: &[u8]) -> Option<SocketAddr> {
 }
 
 /// The key in a file: 32 raw bytes, 64 hexadecimal digits, or base64 as `wg genkey` writes it.
-fn private_key(path: &Path) -> io::Result<[u8; 32]> {
+///
+/// # Errors
+/// When the file cannot be read or holds something else.
+pub fn private_key(path: &Path) -> io::Result<[u8; 32]> {
     let bytes = fs::read(path)?;
     let malformed = || io::Error::new(io::ErrorKind::InvalidData, "neither 32 bytes, 64 hexadecimal digits nor base64");
     if let Ok(key) = <[u8; 32]>::try_from(bytes.as_slice()) {
@@ -325,6 +397,26 @@ mod tests {
         // Damage by hand is mended without telling it where the peer is.
         let changed = WireguardPeer { vtep: None, ..known };
         assert_eq!(told(Some(&wanted), &wanted, &changed), [Change::Set { endpoint: None, public_key: [2; 32], vtep: wanted.vtep }]);
+    }
+
+    #[test]
+    fn a_peer_without_an_endpoint_in_the_tables_keeps_the_one_that_it_was_given() {
+        let (direct, known) = peer(2, "192.0.2.2:51820");
+        let managed = Peer { endpoint: None, ..direct.clone() };
+        let told = |before: &Peer, wanted: &Peer, there: &[WireguardPeer]| {
+            changes(std::slice::from_ref(wanted), Some(std::slice::from_ref(before)), there, NOW)
+        };
+        assert_eq!(told(&managed, &managed, &[]), [Change::Await { public_key: [2; 32], vtep: direct.vtep }]);
+        let waiting = WireguardPeer { endpoint: None, keepalive_s: 0, ..known.clone() };
+        assert_eq!(told(&managed, &managed, &[waiting]), []);
+        let [punched, relayed] =
+            ["203.0.113.9:40001", "127.0.0.1:40000"].map(|at| [WireguardPeer { endpoint: at.parse().ok(), ..known.clone() }]);
+        assert_eq!(told(&direct, &managed, &punched), []);
+        assert_eq!(told(&managed, &direct, &punched), []);
+        assert_eq!(told(&managed, &direct, &relayed), [Change::Set { public_key: [2; 32], vtep: direct.vtep, endpoint: direct.endpoint }]);
+        let rotated = Peer { public_key: PublicKey([9; 32]), ..managed.clone() };
+        let kept = Change::Set { public_key: [9; 32], vtep: direct.vtep, endpoint: relayed[0].endpoint };
+        assert_eq!(told(&managed, &rotated, &relayed), [Change::Remove([2; 32]), kept]);
     }
 
     #[test]

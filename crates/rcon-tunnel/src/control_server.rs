@@ -95,6 +95,9 @@ impl Service {
                 Err(error) => Err(error),
             },
             Request { command: Command::Status, .. } => Ok(Reply::Status(Box::new(self.datapath.status()))),
+            Request { command: Command::SetEndpoints(endpoints), .. } => {
+                self.datapath.set_endpoints(&endpoints).map(|()| Reply::EndpointsSet)
+            }
             Request { command: Command::Handover, .. } => {
                 self.hand_over(stream)?;
                 return Ok(Next::End);

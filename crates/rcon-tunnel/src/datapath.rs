@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError, atomic::Ordering},
 };
 
-use rcon_packet::control::{Descriptor, Reply, Status, Tables, ValidTables};
+use rcon_packet::control::{Descriptor, Endpoint, Reply, Status, Tables, ValidTables};
 use rcon_types::{Revision, Vni};
 
 use crate::{
@@ -122,6 +122,21 @@ impl Datapath {
             tracing::info!(%revision, peers, networks, "configuration applied");
         }
         Ok(true)
+    }
+
+    /// Gives peers new endpoints. The lock keeps new tables and a handover from copying a peer's endpoint in the meantime.
+    pub(crate) fn set_endpoints(&self, endpoints: &[Endpoint]) -> Result<(), TunnelError> {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.ended {
+            return Err(TunnelError::Ending);
+        }
+        let Some(forwarding) = self.shared.forwarding.load_full() else { return Ok(()) };
+        for endpoint in endpoints {
+            if let Some(peer) = forwarding.peer_with_key(endpoint.public_key).map(|number| &forwarding.peers[number]) {
+                send_messages(&self.shared, endpoint.address, &peer.switch_to(endpoint.address));
+            }
+        }
+        Ok(())
     }
 
     /// The tables in force.

@@ -188,7 +188,8 @@ impl Peer {
     /// The same node under the keys it had before, or we had, goes on in this one: its sessions serve until there is one of the new keys.
     pub(crate) fn succeeding(mut self, before: &Self) -> Self {
         self.inherit(before.legacy());
-        if let Some(endpoint) = before.endpoint.load_full().filter(|_| same_address(&before.configured, &self.configured)) {
+        let is_unchanged = self.configured.load().is_none() || same_address(&before.configured, &self.configured);
+        if let Some(endpoint) = before.endpoint.load_full().filter(|_| is_unchanged) {
             self.endpoint.store(Some(endpoint));
         }
         for (new, old) in [
@@ -208,7 +209,8 @@ impl Peer {
     pub(crate) fn taking_over(mut self, handed: &HandedPeer) -> Self {
         let now = Instant::now();
         self.inherit(handed.sessions.iter().map(|session| Inherited::new(session, now)).collect());
-        if handed.endpoint.is_some() {
+        // A loopback endpoint is that of `rcond peer-paths`, which serves only peers without a configured one.
+        if handed.endpoint.is_some_and(|endpoint| !endpoint.ip().is_loopback() || self.configured.load().is_none()) {
             self.endpoint.store(handed.endpoint.map(Arc::new));
         }
         self
@@ -269,10 +271,36 @@ impl Peer {
         let known = self.configured.load();
         if known.as_deref() != endpoint.as_ref() {
             self.configured.store(endpoint.map(Arc::new));
-            if let Some(endpoint) = endpoint {
-                self.endpoint.store(Some(Arc::new(endpoint)));
+            // `rcond peer-paths` no longer manages this peer: the direct path that it has found stays.
+            let is_direct = known.is_none() && self.session().is_some() && self.endpoint().is_some_and(|at| !at.ip().is_loopback());
+            if let Some(endpoint) = endpoint.filter(|_| !is_direct) {
+                self.set_endpoint(endpoint);
             }
         }
+    }
+
+    /// Sends to `endpoint` from now on. A handshake that is outstanding starts again, as its initiation took the previous path.
+    pub(crate) fn switch_to(&self, endpoint: SocketAddr) -> Messages {
+        self.endpoint.store(Some(Arc::new(endpoint)));
+        self.forget_path_mtu();
+        self.with_tunn(CONTROL_MESSAGE, |tunn, scratch, messages| {
+            if tunn.is_handshake_in_progress() || tunn.current_session().is_none() {
+                collect(tunn.format_handshake_initiation(scratch, true), messages);
+            }
+        })
+        .0
+    }
+
+    fn set_endpoint(&self, endpoint: SocketAddr) {
+        let before = self.endpoint.swap(Some(Arc::new(endpoint)));
+        if before.is_some_and(|before| before.ip().is_loopback() != endpoint.ip().is_loopback()) {
+            self.forget_path_mtu();
+        }
+    }
+
+    fn forget_path_mtu(&self) {
+        *self.search.lock().unwrap_or_else(PoisonError::into_inner) = Search::default();
+        self.free_path();
     }
 
     /// Where to send to.
@@ -284,7 +312,7 @@ impl Peer {
     pub(crate) fn heard_from(&self, from: SocketAddr) {
         if self.endpoint() != Some(from) {
             tracing::info!(node = %self.node, endpoint = %from, "peer has a new address");
-            self.endpoint.store(Some(Arc::new(from)));
+            self.set_endpoint(from);
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
 
 use crate::lab::{DEADLINE, Lab, MTU, eventually, node, noise, possible, run, station, transfer};
 use nix::sys::socket::{setsockopt, sockopt};
-use rcon_packet::control::{Command, DropReason, Network, Reply, Request, Station, VERSION};
+use rcon_packet::control::{Command, DropReason, Endpoint, Network, Reply, Request, Station, VERSION};
 use rcon_types::{FailureKind, Mtu, Revision, Vni};
 
 #[test]
@@ -512,4 +512,31 @@ fn flows_are_spread_over_the_threads_of_a_large_host_and_keep_their_order() {
     for queue in [":5", ":6", ":7", ":8"] {
         assert!(qdiscs.iter().any(|qdisc| qdisc["parent"] == queue && qdisc["packets"].as_u64() >= Some(10)), "{qdiscs:?}");
     }
+}
+
+#[test]
+fn an_endpoint_that_was_set_stays_when_the_tables_name_one_again_unless_it_is_on_the_loopback() {
+    if !possible(&[]) {
+        return;
+    }
+    let lab = Lab::with_tunnels(2);
+    let [a, b] = &lab.hosts[..] else { unreachable!() };
+    let endpoint = || a.status().unwrap().peers[0].endpoint.unwrap();
+    let configured = endpoint();
+    let mut managed = lab.tables(0);
+    managed.peers[0].endpoint = None;
+    // The peer is stopped, so that none of its packets moves the endpoint.
+    b.while_stopped(|| {
+        let (translated, relayed) = ((configured.ip(), 40_000).into(), (Ipv4Addr::LOCALHOST, 40_000).into());
+        for (address, afterwards) in [(translated, translated), (relayed, configured)] {
+            a.apply(managed.clone());
+            eventually("the endpoint is set, with no packet of the peer under way", || {
+                assert_eq!(a.ask(Command::SetEndpoints(vec![Endpoint { public_key: b.public_key, address }])), Reply::EndpointsSet);
+                (endpoint() == address).then_some(())
+            });
+            a.apply(lab.tables(0));
+            assert_eq!(endpoint(), afterwards);
+        }
+    });
+    eventually("containers reach each other", || a.container.pings("10.0.0.2").then_some(()));
 }

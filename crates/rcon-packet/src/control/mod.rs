@@ -18,6 +18,8 @@ pub use tables::{
     MAX_NETWORKS, MAX_PEERS, MAX_STATIONS, MAX_TAP_NAME_BYTES, MTU_RANGE, Network, Origin, Peer, Station, Tables, TablesError, ValidTables,
 };
 
+use std::net::SocketAddr;
+
 use rcon_types::{Failure, Revision, Vni};
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +61,21 @@ pub enum Command {
     Handover,
     /// End. Answered with [`Reply::Stopping`]. The TAPs are persistent and stay.
     Stop,
+    /// Send to these peers at these addresses from now on, and forget their path MTUs; answered with [`Reply::EndpointsSet`].
+    ///
+    /// Unknown keys are ignored. The endpoints are not stored, and a peer that roams is followed as before. An older tunnel answers
+    /// with [`Reply::Failed`].
+    SetEndpoints(Vec<Endpoint>),
+}
+
+/// Where to send to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Endpoint {
+    /// The peer's key.
+    pub public_key: PublicKey,
+    /// The address.
+    pub address: SocketAddr,
 }
 
 /// The tunnel's answer to one request.
@@ -82,6 +99,8 @@ pub enum Reply {
     },
     /// The tunnel ends now.
     Stopping,
+    /// Packets go to the new endpoints.
+    EndpointsSet,
     /// The request was not carried out; nothing changed.
     Failed(Failure),
 }

@@ -51,7 +51,8 @@ fn refused(change: impl FnOnce(&mut Tables)) -> TablesError {
 
 #[test]
 fn messages_survive_the_socket() {
-    for command in [Command::SetTables(Box::new(tables())), Command::Status, Command::Handover, Command::Stop] {
+    let endpoints = Command::SetEndpoints(vec![Endpoint { public_key: PublicKey([2; 32]), address: ([127, 0, 0, 1], 40_000).into() }]);
+    for command in [Command::SetTables(Box::new(tables())), Command::Status, Command::Handover, Command::Stop, endpoints] {
         let request = Request::new(command);
         let bytes = encode(&request).unwrap();
         let (header, body) = bytes.split_first_chunk::<HEADER_BYTES>().unwrap();

@@ -77,3 +77,18 @@ fn a_response_is_repeated_until_the_peer_uses_the_session() {
     ours.note_received(0, 1);
     assert!(!ours.tick(later + HANDSHAKE_AGAIN).0.contains(&response));
 }
+
+#[test]
+fn a_switch_forgets_the_path_mtu_and_repeats_an_outstanding_handshake_at_once() {
+    let (ours, _) = peer(1, 2);
+    let first = ours.initiate();
+    ours.limit_path(1200);
+    let relayed = SocketAddr::from((Ipv4Addr::LOCALHOST, 40_000));
+    let again = ours.switch_to(relayed);
+    assert_eq!((ours.endpoint(), ours.path_limit()), (Some(relayed), None));
+    assert!(again.0.len() == 1 && again.0 != first.0);
+    ours.limit_path(1200);
+    ours.heard_from(([192, 0, 2, 2], 51820).into());
+    assert_eq!(ours.path_limit(), None, "roaming from a relay to a direct path is a switch, too");
+    assert_eq!(peer(3, 2).0.succeeding(&ours).endpoint(), ours.endpoint(), "a key rotation keeps the endpoint");
+}
