@@ -62,6 +62,7 @@ pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
         mesh_peers: mesh.peers,
         mesh_mtu: mesh.mtu,
         feature_level: feature_level(),
+        relays: state.relays_known_to(id),
     };
     sort(&mut set);
     Some(set)
@@ -153,6 +154,9 @@ pub fn peer(node: &v1::Node) -> v1::Peer {
         state: node.state,
         translated_address: Default::default(),
         public_key_digest: Default::default(),
+        behind_nat: description.behind_nat,
+        needs_relay: description.needs_relay,
+        supports_relay: node.supports_relay(),
     }
 }
 

@@ -36,6 +36,10 @@ pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectK
         let (old, new) = (managers(before), managers(after));
         out.managers = if old == new { Vec::new() } else { new };
     }
+    if keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster)) {
+        let (old, new) = (before.relays_known_to(id), after.relays_known_to(id));
+        out.relays = (old != new).then(|| new.unwrap_or_default());
+    }
     between.networks(keys, &mut out);
     between.endpoints(&mut out);
     between.peers(keys, &mut out);
@@ -235,6 +239,16 @@ mod tests {
             mtu: u32,
             ipv6: bool,
         },
+        /// The node reports whether it is behind NAT, and whether it needs relays for another reason.
+        NeedRelay {
+            node: u8,
+            behind_nat: bool,
+            blocked: bool,
+        },
+        ChooseRelay {
+            node: u8,
+            relay: bool,
+        },
         Promote {
             node: u8,
         },
@@ -276,6 +290,8 @@ mod tests {
             3 => (node.clone(), network.clone(), 0_usize..8).prop_map(|(node, network, meanwhile)| Event::Return { node, network, meanwhile }),
             1 => (node.clone(), any::<bool>()).prop_map(|(node, ready)| Event::Beat { node, ready }),
             1 => (node.clone(), 1_498_u32..1_501, any::<bool>()).prop_map(|(node, mtu, ipv6)| Event::Describe { node, mtu, ipv6 }),
+            2 => (node.clone(), any::<[bool; 2]>()).prop_map(|(node, [behind_nat, blocked])| Event::NeedRelay { node, behind_nat, blocked }),
+            1 => (node.clone(), any::<bool>()).prop_map(|(node, relay)| Event::ChooseRelay { node, relay }),
             1 => node.clone().prop_map(|node| Event::Promote { node }),
             1 => node.clone().prop_map(|node| Event::Demote { node }),
             1 => node.clone().prop_map(|node| Event::Remove { node }),
@@ -379,6 +395,15 @@ mod tests {
                     let data_address = if ipv6 { vec![0xfd; 16].into() } else { vec![10, 1, 1, number].into() };
                     let description = v1::NodeDescription { underlay_mtu: mtu, data_address, ..known };
                     Some(vec![Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(id), description: Some(description) })])
+                }
+                Event::NeedRelay { node: number, behind_nat, blocked } => {
+                    let id = node(number)?;
+                    let known = state.node(id)?.description.clone()?;
+                    let description = v1::NodeDescription { behind_nat, needs_relay: behind_nat || blocked, ..known };
+                    Some(vec![Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(id), description: Some(description) })])
+                }
+                Event::ChooseRelay { node: number, relay } => {
+                    Some(vec![Op::UpdateNodeSpec(v1::Node { relay, ..state.node(node(number)?)?.clone() })])
                 }
                 Event::Promote { node: number } => {
                     let id = node(number)?;

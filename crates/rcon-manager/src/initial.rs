@@ -48,6 +48,8 @@ pub struct Founding {
     pub data_path_port: u16,
     /// UDP port of encrypted overlays.
     pub encrypted_port: u16,
+    /// UDP and TCP port of relays; 0: the default.
+    pub relay_port: u16,
     /// Life of node certificates.
     pub certificate_life: Duration,
     /// What managers lock their disks with, if they are to.
@@ -70,6 +72,7 @@ impl Founding {
             vtep_pool: ipv4(100, 96, 12),
             data_path_port: DATA_PATH_PORT,
             encrypted_port: ENCRYPTED_PORT,
+            relay_port: 0,
             certificate_life: rcon_identity::DEFAULT_CERTIFICATE_LIFE,
             unlock_key: None,
             task_history_limit: None,
@@ -134,6 +137,7 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         vtep_pool: Some(convert::prefix_to_wire(founding.vtep_pool)),
         data_path_port: founding.data_path_port.into(),
         encrypted_port: founding.encrypted_port.into(),
+        relay_port: founding.relay_port.into(),
         root_certificates_pem: roots.to_pem().into(),
         ca_key_pkcs8: authority.key_pkcs8().to_vec().into(),
         certificate_life_s: founding.certificate_life.as_secs(),

@@ -85,6 +85,7 @@ pub fn delta(old: &v1::Assignments, new: &v1::Assignments) -> v1::AssignmentsDel
     (out.mesh_services, out.removed_mesh_services) = difference(&old.mesh_services, &new.mesh_services);
     (out.mesh_peers, out.removed_mesh_peers) = difference(&old.mesh_peers, &new.mesh_peers);
     out.mesh_mtu = Some(new.mesh_mtu).filter(|mtu| *mtu != old.mesh_mtu);
+    out.relays = (old.relays != new.relays).then(|| new.relays.clone().unwrap_or_default());
     out
 }
 
@@ -144,6 +145,7 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
     list::apply(&mut set.mesh_services, delta.mesh_services, delta.removed_mesh_services);
     list::apply(&mut set.mesh_peers, delta.mesh_peers, delta.removed_mesh_peers);
     set.mesh_mtu = delta.mesh_mtu.unwrap_or(set.mesh_mtu);
+    set.relays = delta.relays.or(set.relays).filter(|relays| *relays != v1::Relays::default());
     sort(&mut set);
     Ok(set)
 }
@@ -247,6 +249,7 @@ mod tests {
                 mesh_peers: managers.iter().map(|(number, version)| peer(*number, *version)).collect(),
                 mesh_mtu: own.try_into().unwrap(),
                 feature_level: 3,
+                relays: (own > 0).then(|| v1::Relays { port: own.try_into().unwrap(), ..Default::default() }),
             };
             sort(&mut set);
             set

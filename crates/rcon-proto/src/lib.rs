@@ -17,6 +17,7 @@ pub mod network_dns;
 pub mod pieces;
 pub mod ports;
 mod redacted;
+pub mod relays;
 pub mod secrets;
 pub mod services;
 pub mod volumes;

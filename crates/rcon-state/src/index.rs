@@ -23,6 +23,10 @@ pub(crate) struct Index {
     /// Nodes that other nodes send overlay packets to over IPv6.
     pub(crate) on_ipv6: OrdSet<NodeId>,
     pub(crate) down: OrdSet<NodeId>,
+    /// Nodes that need relays.
+    pub(crate) relay_users: OrdSet<NodeId>,
+    /// Nodes that are chosen as relays and can be one.
+    pub(crate) chosen_relays: OrdSet<NodeId>,
     pub(crate) network_names: OrdMap<String, NetworkId>,
     pub(crate) vnis: OrdMap<u32, NetworkId>,
     /// First address of every subnet; they never overlap.
@@ -57,8 +61,8 @@ pub(crate) fn prefixes(network: &v1::Network) -> impl Iterator<Item = IpNet> + '
 impl Index {
     /// Most writes of a node change its state or its labels, and leave its keys and names as they are.
     pub(crate) fn replace_node(&mut self, id: NodeId, old: &v1::Node, new: &v1::Node) {
-        if (&old.description, &old.public_key_digest, &old.vtep_address, &old.manager)
-            != (&new.description, &new.public_key_digest, &new.vtep_address, &new.manager)
+        if (&old.description, &old.public_key_digest, &old.vtep_address, &old.manager, old.relay)
+            != (&new.description, &new.public_key_digest, &new.vtep_address, &new.manager, new.relay)
         {
             self.remove_node(id, old);
             self.insert_node(id, new);
@@ -70,6 +74,8 @@ impl Index {
 
     pub(crate) fn insert_node(&mut self, id: NodeId, node: &v1::Node) {
         self.down.extend((node.state() == v1::NodeState::Down).then_some(id));
+        self.relay_users.extend(node.needs_relay().then_some(id));
+        self.chosen_relays.extend((node.relay && crate::relays::can_relay(node)).then_some(id));
         if let Some(description) = &node.description {
             self.hostnames.insert((description.hostname.clone(), id));
             if description.underlay_mtu > 0 {
@@ -93,6 +99,8 @@ impl Index {
 
     pub(crate) fn remove_node(&mut self, id: NodeId, node: &v1::Node) {
         self.down.remove(&id);
+        self.relay_users.remove(&id);
+        self.chosen_relays.remove(&id);
         if let Some(description) = &node.description {
             self.hostnames.remove(&(description.hostname.clone(), id));
             self.underlay_mtus.remove(&(description.underlay_mtu, id));

@@ -19,6 +19,7 @@ mod logins;
 mod lookup;
 mod mesh;
 mod recent;
+mod relays;
 mod secrets;
 mod snapshot;
 mod state;

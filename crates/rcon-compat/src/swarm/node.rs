@@ -41,6 +41,7 @@ impl NodeSpec {
             labels_remove: node.labels.keys().cloned().collect(),
             labels_add: self.labels,
             control_address: None,
+            relay: None,
         })
     }
 }

@@ -26,6 +26,7 @@ fn node_view(view: &mut v1::NodeView) {
         last_beat_ms: _,
         translated_address: _,
         out_of_reach: _,
+        relay_port: _,
     } = view;
     warning.clear();
 }

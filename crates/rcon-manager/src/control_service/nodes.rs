@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, relays, v1};
 use rcon_raft::{MembershipView, Participant};
 use rcon_state::State;
 use rcon_types::{Failure, NodeId, NodeState};
@@ -27,7 +27,7 @@ impl<'a> Sight<'a> {
         Self { admission: &shared.admission, membership: shared.replica.membership(), heard, own: shared.identity.node_id() }
     }
 
-    fn view(&self, id: NodeId, node: &v1::Node) -> v1::NodeView {
+    fn view(&self, state: &State, id: NodeId, node: &v1::Node) -> v1::NodeView {
         let heard = self.heard.get(&id);
         let participant = self.membership.participants.iter().find(|p| p.node_id == id);
         v1::NodeView {
@@ -39,6 +39,7 @@ impl<'a> Sight<'a> {
             translated_address: heard.and_then(|h| h.translated).map(convert::ip_bytes).unwrap_or_default(),
             out_of_reach: Vec::new(),
             warning: self.admission.warning(id).unwrap_or_default(),
+            relay_port: state.cluster().filter(|_| state.relay_nodes().any(|(relay, _)| relay == id)).map_or(0, relays::port),
         }
     }
 }
@@ -71,7 +72,7 @@ pub(super) fn lives(participant: &Participant, node: &v1::Node, from_leader: boo
 pub(crate) async fn list(shared: &Shared, stale: bool) -> Result<v1::ListNodesResponse, Failure> {
     let state = if stale { shared.replica.state() } else { shared.replica.read().await? };
     let sight = Sight::of(shared, heard_everywhere(shared).await);
-    let mut nodes: Vec<v1::NodeView> = state.nodes().map(|(id, node)| sight.view(id, node)).collect();
+    let mut nodes: Vec<v1::NodeView> = state.nodes().map(|(id, node)| sight.view(&state, id, node)).collect();
     nodes.sort_by(|a, b| hostname(a).cmp(hostname(b)));
     Ok(v1::ListNodesResponse { nodes, stale })
 }
@@ -94,7 +95,7 @@ pub(super) async fn view(shared: &Shared, state: &State, id: NodeId) -> Result<v
     };
     let sight = Sight::of(shared, heard);
     let node = state.node(id).ok_or_else(|| gone(id))?;
-    Ok(v1::NodeView { out_of_reach: out_of_reach(&sight.heard, id, state), ..sight.view(id, node) })
+    Ok(v1::NodeView { out_of_reach: out_of_reach(&sight.heard, id, state), ..sight.view(state, id, node) })
 }
 
 fn gone(id: NodeId) -> Failure {

@@ -97,6 +97,13 @@ fn check(cluster: &v1::Cluster) -> Result<(), Refusal> {
     if ports[0] == ports[1] || ports.iter().any(|port| u16::try_from(*port).unwrap_or(0) == 0) {
         return Err(Refusal::invalid("the two overlay UDP ports must differ and be from 1 to 65535"));
     }
+    if cluster.relay_port > u32::from(u16::MAX) {
+        return Err(Refusal::invalid(format!("{} is not a valid port", cluster.relay_port)));
+    }
+    if ports.contains(&cluster.relay_port) {
+        let refusal = Refusal::invalid(format!("relays and overlay networks cannot both use port {}/udp", cluster.relay_port));
+        return Err(refusal.hint("--relay-port must differ from --data-path-port and --encrypted-port"));
+    }
     if cluster.root_certificates_pem.len() > MAX_ROOT_CERTIFICATES || cluster.ca_key_pkcs8.len() > MAX_ROOT_CERTIFICATES {
         return Err(Refusal::invalid("the cluster's root certificates or key are too large"));
     }

@@ -76,6 +76,7 @@ impl Transition {
             availability: spec.availability,
             labels: spec.labels.clone(),
             name: spec.name.clone(),
+            relay: spec.relay,
             control_address_override: spec.control_address_override.clone(),
             ..node.as_ref().clone()
         };
@@ -139,11 +140,12 @@ impl Transition {
         for ids in endpoints {
             self.drop_endpoint(ids);
         }
-        let underlay = self.underlay();
+        self.tell_relays();
+        let (underlay, relays) = (self.underlay(), self.state.relays());
         self.state.nodes.remove(&id);
         self.state.index.remove_node(id, &node);
         self.remove_volume_inventory(id, hostname(&node));
-        self.dirty.everyone |= self.underlay() != underlay;
+        self.dirty.everyone |= self.underlay() != underlay || self.state.relays() != relays;
         let now = self.time_ms;
         let expired: Vec<NodeId> = self.state.tombstones.iter().filter(|(_, until)| **until < now).map(|(id, _)| *id).collect();
         for id in expired {
@@ -175,15 +177,24 @@ impl Transition {
         (self.state.smallest_underlay_mtu(), self.state.has_ipv6_underlay())
     }
 
+    /// Notes that the members have changed, which relays know. A member's VTEP address and key never change.
+    fn tell_relays(&mut self) {
+        self.dirty.nodes.extend(self.state.relay_nodes().map(|(id, _)| id));
+    }
+
     /// The only way in which a node is written.
     fn write_node(&mut self, id: NodeId, node: v1::Node) -> v1::written::Object {
         let node = v1::Node { version: self.index, ..node };
-        let underlay = self.underlay();
+        let (underlay, relays) = (self.underlay(), self.state.relays());
         let old = self.state.nodes.insert(id, Arc::new(node.clone()));
         match &old {
             Some(old) => self.state.index.replace_node(id, old, &node),
             None => self.state.index.insert_node(id, &node),
         }
+        if old.is_none() {
+            self.tell_relays();
+        }
+        self.dirty.everyone |= self.state.relays() != relays;
         self.dirty.everyone |= self.underlay() != underlay || as_manager(old.as_deref()) != as_manager(Some(&node));
         if old.is_some_and(|old| is_same_to_peers(&old, &node)) {
             self.dirty.keys.insert(ObjectKey::Node(id));

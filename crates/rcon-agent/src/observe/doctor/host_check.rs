@@ -49,6 +49,7 @@ pub async fn check_host(net: &HostNet, peers: &Peers) -> Result<v1::HostCheck, F
         peer_addresses,
         bridges: desired.bridges.values().filter(|bridge| bridge.has_egress()).map(|bridge| bridge.device.clone()).collect(),
         probes,
+        ..Default::default()
     })
 }
 

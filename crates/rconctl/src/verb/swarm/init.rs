@@ -93,6 +93,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         autolock: args.autolock,
         unlock_key: String::new(),
         task_history_limit: args.task_history_limit,
+        relay_port: 0,
     };
     let made = answer(agent.swarm().init(made)).await?;
     warnings(&made.warnings);

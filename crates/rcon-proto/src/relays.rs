@@ -1,0 +1,78 @@
+//! The rules for relays that managers, nodes and clients share: the port, who can be a relay, and which pairs of nodes use them.
+
+use crate::v1;
+
+/// The feature level that brought relays.
+pub const RELAYS_LEVEL: u32 = 6;
+/// The UDP and TCP port of relays, unless the cluster sets another.
+pub const DEFAULT_RELAY_PORT: u16 = 51821;
+/// The most relays of a cluster: a node keeps a connection to each.
+pub const MAX_RELAYS: usize = 8;
+
+/// The port of a cluster's relays. Where an overlay already has the default, it is the next one that none has.
+#[must_use]
+pub fn port(cluster: &v1::Cluster) -> u32 {
+    let is_free = |port: &u32| ![cluster.data_path_port, cluster.encrypted_port].contains(port);
+    match cluster.relay_port {
+        0 => (u32::from(DEFAULT_RELAY_PORT)..=u32::from(u16::MAX)).find(is_free).unwrap_or_default(),
+        port => port,
+    }
+}
+
+/// The port on which the node that has these assignments is a relay now.
+#[must_use]
+pub fn served_port(set: &v1::Assignments) -> Option<u16> {
+    let (node, relays) = set.node.as_ref().zip(set.relays.as_ref())?;
+    u16::try_from(relays.port).ok().filter(|_| relays.nodes.iter().any(|relay| relay.node_id == node.id))
+}
+
+/// Whether the direct path between a node and its peer cannot be relied on, so that `rcond peer-paths` chooses their path. Both ends come
+/// to the same result.
+#[must_use]
+pub fn is_managed(own: &v1::Node, peer: &v1::Peer) -> bool {
+    own.id != peer.node_id && own.supports_relay() && peer.supports_relay && (own.needs_relay() || peer.needs_relay)
+}
+
+impl v1::Node {
+    /// Whether its release can use a relay, and be one.
+    #[must_use]
+    pub fn supports_relay(&self) -> bool {
+        self.description.as_ref().is_some_and(|described| described.feature_level >= RELAYS_LEVEL)
+    }
+
+    /// Whether it has reported that it is behind NAT.
+    #[must_use]
+    pub fn is_behind_nat(&self) -> bool {
+        self.description.as_ref().is_some_and(|described| described.behind_nat)
+    }
+
+    /// Whether it has reported that it needs relays.
+    #[must_use]
+    pub fn needs_relay(&self) -> bool {
+        self.description.as_ref().is_some_and(|described| described.needs_relay)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_port_gives_way_to_the_ports_of_overlays() {
+        let of = |data_path_port, encrypted_port, relay_port| {
+            port(&v1::Cluster { data_path_port, encrypted_port, relay_port, ..Default::default() })
+        };
+        assert_eq!([of(4789, 51820, 0), of(4789, 51821, 0), of(51822, 51821, 0), of(4789, 51821, 443)], [51821, 51822, 51823, 443]);
+    }
+
+    #[test]
+    fn a_pair_is_managed_if_both_support_relays_and_one_needs_them() {
+        let managed = |feature_level, own_needs, supports_relay, needs_relay| {
+            let description = Some(v1::NodeDescription { feature_level, needs_relay: own_needs, ..Default::default() });
+            let own = v1::Node { id: vec![1; 16].into(), description, ..Default::default() };
+            is_managed(&own, &v1::Peer { node_id: vec![2; 16].into(), supports_relay, needs_relay, ..Default::default() })
+        };
+        assert!(managed(6, true, true, false) && managed(6, false, true, true));
+        assert!(!managed(6, false, true, false) && !managed(6, true, false, false) && !managed(5, false, true, true));
+    }
+}

@@ -1,0 +1,63 @@
+//! Which nodes are relays, and what each node is told of them.
+
+use std::net::SocketAddr;
+
+use rcon_proto::{convert, relays, v1};
+use rcon_types::NodeId;
+
+use crate::State;
+
+impl State {
+    /// Whether any node needs relays. Until then none runs.
+    #[must_use]
+    pub fn needs_relays(&self) -> bool {
+        !self.index.relay_users.is_empty()
+    }
+
+    /// The nodes that are relays now: those that are chosen, else the managers.
+    pub fn relay_nodes(&self) -> impl Iterator<Item = (NodeId, &v1::Node)> {
+        let chosen = self.index.chosen_relays.iter().filter_map(|id| Some((*id, self.node(*id)?)));
+        let managers = self.managers().filter(|(_, node)| self.index.chosen_relays.is_empty() && can_relay(node));
+        chosen.chain(managers).take(if self.needs_relays() { relays::MAX_RELAYS } else { 0 })
+    }
+
+    /// The relays as they are in the assignments of `node`.
+    #[must_use]
+    pub fn relays_known_to(&self, node: NodeId) -> Option<v1::Relays> {
+        let mut known = self.relays()?;
+        if self.relay_nodes().any(|(id, _)| id == node) {
+            known.members = self.nodes().map(|(_, node)| member(node)).collect();
+        }
+        Some(known)
+    }
+
+    /// What every node knows of the relays.
+    pub(crate) fn relays(&self) -> Option<v1::Relays> {
+        let cluster = self.cluster().filter(|_| self.needs_relays())?;
+        let mut nodes: Vec<v1::Relay> = self.relay_nodes().map(|(_, node)| relay(node)).collect();
+        nodes.sort_by(|a, b| a.node_id.cmp(&b.node_id));
+        Some(v1::Relays { port: relays::port(cluster), nodes, members: Vec::new() })
+    }
+}
+
+pub(crate) fn can_relay(node: &v1::Node) -> bool {
+    node.supports_relay() && !node.is_behind_nat()
+}
+
+/// A node that has nothing but a session with a manager reaches its control address, and may not reach its data address.
+fn relay(node: &v1::Node) -> v1::Relay {
+    let described = node.description.as_ref();
+    let control = [node.control_address_override.as_str(), described.map_or("", |described| described.control_address.as_str())];
+    let control = control.into_iter().find_map(|address| address.parse::<SocketAddr>().ok());
+    let data_address = || described.map(|described| described.data_address.clone()).unwrap_or_default();
+    v1::Relay {
+        node_id: node.id.clone(),
+        hostname: described.map(|described| described.hostname.clone()).unwrap_or_default(),
+        address: control.map_or_else(data_address, |address| convert::ip_bytes(address.ip())),
+        public_key_digest: node.public_key_digest.clone(),
+    }
+}
+
+fn member(node: &v1::Node) -> v1::RelayMember {
+    v1::RelayMember { node_id: node.id.clone(), vtep_address: node.vtep_address.clone(), public_key_digest: node.public_key_digest.clone() }
+}
