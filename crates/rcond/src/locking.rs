@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::Write,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -21,6 +21,9 @@ const RETRY: Duration = Duration::from_secs(5);
 
 /// In the Raft directory: the version of the cluster's settings that the lock has followed.
 const FOLLOWED: &str = "lock-version";
+
+/// Held while a version is followed. A request and the loop in the background follow the same change at once.
+static FOLLOWING: Mutex<()> = Mutex::new(());
 
 /// The files that a lock seals.
 pub struct Locked {
@@ -48,6 +51,7 @@ impl Locked {
     /// The same unless later settings than those of `version` were followed already. Raft does not sync what it knows to be committed: after a loss
     /// of power the state is an earlier one until there is a leader, and the keys must not lie open meanwhile.
     fn set_as_of(&self, version: u64, key: Option<&UnlockKey>) -> Result<(), Failure> {
+        let _following = FOLLOWING.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.raft.join(FOLLOWED);
         let followed = fs::read_to_string(&path).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
         if version < followed {
@@ -128,6 +132,26 @@ mod tests {
             locked.store.lock().unlock(&key).unwrap();
             locked.set_as_of(version, None).unwrap();
             assert_eq!(restart().store.lock().is_locked(), stays, "version {version}");
+        }
+    }
+
+    #[test]
+    fn a_change_that_is_followed_twice_at_once_is_complete_when_either_returns() {
+        let data = tempfile::tempdir().unwrap();
+        let locked = Locked { store: Arc::new(IdentityStore::open(data.path()).unwrap()), raft: data.path().join("raft") };
+        fs::create_dir(&locked.raft).unwrap();
+        let key = UnlockKey::generate().unwrap();
+        for version in 1..=20 {
+            let (key, start) = ((version % 2 == 1).then_some(&key), std::sync::Barrier::new(4));
+            std::thread::scope(|threads| {
+                for _ in 0..4 {
+                    threads.spawn(|| {
+                        start.wait();
+                        locked.set_as_of(version, key).unwrap();
+                        assert_eq!(locked.store.lock().exists(), key.is_some(), "version {version}");
+                    });
+                }
+            });
         }
     }
 }
