@@ -165,7 +165,8 @@ fn a_demoted_manager_goes_on_as_a_worker_and_raises_no_alarm() {
         Ok(())
     });
     let log = std::fs::read_to_string(cluster.lab.daemon_log("h3")).unwrap();
-    assert!(!log.contains(" ERROR ") && !log.contains(" WARN "), "{log}");
+    let alarms: Vec<&str> = log.lines().filter(|line| line.contains(" ERROR ") || line.contains(" WARN ")).collect();
+    assert!(alarms.is_empty(), "{alarms:?}\n{log}");
 }
 
 #[test]

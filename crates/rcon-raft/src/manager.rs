@@ -172,12 +172,15 @@ impl Manager {
         let mut halted = self.context.applied.halted();
         loop {
             tokio::select! {
-                // A core that was told to stop has not failed.
                 biased;
                 _ = closing.wait_for(|closing| *closing) => break,
                 _ = halted.wait_for(Option::is_some) => break,
                 () = self.keep_reserve() => {}
                 why = self.follow_core() => {
+                    // A core that was told to stop has not failed. That may have happened after the first branch was polled.
+                    if *self.closing.borrow() {
+                        break;
+                    }
                     tracing::error!(%why, "Raft failed on this manager; restarting it");
                     self.down.store(Arc::new(why));
                     self.context.disk.drop_ballast();
