@@ -46,6 +46,7 @@ mod manager_connections;
 mod manual;
 mod mesh;
 mod names;
+mod nat;
 mod network_flags;
 mod network_plugins;
 mod node_roles;

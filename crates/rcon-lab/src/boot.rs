@@ -92,9 +92,13 @@ impl Lab {
 }
 
 impl Locked {
-    /// The first process of a host that is on, or of the fabric.
+    /// The first process of a host that is on, of a router, or of the fabric.
     pub fn running(&self, name: &str) -> Result<ProcessId, LabError> {
-        let init = if name == FABRIC { self.record.fabric } else { self.host(name)?.init };
+        let init = match self.record.router(name) {
+            Some(router) => Some(router),
+            None if name == FABRIC => self.record.fabric,
+            None => self.host(name)?.init,
+        };
         init.filter(ProcessId::is_alive).ok_or_else(|| LabError::HostState {
             name: name.to_owned(),
             state: "powered off",
@@ -107,7 +111,18 @@ impl Locked {
 pub(crate) fn boot_fabric(locked: &Locked) -> Result<ProcessId, LabError> {
     let cgroups = locked.record.cgroups.child(FABRIC);
     let directory = make_directory(locked.host_directory(FABRIC))?;
-    boot(locked, &cgroups, plan(FABRIC, &cgroups, &directory, network::fabric_sysctls())?)
+    let mut sysctls = network::fabric_sysctls();
+    if !locked.record.sites.is_empty() {
+        sysctls.extend(network::routing_sysctls());
+    }
+    boot(locked, &cgroups, plan(FABRIC, &cgroups, &directory, sysctls)?)
+}
+
+/// Makes a router's namespaces, still without interfaces.
+pub(crate) fn boot_router(locked: &Locked, name: &str) -> Result<ProcessId, LabError> {
+    let cgroups = locked.record.cgroups.child(name);
+    let directory = make_directory(locked.host_directory(name))?;
+    boot(locked, &cgroups, plan(name, &cgroups, &directory, [network::host_sysctls(), network::routing_sysctls()].concat())?)
 }
 
 /// Makes a host and plugs it in; its daemon is not started.

@@ -26,7 +26,7 @@ const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbi
 const DAEMON_ENVIRONMENT: [&str; 4] = ["RCON_LOG", "RUST_BACKTRACE", "HOME", "TMPDIR"];
 
 impl Lab {
-    /// A command that runs `program` on the host (or on the fabric): in all its namespaces and cgroups, with `rconctl` on the PATH
+    /// A command that runs `program` on the host (or on the fabric, or a router): in all its namespaces and cgroups, with `rconctl` on the PATH
     /// and talking to that host's agent. Arguments may be added; input, output and exit status are the program's.
     pub fn command(&self, host: &str, program: &str) -> Result<Command, LabError> {
         let locked = self.lock()?;
@@ -165,7 +165,7 @@ fn running(locked: &Locked, host: &str) -> Result<Vec<Running>, LabError> {
 }
 
 fn is_virtual(locked: &Locked, host: &str) -> Result<bool, LabError> {
-    Ok(host != FABRIC && matches!(locked.host(host)?.options.machine, Machine::Virtual(_)))
+    Ok(host != FABRIC && locked.record.router(host).is_none() && matches!(locked.host(host)?.options.machine, Machine::Virtual(_)))
 }
 
 fn daemon_name(daemon: &Daemon) -> String {

@@ -16,6 +16,7 @@ use crate::cgroup::{self, CgroupTree};
 use crate::error::LabError;
 use crate::faults::{Direction, Faults};
 use crate::limits;
+use crate::nat::{self, Site, SiteRecord};
 use crate::network;
 use crate::options::{LabName, LabOptions, Machine};
 use crate::process::ProcessId;
@@ -53,8 +54,10 @@ pub struct HostStatus {
     pub netns: Option<PathBuf>,
     /// The machine's number of its first process, or of the emulator; `None` while it is powered off.
     pub pid: Option<i32>,
-    /// Its address on the fabric.
+    /// Its address on the fabric, or on the LAN of its site.
     pub address: std::net::Ipv4Addr,
+    /// The public address of its site; `None` if it is not behind NAT.
+    pub public_address: Option<std::net::Ipv4Addr>,
     /// Path of its `rcond`'s socket as the machine sees it; `None` while it is powered off, and of a virtual machine.
     pub socket: Option<PathBuf>,
     /// Its `rcond`'s data directory, a path of the machine too unless it is a virtual one.
@@ -135,11 +138,13 @@ impl Lab {
         let hosts = locked.record.hosts.iter().map(|host| {
             let pid = host.init.filter(ProcessId::is_alive).map(|init| init.pid);
             let inside = pid.filter(|_| host.options.machine == Machine::Namespaces);
+            let site = locked.record.sites.iter().find(|record| Some(record.site) == host.options.site);
             HostStatus {
                 name: host.name.clone(),
                 netns: inside.map(network::namespace_of),
                 pid,
                 address: host.ipv4,
+                public_address: site.map(SiteRecord::public_address),
                 socket: inside.map(daemon::socket_seen_from_outside),
                 data_dir: locked.data_directory(host),
             }
@@ -160,8 +165,9 @@ impl Lab {
         self.change_faults(hosts, |faults, hosts| faults.lose(hosts, percent))
     }
 
-    /// Ends all partitions and losses.
+    /// Ends all partitions and losses, and the isolation of sites.
     pub fn heal(&self) -> Result<(), LabError> {
+        nat::set_isolated(self.lock()?.fabric()?, false)?;
         self.change_faults(&[], |faults, _| {
             *faults = Faults::default();
             Ok(())
@@ -236,6 +242,7 @@ impl Locked {
         self.record.fabric = Some(fabric);
         self.save()?;
         network::lay_fabric(fabric.pid, self.record.mtu)?;
+        nat::bring_up(self)?;
         for position in 0..self.record.hosts.len() {
             boot::boot_host(self, position)?;
         }
@@ -264,8 +271,11 @@ impl Locked {
 }
 
 fn plan(options: &LabOptions, binaries: &Binaries) -> Result<Record, LabError> {
-    let hosts = options.hosts.iter().enumerate().map(|(position, options)| {
-        let (ipv4, ipv6) = network::addresses(position + 1);
+    let all = &options.hosts;
+    let hosts = all.iter().enumerate().map(|(position, options)| {
+        let (on_fabric, ipv6) = network::addresses(position + 1);
+        let earlier = all[..position].iter().filter(|host| host.site == options.site).count();
+        let ipv4 = options.site.map_or(on_fabric, |site| site.host_address(earlier));
         HostRecord { name: format!("h{}", position + 1), options: options.clone(), ipv4, ipv6, init: None, frozen: false }
     });
     Ok(Record {
@@ -277,6 +287,7 @@ fn plan(options: &LabOptions, binaries: &Binaries) -> Result<Record, LabError> {
         fabric: None,
         hosts: hosts.collect(),
         faults: Faults::default(),
+        sites: Site::all_of(all)?.into_iter().map(|site| SiteRecord { site, changes: 0, routers: Vec::new() }).collect(),
     })
 }
 
@@ -290,6 +301,7 @@ fn lost_record(name: &LabName) -> Result<Record, LabError> {
         fabric: None,
         hosts: Vec::new(),
         faults: Faults::default(),
+        sites: Vec::new(),
     })
 }
 

@@ -9,6 +9,8 @@
 //! A host may also be a virtual machine with a kernel of its own ([`VirtualMachine`]), where the machine's lacks something; it may have a
 //! [Debian](debian) of its own, too, whose init runs the agent.
 //!
+//! A host may be at a [`Site`]: in a LAN behind a router with NAT.
+//!
 //! [`Lab`] makes the hosts, runs commands on them and inflicts their faults; [`capture`] records and judges what the fabric carries.
 
 mod binaries;
@@ -26,6 +28,7 @@ mod faults;
 mod lab;
 pub mod limits;
 mod load;
+mod nat;
 pub mod network;
 pub mod nginx;
 mod options;
@@ -44,6 +47,7 @@ pub use error::LabError;
 pub use faults::Direction;
 pub use lab::{FabricStatus, HostStatus, Lab, Status};
 pub use load::{Load, LoadReport};
+pub use nat::{Nat, Site};
 pub use nginx::Nginx;
 pub use options::{DIRECTORY_VARIABLE, Daemon, DataDisk, HostOptions, ID_VARIABLE, LabName, LabOptions, Machine};
 pub use vm::{FileSystem, VirtualMachine};

@@ -23,6 +23,8 @@ pub const ERRAND_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Hosts of one lab; their addresses end in 11 and up.
 pub const MOST_HOSTS: usize = 200;
+/// Sites of one lab; each has ten public addresses of one /24.
+pub const MOST_SITES: u8 = 24;
 /// The smallest disk, in MiB: ext4's own structures and a Raft log's ballast fit.
 pub const SMALLEST_DISK_MIB: u64 = 8;
 /// The disk of a virtual machine that is given none, in MiB; it takes only what is written.

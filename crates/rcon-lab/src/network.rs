@@ -9,6 +9,7 @@ use std::process::Command;
 use crate::command;
 use crate::error::LabError;
 use crate::faults::Faults;
+use crate::nat::Site;
 use crate::record::HostRecord;
 use crate::vm;
 
@@ -55,6 +56,11 @@ pub(crate) fn fabric_sysctls() -> Vec<(String, String)> {
     all
 }
 
+/// What makes a namespace route IPv4, after the settings of a host or of the fabric.
+pub(crate) fn routing_sysctls() -> Vec<(String, String)> {
+    settings(&[("net/ipv4/ip_forward", "1")])
+}
+
 fn settings(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
@@ -77,20 +83,35 @@ pub(crate) fn lay_fabric(fabric: i32, mtu: u32) -> Result<(), LabError> {
 
 /// Plugs a host in.
 pub(crate) fn plug(fabric: i32, host: &HostRecord, init: i32, mtu: u32) -> Result<(), LabError> {
-    let (name, mtu) = (&host.name, host.options.mtu.unwrap_or(mtu));
+    let (name, mtu, bridge) = (&host.name, host.options.mtu.unwrap_or(mtu), bridge_of(host));
     ip(
         fabric,
         &format!(
             "link add {name} mtu {mtu} type veth peer name {INTERFACE} mtu {mtu} netns {init}\n\
-             link set {name} master {BRIDGE}\n\
+             link set {name} master {bridge}\n\
              link set {name} up\n"
         ),
     )?;
     ip(init, &interface_batch(host, mtu))
 }
 
+/// The bridge that a host is plugged into.
+fn bridge_of(host: &HostRecord) -> String {
+    host.options.site.map_or_else(|| BRIDGE.to_owned(), Site::bridge)
+}
+
 /// What sets up the interface of a host, inside.
 pub(crate) fn interface_batch(host: &HostRecord, mtu: u32) -> String {
+    if let Some(site) = host.options.site {
+        return format!(
+            "link set lo up\n\
+             link set {INTERFACE} mtu {mtu} up\n\
+             addr add {}/24 dev {INTERFACE}\n\
+             route add default via {}\n",
+            host.ipv4,
+            site.gateway()
+        );
+    }
     format!(
         "link set lo up\n\
          link set {INTERFACE} mtu {mtu} up\n\
@@ -103,13 +124,14 @@ pub(crate) fn interface_batch(host: &HostRecord, mtu: u32) -> String {
 }
 
 /// Makes a virtual machine's port, and beside the fabric the line by which it takes commands.
-pub(crate) fn add_taps(fabric: i32, name: &str, mtu: u32, commands_gateway: Ipv4Addr) -> Result<(), LabError> {
+pub(crate) fn add_taps(fabric: i32, host: &HostRecord, mtu: u32, commands_gateway: Ipv4Addr) -> Result<(), LabError> {
+    let (name, bridge) = (&host.name, bridge_of(host));
     let commands = vm::commands_device(name);
     ip(
         fabric,
         &format!(
             "tuntap add dev {name} mode tap\n\
-             link set {name} mtu {mtu} master {BRIDGE} up\n\
+             link set {name} mtu {mtu} master {bridge} up\n\
              tuntap add dev {commands} mode tap\n\
              addr add {commands_gateway}/30 dev {commands}\n\
              link set {commands} up\n"
@@ -128,13 +150,19 @@ pub(crate) fn unplug(fabric: i32, name: &str) -> Result<(), LabError> {
 
 /// Makes the fabric suffer `faults` and no others.
 pub(crate) fn inflict(fabric: i32, faults: &Faults) -> Result<(), LabError> {
-    let mut nft = Command::new("nft");
-    nft.args(["-f", "-"]);
-    command::in_network_namespace(&mut nft, &namespace_of(fabric))?;
-    command::run_with_input(&mut nft, &faults.ruleset()).map(drop)
+    nft(fabric, &faults.ruleset())
 }
 
-fn ip(pid: i32, batch: &str) -> Result<(), LabError> {
+/// Loads nftables rules in the network namespace of a process.
+pub(crate) fn nft(pid: i32, rules: &str) -> Result<(), LabError> {
+    let mut nft = Command::new("nft");
+    nft.args(["-f", "-"]);
+    command::in_network_namespace(&mut nft, &namespace_of(pid))?;
+    command::run_with_input(&mut nft, rules).map(drop)
+}
+
+/// Runs `ip` commands, one a line, in the network namespace of a process.
+pub(crate) fn ip(pid: i32, batch: &str) -> Result<(), LabError> {
     let mut ip = Command::new("ip");
     ip.args(["-batch", "-"]);
     command::in_network_namespace(&mut ip, &namespace_of(pid))?;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
 use crate::limits;
+use crate::nat::Site;
 use crate::vm::{self, VirtualMachine};
 
 /// Names the directory that labs are kept in.
@@ -52,6 +53,9 @@ pub struct HostOptions {
     /// Where its `rcond` and `rcon-shim` are, if they are not the lab's.
     #[serde(default)]
     pub programs: Option<PathBuf>,
+    /// The LAN behind NAT that it is in; `None`: it is on the fabric itself.
+    #[serde(default)]
+    pub site: Option<Site>,
 }
 
 /// What a host is made of.
@@ -150,6 +154,7 @@ impl LabOptions {
         if self.hosts.is_empty() || self.hosts.len() > limits::MOST_HOSTS {
             return Err(LabError::Invalid(format!("a lab has 1 to {} hosts, not {}", limits::MOST_HOSTS, self.hosts.len())));
         }
+        Site::all_of(&self.hosts)?;
         for host in &self.hosts {
             if matches!(host.data, DataDisk::Small { mebibytes } | DataDisk::WriteBack { mebibytes } if mebibytes < limits::SMALLEST_DISK_MIB)
             {
@@ -183,6 +188,7 @@ impl Default for HostOptions {
             mtu: None,
             environment: Vec::new(),
             programs: None,
+            site: None,
         }
     }
 }

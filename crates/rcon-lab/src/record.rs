@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::cgroup::CgroupTree;
 use crate::error::LabError;
 use crate::faults::Faults;
+use crate::nat::SiteRecord;
 use crate::options::HostOptions;
 use crate::process::ProcessId;
 
@@ -37,6 +38,9 @@ pub(crate) struct Record {
     pub hosts: Vec<HostRecord>,
     /// What it is made to suffer.
     pub faults: Faults,
+    /// Its LANs behind NAT.
+    #[serde(default)]
+    pub sites: Vec<SiteRecord>,
 }
 
 /// A host, as it was when the record was last written.
@@ -79,6 +83,11 @@ impl Record {
             fs::rename(&draft, &path)
         };
         write().map_err(|error| LabError::file("write", &path, error))
+    }
+
+    /// The first process of the router with this name.
+    pub fn router(&self, name: &str) -> Option<ProcessId> {
+        self.sites.iter().flat_map(|site| &site.routers).find(|(known, _)| known == name).map(|(_, init)| *init)
     }
 
     /// Whether it is up and nobody forgot to take it down.

@@ -5,5 +5,6 @@ mod disk;
 mod faults;
 mod hosts;
 mod leftovers;
+mod nat;
 mod support;
 mod vm;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use rcon_lab::{Daemon, DataDisk, Direction, HostOptions, Lab, LabError, LabName, LabOptions, Machine, VirtualMachine, wait};
+use rcon_lab::{Daemon, DataDisk, Direction, HostOptions, Lab, LabError, LabName, LabOptions, Machine, Nat, Site, VirtualMachine, wait};
 
 /// A lab and the command to run on it.
 #[derive(Debug, Args)]
@@ -22,9 +22,9 @@ pub struct LabArgs {
 pub enum Verb {
     /// Create the hosts and start rcond on each
     Up(Up),
-    /// Run a command on a host (or on `fabric`), with its input, output and exit status
+    /// Run a command on a host (or on `fabric` or a router), with its input, output and exit status
     Exec {
-        /// h1, h2, … or fabric
+        /// h1, h2, …, fabric, or the router of a site: r1, r2, …
         host: String,
         /// The command and its arguments
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "CMD")]
@@ -60,7 +60,14 @@ pub enum Verb {
         #[arg(required = true)]
         hosts: Vec<String>,
     },
-    /// End all partitions and packet loss
+    /// Drop all packets between sites behind NAT, until heal
+    IsolateSites,
+    /// Give the router of a site another public address
+    ChangeAddress {
+        /// 1 for the first --site, and so on
+        site: u8,
+    },
+    /// End all partitions, packet loss and isolation of sites
     Heal,
     /// Show the hosts and their state
     Status {
@@ -80,6 +87,12 @@ pub struct Up {
     /// Number of additional hosts that are virtual machines: slow, but with their own kernel
     #[arg(long, value_name = "N", default_value_t = 0)]
     vms: usize,
+    /// Add a site behind NAT with one more host, or with N: masquerade, masquerade-open, random, fully-random, udp-blocked or double
+    #[arg(long = "site", value_name = "ROUTER[:N]", value_parser = parse_site)]
+    sites: Vec<(Nat, u8)>,
+    /// Give all sites the same private addresses
+    #[arg(long)]
+    same_subnet: bool,
     /// Give each host's data directory a disk of its own of this size, in MiB
     #[arg(long, value_name = "N")]
     disk_mib: Option<u64>,
@@ -124,6 +137,8 @@ fn on_lab(lab: &Lab, verb: Verb) -> anyhow::Result<ExitCode> {
         Verb::Thaw { host } => lab.thaw(&host)?,
         Verb::Partition { hosts, one_way } => lab.partition(&names(&hosts), if one_way { Direction::OneWay } else { Direction::Both })?,
         Verb::Loss { percent, hosts } => lab.lose(&names(&hosts), percent)?,
+        Verb::IsolateSites => lab.isolate_sites()?,
+        Verb::ChangeAddress { site } => println!("{}", lab.change_public_address(site)?),
         Verb::Heal => lab.heal()?,
         Verb::Status { json } => print_status(lab, json)?,
     }
@@ -134,6 +149,10 @@ fn bring_up(name: LabName, up: &Up) -> anyhow::Result<()> {
     let mut options = LabOptions::new(name, up.hosts);
     let machine = Machine::Virtual(VirtualMachine::default());
     options.hosts.extend(vec![HostOptions { machine, ..HostOptions::default() }; up.vms]);
+    for (number, &(nat, hosts)) in (1..=u8::MAX).zip(&up.sites) {
+        let site = Site { number, nat, subnet: if up.same_subnet { 1 } else { number } };
+        options.hosts.extend(vec![site.host(); hosts.into()]);
+    }
     options.mtu = up.mtu;
     for host in &mut options.hosts {
         if up.no_daemon {
@@ -144,6 +163,12 @@ fn bring_up(name: LabName, up: &Up) -> anyhow::Result<()> {
         }
     }
     bring_up_with(&options)
+}
+
+fn parse_site(text: &str) -> anyhow::Result<(Nat, u8)> {
+    let (nat, hosts) = text.split_once(':').unwrap_or((text, "1"));
+    let hosts: std::num::NonZeroU8 = hosts.parse().with_context(|| format!("`{hosts}` is no number of hosts"))?;
+    Ok((nat.parse()?, hosts.get()))
 }
 
 /// Makes a lab and says what is there.
@@ -160,10 +185,15 @@ fn print_status(lab: &Lab, json: bool) -> anyhow::Result<()> {
     }
     println!("lab `{}` in {}, fabric {}", lab.name().id, lab.directory().display(), status.fabric.netns.display());
     println!("{:<6} {:<8} {:<12} {:<40} DATA", "HOST", "PID", "ADDRESS", "SOCKET");
-    for host in status.hosts {
+    for host in &status.hosts {
         let pid = host.pid.map_or("off".to_owned(), |pid| pid.to_string());
-        let socket = host.socket.map_or("-".to_owned(), |socket| socket.display().to_string());
+        let socket = host.socket.as_ref().map_or("-".to_owned(), |socket| socket.display().to_string());
         println!("{:<6} {pid:<8} {:<12} {socket:<40} {}", host.name, host.address, host.data_dir.display());
+    }
+    for host in &status.hosts {
+        if let Some(public) = host.public_address {
+            println!("{} is behind NAT, with the public address {public}", host.name);
+        }
     }
     Ok(())
 }

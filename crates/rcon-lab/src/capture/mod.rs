@@ -13,7 +13,7 @@ mod socket;
 mod tls;
 
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 
@@ -26,6 +26,7 @@ use crate::error::LabError;
 use crate::lab::Lab;
 use crate::limits;
 use crate::network;
+use crate::options::Machine;
 
 /// A recording that is going on.
 #[derive(Debug)]
@@ -54,16 +55,33 @@ impl Lab {
         self.listen(|socket, stopped| socket.record(stopped, limits::CAPTURE_BYTES)).map(Capture)
     }
 
+    /// Begins to record all interfaces in the network namespace of a host, its loopback too. Not for a virtual machine.
+    pub fn capture_on(&self, host: &str) -> Result<Capture, LabError> {
+        let locked = self.lock()?;
+        if locked.host(host)?.options.machine != Machine::Namespaces {
+            return Err(LabError::Invalid(format!("`{host}` is a virtual machine, whose interfaces cannot be captured")));
+        }
+        let namespace = network::namespace_of(locked.running(host)?.pid);
+        Self::listen_in(namespace, |socket, stopped| socket.with_loopback().record(stopped, limits::CAPTURE_BYTES)).map(Capture)
+    }
+
     /// Has a thread hear all ports until it is stopped.
     fn listen<T: Send + 'static>(
         &self,
         hear: impl FnOnce(PacketSocket, &OwnedFd) -> Result<T, LabError> + Send + 'static,
     ) -> Result<Listening<T>, LabError> {
         let fabric = network::namespace_of(self.lock()?.fabric()?);
+        Self::listen_in(fabric, hear)
+    }
+
+    fn listen_in<T: Send + 'static>(
+        namespace: PathBuf,
+        hear: impl FnOnce(PacketSocket, &OwnedFd) -> Result<T, LabError> + Send + 'static,
+    ) -> Result<Listening<T>, LabError> {
         let (stopped, stop) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| LabError::system("create a pipe", error))?;
         let (tell_begun, begun) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().name("capture".into()).spawn(move || {
-            let socket = match PacketSocket::open(&fabric) {
+            let socket = match PacketSocket::open(&namespace) {
                 Ok(socket) => socket,
                 Err(error) => {
                     // The receiver is told by the closed channel and asks the thread itself.

@@ -37,6 +37,7 @@ const KIND_MASK: u8 = 0x0f;
 pub struct PacketSocket {
     descriptor: OwnedFd,
     names: HashMap<i32, String>,
+    hears_loopback: bool,
 }
 
 impl PacketSocket {
@@ -55,7 +56,12 @@ impl PacketSocket {
         let descriptor = unsafe { OwnedFd::from_raw_fd(raw) };
         set_option(&descriptor, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1).map_err(|_| failed())?;
         set_option(&descriptor, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, SOCKET_BUFFER).map_err(|_| failed())?;
-        Ok(Self { descriptor, names: HashMap::new() })
+        Ok(Self { descriptor, names: HashMap::new(), hears_loopback: false })
+    }
+
+    /// Makes it hear the loopback interface too.
+    pub fn with_loopback(self) -> Self {
+        Self { hears_loopback: true, ..self }
     }
 
     /// Records until the other end of `stopped` is closed.
@@ -127,7 +133,7 @@ impl PacketSocket {
             return Ok(Some(Received::Unreadable));
         }
         let port = self.names.entry(address.sll_ifindex).or_insert_with(|| name_of(address.sll_ifindex)).clone();
-        if port == BRIDGE || port == "lo" || vm::is_commands_device(&port) {
+        if port == BRIDGE || (port == "lo" && !self.hears_loopback) || vm::is_commands_device(&port) {
             return Ok(Some(Received::NotOfAPort));
         }
         let direction = if address.sll_pkttype == libc::PACKET_OUTGOING { Direction::ToHost } else { Direction::FromHost };

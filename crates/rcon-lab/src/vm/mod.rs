@@ -125,7 +125,7 @@ pub(crate) fn power_on(locked: &Locked, position: usize, machine: VirtualMachine
     let shared = vec![locked.record.binaries.clone(), kernel.modules.clone(), locked.directory.clone()];
     let seen = if system.is_some() { Files::Shared(shared) } else { Files::All };
     let initramfs = initramfs::make(&directory, &kernel, &locked.record.binaries.join("rcon-lab-host"), &seen, &plan)?;
-    network::add_taps(fabric, &host.name, mtu, commands_gateway(position))?;
+    network::add_taps(fabric, host, mtu, commands_gateway(position))?;
     let hardware = qemu::Hardware {
         name: host.name.clone(),
         number: position as u8 + 1,
