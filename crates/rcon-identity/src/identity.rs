@@ -21,7 +21,7 @@ use rustls::{
 };
 
 use crate::{
-    ALPN, CertificateChain, IdentityError, JoinToken, Membership, NodeKey, PeerIdentity, RootBundle,
+    ALPN, CertificateChain, Credentials, IdentityError, JoinToken, Membership, NodeKey, PeerIdentity, RootBundle,
     certificate::Validity,
     verifier::{ClientVerifier, JoiningVerifier, ServerVerifier},
 };
@@ -105,6 +105,13 @@ impl Identity {
     #[must_use]
     pub fn roots(&self) -> RootBundle {
         self.current.load().roots.clone()
+    }
+
+    /// The key, certificate and roots in use, for a helper process of this node.
+    #[must_use]
+    pub fn credentials(&self) -> Credentials {
+        let current = self.current.load();
+        Credentials::new(&self.key, &current.certificate, &current.roots)
     }
 
     /// A request (DER) for the next certificate of the same key.

@@ -10,6 +10,7 @@ mod atomic_file;
 pub mod authority;
 mod base36;
 pub mod certificate;
+mod credentials;
 pub mod error;
 pub mod identity;
 pub mod key;
@@ -25,6 +26,7 @@ mod handshake_tests;
 
 pub use authority::{CertificateAuthority, DEFAULT_CERTIFICATE_LIFE, MINIMUM_CERTIFICATE_LIFE, Subject};
 pub use certificate::{CertificateChain, PeerIdentity, RootBundle};
+pub use credentials::Credentials;
 pub use error::IdentityError;
 pub use identity::{Identity, joining_config};
 pub use key::{KeyDigest, NodeKey, WireGuardKey};
