@@ -42,7 +42,6 @@ mod threads;
 mod timers;
 mod transmit;
 mod tunnel;
-mod udp;
 mod wg_socket;
 
 pub use error::TunnelError;
@@ -57,6 +56,7 @@ use nix::sys::{
     signal::{SigSet, SigmaskHow, Signal, pthread_sigmask},
     signalfd::{SfdFlags, SignalFd},
 };
+use rcon_udp as udp;
 
 /// Runs the tunnel until it is told to stop (SIGTERM, SIGINT, [`Stop`](rcon_packet::control::Command::Stop)) or has handed over.
 ///

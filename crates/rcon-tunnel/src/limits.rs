@@ -2,6 +2,8 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+pub(crate) use rcon_udp::{MAX_RUNS, MAX_UDP_PAYLOAD, MAX_UDP_SEGMENTS, RECEIVE_SLOT, RECEIVE_SLOTS};
+
 /// How often the timers of all peers are looked at. WireGuard's own are whole seconds.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 
@@ -37,9 +39,6 @@ pub(crate) const PEER_LANES: u32 = 8;
 /// Stations of all networks that have their lanes on the TAPs; frames for more wait in the common one.
 pub(crate) const STEERED_STATIONS: u32 = 1 << 16;
 
-/// Bytes of a lane's send and receive buffer; the kernel doubles it (socket(7)).
-pub(crate) const SOCKET_BUFFER: libc::c_int = 8 << 20;
-
 /// The range of the limit on a lane's bytes in flight: from two large frames to 1.5 ms at 20 Gbit/s. With the reserve for peers that are down, which
 /// has the same maximum, and the multicast of all threads, it stays below the send buffer, so that no send blocks.
 pub(crate) const IN_FLIGHT_BYTES: RangeInclusive<usize> = 128 << 10..=4 << 20;
@@ -55,27 +54,13 @@ pub(crate) const SENT_BETWEEN_LOOKS: usize = 64 << 10;
 /// What a datagram takes of it beyond its bytes, at about the most.
 pub(crate) const DATAGRAM_OVERHEAD: usize = 1 << 10;
 
-/// Most bytes of one UDP send over IPv4: 65,535 less the IP and UDP headers.
-pub(crate) const MAX_UDP_PAYLOAD: usize = 65_507;
-
-/// Most segments of one send (`UDP_MAX_SEGMENTS` in `include/linux/udp.h` before Linux 6.9).
-pub(crate) const MAX_UDP_SEGMENTS: usize = 64;
-
 /// Bytes of sealed messages that are gathered before they are sent: one 64 KiB frame in segments, with room for a second start.
 pub(crate) const SEND_BUFFER: usize = 160 << 10;
-
-/// Most sends of one system call.
-pub(crate) const MAX_RUNS: usize = 64;
 
 /// Bytes for one frame from a TAP: virtio header, Ethernet with tags, 64 KiB.
 pub(crate) const FRAME_BUFFER: usize = 10 + 22 + (64 << 10);
 
-/// Bytes for one receive: the kernel never merges beyond 64 KiB.
-pub(crate) const RECEIVE_SLOT: usize = 64 << 10;
-
-/// Receives of one system call while they are small; when the kernel merges, fewer, so that a batch stays in the cache.
-pub(crate) const RECEIVE_SLOTS: usize = 64;
-/// Receives of one system call while they are large.
+/// Receives of one system call while the kernel merges: fewer, so that a batch stays in the cache.
 pub(crate) const RECEIVE_SLOTS_MERGED: usize = 4;
 /// What counts as large: bytes in each receive, on average.
 pub(crate) const MERGED_RECEIVE: usize = 16 << 10;

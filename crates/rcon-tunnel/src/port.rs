@@ -39,14 +39,15 @@ impl Port {
     /// Goes on with the sockets that a predecessor has passed on, and binds those that are missing.
     pub(crate) fn open(number: u16, inherited: Vec<OwnedFd>) -> Result<Self, TunnelError> {
         let failed = |operation| move |source| TunnelError::Udp { operation, port: number, source };
-        let mut sockets = inherited.into_iter().take(LANES).map(|fd| UdpSocket::adopt(fd, number)).collect::<Result<Vec<_>, _>>()?;
+        let mut sockets =
+            inherited.into_iter().take(LANES).map(UdpSocket::adopt).collect::<Result<Vec<_>, _>>().map_err(failed("adopt"))?;
         if sockets.is_empty() {
             // Or it would quietly share the port with another program that has it.
-            sockets.push(UdpSocket::bind(number, Sharing::Alone)?);
+            sockets.push(UdpSocket::bind(number, Sharing::Alone).map_err(failed("bind"))?);
         }
         sockets[0].share().map_err(failed("share"))?;
         while sockets.len() < LANES {
-            sockets.push(UdpSocket::bind(number, Sharing::WithOthers)?);
+            sockets.push(UdpSocket::bind(number, Sharing::WithOthers).map_err(failed("bind"))?);
         }
         let common = &mut sockets[Lane::COMMON.number()];
         common.sort_by(&LANE_OF_DATAGRAM).map_err(failed("set up"))?;
@@ -74,7 +75,7 @@ mod tests {
 
     /// As after a predecessor that had one socket.
     fn port() -> Port {
-        let only = UdpSocket::bind(0, Sharing::Alone).unwrap().duplicate();
+        let only = UdpSocket::bind(0, Sharing::Alone).unwrap().duplicate().unwrap();
         Port::open(only.local_addr().unwrap().port(), vec![only.into()]).unwrap()
     }
 

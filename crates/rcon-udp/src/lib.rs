@@ -1,4 +1,4 @@
-//! A UDP socket towards the other nodes: many datagrams in one system call, both ways.
+//! A UDP socket that moves many datagrams in one system call, both ways (GSO and GRO). The tunnel and the relay path share it.
 //!
 //! One IPv6 socket that takes IPv4 too, or an IPv4 one where the host has no IPv6. Datagrams get fragmented only where that is asked for:
 //! when a path is too small for a packet whose sender cannot be told to make smaller ones.
@@ -8,17 +8,25 @@
 use std::{
     io,
     mem::{MaybeUninit, size_of},
-    net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6},
     os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
     sync::{Mutex, Once, PoisonError},
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use crate::{
-    TunnelError,
-    limits::{RECEIVE_SLOT, RECEIVE_SLOTS, SOCKET_BUFFER},
-};
+/// Bytes of a socket's send and receive buffer; the kernel doubles it (socket(7)).
+const SOCKET_BUFFER: libc::c_int = 8 << 20;
+/// Most bytes of one UDP send over IPv4: 65,535 less the IP and UDP headers.
+pub const MAX_UDP_PAYLOAD: usize = 65_507;
+/// Most segments of one send (`UDP_MAX_SEGMENTS` in `include/linux/udp.h` before Linux 6.9).
+pub const MAX_UDP_SEGMENTS: usize = 64;
+/// Most sends of one system call.
+pub const MAX_RUNS: usize = 64;
+/// Bytes for one receive: the kernel never merges beyond 64 KiB.
+pub const RECEIVE_SLOT: usize = 64 << 10;
+/// Most receives of one system call.
+pub const RECEIVE_SLOTS: usize = 64;
 
 /// Socket options of `include/uapi/linux/udp.h`.
 const UDP_SEGMENT: libc::c_int = 103;
@@ -26,7 +34,7 @@ const UDP_GRO: libc::c_int = 104;
 
 /// The socket.
 #[derive(Debug)]
-pub(crate) struct UdpSocket {
+pub struct UdpSocket {
     fd: OwnedFd,
     v6: bool,
     send_flags: libc::c_int,
@@ -36,60 +44,63 @@ pub(crate) struct UdpSocket {
 
 /// Whether a port may have sockets already (`SO_REUSEPORT`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sharing {
+pub enum Sharing {
+    /// Binding fails if the port is in use.
     Alone,
+    /// It joins the sockets that share the port.
     WithOthers,
 }
 
 /// Datagrams of one size for one receiver (the last may be shorter), lying one after the other.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Run<'a> {
-    pub(crate) to: SocketAddr,
-    pub(crate) bytes: &'a [u8],
+pub struct Run<'a> {
+    /// The receiver.
+    pub to: SocketAddr,
+    /// All of the datagrams.
+    pub bytes: &'a [u8],
     /// Bytes of each datagram.
-    pub(crate) size: usize,
+    pub size: usize,
 }
 
 /// Datagrams of one sender, as the kernel has merged them.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Received {
-    pub(crate) from: SocketAddr,
+pub struct Received {
+    /// The sender.
+    pub from: SocketAddr,
     /// Where in the buffer they start.
-    pub(crate) start: usize,
+    pub start: usize,
     /// Bytes of all of them.
-    pub(crate) len: usize,
+    pub len: usize,
     /// Bytes of each, the last may be shorter; never 0.
-    pub(crate) size: usize,
+    pub size: usize,
 }
 
 impl UdpSocket {
     /// A socket bound to the port on every address.
-    pub(crate) fn bind(port: u16, sharing: Sharing) -> Result<Self, TunnelError> {
-        let failed = |operation| move |source| TunnelError::Udp { operation, port, source };
+    pub fn bind(port: u16, sharing: Sharing) -> io::Result<Self> {
         let (fd, v6) = match socket(libc::AF_INET6) {
             Ok(fd) => (fd, true),
-            Err(error) if error.raw_os_error() == Some(libc::EAFNOSUPPORT) => (socket(libc::AF_INET).map_err(failed("open"))?, false),
-            Err(error) => return Err(failed("open")(error)),
+            Err(error) if error.raw_os_error() == Some(libc::EAFNOSUPPORT) => (socket(libc::AF_INET)?, false),
+            Err(error) => return Err(error),
         };
         if v6 {
-            set_option(&fd, libc::IPPROTO_IPV6, libc::IPV6_V6ONLY, 0).map_err(failed("set up"))?;
+            set_option(&fd, libc::IPPROTO_IPV6, libc::IPV6_V6ONLY, 0)?;
         }
-        let socket = Self::new(fd, v6).map_err(failed("set up"))?;
+        let socket = Self::new(fd, v6)?;
         if sharing == Sharing::WithOthers {
-            socket.share().map_err(failed("share"))?;
+            socket.share()?;
         }
         let any = if v6 { SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)) } else { SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)) };
         let (name, len) = sockaddr(any, v6);
         // SAFETY: the descriptor is open; `name` holds `len` bytes of an address and lives longer than the call.
-        check(unsafe { libc::bind(socket.fd.as_raw_fd(), (&raw const name).cast(), len) }).map_err(failed("bind"))?;
+        check(unsafe { libc::bind(socket.fd.as_raw_fd(), (&raw const name).cast(), len) })?;
         Ok(socket)
     }
 
-    /// A socket that a predecessor has passed on.
-    pub(crate) fn adopt(fd: OwnedFd, port: u16) -> Result<Self, TunnelError> {
-        let failed = |source| TunnelError::Udp { operation: "adopt", port, source };
-        let v6 = get_option(&fd, libc::SOL_SOCKET, libc::SO_DOMAIN).map_err(failed)? == libc::AF_INET6;
-        Self::new(fd, v6).map_err(failed)
+    /// Sets up a bound socket: one that a predecessor has passed on, or one of the standard library.
+    pub fn adopt(fd: OwnedFd) -> io::Result<Self> {
+        let v6 = get_option(&fd, libc::SOL_SOCKET, libc::SO_DOMAIN)? == libc::AF_INET6;
+        Self::new(fd, v6)
     }
 
     fn new(fd: OwnedFd, v6: bool) -> io::Result<Self> {
@@ -100,11 +111,7 @@ impl UdpSocket {
 
     fn set_up(&self) -> io::Result<()> {
         self.may_fragment(false)?;
-        for (forced, plain) in [(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF), (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF)] {
-            // Without CAP_NET_ADMIN over the host the smaller one has to do.
-            set_option(&self.fd, libc::SOL_SOCKET, forced, SOCKET_BUFFER)
-                .or_else(|_| set_option(&self.fd, libc::SOL_SOCKET, plain, SOCKET_BUFFER))?;
-        }
+        self.set_buffers(SOCKET_BUFFER)?;
         if let Err(error) = set_option(&self.fd, libc::IPPROTO_UDP, UDP_GRO, 1) {
             static SAID: Once = Once::new();
             SAID.call_once(|| tracing::warn!(%error, "this kernel does not support UDP GRO (UDP_GRO, Linux 5.0); the tunnel is slower"));
@@ -112,13 +119,22 @@ impl UdpSocket {
         Ok(())
     }
 
+    /// Sets the size of the send and of the receive buffer.
+    pub fn set_buffers(&self, bytes: libc::c_int) -> io::Result<()> {
+        for (forced, plain) in [(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF), (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF)] {
+            // Without CAP_NET_ADMIN over the host the smaller one has to do.
+            set_option(&self.fd, libc::SOL_SOCKET, forced, bytes).or_else(|_| set_option(&self.fd, libc::SOL_SOCKET, plain, bytes))?;
+        }
+        Ok(())
+    }
+
     /// Lets more sockets of this user be bound to its port.
-    pub(crate) fn share(&self) -> io::Result<()> {
+    pub fn share(&self) -> io::Result<()> {
         set_option(&self.fd, libc::SOL_SOCKET, libc::SO_REUSEPORT, 1)
     }
 
     /// Has a program choose among the sockets of its port for each datagram that comes (`SO_ATTACH_REUSEPORT_CBPF` in socket(7)).
-    pub(crate) fn sort_by(&self, program: &[libc::sock_filter]) -> io::Result<()> {
+    pub fn sort_by(&self, program: &[libc::sock_filter]) -> io::Result<()> {
         let value = libc::sock_fprog { len: program.len() as u16, filter: program.as_ptr().cast_mut() };
         let (fd, len) = (self.fd.as_raw_fd(), size_of_val(&value) as libc::socklen_t);
         // SAFETY: the descriptor is open; the value and the instructions that it points to are only read, and live longer than the call.
@@ -126,24 +142,25 @@ impl UdpSocket {
     }
 
     /// From now on what finds the send buffer full is refused.
-    pub(crate) fn never_wait(&mut self) {
+    pub fn never_wait(&mut self) {
         self.send_flags = libc::MSG_DONTWAIT;
     }
 
     /// Whether half of the send buffer is free.
-    pub(crate) fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         poll(&mut [PollFd::new(self.fd.as_fd(), PollFlags::POLLOUT)], PollTimeout::ZERO) != Ok(0)
     }
 
     /// Bytes of the send buffer that belong to datagrams which have not left the host (`SIOCOUTQ` in udp(7)).
-    pub(crate) fn bytes_in_flight(&self) -> usize {
+    pub fn bytes_in_flight(&self) -> usize {
         let mut bytes: libc::c_int = 0;
         // SAFETY: the descriptor is open; the request, which is SIOCOUTQ by its other name, writes one int, which lives longer than the call.
         let asked = check(unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TIOCOUTQ as _, &raw mut bytes) });
         asked.ok().and_then(|()| usize::try_from(bytes).ok()).unwrap_or(0)
     }
 
-    fn may_fragment(&self, may: bool) -> io::Result<()> {
+    /// Whether datagrams that are too large for the path are fragmented; at first they are refused.
+    pub fn may_fragment(&self, may: bool) -> io::Result<()> {
         let (v4, v6) =
             if may { (libc::IP_PMTUDISC_DONT, libc::IPV6_PMTUDISC_DONT) } else { (libc::IP_PMTUDISC_DO, libc::IPV6_PMTUDISC_DO) };
         // With IPv6 the first of these is for the IPv4 traffic of the same socket.
@@ -152,7 +169,7 @@ impl UdpSocket {
     }
 
     /// As [`UdpSocket::send`], whatever the path carries; each run must be one datagram.
-    pub(crate) fn send_in_fragments(&self, runs: &[Run<'_>]) -> (usize, io::Result<()>) {
+    pub fn send_in_fragments(&self, runs: &[Run<'_>]) -> (usize, io::Result<()>) {
         let _held = self.fragmenting.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(error) = self.may_fragment(true) {
             return (0, Err(error));
@@ -165,21 +182,37 @@ impl UdpSocket {
     }
 
     /// The same socket, as the standard library knows it.
-    #[cfg(test)]
-    pub(crate) fn duplicate(&self) -> std::net::UdpSocket {
-        self.fd.try_clone().unwrap().into()
+    pub fn duplicate(&self) -> io::Result<std::net::UdpSocket> {
+        self.fd.try_clone().map(Into::into)
     }
 
     /// Sends the runs in order, each as one message that the kernel cuts. Returns how many were sent; `Err` says why the next
     /// one was not.
-    pub(crate) fn send(&self, runs: &[Run<'_>]) -> (usize, io::Result<()>) {
-        const BATCH: usize = crate::limits::MAX_RUNS;
+    pub fn send(&self, runs: &[Run<'_>]) -> (usize, io::Result<()>) {
+        self.send_from(None, runs)
+    }
+
+    /// As [`UdpSocket::send`], from one of the host's addresses, which must be of the receivers' family; routing chooses it otherwise.
+    pub fn send_from(&self, source: Option<IpAddr>, runs: &[Run<'_>]) -> (usize, io::Result<()>) {
+        const BATCH: usize = MAX_RUNS;
         let mut sent = 0;
         for batch in runs.chunks(BATCH) {
             let mut messages: [libc::mmsghdr; BATCH] = zeroed_headers();
             let mut parts = [const { SendParts::new() }; BATCH];
             for ((message, part), run) in messages.iter_mut().zip(&mut parts).zip(batch) {
                 part.fill(&mut message.msg_hdr, run, self.v6);
+                match source {
+                    Some(IpAddr::V4(ip)) => {
+                        let ipi_spec_dst = libc::in_addr { s_addr: u32::from(ip).to_be() };
+                        let value = libc::in_pktinfo { ipi_ifindex: 0, ipi_spec_dst, ipi_addr: libc::in_addr { s_addr: 0 } };
+                        part.add_control(&mut message.msg_hdr, (libc::IPPROTO_IP, libc::IP_PKTINFO), value);
+                    }
+                    Some(IpAddr::V6(ip)) => {
+                        let value = libc::in6_pktinfo { ipi6_addr: libc::in6_addr { s6_addr: ip.octets() }, ipi6_ifindex: 0 };
+                        part.add_control(&mut message.msg_hdr, (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO), value);
+                    }
+                    None => {}
+                }
             }
             let mut done = 0;
             while done < batch.len() {
@@ -203,7 +236,7 @@ impl UdpSocket {
     }
 
     /// The largest IP packet that the path to `to` carries, as far as the kernel knows.
-    pub(crate) fn path_mtu(&self, to: SocketAddr) -> io::Result<u32> {
+    pub fn path_mtu(&self, to: SocketAddr) -> io::Result<u32> {
         let (family, level, option) = match to {
             SocketAddr::V4(_) => (libc::AF_INET, libc::IPPROTO_IP, libc::IP_MTU),
             SocketAddr::V6(_) => (libc::AF_INET6, libc::IPPROTO_IPV6, libc::IPV6_MTU),
@@ -230,10 +263,10 @@ struct SendParts {
     control: Control,
 }
 
-/// Room for one control message with an integer, aligned as its header.
+/// Room for two control messages, one with an integer and one with a source address, aligned as its header.
 #[derive(Clone, Copy)]
 #[repr(align(8))]
-struct Control(#[expect(dead_code, reason = "only the kernel and the CMSG functions look inside")] [u8; 32]);
+struct Control([u8; 64]);
 
 impl SendParts {
     const fn new() -> Self {
@@ -241,7 +274,7 @@ impl SendParts {
             // SAFETY: plain data, for which all zeros is a value.
             name: unsafe { MaybeUninit::zeroed().assume_init() },
             iov: libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 },
-            control: Control([0; 32]),
+            control: Control([0; 64]),
         }
     }
 
@@ -255,24 +288,31 @@ impl SendParts {
         header.msg_iov = &raw mut self.iov;
         header.msg_iovlen = 1;
         if run.bytes.len() > run.size {
-            let size = u16::try_from(run.size).unwrap_or(u16::MAX);
-            header.msg_control = (&raw mut self.control).cast();
-            // SAFETY: CMSG_SPACE only computes; a control message with two bytes of data fits into `Control`.
-            header.msg_controllen = unsafe { libc::CMSG_SPACE(2) } as _;
-            // SAFETY: the header has room for a control message, as set just above, so the pointers stay inside `Control`.
-            unsafe {
-                let control = libc::CMSG_FIRSTHDR(header);
-                (*control).cmsg_level = libc::IPPROTO_UDP;
-                (*control).cmsg_type = UDP_SEGMENT;
-                (*control).cmsg_len = libc::CMSG_LEN(2) as _;
-                libc::CMSG_DATA(control).cast::<u16>().write_unaligned(size);
-            }
+            self.add_control(header, (libc::IPPROTO_UDP, UDP_SEGMENT), u16::try_from(run.size).unwrap_or(u16::MAX));
+        }
+    }
+
+    /// Appends a control message to those of `header`.
+    fn add_control<T: Copy>(&mut self, header: &mut libc::msghdr, (level, kind): (libc::c_int, libc::c_int), value: T) {
+        let len = size_of::<T>() as libc::c_uint;
+        // SAFETY: CMSG_SPACE only computes.
+        let (used, space) = (header.msg_controllen, unsafe { libc::CMSG_SPACE(len) } as usize);
+        assert!(used + space <= self.control.0.len());
+        header.msg_control = (&raw mut self.control).cast();
+        header.msg_controllen = used + space;
+        // SAFETY: the message fits into `Control`, as checked above, and is aligned, because `used` is a sum of values of CMSG_SPACE.
+        unsafe {
+            let control = header.msg_control.byte_add(used).cast::<libc::cmsghdr>();
+            (*control).cmsg_level = level;
+            (*control).cmsg_type = kind;
+            (*control).cmsg_len = libc::CMSG_LEN(len) as _;
+            libc::CMSG_DATA(control).cast::<T>().write_unaligned(value);
         }
     }
 }
 
 /// Memory for receiving many datagrams in one call.
-pub(crate) struct ReceiveBuffer {
+pub struct ReceiveBuffer {
     arena: Vec<u8>,
     names: Vec<libc::sockaddr_in6>,
     controls: Vec<Control>,
@@ -281,13 +321,20 @@ pub(crate) struct ReceiveBuffer {
     received: Vec<Received>,
 }
 
+impl Default for ReceiveBuffer {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl ReceiveBuffer {
-    pub(crate) fn new() -> Self {
+    /// An empty buffer. Only the part that is used becomes resident.
+    pub fn new() -> Self {
         Self {
             arena: vec![0; RECEIVE_SLOT * RECEIVE_SLOTS],
             // SAFETY: plain data, for which all zeros is a value.
             names: vec![unsafe { std::mem::zeroed() }; RECEIVE_SLOTS],
-            controls: vec![Control([0; 32]); RECEIVE_SLOTS],
+            controls: vec![Control([0; 64]); RECEIVE_SLOTS],
             iovs: vec![libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; RECEIVE_SLOTS],
             messages: zeroed_headers::<RECEIVE_SLOTS>().to_vec(),
             received: Vec::with_capacity(RECEIVE_SLOTS),
@@ -295,7 +342,7 @@ impl ReceiveBuffer {
     }
 
     /// Takes the datagrams that are there, up to `slots` receives, and waits for none.
-    pub(crate) fn receive(&mut self, socket: &UdpSocket, slots: usize) -> io::Result<(&mut [u8], &[Received])> {
+    pub fn receive(&mut self, socket: &UdpSocket, slots: usize) -> io::Result<(&mut [u8], &[Received])> {
         let slots = slots.min(RECEIVE_SLOTS);
         self.received.clear();
         for index in 0..slots {
@@ -456,9 +503,20 @@ mod tests {
     }
 
     #[test]
+    fn a_run_leaves_from_the_address_that_was_asked_for() {
+        let (a, b) = (UdpSocket::bind(0, Sharing::Alone).unwrap(), std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let source = IpAddr::from([127, 0, 0, 7]);
+        a.send_from(Some(source), &[Run { to: b.local_addr().unwrap(), bytes: &[1; 150], size: 100 }]).1.unwrap();
+        for expected in [100, 50] {
+            let (len, from) = b.recv_from(&mut [0; 200]).unwrap();
+            assert_eq!((len, from.ip()), (expected, source));
+        }
+    }
+
+    #[test]
     fn a_run_arrives_as_its_datagrams() {
         let (a, b) = (UdpSocket::bind(0, Sharing::Alone).unwrap(), UdpSocket::bind(0, Sharing::Alone).unwrap());
-        let port = b.duplicate().local_addr().unwrap().port();
+        let port = b.duplicate().unwrap().local_addr().unwrap().port();
         let bytes: Vec<u8> = (0..250_u8).collect();
         let run = Run { to: (Ipv4Addr::LOCALHOST, port).into(), bytes: &bytes, size: 100 };
         assert_eq!(a.send(&[run, run]).0, 2);

@@ -1,0 +1,13 @@
+//! The relay for nodes that cannot reach each other (`rcond peer-relay`).
+//!
+//! A member connects with mutual TLS. That connection yields the keys that authenticate its UDP datagrams, and carries its packets where UDP
+//! gets no answer. Packets are opaque, and addressed by the VTEP address of another member. The relay has no key of their contents, and
+//! forwards them only to an address at which a member has proven that it receives.
+//!
+//! `rcond` sends the members and the node's credentials over the [`control`] socket; nothing is written to disk. Plain threads and
+//! non-blocking sockets; GSO and GRO batches stay whole.
+
+pub mod control;
+pub mod limits;
+
+pub use rcon_identity::Credentials;
