@@ -9,6 +9,7 @@ use std::{
     path::PathBuf,
 };
 
+pub use rcon_peer_relay::Credentials;
 use rcon_types::{Failure, FailureKind, NodeId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
@@ -70,6 +71,8 @@ pub struct Tables {
     pub peers: Vec<Peer>,
     /// The relays, at most [`limits::MAX_RELAYS`]. This node's own relay is reached over the loopback, whatever its address here.
     pub relays: Vec<Relay>,
+    /// This node's TLS identity; absent while the node is locked, when only direct paths are used.
+    pub credentials: Option<Credentials>,
 }
 
 /// A WireGuard implementation, and how its endpoints are read and set.
