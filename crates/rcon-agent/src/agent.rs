@@ -47,6 +47,7 @@ use crate::{
         doctor::{DiagnosisParts, DiagnosisService, DoctorService},
         figures::{self, Figures},
         health::Health,
+        paths::PathReporter,
         sample::Sampler,
     },
     operations::{
@@ -299,6 +300,7 @@ impl Wiring {
             membership: self.membership.clone(),
             members: members.clone(),
             hostname: self.facts.hostname.clone(),
+            paths: self.paths(),
         });
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
         options.containers.fill(operations, self.sampler(operations), self.peers.clone(), self.ledger.clone());
@@ -330,10 +332,22 @@ impl Wiring {
         Sampler { containers: operations.containers.clone(), figures: self.figures(), health: self.health() }
     }
 
+    fn paths(&self) -> PathReporter {
+        PathReporter { networking: self.networking.clone(), membership: self.membership.clone(), peers: self.peers.clone() }
+    }
+
     fn figures(&self) -> Figures {
         let AgentOptions { net, engine, side, version, .. } = &self.options;
         let logs = self.log_forwarder.counters();
-        Figures { version, logs, net: net.clone(), networking: self.networking.clone(), engine: engine.clone(), side: side.clone() }
+        Figures {
+            version,
+            logs,
+            net: net.clone(),
+            networking: self.networking.clone(),
+            engine: engine.clone(),
+            side: side.clone(),
+            paths: self.paths(),
+        }
     }
 }
 

@@ -26,6 +26,7 @@ pub mod network_spec;
 mod observe;
 mod peer_client;
 mod random;
+mod reachability;
 mod recovery;
 mod replica;
 mod reports;

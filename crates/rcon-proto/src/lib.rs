@@ -16,6 +16,7 @@ pub mod mounts;
 pub mod network_dns;
 pub mod pieces;
 pub mod ports;
+pub mod reachability;
 mod redacted;
 pub mod relays;
 pub mod secrets;

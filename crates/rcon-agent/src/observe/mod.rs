@@ -3,4 +3,5 @@
 pub mod doctor;
 pub mod figures;
 pub mod health;
+pub mod paths;
 pub mod sample;

@@ -121,6 +121,8 @@ pub const REBALANCE_SERVICE: Rule = rule("Services", "Rebalance", ADMINISTRATORS
 pub const REMOVE_SERVICE: Rule = rule("Services", "Remove", ADMINISTRATORS);
 /// Shows one service.
 pub const INSPECT_SERVICE: Rule = rule("Services", "Inspect", ADMINISTRATORS);
+/// Predicts which paths between nodes services lack.
+pub const PREDICT_PATHS: Rule = rule("Services", "PredictPaths", ADMINISTRATORS);
 /// Lists services in batches.
 pub const LIST_SERVICES: Rule = rule("Services", "List", ADMINISTRATORS);
 /// Lists tasks in batches.
@@ -210,6 +212,7 @@ pub const TABLE: &[Rule] = &[
     REBALANCE_SERVICE,
     REMOVE_SERVICE,
     INSPECT_SERVICE,
+    PREDICT_PATHS,
     LIST_SERVICES,
     LIST_TASKS,
     VOLUME_MOVED,

@@ -10,6 +10,7 @@ use rcon_types::{Failure, NodeId, NodeState};
 use crate::{
     admission::Admission,
     liveness::core::Heard,
+    reachability::Reachability,
     reports::{heard_everywhere, heard_of},
     shared::Shared,
 };
@@ -42,13 +43,6 @@ impl<'a> Sight<'a> {
             relay_port: state.cluster().filter(|_| state.relay_nodes().any(|(relay, _)| relay == id)).map_or(0, relays::port),
         }
     }
-}
-
-/// The nodes that a node can neither call nor be called by: both are behind routers that translate, and not behind the same.
-fn out_of_reach(heard: &BTreeMap<NodeId, Heard>, id: NodeId, state: &State) -> Vec<String> {
-    let Some(own) = heard.get(&id).and_then(|heard| heard.translated) else { return Vec::new() };
-    let others = heard.values().filter(|other| other.translated.is_some_and(|address| address != own));
-    others.filter_map(|other| Some(state.node(other.node)?.description.as_ref()?.hostname.clone())).collect()
 }
 
 /// What a manager is in Raft.
@@ -95,7 +89,7 @@ pub(super) async fn view(shared: &Shared, state: &State, id: NodeId) -> Result<v
     };
     let sight = Sight::of(shared, heard);
     let node = state.node(id).ok_or_else(|| gone(id))?;
-    Ok(v1::NodeView { out_of_reach: out_of_reach(&sight.heard, id, state), ..sight.view(state, id, node) })
+    Ok(v1::NodeView { out_of_reach: Reachability::new(state, &sight.heard).out_of_reach(id), ..sight.view(state, id, node) })
 }
 
 fn gone(id: NodeId) -> Failure {

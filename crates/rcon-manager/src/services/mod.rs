@@ -19,6 +19,8 @@ use rcon_rpc::{
 pub use self::preview::Preview;
 use crate::{
     authorise::table,
+    reachability::Reachability,
+    reports::heard_everywhere,
     shared::{ManagerGate, refused, reply},
 };
 
@@ -66,6 +68,13 @@ impl Services for ServicesApi {
     async fn inspect(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
         let at = self.gate.admit(&table::INSPECT_SERVICE, &request).await?;
         reply(views::inspect(&at.shared, &request.into_inner().service).await)
+    }
+
+    async fn predict_paths(&self, request: Request<v1::CheckPathsRequest>) -> Result<Response<v1::PathPrediction>, Status> {
+        let at = self.gate.admit(&table::PREDICT_PATHS, &request).await?;
+        let (state, heard) = (at.shared.replica.read().await.map_err(refused)?, heard_everywhere(&at.shared).await);
+        let services = request.into_inner().services;
+        reply(views::off_runtime(move || Reachability::new(&state, &heard).predict(&services)).await.flatten())
     }
 
     type ListStream = Batches<v1::ListServicesResponse>;

@@ -26,7 +26,7 @@ pub(crate) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> 
 }
 
 /// A view reads every task of its service, which must not delay heartbeats and writes.
-async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
+pub(super) async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
     tokio::task::spawn_blocking(work).await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
 }
 

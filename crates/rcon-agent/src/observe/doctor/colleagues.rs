@@ -82,6 +82,11 @@ impl Found {
         self.members.iter().find(|member| member.id.to_bytes()[..] == self.answers[node].node_id[..]).and_then(ip_of)
     }
 
+    /// Whether the managers see a node behind NAT.
+    pub fn is_behind_nat(&self, node: usize) -> bool {
+        self.members.iter().any(|member| member.id.to_bytes()[..] == self.answers[node].node_id[..] && member.translated.is_some())
+    }
+
     /// Whether this host is in a cluster whose other nodes could not be listed, and so were not asked.
     pub fn is_partial(&self) -> bool {
         self.members.is_empty() && self.answers.iter().any(|answer| !answer.node_id.is_empty())

@@ -20,6 +20,7 @@ use super::{
     host_check::check_host,
     judge::{Case, Common, OWN_SETTINGS_HINT, Side, Way, judge},
     party::{self, Pair, Party, Seat},
+    path_check::PathChecker,
     service::since,
     tasks::{self, Lookup},
     way::{End, probe},
@@ -190,7 +191,7 @@ async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPa
         let facts = before.and_then(|mut facts| {
             let later = after?;
             dropped = since(&facts.drops, &later.drops);
-            facts.tunnel = later.tunnel;
+            (facts.tunnel, facts.path, facts.missing_path) = (later.tunnel, later.path, later.missing_path);
             Ok(facts)
         });
         Side { node, container: ends[at].0.container.name.clone(), facts, dropped }
@@ -351,7 +352,13 @@ impl Doctor for DoctorService {
     }
 
     async fn check_host(&self, _: Request<v1::CheckHostRequest>) -> Result<Response<v1::HostCheck>, Status> {
-        check_host(&self.figures.net, &self.colleagues.peers).await.map(Response::new).map_err(failure_to_status)
+        let (check, paths) = join(check_host(&self.figures.net, &self.colleagues.peers), self.figures.paths.explained()).await;
+        Ok(Response::new(v1::HostCheck { paths: Some(paths), ..check.map_err(failure_to_status)? }))
+    }
+
+    async fn check_paths(&self, request: Request<v1::CheckPathsRequest>) -> Result<Response<v1::PathCheck>, Status> {
+        let checker = PathChecker { peers: &self.colleagues.peers, own: &self.figures.paths, socket: &self.colleagues.socket };
+        checker.check(request.into_inner()).await.map(Response::new).map_err(failure_to_status)
     }
 
     async fn traffic(&self, _: Request<v1::TrafficRequest>) -> Result<Response<v1::HostTraffic>, Status> {

@@ -86,7 +86,8 @@ pub async fn through_mesh(found: &Found, entry: usize, service: &Party<'_>) -> V
     paths
 }
 
-/// Connects to a published port, from another node where possible: only that passes the entry node's firewall as a client does.
+/// Connects to a published port, from another node where possible: only that passes the entry node's firewall as a client does. No other
+/// node reaches the address of one behind NAT.
 async fn probe_entry(found: &Found, entry: usize, port: &v1::MeshPortFacts) -> EntryProbe {
     if port.protocol != "tcp" {
         return EntryProbe::Skipped("only TCP ports can be probed".to_owned());
@@ -99,7 +100,7 @@ async fn probe_entry(found: &Found, entry: usize, port: &v1::MeshPortFacts) -> E
         _ => Ipv4Addr::LOCALHOST.into(),
     };
     let other = (0..found.nodes.len()).find(|node| *node != entry && found.nodes[*node].is_ok());
-    let client = other.filter(|_| !address.is_loopback()).unwrap_or(entry);
+    let client = other.filter(|_| !address.is_loopback() && !found.is_behind_nat(entry)).unwrap_or(entry);
     let name = found.answers[client].hostname.clone();
     match reach(found, client, address, port.port).await {
         Ok(None) => EntryProbe::Connected(name),

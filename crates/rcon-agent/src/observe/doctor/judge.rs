@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use rcon_net::WRONG_CHECKSUMS;
-use rcon_proto::v1::{ExaminedPair, NodeFacts, check::Outcome};
+use rcon_proto::v1::{ExaminedPair, NodeFacts, check::Outcome, missing_path, peer_path::Kind};
 
 /// After this long without a new handshake, WireGuard drops everything (its protocol's `REJECT_AFTER_TIME`).
 const SESSION_MS: u64 = 180_000;
@@ -91,6 +91,7 @@ enum Cause {
     State,
     Kernel,
     OwnSettings,
+    NoPath,
     Handshake,
     Firewall,
     Path,
@@ -111,6 +112,7 @@ impl Cause {
             Self::State => "stale",
             Self::Kernel => "kernel",
             Self::OwnSettings => "own-settings",
+            Self::NoPath => "no-path",
             Self::Handshake => "no-handshake",
             Self::Firewall => "firewall",
             Self::Path => "path",
@@ -163,6 +165,7 @@ pub fn judge(case: &Case) -> ExaminedPair {
     for side in [&case.from, &case.to] {
         node(case, side, &mut findings);
     }
+    path(case, &mut findings);
     handshake(case, &mut findings);
     ways(case, &mut findings);
     firewall(case, &mut findings);
@@ -180,7 +183,10 @@ pub fn judge(case: &Case) -> ExaminedPair {
     match findings.wrong.iter().min_by_key(rank) {
         None => {
             pair.code = "ok".into();
-            pair.verdict = format!("`{from}` and `{to}` reach each other on network `{network}`");
+            let paths = [&case.from, &case.to].into_iter().filter_map(|side| side.facts.as_ref().ok()?.path.as_ref());
+            let relayed = paths.filter(|_| case.network.encrypted).find(|path| path.kind() == Kind::Relay);
+            let through = relayed.map(|path| format!(", through {}", path.label())).unwrap_or_default();
+            pair.verdict = format!("`{from}` and `{to}` reach each other on network `{network}`{through}");
         }
         Some(wrong) => {
             pair.code = wrong.cause.code().into();
@@ -275,6 +281,27 @@ fn node(case: &Case, side: &Side, findings: &mut Findings) {
     }
     for trouble in &facts.troubles {
         findings.bad("trouble", Cause::Trouble, format!("node {node} reports: {}", trouble.text), trouble.hint.clone());
+    }
+}
+
+/// How the two nodes reach each other. The probes have the last word: a missing path is a fault only if none of them arrived.
+fn path(case: &Case, findings: &mut Findings) {
+    let ends = [(&case.from, &case.to), (&case.to, &case.from)].map(|(side, other)| (side.facts.as_ref().ok(), &side.node, &other.node));
+    let missing = ends.iter().filter_map(|&(facts, ..)| facts?.missing_path.as_ref()).min_by_key(|missing| missing.cause);
+    // The check of the handshake says more about a pair that only lacks that.
+    if let Some(missing) = missing.filter(|missing| missing.cause() != missing_path::Cause::NoHandshake)
+        && (case.there.small.1 == 0 || case.back.small.1 == 0)
+    {
+        let text = format!("nodes {} and {} have no path: {}", case.from.node, case.to.node, missing.reason);
+        return findings.bad("path", Cause::NoPath, text, missing.hint.clone());
+    }
+    for (facts, here, there) in ends {
+        let Some(path) = facts.and_then(|facts| facts.path.as_ref()).filter(|_| case.network.encrypted) else { continue };
+        match path.kind() {
+            Kind::Direct => findings.show("path", Outcome::Ok, format!("node {here} sends to {there} directly ({})", path.address)),
+            Kind::Relay => findings.show("path", Outcome::Ok, format!("node {here} sends to {there} through {}", path.label())),
+            Kind::None | Kind::Unspecified => {}
+        }
     }
 }
 
@@ -422,6 +449,22 @@ mod tests {
             ..Default::default()
         };
         Side { node: node.into(), container: container.into(), facts: Ok(facts), dropped: BTreeMap::new() }
+    }
+
+    #[test]
+    fn the_verdict_names_the_relay_or_why_there_is_no_path() {
+        use rcon_proto::v1::{MissingPath, PeerPath};
+        let mut case = healthy();
+        let facts = case.from.facts.as_mut().unwrap();
+        facts.path = Some(PeerPath { kind: Kind::Relay.into(), relay: "h9".into(), transport: "tcp".into(), ..Default::default() });
+        facts.missing_path = Some(MissingPath::new(missing_path::Cause::PeerSilent, "silent", ""));
+        assert!(judge(&case).verdict.ends_with("`backend`, through relay h9 (tcp)"), "probes that arrive refute a missing path");
+
+        case.to.facts.as_mut().unwrap().missing_path = Some(MissingPath::new(missing_path::Cause::RelayUnreachable, "closed", "open it"));
+        case.there.small.1 = 0;
+        let pair = judge(&case);
+        assert_eq!((pair.code.as_str(), pair.hint.as_str()), ("no-path", "open it"));
+        assert!(pair.verdict.ends_with("nodes h1 and h2 have no path: closed"), "{}", pair.verdict);
     }
 
     fn healthy() -> Case {

@@ -11,6 +11,7 @@ mod judge;
 mod mesh_probe;
 mod mesh_verdict;
 mod party;
+mod path_check;
 mod service;
 mod tasks;
 mod visible;

@@ -35,6 +35,7 @@ use super::{
 use crate::{
     cluster::{members::Members, membership::Membership},
     network::{local::Driver, networking::Networking, view::addresses},
+    observe::paths::PathReporter,
 };
 
 /// Names that are looked for at once.
@@ -67,6 +68,8 @@ pub struct DiagnosisParts {
     pub members: Members,
     /// This host's name.
     pub hostname: String,
+    /// Its paths to other nodes.
+    pub paths: PathReporter,
 }
 
 /// What this node tells of its networks. It answers once the agent has given it the parts.
@@ -294,6 +297,14 @@ impl DiagnosisParts {
         if encrypted {
             facts.tunnel = self.tunnel(&asked.other_node_id, &mut facts.drops).await;
         }
+        if assignment.is_some() && set.peers.iter().any(|peer| peer.node_id == asked.other_node_id) {
+            let report = self.paths.explained().await;
+            facts.path = report.peers.into_iter().find(|path| path.node_id == asked.other_node_id);
+            let other = facts.path.as_ref().map(|path| &path.hostname);
+            let network = &subject.endpoint.network;
+            let missing = report.missing.into_iter().find(|missing| Some(&missing.to) == other && missing.networks.contains(network));
+            facts.missing_path = missing.map(|missing| v1::MissingPath { networks: vec![network.clone()], ..missing });
+        }
         if !asked.other_name.is_empty() {
             match self.net.look_up(subject.container, asked.other_name.clone()).await {
                 Ok(NameAnswer::Addresses(found)) => facts.resolved = found.into_iter().map(convert::ip_bytes).collect(),
@@ -460,8 +471,24 @@ impl Diagnosis for DiagnosisService {
             return Ok(Response::new(v1::MeshFacts::default()));
         };
         let desired = parts.net.desired().await.map_err(|error| failure_to_status(error.failure()))?;
-        let ports = probe_ports(&parts.net, &desired, service).await;
+        let (mut ports, report) = tokio::join!(probe_ports(&parts.net, &desired, service), parts.paths.explained());
+        for backend in ports.iter_mut().flat_map(|port| &mut port.backends) {
+            backend.missing_path = report.missing.iter().find(|missing| missing.mesh && missing.to == backend.node).cloned();
+        }
         Ok(Response::new(v1::MeshFacts { ports, troubles: parts.troubles(MESH_NETWORK).await }))
+    }
+
+    async fn paths(&self, request: Request<v1::PathsRequest>) -> Result<Response<v1::HostPaths>, Status> {
+        let (parts, asker) = self.admit(&request).await?;
+        if asker != Asker::Administrator {
+            return Err(refused(FailureKind::PermissionDenied, "only managers may list this node's paths"));
+        }
+        Ok(Response::new(parts.paths.explained().await))
+    }
+
+    async fn check_relay(&self, request: Request<v1::CheckRelayRequest>) -> Result<Response<v1::CheckRelayResponse>, Status> {
+        let (parts, _) = self.admit(&request).await?;
+        Ok(Response::new(v1::CheckRelayResponse { failure: parts.paths.relay_failure().await }))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The figures of this host's networks, for `network top` and for Prometheus: counters since the interfaces were made, never rates.
 
 mod page;
+mod path_metrics;
 mod server;
 
 use std::{
@@ -14,13 +15,17 @@ use rcon_clock::now_ms;
 use rcon_engine::{Engine, ListFilter};
 use rcon_logdriver::LogCounters;
 use rcon_net::{Counters, HostNet, Refused};
-use rcon_proto::v1::{self, Assignments};
+use rcon_proto::{
+    relays::is_managed,
+    v1::{self, Assignments},
+};
 use rcon_types::{Failure, NetworkId};
 use tokio::{net::TcpStream, time::timeout};
 
 pub use page::sample_metrics;
 pub use server::{listen, serve};
 
+use super::paths::PathReporter;
 use crate::{cluster::cluster_side::ClusterSide, network::networking::Networking};
 
 /// A host that takes longer has no round trip time.
@@ -43,6 +48,8 @@ pub struct Figures {
     pub logs: LogCounters,
     /// Has the metrics of services, on a manager.
     pub side: Arc<dyn ClusterSide>,
+    /// The path to each peer.
+    pub paths: PathReporter,
 }
 
 impl Figures {
@@ -53,8 +60,11 @@ impl Figures {
     pub async fn traffic(&self) -> Result<v1::HostTraffic, Failure> {
         let set = self.networking.ledger.current();
         let counted = self.net.traffic().await.map_err(|error| error.failure())?;
-        let (peers, Refused { strangers, impostors }, tunnel_dropped) =
-            tokio::join!(self.peers(&set), self.net.refused(), self.networking.tunnel.strays());
+        let (mut peers, Refused { strangers, impostors }, tunnel_dropped, paths) =
+            tokio::join!(self.peers(&set), self.net.refused(), self.networking.tunnel.strays(), self.paths.report());
+        // Where probes measure the path, they are better than a connection to an address that may be private.
+        let probed: BTreeMap<_, _> = paths.peers.iter().filter_map(|path| Some((&path.node_id, path.rtt_us?))).collect();
+        peers.iter_mut().for_each(|peer| peer.rtt_us = probed.get(&peer.node_id).copied().or(peer.rtt_us));
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let locals = self.networking.locals.current();
         let networks = counted.into_iter().filter_map(|(id, counted)| {
@@ -71,7 +81,7 @@ impl Figures {
             Some(network)
         });
         let time_ns = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX);
-        Ok(v1::HostTraffic { time_ns, networks: networks.collect(), peers, strangers, impostors, tunnel_dropped })
+        Ok(v1::HostTraffic { time_ns, networks: networks.collect(), peers, strangers, impostors, tunnel_dropped, paths: Some(paths) })
     }
 
     /// The hosts that share a network with this one.
@@ -80,10 +90,13 @@ impl Figures {
         let now = now_ms();
         let shared = shared(set);
         let others = set.peers.iter().filter_map(|peer| Some((peer, shared.get(&peer.node_id[..])?)));
-        let told = others.enumerate().map(|(number, (peer, networks))| {
+        let (none, is_relayable) = (BTreeSet::new(), |peer: &v1::Peer| set.node.as_ref().is_some_and(|own| is_managed(own, peer)));
+        let mesh_only = set.mesh_peers.iter().filter(|peer| is_relayable(peer) && !shared.contains_key(&peer.node_id[..]));
+        let others: Vec<_> = others.chain(mesh_only.map(|peer| (peer, &none))).collect();
+        let told = others.into_iter().enumerate().map(|(number, (peer, networks))| {
             let tunnel = sealed.iter().find(|tunnel| tunnel.node.to_bytes()[..] == peer.node_id[..]);
             async move {
-                let asked = number < MOST_ASKED;
+                let asked = number < MOST_ASKED && !(peer.behind_nat && tunnel.is_some());
                 let shaken = tunnel.map(|tunnel| tunnel.last_handshake_ms).filter(|at| *at > 0);
                 v1::PeerTraffic {
                     hostname: peer.hostname.clone(),
@@ -96,6 +109,7 @@ impl Figures {
                     dropped: tunnel.map(|tunnel| tunnel.drops.clone()).unwrap_or_default(),
                     handshake_age_ms: shaken.map(|at| now.saturating_sub(at)),
                     path_mtu: tunnel.and_then(|tunnel| tunnel.path_mtu),
+                    behind_nat: peer.behind_nat,
                     rtt_us: if asked { round_trip(&peer.control_address).await } else { None },
                 }
             }

@@ -22,11 +22,11 @@ pub struct Host {
 
 /// A page that grows metric by metric.
 #[derive(Default)]
-struct Page(String);
+pub(super) struct Page(pub(super) String);
 
 impl Page {
     /// One metric with a value for each set of labels; without any it is left out.
-    fn metric(&mut self, kind: &str, name: &str, help: &str, samples: impl IntoIterator<Item = (String, f64)>) {
+    pub(super) fn metric(&mut self, kind: &str, name: &str, help: &str, samples: impl IntoIterator<Item = (String, f64)>) {
         let mut samples = samples.into_iter().peekable();
         if samples.peek().is_none() {
             return;
@@ -39,7 +39,7 @@ impl Page {
 }
 
 /// `{name="value",…}`, with what the format wants escaped.
-fn labels(labels: &[(&str, &str)]) -> String {
+pub(super) fn labels(labels: &[(&str, &str)]) -> String {
     let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
     let each: Vec<String> = labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value))).collect();
     format!("{{{}}}", each.join(","))
@@ -47,7 +47,7 @@ fn labels(labels: &[(&str, &str)]) -> String {
 
 /// Counters are whole numbers; beyond 2^53 the last digits do not matter.
 #[allow(clippy::cast_precision_loss)]
-fn number(value: u64) -> f64 {
+pub(super) fn number(value: u64) -> f64 {
     value as f64
 }
 
@@ -73,6 +73,7 @@ pub fn text(host: &Host, traffic: &HostTraffic) -> String {
     page.metric("gauge", "containers_running", "Running containers on this host.", alone(host.running as u64));
     networks(&mut page, traffic);
     peers(&mut page, traffic);
+    traffic.paths.iter().for_each(|paths| super::path_metrics::add(&mut page, paths));
     let help = "VXLAN packets dropped because their sender shares no unencrypted overlay network with this host.";
     page.metric("counter", "overlay_strangers_total", help, alone(traffic.strangers));
     let help = "Overlay packets dropped because of a spoofed source address.";
@@ -110,7 +111,8 @@ pub fn sample_metrics() -> String {
         ..Default::default()
     };
     let tunnel_dropped = [(String::new(), 0)].into();
-    let traffic = HostTraffic { networks: vec![network], peers: vec![peer], tunnel_dropped, ..Default::default() };
+    let paths = Some(super::path_metrics::sample());
+    let traffic = HostTraffic { networks: vec![network], peers: vec![peer], tunnel_dropped, paths, ..Default::default() };
     text(&Host { version: "", revision: 0, applied: 0, containers: 0, running: 0 }, &traffic) + &log_drivers(&[DriverCounts::default()])
 }
 
