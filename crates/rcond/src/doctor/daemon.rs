@@ -2,7 +2,10 @@
 
 use std::{path::Path, time::Duration};
 
-use rcon_proto::v1;
+use rcon_proto::{
+    reachability::summarize,
+    v1::{self, peer_path::Kind},
+};
 use rcon_rpc::{
     status_to_failure,
     v1::{doctor_client::DoctorClient, system_client::SystemClient},
@@ -92,7 +95,7 @@ impl Daemon {
         } else if !info.cluster_id.is_empty() {
             findings.push(session(info));
             match check {
-                Ok(check) => findings.extend(check.probes.iter().map(probe)),
+                Ok(check) => findings.extend(check.probes.iter().map(probe).chain(check.paths.iter().flat_map(paths))),
                 Err(why) => findings.push(Finding::unknown("cluster", format!("no connections to other nodes were tried: {why}"))),
             }
         }
@@ -131,9 +134,29 @@ fn probe(probe: &v1::PeerProbe) -> Finding {
     }
 }
 
+/// A finding for each reason of a missing path, or else one that counts the paths.
+fn paths(paths: &v1::HostPaths) -> Vec<Finding> {
+    let missing = summarize(&paths.missing).into_iter().map(|missing| Finding::bad("paths", Verdict::Warning, missing.text, missing.hint));
+    let mut findings: Vec<Finding> = missing.collect();
+    let [direct, relayed] = [Kind::Direct, Kind::Relay].map(|kind| paths.peers.iter().filter(|path| path.kind() == kind).count());
+    if findings.is_empty() && direct + relayed > 0 {
+        findings.push(Finding::ok("paths", format!("paths to other nodes: {direct} direct, {relayed} through a relay")));
+    }
+    findings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_path_is_a_warning_with_its_remedy() {
+        let relayed = v1::PeerPath { kind: Kind::Relay.into(), ..Default::default() };
+        let mut report = v1::HostPaths { peers: vec![relayed], ..Default::default() };
+        assert_eq!(paths(&report), [Finding::ok("paths", "paths to other nodes: 0 direct, 1 through a relay")]);
+        report.missing.push(v1::MissingPath::new(v1::missing_path::Cause::NoRelay, "why", "fix").between("h2", "h3"));
+        assert_eq!(paths(&report), [Finding::bad("paths", Verdict::Warning, "no path between nodes h2 and h3: why", "fix")]);
+    }
 
     fn verdicts(info: v1::InfoResponse, probes: &[(&str, Option<&str>)]) -> Vec<Verdict> {
         let probe = |(outbound, inbound): &(&str, Option<&str>)| v1::PeerProbe {

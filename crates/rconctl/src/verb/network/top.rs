@@ -3,8 +3,11 @@
 use std::{collections::HashMap, io::IsTerminal, time::Duration};
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1::{self, Counters, HostTraffic, NetworkTraffic, PeerTraffic};
-use rcon_types::ByteSize;
+use rcon_proto::{
+    reachability::summarize,
+    v1::{self, Counters, HostTraffic, NetworkTraffic, PeerTraffic},
+};
+use rcon_types::{ByteSize, text::escape_controls};
 use serde_json::{Value, json};
 
 use crate::{
@@ -53,7 +56,14 @@ fn tables(format: &ListFormat, before: &HostTraffic, now: &HostTraffic, is_table
     let networks: Vec<Value> =
         now.networks.iter().map(|network| network_row(known.get(network.id.as_str()).copied(), network, seconds)).collect();
     let known: HashMap<&[u8], &PeerTraffic> = before.peers.iter().map(|peer| (&peer.node_id[..], peer)).collect();
-    let nodes: Vec<Value> = now.peers.iter().map(|peer| node_row(known.get(&peer.node_id[..]).copied(), peer, seconds)).collect();
+    let paths: HashMap<&[u8], String> =
+        now.paths.iter().flat_map(|paths| &paths.peers).map(|path| (&path.node_id[..], path.label())).collect();
+    let row = |peer: &PeerTraffic| {
+        let mut row = node_row(known.get(&peer.node_id[..]).copied(), peer, seconds);
+        row["Path"] = json!(paths.get(&peer.node_id[..]).map_or("-", String::as_str));
+        row
+    };
+    let nodes: Vec<Value> = now.peers.iter().map(row).collect();
     let columns = [
         Column("NETWORK", "Name"),
         Column("DRIVER", "Driver"),
@@ -81,8 +91,13 @@ fn tables(format: &ListFormat, before: &HostTraffic, now: &HostTraffic, is_table
         Column("PACKETS", "Packets"),
         Column("DROPPED", "Dropped"),
         Column("NETWORKS", "Networks"),
+        Column("PATH", "Path"),
     ];
-    Ok(text + &rows_text(format, &columns, &nodes)?)
+    text += &rows_text(format, &columns, &nodes)?;
+    for missing in now.paths.iter().filter(|_| is_table).flat_map(|paths| summarize(&paths.missing)) {
+        text += &format!("\n{}\n  hint: {}\n", escape_controls(&missing.text), escape_controls(&missing.hint));
+    }
+    Ok(text)
 }
 
 fn network_row(before: Option<&NetworkTraffic>, now: &NetworkTraffic, seconds: f64) -> Value {
@@ -142,6 +157,17 @@ fn rate(before: u64, now: u64, seconds: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_node_has_its_path_and_a_missing_one_its_reason() {
+        let peer = PeerTraffic { hostname: "h2".into(), ..Default::default() };
+        let path = v1::PeerPath { kind: v1::peer_path::Kind::None.into(), ..Default::default() };
+        let missing = vec![v1::MissingPath::on_plain_overlay("plain").between("h1", "h2")];
+        let paths = Some(v1::HostPaths { peers: vec![path], missing, ..Default::default() });
+        let now = HostTraffic { peers: vec![peer], paths, ..Default::default() };
+        let text = tables(&ListFormat::default(), &now, &now, true).ok().unwrap();
+        assert!(text.contains("PATH\n") && text.contains(" none\n\nno path between nodes h1 and h2: network `plain`"), "{text}");
+    }
 
     #[test]
     fn traffic_is_shown_by_the_second() {

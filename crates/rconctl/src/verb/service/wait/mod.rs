@@ -5,6 +5,7 @@
 mod convergence;
 mod dependencies;
 mod frame;
+mod paths;
 mod poller;
 mod screen;
 
@@ -109,6 +110,8 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
         }
         poller.pause().await;
     }
+    let running = services.iter().filter(|service| !matches!(service.verdict, Verdict::Failed(_)));
+    warnings(&Box::pin(paths::warnings(agent, running.map(|service| service.id.clone()).collect())).await);
     let mut code = ExitCode::SUCCESS;
     for service in services {
         warnings(&service.warnings);
