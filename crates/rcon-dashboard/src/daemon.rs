@@ -93,6 +93,12 @@ impl Daemon {
         DoctorClient::new(self.channel()).examine(request).await.map(Response::into_inner).map_err(status_to_failure)
     }
 
+    /// The pairs of nodes that share a network or the routing mesh, and have no path.
+    pub async fn missing_paths(&self) -> Result<Vec<v1::MissingPath>, Failure> {
+        let request = v1::CheckPathsRequest { wait: true, ..Default::default() };
+        Ok(DoctorClient::new(self.channel()).check_paths(request).await.map_err(status_to_failure)?.into_inner().missing)
+    }
+
     fn channel(&self) -> Channel {
         self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

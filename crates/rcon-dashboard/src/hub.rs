@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rcon_proto::v1;
 use tokio::sync::watch::Sender;
 
 use crate::{
@@ -18,13 +19,22 @@ pub struct Hub {
     pub daemon: Daemon,
     pub cluster: Sender<Arc<Cluster>>,
     pub usage: Sender<Arc<Usage>>,
+    /// Becomes part of the next `usage`.
+    pub missing_paths: Sender<Vec<v1::MissingPath>>,
     pub history: Sender<History>,
     pub events: Sender<EventLog>,
 }
 
 impl Hub {
     pub fn new(daemon: Daemon) -> Self {
-        Self { daemon, cluster: Sender::default(), usage: Sender::default(), history: Sender::default(), events: Sender::default() }
+        Self {
+            daemon,
+            cluster: Sender::default(),
+            usage: Sender::default(),
+            missing_paths: Sender::default(),
+            history: Sender::default(),
+            events: Sender::default(),
+        }
     }
 
     pub fn cluster(&self) -> Arc<Cluster> {

@@ -31,6 +31,8 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 pub const SAMPLE_SPACING: Duration = Duration::from_millis(25);
 /// How long a node may take for a sample.
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between two checks for nodes without a path to each other.
+pub const PATH_INTERVAL: Duration = Duration::from_secs(5);
 /// Calls at once, to nodes or for networks.
 pub const FAN_OUT: usize = 32;
 /// How far back the plots of a service go.

@@ -124,6 +124,9 @@ interface Peer {
   handshakeAgeMs: number | null;
   pathMtu: number | null;
   dropped: number;
+  path: string | null;
+  behindNat: boolean;
+  missing: Record<string, string | undefined>;
 }
 
 interface Links {

@@ -50,6 +50,12 @@ pub struct Peer {
     handshake_age_ms: Option<u64>,
     path_mtu: Option<u32>,
     dropped: u64,
+    /// `direct`, `relay h1 (udp)` or `none`; absent if the node's release does not report it.
+    path: Option<String>,
+    /// Whether the other node is behind NAT, so that it may have no round-trip time.
+    behind_nat: bool,
+    /// The shared networks on which the two have no path, and why.
+    missing: BTreeMap<String, String>,
 }
 
 impl NodeTraffic {
@@ -58,7 +64,12 @@ impl NodeTraffic {
         let peer = |peer: &v1::PeerTraffic| {
             let earlier = before.and_then(|before| before.peers.iter().find(|earlier| earlier.node_id == peer.node_id));
             let earlier = earlier.filter(|_| peer.handshake_age_ms.is_some());
+            let path = now.paths.iter().flat_map(|paths| &paths.peers).find(|path| path.node_id == peer.node_id);
+            let missing = now.paths.iter().flat_map(|paths| &paths.missing).filter(|missing| missing.to == peer.hostname);
             Peer {
+                behind_nat: peer.behind_nat,
+                path: path.map(v1::PeerPath::label),
+                missing: missing.flat_map(|missing| missing.networks.iter().map(|name| (name.clone(), missing.reason.clone()))).collect(),
                 node: id_text::<NodeKind>(&peer.node_id),
                 networks: peer.networks.clone(),
                 sent: per_second(earlier.map(|earlier| earlier.tx_bytes), peer.tx_bytes),
@@ -103,6 +114,16 @@ mod tests {
         assert_eq!(rates(Some(sample(1, 100, None)), sample(3, 500, None)), (None, None, Some(200.0)), "plain VXLAN");
         assert_eq!(rates(None, sample(3, 500, Some(1))), (None, None, None));
         assert_eq!(rates(Some(sample(1, 900, Some(1))), sample(3, 500, Some(1))), (None, None, None));
+    }
+
+    #[test]
+    fn a_link_has_its_path_and_the_networks_that_it_does_not_carry() {
+        let kind = v1::peer_path::Kind::Relay.into();
+        let peers = vec![v1::PeerPath { kind, relay: "h1".into(), transport: "udp".into(), ..Default::default() }];
+        let paths = Some(v1::HostPaths { peers, missing: vec![v1::MissingPath::on_plain_overlay("plain")], ..Default::default() });
+        let traffic = NodeTraffic::new(None, &v1::HostTraffic { paths, ..sample(1, 1, None) });
+        assert_eq!(traffic.peers[0].path.as_deref(), Some("relay h1 (udp)"));
+        assert!(traffic.peers[0].missing["plain"].contains("never relayed"));
     }
 
     #[test]

@@ -14,6 +14,9 @@ use crate::limits;
 pub struct Usage {
     pub nodes: BTreeMap<String, NodeUsage>,
     pub containers: BTreeMap<String, ContainerUsage>,
+    /// The pairs of nodes without a path.
+    #[serde(skip)]
+    pub missing_paths: Vec<v1::MissingPath>,
 }
 
 /// The load of a whole host.

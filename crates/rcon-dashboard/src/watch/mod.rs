@@ -14,12 +14,16 @@ use crate::{
     daemon::Daemon,
     hub::Hub,
     limits,
-    model::{cluster::Status, events::Event, usage::Meter},
+    model::{
+        cluster::Status,
+        events::Event,
+        usage::{Meter, Usage},
+    },
 };
 
 /// Never returns.
 pub async fn run(hub: &Hub) {
-    tokio::join!(Box::pin(cluster::run(hub)), Box::pin(usage(hub)), Box::pin(events(hub)));
+    tokio::join!(Box::pin(cluster::run(hub)), Box::pin(usage(hub)), Box::pin(paths(hub)), Box::pin(events(hub)));
 }
 
 /// Samples nodes, a bounded number at once. The answers are by node id, in any order.
@@ -42,10 +46,19 @@ async fn usage(hub: &Hub) {
         let (begin, nodes) = (Instant::now(), hub.cluster().ready_nodes());
         let interval = limits::SAMPLE_INTERVAL.max(limits::SAMPLE_SPACING * u32::try_from(nodes.len()).unwrap_or(u32::MAX));
         let samples = sample_nodes(&hub.daemon, nodes, v1::SampleRequest { containers: true, traffic: false }).await;
-        let usage = meter.measure(samples);
+        let usage = Usage { missing_paths: hub.missing_paths.borrow().clone(), ..meter.measure(samples) };
         hub.history.send_modify(|history| history.record(now_ms(), &hub.cluster(), &usage));
         hub.usage.send_replace(Arc::new(usage));
         sleep_until(begin + interval).await;
+    }
+}
+
+async fn paths(hub: &Hub) {
+    let mut changes = hub.cluster.subscribe();
+    while changes.wait_for(|cluster| cluster.status == Status::Manager).await.is_ok() {
+        // The loop of the cluster reports a daemon or a quorum that does not answer.
+        hub.missing_paths.send_replace(hub.daemon.missing_paths().await.unwrap_or_default());
+        sleep(limits::PATH_INTERVAL).await;
     }
 }
 

@@ -31,6 +31,9 @@ const shorten = (text, length) => (text.length > length ? `…${text.slice(1 - l
 /** @param {Link} link */
 const kindOf = (link) => (link.broken ? "broken" : link.encryption);
 
+/** As in `relay h1 (udp)`; empty for any other path. @param {Pick<Link, "peer" | "broken">} link */
+const relayOf = ({ peer, broken }) => (!broken && peer.path?.startsWith("relay") ? peer.path : "");
+
 /** The attributes that make a shape a button. @param {string} label @param {boolean} pressed @param {() => void} act */
 function button(label, pressed, act) {
   const onKeyDown = (/** @type {KeyboardEvent} */ event) => {
@@ -45,16 +48,18 @@ function button(label, pressed, act) {
 function line(link, [a, b], isFaint) {
   const throughput = sum([link.peer.sent, link.peer.received]) ?? 0;
   const strokeWidth = isFaint ? 1 : Math.max(1.5, Math.min(Math.log10(throughput + 1) - 2, 6));
-  const className = `link ${kindOf(link)} ${isFaint ? "faint" : ""}`;
+  const className = `link ${kindOf(link)} ${relayOf(link) ? "relayed" : ""} ${isFaint ? "faint" : ""}`;
   return h("line", { key: link.from.id + link.to.id, class: className, x1: a.x, y1: a.y, x2: b.x, y2: b.y, style: { strokeWidth } });
 }
 
 /** @param {Link} link @param {{ x: number, y: number }} place @param {typeof LABEL} size */
-function label({ from, to, peer, encryption, broken }, { x, y }, size) {
+function label({ from, to, peer, encryption, broken, reasons }, { x, y }, size) {
   const throughput = sum([peer.sent, peer.received]);
-  const first = broken ? "no answer" : encryption === "plain" ? "cleartext" : throughput === null ? "idle" : rate(throughput);
+  const fault = reasons.length > 0 ? "no path" : "no answer";
+  const first = broken ? fault : encryption === "plain" ? "cleartext" : throughput === null ? "idle" : rate(throughput);
   const handshake = size === LABEL && peer.handshakeAgeMs !== null && `handshake ${duration(peer.handshakeAgeMs)}`;
-  const second = [peer.rttUs !== null && milliseconds(peer.rttUs), handshake].filter(Boolean).join(" · ");
+  const timing = [peer.rttUs !== null && milliseconds(peer.rttUs), handshake].filter(Boolean).join(" · ");
+  const second = shorten(relayOf({ peer, broken }), size === LABEL ? 26 : 16) || timing;
   const [left, top] = [second ? -8 : 0, -size.height / 2];
   return h(
     "g",

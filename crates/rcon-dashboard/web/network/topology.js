@@ -20,7 +20,8 @@ import { byName, groupBy, matches } from "../model.js";
  * @property {Peer} peer
  * @property {"encrypted" | "plain" | "mixed"} encryption Of the networks that the two share.
  * @property {Set<string>} encrypted The names of the encrypted networks.
- * @property {boolean} broken
+ * @property {boolean} broken Whether none of the shared networks has a path.
+ * @property {string[]} reasons Why some of them have none.
  */
 
 /**
@@ -57,13 +58,18 @@ export function linksOf(cluster, sampled, network) {
       const to = cluster.node.get(peer.node);
       const shared = peer.networks.filter((name) => !network || name === network.name);
       const key = [from.id, peer.node].sort().join();
-      // Behind NAT, only one of the two can measure the round-trip time.
-      if (!to || shared.length === 0 || (links.has(key) && (!links.get(key)?.broken || peer.rttUs === null))) continue;
+      // A peer without networks shares only the routing mesh, which is encrypted.
+      if (!to || (network && shared.length === 0)) continue;
+      const reasons = shared.flatMap((name) => peer.missing[name] ?? []);
+      const isSilent = peer.path === "none" || (peer.rttUs === null && !peer.behindNat);
+      const broken = to.down || isSilent || (shared.length > 0 && reasons.length === shared.length);
+      // Behind NAT, perhaps only one of the two can measure the round-trip time.
+      if (links.has(key) && (!links.get(key)?.broken || broken)) continue;
       const sealed = shared.filter((name) => encrypted.has(name)).length;
       const encryption = sealed === shared.length ? "encrypted" : sealed === 0 ? "plain" : "mixed";
       // Throughput and handshake are those of the tunnel, which plain networks do not use.
-      const shown = sealed > 0 ? peer : { ...peer, sent: null, received: null, handshakeAgeMs: null };
-      links.set(key, { from, to, peer: { ...shown, networks: shared }, encryption, encrypted, broken: to.down || peer.rttUs === null });
+      const shown = encryption !== "plain" ? peer : { ...peer, sent: null, received: null, handshakeAgeMs: null };
+      links.set(key, { from, to, peer: { ...shown, networks: shared }, encryption, encrypted, broken, reasons: [...new Set(reasons)] });
     }
   }
   return [...links.values()].sort(

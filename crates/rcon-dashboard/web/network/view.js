@@ -18,6 +18,7 @@ const LEGEND = 10;
 const HEADINGS = [
   "Link",
   "Networks|wide",
+  "Path",
   "Sent|number",
   "Received|number",
   "Round trip|number",
@@ -27,20 +28,23 @@ const HEADINGS = [
 const ENCRYPTION = { encrypted: "encrypted", plain: "not encrypted", mixed: "partly encrypted" };
 
 /** @param {Link} link */
-function linkRow({ from, to, peer, encryption, encrypted }) {
+function linkRow({ from, to, peer, encryption, encrypted, broken, reasons }) {
   const networks = peer.networks.map((name) =>
     encrypted.has(name)
       ? h("span", { title: "Encrypted" }, badge("good", icon("lock"), name))
       : h("span", { title: "Not encrypted" }, badge("warn", icon("open"), name)),
   );
+  const path = broken ? badge("bad", "none") : (peer.path ?? UNKNOWN);
+  const unmeasured = broken ? badge("bad", "no answer") : UNKNOWN;
   return h(
     "tr",
     { key: from.id + to.id },
     cell("strong nowrap", `${from.name} → ${to.name}`, peer.pathMtu !== null && h("small", null, `path MTU ${peer.pathMtu}`)),
     cell("wide", h("span", { class: "badges" }, networks)),
+    cell("", path, ...reasons.map((reason) => h("small", null, reason))),
     cell("number", rate(peer.sent)),
     cell("number", rate(peer.received)),
-    cell("number", peer.rttUs === null ? badge("bad", "no answer") : milliseconds(peer.rttUs)),
+    cell("number", peer.rttUs === null ? unmeasured : milliseconds(peer.rttUs)),
     cell("number", peer.handshakeAgeMs === null ? UNKNOWN : `${duration(peer.handshakeAgeMs)} ago`),
     cell("number wide", encryption === "plain" ? UNKNOWN : peer.dropped),
   );
@@ -84,6 +88,7 @@ function Networks({ networks, endpoints, sampled, chosen, choose }) {
 /** @param {Service[]} services */
 function legend(services) {
   const lines = Object.entries(ENCRYPTION).map(([kind, word]) => h("span", { class: `key ${kind}` }, word));
+  lines.push(h("span", { class: "key encrypted relayed" }, "relayed"));
   const dots = services
     .slice(0, LEGEND)
     .map((service) => h("a", { class: "service-name", style: hue(service.id), href: serviceLink(service) }, service.name));

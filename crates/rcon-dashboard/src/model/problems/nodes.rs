@@ -1,5 +1,7 @@
 //! Problems of the quorum and of nodes.
 
+use rcon_proto::reachability::summarize;
+
 use super::{
     Problem,
     Severity::{Error, Warning},
@@ -37,6 +39,9 @@ pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
     for node in cluster.nodes.iter().filter(|node| !node.warning.is_empty()) {
         let title = format!("The managers refused a session of node {}", node.name);
         problems.push(Problem::new(Warning, title, &node.warning, "Run `rconctl doctor` on that host."));
+    }
+    for missing in summarize(&usage.missing_paths) {
+        problems.push(Problem::new(Error, "Some nodes cannot reach each other", missing.text, missing.hint));
     }
     for (node, load) in sampled {
         for problem in &load.problems {

@@ -55,6 +55,12 @@ fn a_cluster_that_is_well_or_only_starting_tasks_has_no_problem() {
 }
 
 #[test]
+fn a_missing_path_is_a_problem_with_its_remedy() {
+    let missing_paths = vec![rcon_proto::v1::MissingPath::on_plain_overlay("plain").between("h2", "h3")];
+    expect(&healthy(), &Usage { missing_paths, ..Usage::default() }, &[("Some nodes cannot reach each other", "--opt encrypted")]);
+}
+
+#[test]
 fn a_lost_manager_is_a_down_node_a_risk_to_the_quorum_and_a_missing_replica() {
     let mut cluster = with_third_task("running", "");
     (cluster.nodes[2].down, cluster.nodes[2].rank) = (true, Rank::Unreachable);
