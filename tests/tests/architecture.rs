@@ -57,12 +57,14 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-packet",
             "rcon-net",
             "rcon-helper",
+            "rcon-path-choice",
             "rcon-peer-relay",
             "rcon-identity",
             "rcon-udp",
         ],
     ),
     ("rcon-packet", &["rcon-types"]),
+    ("rcon-path-choice", &["rcon-types"]),
     ("rcon-tunnel", &["rcon-types", "rcon-disk", "rcon-packet", "rcon-aead", "rcon-udp"]),
     ("rcon-udp", &[]),
     ("rcon-peer-relay", &["rcon-types", "rcon-identity", "rcon-helper", "rcon-udp"]),
@@ -159,6 +161,7 @@ const PURE: &[&str] = &[
     "rcon-request",
     "rcon-netplan",
     "rcon-packet",
+    "rcon-path-choice",
     "rcon-aead",
 ];
 
