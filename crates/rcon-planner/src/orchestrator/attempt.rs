@@ -164,7 +164,8 @@ fn deadline_ms(context: &Context<'_>, task: &v1::Task) -> Option<u64> {
         // A task that replaces none may wait for a node however long it takes.
         (0, TaskCause::New) => return None,
         (0, _) => task.created_ms,
-        (assigned_ms, _) => assigned_ms,
+        // The leader that assigned it may have a slower clock than the one that created it.
+        (assigned_ms, _) => assigned_ms.max(task.created_ms),
     };
     let own_ms = start_ms.saturating_add(context.rollout.deadline_ms?).saturating_add(origin(task).stop_wait_ms);
     let is_update = origin(task).cause() == TaskCause::Update && task.template_id == context.service.template_id;

@@ -456,3 +456,22 @@ fn an_import_is_not_forgotten_with_its_node_because_an_obsolete_copy_exists() {
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web"), [0; 0]);
 }
+
+#[test]
+fn a_task_that_a_leader_with_a_slow_clock_assigns_keeps_its_update_deadline() {
+    let spec = web(1).update(|update| update.deadline_ms = Some(30_000));
+    let mut cluster = Cluster::running(1, spec.clone());
+    cluster.skip(60);
+    cluster.update(spec.image("unhealthy").constraint("node.labels.disk==ssd"));
+    cluster.run(1);
+    cluster.log.now_ms -= 20_000;
+    cluster.log.change_leader();
+    cluster.label(1, "disk", "ssd");
+    cluster.run(1);
+    cluster.skip(20);
+    cluster.log.change_leader();
+    cluster.run(27);
+    assert_eq!(cluster.update_state(), v1::UpdateState::Updating);
+    cluster.run(2);
+    assert_eq!(cluster.update_state(), v1::UpdateState::Paused);
+}
