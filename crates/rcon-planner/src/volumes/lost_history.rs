@@ -74,11 +74,13 @@ pub(super) fn is_latest(state: &State, name: &str, slot: u64, found: NodeId) -> 
 
 /// Holds a slot back from sharing a copy while the claims on it are in doubt after a restore.
 ///
-/// That includes a copy which a task of the backup was about to create: the data may be on another node by now.
+/// That includes a copy which a task of the backup was about to create, until that task has ended: the data may be on another node.
 pub(super) fn check_shared(state: &State, copy: &v1::VolumeCopy) -> Result<(), Obstacle> {
     let oldest = state.claims_on(&copy.name, copy.node()).min_by_key(|claim| claim.epoch);
     let Some((claim, node)) = oldest.zip(copy.node()) else { return Ok(()) };
-    if !copy.used && claim.epoch < state.epoch() {
+    let is_stopping =
+        |task: &v1::Task| task.is_active() && task.is_meant_to_stop() && task.volumes.iter().any(|volume| volume.name == copy.name);
+    if !copy.used && claim.epoch < state.epoch() && state.tasks_of_node(node).any(|(_, task)| is_stopping(task)) {
         return Err(Obstacle::InUse { name: copy.name.clone(), node });
     }
     check_claim(state, claim, node)

@@ -9,7 +9,7 @@ fn db() -> Spec {
 }
 
 /// Two nodes, and the first task of [`db`], of which its node has not heard yet.
-fn just_assigned() -> Cluster {
+pub fn just_assigned() -> Cluster {
     let mut cluster = Cluster::new(2);
     cluster.run(1);
     cluster.create(db());

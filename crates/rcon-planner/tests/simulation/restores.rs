@@ -1,8 +1,9 @@
 //! The shortest form of the bugs that the simulation has found in slots whose claims a restore has lost.
 
-use rcon_proto::v1::{self, VolumeContent};
+use rcon_proto::v1::{self, TaskState, VolumeContent};
 
-use crate::harness::{Cluster, specs::*};
+use super::regressions::just_assigned;
+use crate::harness::{Cluster, agent::report, specs::*};
 
 fn db() -> Spec {
     web(1).volume("local")
@@ -178,11 +179,7 @@ fn a_slot_does_not_go_back_to_a_volume_without_files_while_another_has_some() {
 
 #[test]
 fn no_slot_joins_a_volume_that_a_task_of_the_backup_was_about_to_create() {
-    let mut cluster = Cluster::new(2);
-    cluster.run(1);
-    cluster.create(db());
-    let plan = cluster.log.plan_if_due();
-    cluster.log.apply(plan);
+    let mut cluster = just_assigned();
     let backup = cluster.log.state.clone();
     cluster.log.restore(&backup);
     cluster.create(db().named("report"));
@@ -310,4 +307,90 @@ fn a_slot_does_not_return_to_the_copy_of_a_backup_when_the_node_of_a_later_one_i
     cluster.adopt("data", 1, "h2").unwrap();
     cluster.run(20);
     assert_eq!(cluster.nodes_of("web"), [1]);
+}
+
+/// Removes the service of [`just_assigned`]. Its task ends unstarted during a move, so its claim on a volume that was never used remains.
+fn leave_unused_claim(cluster: &mut Cluster) {
+    let moved = cluster.begin_move("data", 2).unwrap();
+    let status = v1::TaskStatus { state: TaskState::Shutdown.into(), never_started: true, ..Default::default() };
+    cluster.log.apply(vec![report(cluster.tasks()[0], status)]);
+    cluster.remove_service("web");
+    cluster.end_move(&moved, false).unwrap();
+    assert!(cluster.log.state.volume_claim("web", 1, "data").is_some());
+}
+
+#[test]
+fn an_unused_copy_whose_claim_has_outlasted_its_task_has_to_exist_after_a_restore() {
+    for name in ["web", "renamed"] {
+        let mut cluster = just_assigned();
+        leave_unused_claim(&mut cluster);
+        let backup = cluster.log.state.clone();
+        cluster.log.restore(&backup);
+        cluster.create(db().named(name));
+        cluster.run(20);
+        assert_advises(&cluster, "volume forget data");
+        cluster.forget("data", "", "").unwrap();
+        cluster.run(20);
+        assert_eq!(cluster.nodes_of(name).len(), 1);
+    }
+}
+
+#[test]
+fn no_slot_waits_for_a_task_of_the_backup_that_has_ended() {
+    let mut cluster = just_assigned();
+    let backup = cluster.log.state.clone();
+    cluster.log.restore(&backup);
+    leave_unused_claim(&mut cluster);
+    cluster.create(db().named("renamed"));
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("renamed"), [1]);
+}
+
+/// [`db`] runs on `h1`. In the history that a restore has lost, the service `report` has mounted a volume without files on `h2`.
+fn with_lost_use_of_empty_volume() -> Cluster {
+    let mut cluster = Cluster::running(2, db());
+    let backup = cluster.log.state.clone();
+    cluster.put_volume(2, "data", VolumeContent::InUse);
+    record_use(&mut cluster, 2, "report", 1);
+    cluster.log.restore(&backup);
+    cluster.run(1);
+    cluster
+}
+
+/// Has the host `h2` join again as node 3. The container that had mounted its volume is gone, and has written nothing.
+fn rejoin_without_files(cluster: &mut Cluster) {
+    cluster.add_node(3);
+    cluster.log.describe_node(3, |description| description.hostname = "h2".into());
+    cluster.disks.insert(3, cluster.disks[&2].clone());
+    cluster.disks.get_mut(&3).unwrap().get_mut("data").unwrap().set_content(VolumeContent::Empty);
+    cluster.run(1);
+}
+
+#[test]
+fn removing_a_node_binds_no_reader_to_its_volume_without_files() {
+    for read_only in [true, false] {
+        let mut cluster = with_lost_use_of_empty_volume();
+        cluster.create(db().named("report").container(|container| container.mounts[0].read_only = read_only));
+        cluster.remove_node(2);
+        cluster.run(20);
+        if read_only {
+            rejoin_without_files(&mut cluster);
+            cluster.run(20);
+            assert_eq!(cluster.nodes_of("report"), [1]);
+        } else {
+            // It may have written since the node's last report.
+            assert_advises(&cluster, "volume forget --from h2 data");
+        }
+    }
+}
+
+#[test]
+fn removing_the_old_node_of_a_host_binds_no_slot_to_a_volume_that_the_host_reports_as_empty() {
+    let mut cluster = with_lost_use_of_empty_volume();
+    cluster.disconnect(2);
+    rejoin_without_files(&mut cluster);
+    cluster.remove_node(2);
+    cluster.create(db().named("report"));
+    cluster.run(20);
+    assert_eq!(cluster.nodes_of("report"), [1]);
 }

@@ -133,7 +133,7 @@ impl Transition {
                     self.volumes_mut().write_copy(&volume.name, node, Some(confirmed));
                     self.volumes_mut().put_claim(v1::VolumeClaim { started: true, ..claim });
                 }
-            } else if !claim.started && copy.is_mountable() && !self.has_other_user(task, &claim) {
+            } else if !claim.started && copy.is_mountable() && self.users(&claim).all(|user| user.id == task.id) {
                 self.release_claim(&claim);
                 if claim.reset != 0 {
                     self.volumes_mut().put_claim(v1::VolumeClaim { node_id: Default::default(), ..claim });
@@ -144,10 +144,13 @@ impl Transition {
 
     /// Stops the tasks that have a claim and are not known to have run. After a restore their slots may have run elsewhere.
     ///
-    /// The claims on a copy that is being moved, or may have been used, outlast that, so such a copy has to exist from now on. Below feature
-    /// level 6 there are no copies and tasks have no `volumes`, so it does nothing there.
+    /// The claims on a copy that is or was being moved, or may have been used, outlast that, so such a copy has to exist from now on. Below
+    /// feature level 6 there are no copies and tasks have no `volumes`, so it does nothing there.
     pub(super) fn stop_unstarted_tasks_with_claims(&mut self) -> Result<(), Halt> {
-        let is_in_doubt = |copy: &v1::VolumeCopy| copy.is_current() && (copy.used || !copy.is_mountable()) && !(copy.used && copy.exists);
+        let is_lasting = |claim: &v1::VolumeClaim| claim.started || self.users(claim).next().is_none();
+        let keeps_claims =
+            |copy: &v1::VolumeCopy| copy.used || !copy.is_mountable() || self.state.claims_on(&copy.name, copy.node()).any(is_lasting);
+        let is_in_doubt = |copy: &v1::VolumeCopy| copy.is_current() && !(copy.used && copy.exists) && keeps_claims(copy);
         let copies = self.state.all_volume_copies().filter(|(_, copy)| is_in_doubt(copy));
         for (node, copy) in copies.map(|(node, copy)| (node, copy.clone())).collect::<Vec<_>>() {
             self.volumes_mut().write_copy(&copy.name.clone(), node, Some(v1::VolumeCopy { used: true, exists: true, ..copy }));
@@ -157,12 +160,12 @@ impl Transition {
         ids.into_iter().try_for_each(|id| self.advance_desired_state(id, TaskState::Shutdown))
     }
 
-    /// Whether another unfinished task relies on the claim. It may belong to a service that was created again under the same name.
-    fn has_other_user(&self, task: &v1::Task, claim: &v1::VolumeClaim) -> bool {
-        let others = claim.node().into_iter().flat_map(|node| self.state.tasks_of_node(node)).map(|(_, other)| other);
-        others.filter(|other| other.id != task.id && other.slot == claim.slot && other.is_active()).any(|other| {
-            other.volumes.iter().any(|volume| volume.name == claim.name)
-                && self.state.template_of(other).is_some_and(|template| template.service_name == claim.service)
+    /// The unfinished tasks that rely on the claim. They may belong to a service that was created again under the same name.
+    fn users<'a>(&'a self, claim: &'a v1::VolumeClaim) -> impl Iterator<Item = &'a v1::Task> {
+        let tasks = claim.node().into_iter().flat_map(|node| self.state.tasks_of_node(node)).map(|(_, task)| task);
+        tasks.filter(|task| task.slot == claim.slot && task.is_active()).filter(|task| {
+            task.volumes.iter().any(|volume| volume.name == claim.name)
+                && self.state.template_of(task).is_some_and(|template| template.service_name == claim.service)
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{
     convert,
-    v1::{self, VolumeCopyState},
+    v1::{self, NodeState, VolumeContent, VolumeCopyState},
     volumes::MAX_REPORTED_VOLUMES,
 };
 use rcon_types::{NodeId, ServiceId, VolumeName};
@@ -110,7 +110,7 @@ impl Transition {
 
     /// Forgets what a node that was removed has reported. Its copies stay recorded, unless it has joined again and they follow it.
     pub(super) fn remove_volume_inventory(&mut self, node: NodeId, hostname: &str) {
-        self.record_wanted_volumes(node);
+        self.record_wanted_volumes(node, hostname);
         if self.state.workloads.volumes.remove_inventory(node) {
             self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
         }
@@ -135,7 +135,7 @@ impl Transition {
     }
 
     /// Records the volumes of a node that slots would find there, and have not claimed. Without its inventory they would start empty.
-    fn record_wanted_volumes(&mut self, node: NodeId) {
+    fn record_wanted_volumes(&mut self, node: NodeId, hostname: &str) {
         let state = &self.state;
         let specs = state.services().filter_map(|(_, service)| service.spec.as_ref()).filter(|spec| !spec.mode().is_global());
         let mounts = specs.flat_map(|spec| spec.task.iter().flat_map(v1::TaskSpec::named_volumes));
@@ -147,7 +147,7 @@ impl Transition {
                 || state.reported_volumes(name).filter(|(other, there)| *other != node && there.has_data()).map(|(_, there)| there);
             let is_known = state.volume_copies(name).any(|(other, copy)| other == node || copy.created_ms == volume.created_ms)
                 || others().any(|there| there.created_ms == volume.created_ms);
-            if is_known {
+            if is_known || self.has_stayed_empty(volume, hostname) {
                 continue;
             }
             // By the slot's number alone, as its service may have had another name.
@@ -175,6 +175,25 @@ impl Transition {
             }
             self.decide_again(self.claimants(name, node).collect());
         }
+    }
+
+    /// Whether a volume that a removed node last reported as in use has got no files since: only readers have mounted it, or its host has
+    /// joined again and reports none. Recording it would bind its slots to an empty volume, whatever data other nodes have.
+    fn has_stayed_empty(&self, volume: &v1::NodeVolume, hostname: &str) -> bool {
+        let state = &self.state;
+        let is_reader = |used: &v1::VolumeUse| {
+            let task = state.service_by_name(&used.service).and_then(|id| state.service(id)?.spec.as_ref()?.task.as_ref());
+            let mounts = || task.into_iter().flat_map(v1::TaskSpec::named_volumes).filter(|(_, mounted)| mounted.name == volume.name);
+            mounts().next().is_some() && mounts().all(|(mount, _)| mount.read_only)
+        };
+        let is_empty_now = |(node, there): (NodeId, &v1::NodeVolume)| {
+            matches!(there.content(), VolumeContent::Empty | VolumeContent::Unused)
+                && there.created_ms == volume.created_ms
+                && self.hostname(node) == hostname
+                && state.node(node).is_some_and(|node| node.state() == NodeState::Ready)
+        };
+        let has_only_readers = !volume.uses.is_empty() && volume.uses.iter().all(is_reader);
+        volume.content() == VolumeContent::InUse && (has_only_readers || state.reported_volumes(&volume.name).any(is_empty_now))
     }
 
     fn volume_reported(&mut self, volume: &v1::NodeVolume, node: NodeId) {
