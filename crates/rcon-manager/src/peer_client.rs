@@ -63,7 +63,8 @@ impl PeerClient {
         Ok(client.collect_tasks(timed(asked)).await.map_err(status_to_failure)?.into_inner().reports)
     }
 
-    fn channel(&self, to: NodeId, state: &State) -> Result<Channel, Failure> {
+    /// The channel to another manager.
+    pub(crate) fn channel(&self, to: NodeId, state: &State) -> Result<Channel, Failure> {
         let unavailable = |why: &str| Failure::new(FailureKind::Unavailable, why.to_owned());
         let address = control_address(state.node(to).ok_or_else(|| unavailable("the manager is not in the state"))?);
         let mut channels = lock(&self.channels);

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     authorise::table,
+    control_service::probes,
     limits::{BEAT, ISOLATION, PEER_DEADLINE, REPORT_PAUSE},
     liveness::core::Heard,
     peer_client::{digest, heard},
@@ -59,6 +60,11 @@ impl SessionReports for ReportService {
         let at = self.gate.admit(&table::COLLECT_TASKS, &request).await?;
         let ids = request.get_ref().task_ids.iter().take(REPORT_BATCH).filter_map(|id| TaskId::from_slice(id).ok());
         Ok(Response::new(v1::TaskReports { reports: at.shared.task_reports.in_memory(ids) }))
+    }
+
+    async fn probe_node(&self, request: Request<v1::ProbeNodeRequest>) -> Result<Response<v1::ProbeNodeResponse>, Status> {
+        let at = self.gate.admit(&table::PROBE_NODE, &request).await?;
+        Ok(Response::new(v1::ProbeNodeResponse { error: probes::probe(&at.shared, request.get_ref()).await }))
     }
 }
 

@@ -1,15 +1,16 @@
-//! Channels over byte streams that the caller provides: the pipes of `ssh`, or a connection that a node behind NAT has opened.
+//! Channels over byte streams that the caller provides: the pipes of `ssh`, or a connection that a node behind NAT or a manager
+//! has opened. Also probes of whether a node can be dialled.
 
 use std::{sync::Arc, time::Duration};
 
 use rcon_identity::{Identity, IdentityError};
-use rcon_types::{Failure, NodeId};
-use tokio::io::{AsyncRead, AsyncWrite};
+use rcon_types::{Failure, FailureKind, NodeId};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use crate::{
     Address, Channel, ConnectError,
     channel::{across_hosts, transport, with_certificate, within_host},
-    dial,
+    dial, limits,
 };
 
 /// After how much silence a client asks whether a daemon at the far end of a stream is alive, and how long it waits for the answer.
@@ -62,4 +63,93 @@ where
         dial::handshake(address.clone(), Arc::clone(&config), stream)
     };
     Ok(with_certificate(identity, move || transport(across_hosts(), connect.clone())))
+}
+
+/// Like [`crate::connect`], but if `address` fails or has not answered within `head_start`, the stream that `open` yields is tried too.
+/// TLS runs inside that stream, so it need not be trusted. Must be called inside a tokio runtime.
+///
+/// # Errors
+/// When TLS cannot be set up.
+pub fn connect_with_fallback<S, F>(
+    address: &Address,
+    identity: &Arc<Identity>,
+    expected: NodeId,
+    head_start: Duration,
+    open: impl Fn() -> F + Clone + Send + Sync + 'static,
+) -> Result<Channel, IdentityError>
+where
+    S: ByteStream + 'static,
+    F: Future<Output = Result<S, Failure>> + Send + 'static,
+{
+    let (address, config) = (address.clone(), identity.client_config(Some(expected))?);
+    let connect = move || {
+        let (dialled, opening) = (address.clone(), open());
+        let tcp = async move { dial::tcp(&dialled).await.map(|stream| Box::new(stream) as Box<dyn ByteStream>) };
+        let other = async move { opening.await.map(|stream| Box::new(stream) as Box<dyn ByteStream>).map_err(ConnectError::Transport) };
+        // Whole handshakes are compared: another host of this site may have the node's private address.
+        let direct = Box::pin(dial::handshake(address.clone(), Arc::clone(&config), tcp));
+        first_of(direct, head_start, Box::pin(dial::handshake(address.clone(), Arc::clone(&config), other)))
+    };
+    Ok(with_certificate(identity, move || transport(across_hosts(), connect.clone())))
+}
+
+/// Whichever succeeds first, or else the error of `preferred`. `fallback` starts when that fails, or after `head_start`.
+async fn first_of<T, E>(
+    mut preferred: impl Future<Output = Result<T, E>> + Unpin,
+    head_start: Duration,
+    mut fallback: impl Future<Output = Result<T, E>> + Unpin,
+) -> Result<T, E> {
+    let result = match tokio::time::timeout(head_start, &mut preferred).await {
+        Ok(result) => result,
+        Err(_) => tokio::select! {
+            result = &mut preferred => result,
+            result = &mut fallback => return if result.is_ok() { result } else { preferred.await },
+        },
+    };
+    match result {
+        Err(error) => fallback.await.map_err(|_| error),
+        connected => connected,
+    }
+}
+
+/// Checks that the node `expected` answers at `address`, by a TLS handshake.
+///
+/// # Errors
+/// Why it does not.
+pub async fn probe(address: &Address, identity: &Identity, expected: NodeId) -> Result<(), Failure> {
+    let config = identity.client_config(Some(expected))?;
+    Box::pin(dial::tls(address.clone(), config)).await.map(drop).map_err(|error| error.failure())
+}
+
+/// Checks that whoever listens at `address` sends `greeting`, as a host does while it joins and has no certificate yet.
+///
+/// # Errors
+/// Why it does not.
+pub async fn probe_greeting(address: &Address, greeting: &[u8]) -> Result<(), Failure> {
+    let probe = async {
+        let mut received = vec![0; greeting.len()];
+        let read = dial::tcp(address).await.map_err(|error| error.failure())?.read_exact(&mut received).await;
+        if read.is_ok() && received == greeting {
+            return Ok(());
+        }
+        Err(Failure::new(FailureKind::Unavailable, format!("another program or host answers at {address}")))
+    };
+    let probed = tokio::time::timeout(limits::CONNECT_TIMEOUT, probe).await;
+    probed.unwrap_or_else(|_| Err(ConnectError::Timeout { address: address.clone() }.failure()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_fallback_is_used_when_the_preferred_way_fails_or_is_silent() {
+        let (never, done) = (Duration::from_secs(3600), ready::<Result<u8, u8>>);
+        assert_eq!(first_of(done(Ok(1)), never, done(Ok(2))).await, Ok(1));
+        assert_eq!(first_of(done(Err(1)), never, done(Ok(2))).await, Ok(2));
+        assert_eq!(first_of(pending(), Duration::ZERO, done(Ok(2))).await, Ok(2));
+        assert_eq!(first_of(done(Err(1)), never, done(Err(2))).await, Err(1));
+    }
 }

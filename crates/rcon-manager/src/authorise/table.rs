@@ -177,6 +177,8 @@ pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 pub const COLLECT_SESSIONS: Rule = rule("SessionReports", "Collect", MANAGERS);
 /// The task statuses that a manager has in memory.
 pub const COLLECT_TASKS: Rule = rule("SessionReports", "CollectTasks", MANAGERS);
+/// Whether a manager can connect to a node that is to be one.
+pub const PROBE_NODE: Rule = rule("SessionReports", "ProbeNode", MANAGERS);
 /// Makes the caller a member.
 pub const JOIN: Rule = rule("CertificateAuthority", "Join", JOINERS);
 /// A new certificate for a member.
@@ -240,6 +242,7 @@ pub const TABLE: &[Rule] = &[
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
     COLLECT_TASKS,
+    PROBE_NODE,
     JOIN,
     RENEW,
     STANDING,

@@ -68,6 +68,7 @@ const EXPECTED: &str = "
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
     SessionReports.CollectTasks     - x - - - - - - - -
+    SessionReports.ProbeNode        - x - - - - - - - -
     CertificateAuthority.Join       - - - - x x - - x x
     CertificateAuthority.Renew      - x x x x - - - - -
     CertificateAuthority.Standing   - x x x - - - - - -

@@ -13,6 +13,7 @@ use thiserror::Error;
 
 use super::welcome;
 use crate::{
+    control_service::probes,
     random::{self, RandomError},
     replica::Change,
     shared::{Shared, lock},
@@ -101,7 +102,7 @@ pub(super) async fn join(shared: &Shared, request: v1::JoinRequest, from: Option
     if !lock(&shared.join_failures).allows(from, clock) {
         return Err(JoinError::Limited.into());
     }
-    let joined = admit(shared, &request).await;
+    let joined = admit(shared, &request, from).await;
     if let Err(failure) = &joined
         && matches!(failure.kind, FailureKind::PermissionDenied | FailureKind::InvalidArgument)
     {
@@ -111,8 +112,15 @@ pub(super) async fn join(shared: &Shared, request: v1::JoinRequest, from: Option
     joined
 }
 
-async fn admit(shared: &Shared, request: &v1::JoinRequest) -> Result<v1::JoinResponse, Failure> {
+async fn admit(shared: &Shared, request: &v1::JoinRequest, from: Option<IpAddr>) -> Result<v1::JoinResponse, Failure> {
     let key = RequestedKey::from_request(&request.csr)?;
+    if !request.greeting.is_empty() {
+        // Only for a valid manager's token is anything dialled.
+        let state = shared.replica.read().await?;
+        if let Decision::Admit { role: Role::Manager, .. } = decide(&state, request, &key.digest())? {
+            Box::pin(probes::check_joiner(shared, &state, request, from)).await?;
+        }
+    }
     let mut member = None;
     let propose = |state: &State| {
         let now = SystemTime::now();

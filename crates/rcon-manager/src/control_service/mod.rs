@@ -8,6 +8,7 @@ mod cluster;
 pub(crate) mod networks;
 mod node_changes;
 pub(crate) mod nodes;
+pub(crate) mod probes;
 pub mod roles;
 mod settings;
 

@@ -7,14 +7,16 @@ use tokio::time::timeout;
 
 use super::{
     nodes::{find, view},
+    probes,
     roles::{check_departure, check_promotion},
 };
-use crate::{limits::RETIREMENT_DEADLINE, replica::Change, shared::Shared, version};
+use crate::{assignments::control_address, limits::RETIREMENT_DEADLINE, replica::Change, shared::Shared, version};
 
 /// The longest `Node.name`: that of a DNS name.
 const NODE_NAME_BYTES: usize = 253;
 
 pub(super) async fn update(shared: &Shared, request: &v1::UpdateNodeRequest) -> Result<v1::NodeView, Failure> {
+    Box::pin(require_reachable(shared, request)).await?;
     let mut target = None;
     let decide = |state: &State| {
         let id = find(shared, state, &request.node)?;
@@ -36,6 +38,24 @@ pub(super) async fn update(shared: &Shared, request: &v1::UpdateNodeRequest) -> 
     let id = target.ok_or_else(|| Failure::new(FailureKind::Internal, "no node was examined"))?;
     tracing::info!(node = %id, "a node was updated");
     view(shared, &shared.replica.state(), id).await
+}
+
+/// Fails if the request makes a manager of a node, or gives a manager an address, that the other managers cannot connect to.
+async fn require_reachable(shared: &Shared, request: &v1::UpdateNodeRequest) -> Result<(), Failure> {
+    if request.role.and_then(convert::role) != Some(Role::Manager) && request.control_address.is_none() {
+        return Ok(());
+    }
+    let state = shared.replica.read().await?;
+    let id = find(shared, &state, &request.node)?;
+    let node = state.node(id).ok_or_else(|| unknown(id))?;
+    version::require("node", request.version, node.version)?;
+    let next = updated(node, request)?;
+    match (convert::role(node.role), convert::role(next.role)) {
+        (Some(Role::Worker), Some(Role::Manager)) => check_promotion(&next, &state)?,
+        (_, Some(Role::Manager)) if control_address(node) != control_address(&next) => {}
+        _ => return Ok(()),
+    }
+    probes::check_node(shared, &state, id, &next).await
 }
 
 fn unknown(id: NodeId) -> Failure {

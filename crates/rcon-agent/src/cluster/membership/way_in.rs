@@ -18,6 +18,7 @@ use crate::{
     cluster::{
         addresses::{self, AddressFlags},
         cluster_side::Entry,
+        join_probe,
         settings::NodeSettings,
     },
     limits,
@@ -126,6 +127,7 @@ impl Membership {
             description: Some(self.presence.describe(settings).await?.reachable()?),
             availability: request.availability,
             request_id: key.request_id().to_vec().into(),
+            greeting: join_probe::greeting(settings).into(),
         };
         if settings.managers.is_empty() {
             return Err(Failure::new(FailureKind::InvalidArgument, "no manager address was given")
@@ -141,7 +143,7 @@ impl Membership {
             let answer = CertificateAuthorityClient::new(channel).join(request).await.map(Response::into_inner);
             answer.map_err(|status| status_to_failure(status).during(format!("could not join the cluster through `{address}`")))
         };
-        first_answer(settings.managers.clone(), ask).await
+        join_probe::answering(settings.listen, &asked.greeting, Box::pin(first_answer(settings.managers.clone(), ask))).await
     }
 
     /// Brings a cluster back out of such a file, with this host as its only manager.

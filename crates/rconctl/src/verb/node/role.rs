@@ -6,7 +6,7 @@ use rcon_types::Role;
 
 use crate::{
     connect::{Agent, answer},
-    output::line,
+    output::{line, warnings},
     report::Outcome,
 };
 
@@ -28,7 +28,10 @@ pub async fn run(args: Args, role: Role, agent: &Agent) -> Outcome {
             continue;
         }
         let update = v1::UpdateNodeRequest { node: node.clone(), role: Some(v1::Role::from(role).into()), ..Default::default() };
-        answer(control.update_node(update)).await?;
+        let after = answer(control.update_node(update)).await?.node.unwrap_or_default();
+        if role == Role::Manager && after.state() == v1::NodeState::Down {
+            warnings(&[format!("node `{node}` is down; it can become a manager only if the other managers reach it when it returns")]);
+        }
         match role {
             Role::Manager => line(format_args!("Node {node} promoted to a manager in the swarm."))?,
             Role::Worker => line(format_args!("Manager {node} demoted in the swarm."))?,
