@@ -53,6 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "blobs",
         "usage",
         "diagnosis",
+        "forward",
     ]
     .map(|name| root.join(format!("rcon/v1/{name}.proto")));
     let descriptors = protox::compile(files, [&root])?;

@@ -12,7 +12,8 @@ use rcon_tests::{Cluster, machine_can};
 
 use crate::intruders::{identity_of, on_h2};
 
-const PROTOS: [&str; 5] = [
+const PROTOS: [&str; 6] = [
+    include_str!("../../proto/rcon/v1/forward.proto"),
     include_str!("../../proto/rcon/v1/local.proto"),
     include_str!("../../proto/rcon/v1/files.proto"),
     include_str!("../../proto/rcon/v1/images.proto"),
@@ -21,7 +22,7 @@ const PROTOS: [&str; 5] = [
 ];
 
 /// What a manager may call. A worker may call none of these files' methods.
-const FOR_MANAGERS: [&str; 6] = ["Containers/", "Files/", "DiskUsage/", "NodeVolumes/", "Images/Inspect", "Images/Pull"];
+const FOR_MANAGERS: [&str; 7] = ["Containers/", "PortForward/", "Files/", "DiskUsage/", "NodeVolumes/", "Images/Inspect", "Images/Pull"];
 
 /// Each as `Service/Method`.
 fn methods() -> Vec<String> {

@@ -10,6 +10,7 @@ mod attribute;
 mod balancer;
 mod capability;
 mod conntrack;
+mod container_port;
 mod dns_redirect;
 mod egress;
 mod error;
@@ -52,6 +53,7 @@ mod wireguard;
 mod worker;
 
 pub use capability::{Capabilities, MissingCapability, probe};
+pub use container_port::connect_in_namespace;
 pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
 pub use interface::{ContainerInterface, InterfaceSettings};

@@ -12,6 +12,7 @@ pub mod caller;
 pub mod channel;
 pub mod deadline;
 mod dial;
+pub mod forward;
 mod in_process;
 mod incoming;
 pub mod limits;

@@ -167,7 +167,10 @@ where
 
 /// Whether a method may hold its connection for as long as a container runs.
 fn waits(path: &str) -> bool {
-    matches!(path.trim_start_matches("/rcon.v1."), "Containers/Wait" | "Containers/Logs" | "Containers/Attach" | "System/Events")
+    matches!(
+        path.trim_start_matches("/rcon.v1."),
+        "Containers/Wait" | "Containers/Logs" | "Containers/Attach" | "System/Events" | "PortForward/Forward"
+    )
 }
 
 fn too_many_clients() -> Status {

@@ -19,6 +19,7 @@ pub mod name;
 pub mod net;
 pub mod network_options;
 pub mod port;
+pub mod port_forward;
 pub mod registry;
 pub mod size;
 pub mod ssh;

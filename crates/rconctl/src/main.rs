@@ -104,6 +104,8 @@ enum Command {
     Doctor(verb::doctor::Args),
     /// Serve a live view of the cluster to a browser on this machine
     Dashboard(verb::dashboard::Args),
+    /// Forward local ports to a service or a container, without publishing them
+    PortForward(verb::port_forward::Args),
     /// Print a shell completion script
     Completion(completion::Args),
     /// Write manual pages, for packages
@@ -178,6 +180,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Version(args) => verb::system::version::run(args, &agent).await,
         Command::Doctor(args) => verb::doctor::run(&args, endpoint),
         Command::Dashboard(args) => Box::pin(verb::dashboard::run(args, &agent, endpoint)).await,
+        Command::PortForward(args) => Box::pin(verb::port_forward::run(args, &agent, endpoint)).await,
         Command::Context(_) | Command::Completion(_) | Command::Manual(_) => unreachable!("these need no daemon"),
     }
 }

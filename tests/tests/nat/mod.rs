@@ -1,6 +1,8 @@
 //! Clusters with nodes behind NAT, on the routers of `rcon_lab::Site`. This file has the setup that the tests beside it share.
 
+mod managers;
 mod modes;
+mod port_forward;
 
 use anyhow::ensure;
 use rcon_lab::{HostOptions, Nat, Site};

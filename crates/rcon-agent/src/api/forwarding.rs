@@ -9,7 +9,9 @@ use std::{
 use futures::future::BoxFuture;
 use rcon_rpc::{
     channel::NODE_HEADER,
-    failure_to_status, status_to_failure,
+    failure_to_status,
+    forward::CONNECTION_HEADER,
+    status_to_failure,
     tonic::{
         Status,
         body::Body,
@@ -61,7 +63,12 @@ impl<S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>> F
             return Ok(response);
         }
         let is_long_stream = request.uri().path().rsplit('/').next().is_some_and(|method| LONG_STREAMS.contains(&method));
-        let mut channel = if is_long_stream { self.peers.connect(&member)? } else { self.peers.channel(&member)? };
+        let connection = request.headers().get(CONNECTION_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let mut channel = match connection {
+            Some(number) => self.peers.numbered_channel(&member, number)?,
+            None if is_long_stream => self.peers.connect(&member)?,
+            None => self.peers.channel(&member)?,
+        };
         let sent = async {
             poll_fn(|context| channel.poll_ready(context)).await?;
             channel.call(request).await

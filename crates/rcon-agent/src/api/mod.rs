@@ -7,6 +7,7 @@ mod images;
 mod monitoring;
 mod networks;
 mod node_volumes;
+mod port_forward;
 mod remote;
 mod swarm;
 mod system;
@@ -20,8 +21,8 @@ use rcon_rpc::{
     v1::{
         containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
         host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
-        networks_server::NetworksServer, node_volumes_server::NodeVolumesServer, swarm_server::SwarmServer, system_server::SystemServer,
-        volumes_server::VolumesServer,
+        networks_server::NetworksServer, node_volumes_server::NodeVolumesServer, port_forward_server::PortForwardServer,
+        swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
     },
 };
 
@@ -40,6 +41,7 @@ pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers:
         .add_service(Forwarding::new(ImagesServer::new(images::ImagesService(images)), &peers))
         .add_service(VolumesServer::new(volumes::VolumesService(volumes)))
         .add_service(Forwarding::new(FilesServer::new(files::FilesService(containers.clone())), &peers))
+        .add_service(Forwarding::new(PortForwardServer::new(port_forward::PortForwardService(containers.clone())), &peers))
         .add_service(Forwarding::new(ContainersServer::new(containers::ContainersService(containers)), &peers))
         .add_service(HostNetworksServer::new(networks::NetworksService(networks.clone())))
         .add_service(NetworksServer::new(networks::NetworksService(networks)))

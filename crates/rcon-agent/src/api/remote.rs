@@ -10,7 +10,9 @@ use std::{
 use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
 use rcon_proto::v1::ConnectionData;
 use rcon_rpc::{
-    Routes, failure_to_status,
+    Routes,
+    channel::NODE_HEADER,
+    failure_to_status,
     tonic::{
         self, Status, Streaming,
         body::Body,
@@ -27,19 +29,22 @@ use rcon_rpc::{
         files_server::FilesServer,
         images_server::ImagesServer,
         monitoring_server::MonitoringServer,
+        node_proxy_server::{NodeProxy, NodeProxyServer},
+        port_forward_server::PortForwardServer,
         reverse_dial_server::{ReverseDial, ReverseDialServer},
     },
 };
-use rcon_types::{Failure, FailureKind, Role};
+use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tracing::info;
 
 use super::{
-    containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService, system::SystemService,
+    containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService,
+    port_forward::PortForwardService, system::SystemService,
 };
 use crate::{
     observe::sample::Sampler,
     operations::{Operations, Origin},
-    peers::client::Peers,
+    peers::{client::Peers, proxy::Proxy},
     session::ledger::Ledger,
 };
 
@@ -50,8 +55,15 @@ pub const PRIVILEGE: &str = "access the containers";
 const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";
 
 /// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
-const FOR_MANAGERS: [&str; 6] =
-    [SAMPLE, "/rcon.v1.Containers/", "/rcon.v1.Files/", "/rcon.v1.DiskUsage/", "/rcon.v1.Images/Inspect", "/rcon.v1.Images/Pull"];
+const FOR_MANAGERS: [&str; 7] = [
+    SAMPLE,
+    "/rcon.v1.Containers/",
+    "/rcon.v1.Files/",
+    "/rcon.v1.PortForward/",
+    "/rcon.v1.DiskUsage/",
+    "/rcon.v1.Images/Inspect",
+    "/rcon.v1.Images/Pull",
+];
 
 type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
@@ -62,6 +74,7 @@ pub struct NodeContainersService(Arc<OnceLock<Parts>>);
 struct Parts {
     local: Routes,
     peers: Peers,
+    proxy: Proxy,
     ledger: Arc<Ledger>,
 }
 
@@ -74,6 +87,8 @@ impl NodeContainersService {
             .add_service(Named::<ImagesServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<DiskUsageServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<MonitoringServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<PortForwardServer<()>>(self.clone(), PhantomData))
+            .add_service(NodeProxyServer::new(self.clone()))
             .add_service(ReverseDialServer::new(self.clone()))
             .add_service(self)
     }
@@ -81,11 +96,12 @@ impl NodeContainersService {
     pub(crate) fn fill(&self, operations: &Operations, sampler: Sampler, peers: Peers, ledger: Arc<Ledger>) {
         let local = Routes::new(ContainersServer::new(ContainersService(operations.containers.clone())))
             .add_service(FilesServer::new(FilesService(operations.containers.clone())))
+            .add_service(PortForwardServer::new(PortForwardService(operations.containers.clone())))
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
             .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.
-        let _ = self.0.set(Parts { local: local.prepare(), peers, ledger });
+        let _ = self.0.set(Parts { local: local.prepare(), proxy: Proxy::new(peers.clone()), peers, ledger });
     }
 
     fn parts(&self) -> Result<&Parts, Status> {
@@ -93,7 +109,7 @@ impl NodeContainersService {
     }
 
     async fn serve(self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
-        let Parts { local, peers, ledger } = self.parts()?;
+        let Parts { local, peers, ledger, .. } = self.parts()?;
         let caller = tonic::Request::from_parts(MetadataMap::new(), request.extensions().clone(), ());
         let manager = peers.members().admit_manager(&caller, ledger, PRIVILEGE).await?.node_id;
         if !FOR_MANAGERS.iter().any(|allowed| request.uri().path().starts_with(allowed)) {
@@ -122,6 +138,22 @@ impl ReverseDial for NodeContainersService {
             return Err(failure_to_status(Failure::new(FailureKind::FailedPrecondition, "this node is not a manager")));
         }
         Ok(tonic::Response::new(peers.offers().accept(node, incoming).map(Ok).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl NodeProxy for NodeContainersService {
+    type OpenStream = BoxStream<'static, Result<ConnectionData, Status>>;
+
+    async fn open(&self, request: tonic::Request<Streaming<ConnectionData>>) -> Result<tonic::Response<Self::OpenStream>, Status> {
+        let Parts { peers, proxy, .. } = self.parts()?;
+        let (metadata, extensions, incoming) = request.into_parts();
+        let node = metadata.get(NODE_HEADER).and_then(|node| node.to_str().ok()?.parse::<NodeId>().ok());
+        let caller = peers.members().admit(&tonic::Request::from_parts(metadata, extensions, ())).await?.node_id;
+        let node =
+            node.ok_or_else(|| failure_to_status(Failure::new(FailureKind::InvalidArgument, "the request names no node by its id")))?;
+        let replies = Box::pin(proxy.accept(caller, node, incoming)).await.map_err(failure_to_status)?;
+        Ok(tonic::Response::new(replies.map(Ok).boxed()))
     }
 }
 

@@ -25,7 +25,10 @@ use tokio::{
 use tracing::debug;
 
 use super::member_cache::{Lookup, MemberCache};
-use crate::{cluster::membership::Membership, session::ledger::Ledger};
+use crate::{
+    cluster::{membership::Membership, view::View},
+    session::ledger::Ledger,
+};
 
 /// How long a manager is waited for; without one, nobody is asked.
 const ANSWER: Duration = Duration::from_secs(2);
@@ -68,6 +71,12 @@ impl Members {
     #[must_use]
     pub fn own(&self) -> Option<Arc<Identity>> {
         self.membership.view().map(|view| view.identity)
+    }
+
+    /// This node's place in its cluster; none while the host is in no cluster.
+    #[must_use]
+    pub fn view(&self) -> Option<View> {
+        self.membership.view()
     }
 
     /// All members, this node too; nobody while the host is in no cluster or no manager answers.

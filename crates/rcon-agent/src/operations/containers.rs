@@ -8,6 +8,7 @@ mod files;
 mod io;
 mod list;
 pub(super) mod origin;
+mod port_forward;
 pub(crate) mod tasks;
 mod withdraw;
 
@@ -20,6 +21,7 @@ use rcon_compat::container::api::CreateOptions;
 use rcon_engine::{CreateRequest, Engine, StopRequest, WaitCondition};
 use rcon_proto::{mounts, v1};
 use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
+use tokio::sync::Semaphore;
 
 use self::exec_table::ExecTable;
 use super::{
@@ -42,6 +44,7 @@ pub struct Containers {
     starter: Starter,
     events: Arc<EventLog>,
     execs: Arc<Mutex<ExecTable>>,
+    forwards: Arc<Semaphore>,
     inventory: VolumeInventory,
     withdrawals: Withdrawals,
     /// Whether operations take full ids only.
@@ -58,7 +61,8 @@ impl Containers {
         inventory: VolumeInventory,
         withdrawals: Withdrawals,
     ) -> Self {
-        Self { engine, networking, starter, events, execs: Arc::default(), inventory, withdrawals, ids_only: false }
+        let forwards = Arc::new(Semaphore::new(port_forward::CONNECTIONS));
+        Self { engine, networking, starter, events, execs: Arc::default(), forwards, inventory, withdrawals, ids_only: false }
     }
 
     /// The same containers for a front end that has resolved its client's reference. Operations then take full ids only, so the id of a

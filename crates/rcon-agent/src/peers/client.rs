@@ -11,18 +11,31 @@ use rcon_rpc::{Address, Channel, status_to_failure, tonic::Status};
 use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tokio::time::{sleep, timeout};
 
-use super::{cache::Cache, reverse::Offers};
+use super::{
+    cache::Cache,
+    reverse::{self, Offers},
+};
 use crate::{
     cluster::members::{Member, Members},
     limits,
 };
 
+/// How long a direct connection is waited for before a manager is asked for one too.
+const HEAD_START: Duration = Duration::from_millis(300);
+/// The same for a node behind NAT, which is either in this site or not reachable at all.
+const HEAD_START_BEHIND_NAT: Duration = Duration::from_millis(50);
+
+/// A node, and the number of a connection to it that is not the shared one.
+type Key = (NodeId, Option<u64>);
+
 /// The way to the other nodes of whatever cluster this host is in. Clones share their connections.
 #[derive(Clone)]
 pub struct Peers {
     members: Members,
-    connections: Arc<Mutex<Cache<NodeId, Connection>>>,
+    connections: Arc<Mutex<Cache<Key, Connection>>>,
     offers: Offers,
+    /// Whether only the address of a node is dialled.
+    is_direct: bool,
 }
 
 /// A channel, and what it was made for: it is stale once the node has moved, or this host has joined anew.
@@ -35,7 +48,18 @@ struct Connection {
 impl Peers {
     /// Peers without connections. Run [`Peers::close_idle`] beside them.
     pub fn new(members: Members) -> Self {
-        Self { members, connections: Arc::new(Mutex::new(Cache::new(limits::PEER_CONNECTIONS))), offers: Offers::default() }
+        Self {
+            members,
+            connections: Arc::new(Mutex::new(Cache::new(limits::PEER_CONNECTIONS))),
+            offers: Offers::default(),
+            is_direct: false,
+        }
+    }
+
+    /// The same nodes by their addresses alone, never through a manager or a reverse connection: for testing those addresses.
+    #[must_use]
+    pub fn direct(&self) -> Self {
+        Self { is_direct: true, ..Self::new(self.members.clone()) }
     }
 
     /// The list of nodes.
@@ -56,12 +80,21 @@ impl Peers {
 
     /// The shared channel to a member.
     pub fn channel(&self, member: &Member) -> Result<Channel, Failure> {
-        if let Some(channel) = self.cached(member) {
+        self.kept_channel(member, None)
+    }
+
+    /// A channel that only the callers with the same `number` share, so that they cannot block other calls.
+    pub fn numbered_channel(&self, member: &Member, number: u64) -> Result<Channel, Failure> {
+        self.kept_channel(member, Some(number))
+    }
+
+    fn kept_channel(&self, member: &Member, number: Option<u64>) -> Result<Channel, Failure> {
+        if let Some(channel) = self.cached(member, number) {
             return Ok(channel);
         }
         let connection = self.dial(member)?;
         let channel = connection.channel.clone();
-        self.connections().insert(member.id, connection, Instant::now());
+        self.connections().insert((member.id, number), connection, Instant::now());
         Ok(channel)
     }
 
@@ -72,9 +105,9 @@ impl Peers {
         F: Future<Output = Result<T, Status>>,
     {
         let attempts = async {
-            if let Some(channel) = self.cached(member) {
+            if let Some(channel) = self.cached(member, None) {
                 match request(channel).await.map_err(status_to_failure) {
-                    Err(failure) if failure.kind == FailureKind::Unavailable => self.connections().remove(member.id),
+                    Err(failure) if failure.kind == FailureKind::Unavailable => self.connections().remove((member.id, None)),
                     result => return result,
                 }
             }
@@ -83,7 +116,7 @@ impl Peers {
         let silent = |_| Err(Failure::new(FailureKind::DeadlineExceeded, format!("no answer for {} s", deadline.as_secs())));
         let result = timeout(deadline, attempts).await.unwrap_or_else(silent);
         if result.as_ref().is_err_and(|failure| matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded)) {
-            self.connections().remove(member.id);
+            self.connections().remove((member.id, None));
         }
         result
     }
@@ -114,10 +147,10 @@ impl Peers {
         }
     }
 
-    fn cached(&self, member: &Member) -> Option<Channel> {
+    fn cached(&self, member: &Member, number: Option<u64>) -> Option<Channel> {
         let own = self.members.own()?;
         let mut connections = self.connections();
-        let connection = connections.get(member.id, Instant::now())?;
+        let connection = connections.get((member.id, number), Instant::now())?;
         (connection.address == member.address && Arc::ptr_eq(&connection.identity, &own)).then(|| connection.channel.clone())
     }
 
@@ -128,16 +161,27 @@ impl Peers {
         let address: Address = member.address.parse().map_err(|_| failed(format!("`{}` is not a valid address", member.address)))?;
         let (offers, node, is_behind_nat) = (self.offers.clone(), member.id, member.translated.is_some());
         // The way is chosen for each connection: a cached channel may be older than the node's first offer.
-        let channel = if identity.own().role == Role::Manager {
+        let channel = if self.is_direct {
+            rcon_rpc::connect(&address, &identity, Some(node))
+        } else if identity.own().role == Role::Manager {
             rcon_rpc::connect_reverse(&address, &identity, node, move || offers.clone().take(node, is_behind_nat))
         } else {
-            rcon_rpc::connect(&address, &identity, Some(node))
+            let members = self.members.clone();
+            let through_manager = move || {
+                let link = members.view().map(|view| view.link);
+                async move {
+                    let link = link.ok_or_else(|| Failure::new(FailureKind::Unavailable, "this host is not part of a cluster"))?;
+                    reverse::through_manager(&link, node).await
+                }
+            };
+            let head_start = if is_behind_nat { HEAD_START_BEHIND_NAT } else { HEAD_START };
+            rcon_rpc::connect_with_fallback(&address, &identity, node, head_start, through_manager)
         };
         let channel = channel.map_err(|error| failed(error.to_string()))?;
         Ok(Connection { address: member.address.clone(), identity, channel })
     }
 
-    fn connections(&self) -> MutexGuard<'_, Cache<NodeId, Connection>> {
+    fn connections(&self) -> MutexGuard<'_, Cache<Key, Connection>> {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

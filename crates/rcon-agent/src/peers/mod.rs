@@ -3,6 +3,7 @@
 pub mod blobs;
 mod cache;
 pub mod client;
+pub mod proxy;
 pub mod recall;
 pub mod reverse;
 pub mod volumes;

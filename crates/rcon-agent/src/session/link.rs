@@ -87,6 +87,13 @@ impl ManagerLink {
         self.behind_nat.load(Ordering::Relaxed)
     }
 
+    /// Whether other nodes probably cannot connect to this one: it is behind NAT, or needs relays, as behind a firewall without NAT.
+    #[must_use]
+    pub fn accepts_no_connections(&self) -> bool {
+        let set = self.ledger.current();
+        self.is_behind_nat() || set.node.as_ref().and_then(|node| node.description.as_ref()).is_some_and(|own| own.needs_relay)
+    }
+
     pub(crate) fn set_behind_nat(&self, behind_nat: bool) {
         self.behind_nat.store(behind_nat, Ordering::Relaxed);
     }

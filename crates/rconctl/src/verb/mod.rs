@@ -10,6 +10,7 @@ pub mod kind;
 pub mod login;
 pub mod network;
 pub mod node;
+pub mod port_forward;
 pub mod secret;
 pub mod service;
 pub mod stack;

@@ -39,7 +39,7 @@ pub async fn check_host(net: &HostNet, peers: &Peers) -> Result<v1::HostCheck, F
         outbound_error: answer.as_ref().err().map(|failure| failure.message.clone()).unwrap_or_default(),
         inbound_error: answer.ok().flatten().filter(|_| !behind_nat),
     };
-    let mut probes: Vec<v1::PeerProbe> = peers.call_all(others, CALL_BACK, call_back).await.into_iter().map(probe).collect();
+    let mut probes: Vec<v1::PeerProbe> = peers.direct().call_all(others, CALL_BACK, call_back).await.into_iter().map(probe).collect();
     probes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     Ok(v1::HostCheck {
         control_port: desired.node.control_port.map_or(0, u32::from),

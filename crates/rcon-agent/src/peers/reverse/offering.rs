@@ -24,15 +24,16 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The connections that one manager may have open to this node.
 const CONNECTIONS: usize = 256;
 
-/// Offers connections to the managers whenever this node is behind NAT, for ever.
+/// Offers connections to the managers whenever this node is behind NAT or a firewall, for ever.
 pub async fn offer_connections(membership: Arc<Membership>) {
     loop {
-        let Some(view) = membership.view().filter(|view| view.link.is_behind_nat()) else {
+        let Some(view) = membership.view().filter(|view| view.link.accepts_no_connections()) else {
             sleep(INTERVAL).await;
             continue;
         };
         let managers = view.link.candidates();
-        let is_current = |now: View| Arc::ptr_eq(&now.link, &view.link) && now.link.is_behind_nat() && now.link.candidates() == managers;
+        let is_current =
+            |now: View| Arc::ptr_eq(&now.link, &view.link) && now.link.accepts_no_connections() && now.link.candidates() == managers;
         let outdated = async {
             while membership.view().is_some_and(is_current) {
                 sleep(INTERVAL).await;
@@ -79,7 +80,7 @@ async fn offer(view: &View, channel: Channel, capacity: &Arc<Semaphore>) -> Resu
 }
 
 /// Linux connects to the loopback when it is given the unspecified address.
-async fn connect_to_self(listen: SocketAddr) -> io::Result<TcpStream> {
+pub async fn connect_to_self(listen: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(listen).await?;
     stream.set_nodelay(true)?;
     Ok(stream)

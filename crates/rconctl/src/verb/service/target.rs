@@ -29,6 +29,22 @@ pub async fn one_task(agent: &Agent, reference: &str) -> Result<v1::TaskView, Re
     tasks.into_iter().next().ok_or_else(|| no_such_task(reference))
 }
 
+/// The node and the container of a running task of the target. Among equally good ones, that with the container `preferred` is chosen.
+pub async fn running_task(agent: &Agent, target: &str, preferred: &str) -> Result<(Option<NodeId>, String), Report> {
+    let tasks = client::tasks(agent, selection(agent, target).await?).await?;
+    // A task that is not healthy yet is starting, and may be the one to look into.
+    let is_up = |task: &&v1::Task| matches!(task.state(), v1::TaskState::Starting | v1::TaskState::Running);
+    let candidates = tasks.iter().filter_map(|view| Some((view, view.task.as_ref().filter(is_up)?)));
+    let best = candidates
+        .filter(|(view, _)| !view.container_id.is_empty())
+        .min_by_key(|(view, task)| (view.node_state() == v1::NodeState::Down, !task.is_serving(), view.container_id != preferred));
+    let Some((view, task)) = best else {
+        let failure = Failure::new(FailureKind::FailedPrecondition, format!("`{}` has no running task", printable(target)));
+        return Err(failure.hint("`rconctl service ps SERVICE` shows the state of each task").into());
+    };
+    Ok((task.node(), view.container_id.clone()))
+}
+
 /// The failure for a target without tasks.
 pub fn no_such_task(target: &str) -> Report {
     let failure = Failure::new(FailureKind::NotFound, format!("there is no task `{}`", printable(target)));

@@ -1,0 +1,62 @@
+//! TCP connections to a port of a container, made from inside its network namespace.
+
+use std::{
+    fs::File,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+use nix::{
+    ifaddrs::{InterfaceAddress, getifaddrs},
+    sys::socket::{setsockopt, sockopt},
+};
+use tokio::net::{TcpSocket, TcpStream};
+
+use crate::namespace;
+
+/// The most addresses that are tried.
+const ADDRESSES: usize = 16;
+/// Seconds before and between TCP keepalive probes. A container that exits may lose its address before its last segments are sent.
+const KEEPALIVE_S: u32 = 10;
+
+/// Connects to `port` in the network namespace `namespace`: on the loopback, or else on one of its other addresses.
+///
+/// # Errors
+/// Why 127.0.0.1 did not accept, if no address does.
+pub async fn connect_in_namespace(namespace: File, port: u16) -> io::Result<TcpStream> {
+    let sockets = tokio::task::spawn_blocking(move || namespace::enter(&namespace, sockets)).await??;
+    let mut first_error = None;
+    for (address, socket) in sockets {
+        let address = SocketAddr::new(address, port);
+        let error = match socket.connect(address).await {
+            // Without a listener, a socket whose ephemeral port happens to be `port` connects to itself.
+            Ok(stream) if stream.local_addr()? == address => io::ErrorKind::ConnectionRefused.into(),
+            Ok(stream) => {
+                setsockopt(&stream, sockopt::KeepAlive, &true)?;
+                setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_S)?;
+                setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_S)?;
+                return Ok(stream);
+            }
+            Err(error) => error,
+        };
+        first_error.get_or_insert(error);
+    }
+    Err(first_error.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
+}
+
+/// A socket for each address of this thread's namespace, 127.0.0.1 first.
+fn sockets() -> io::Result<Vec<(IpAddr, TcpSocket)>> {
+    let first = IpAddr::from(Ipv4Addr::LOCALHOST);
+    let mut others: Vec<IpAddr> = getifaddrs()?.filter_map(|interface| address_of(&interface)).filter(|ip| *ip != first).collect();
+    others.sort_by_key(|address| *address != Ipv6Addr::LOCALHOST);
+    let open = |address: IpAddr| Ok((address, if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?));
+    [first].into_iter().chain(others).take(ADDRESSES).map(open).collect()
+}
+
+fn address_of(interface: &InterfaceAddress) -> Option<IpAddr> {
+    let address = interface.address.as_ref()?;
+    match address.as_sockaddr_in6() {
+        Some(v6) => (!v6.ip().is_unicast_link_local()).then(|| v6.ip().into()),
+        None => address.as_sockaddr_in().map(|v4| v4.ip().into()),
+    }
+}
