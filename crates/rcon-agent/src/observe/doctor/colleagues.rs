@@ -111,12 +111,12 @@ pub fn ip_of(member: &Member) -> Option<IpAddr> {
 
 /// Why a node does not answer, where its address tells more than its silence. `own` and `other`: what routers make of the two addresses.
 fn silence(why: String, own: Option<IpAddr>, other: Option<IpAddr>) -> String {
-    let remedy = "unless its router forwards ports to it (2377/tcp, and the UDP port of encrypted networks)";
-    match (own, other) {
-        (Some(own), Some(other)) if own != other => {
-            format!("it is behind a different NAT ({other}) than this node ({own}), and neither can connect to the other {remedy}")
+    match other {
+        Some(other) if own != Some(other) => {
+            format!(
+                "it is behind NAT (public address {other}), so it is called through a manager, which older releases do not support ({why})"
+            )
         }
-        (_, Some(other)) => format!("it is behind NAT (public address {other}), and accepts no incoming connections {remedy}"),
         _ => why,
     }
 }
