@@ -36,7 +36,7 @@ pub fn run(id: &str, manner: &Manner) -> anyhow::Result<ExitCode> {
     let machine = HostOptions { machine, daemon: packaged(&settings)?, ..HostOptions::default() };
     let namespaces = HostOptions { daemon: Daemon::Rcond { arguments }, ..HostOptions::default() };
     let hosts = LabOptions { hosts: vec![namespaces, machine.clone(), machine], ..LabOptions::new(LabName::new(id)?, 0) };
-    super::tell_with(Cast { hosts, slowness: SLOWNESS, more: BOTH_KINDS, services: &[] }, manner)
+    super::tell_with(Cast { hosts, slowness: SLOWNESS, more: BOTH_KINDS, services: &[], nat: &[] }, manner)
 }
 
 fn look_at_machines(story: &mut Story<'_>) -> anyhow::Result<String> {

@@ -6,6 +6,7 @@
 mod cluster;
 mod containers;
 mod machines;
+mod nat;
 mod network;
 mod proof;
 mod services;
@@ -23,7 +24,7 @@ pub use machines::run as run_on_machines;
 use story::Story;
 use teller::Teller;
 
-/// Hosts of the story: h1, h2 and h3.
+/// Hosts of the story: h1, h2 and h3. Two more, behind NAT, join at its end.
 const HOSTS: usize = 3;
 
 /// How the demo reports its steps.
@@ -64,13 +65,15 @@ struct Cast {
     slowness: u32,
     /// Told of these hosts alone, once there is an encrypted network.
     more: &'static [Step],
-    /// The last chapter, which emulated machines are too slow for.
+    /// A chapter that emulated machines are too slow for.
     services: &'static [Step],
+    /// The last chapter, if there are hosts behind NAT.
+    nat: &'static [Step],
 }
 
 impl Cast {
     /// The chapters, in order.
-    fn chapters(&self) -> [&'static [Step]; 9] {
+    fn chapters(&self) -> [&'static [Step]; 10] {
         [
             cluster::FIRST_MANAGER,
             cluster::THREE_MANAGERS,
@@ -81,14 +84,16 @@ impl Cast {
             trouble::LEADER,
             trouble::POWER,
             self.services,
+            self.nat,
         ]
     }
 }
 
 /// Tells the story; the exit status is 0 only if each step held.
 pub fn run(arguments: &DemoArgs) -> anyhow::Result<ExitCode> {
-    let hosts = LabOptions::new(LabName::new(&arguments.id)?, HOSTS);
-    tell_with(Cast { hosts, slowness: 1, more: &[], services: services::chapter() }, &arguments.manner)
+    let mut hosts = LabOptions::new(LabName::new(&arguments.id)?, HOSTS);
+    hosts.hosts.extend(nat::hosts());
+    tell_with(Cast { hosts, slowness: 1, more: &[], services: services::chapter(), nat: nat::BEHIND_NAT }, &arguments.manner)
 }
 
 fn tell_with(mut cast: Cast, manner: &Manner) -> anyhow::Result<ExitCode> {
