@@ -3,6 +3,7 @@
 mod managers;
 mod modes;
 mod port_forward;
+mod reporting;
 
 use anyhow::ensure;
 use rcon_lab::{HostOptions, Nat, Site};
