@@ -15,6 +15,7 @@ mod idle;
 mod images;
 mod logs;
 mod memory;
+mod nat;
 mod node_scale;
 mod overlay;
 mod path;
@@ -87,6 +88,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "revoke", run: revoke::run },
     Bench { name: "attach", run: attach::run },
     Bench { name: "overlay", run: overlay::run },
+    Bench { name: "nat", run: nat::run },
     Bench { name: "raft", run: raft::run },
     Bench { name: "idle", run: idle::run },
     Bench { name: "scale.node", run: node_scale::run },

@@ -82,7 +82,12 @@ impl Site {
     pub fn managers_and(count: usize, others: &[Another]) -> anyhow::Result<Self> {
         let mut hosts = vec![HostOptions::default(); count];
         hosts.extend(others.iter().map(|other| other.options()));
-        let site = Self::up(hosts, count)?;
+        Self::cluster_of(hosts, count)
+    }
+
+    /// A cluster of these hosts, the first of which are its managers.
+    pub fn cluster_of(hosts: Vec<HostOptions>, managers: usize) -> anyhow::Result<Self> {
+        let site = Self::up(hosts, managers)?;
         site.found()?;
         Ok(site)
     }
