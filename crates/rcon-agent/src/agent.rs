@@ -41,6 +41,7 @@ use crate::{
         plugin::Journal,
         ports::Ports,
         reconcile::{Pass, Reconciler, TunnelWish},
+        relays::{PathsControl, RelayHelpers},
         tunnel_watch::TunnelWatch,
     },
     observe::{
@@ -247,6 +248,7 @@ impl Wiring {
             tokio::spawn(reconciler.run(stop.clone())),
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
+            until(stop, self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone())),
             until(stop, recall),
             until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
@@ -363,6 +365,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
     let journal = journal.map_err(|e| internal("could not read the records of network plugins", &e))?;
     let names = Arc::new(NameServer::new(data_dir, run_dir, attachments.clone()));
     let tunnel = Arc::new(tunnel_helper(data_dir, run_dir, options.batch_cipher));
+    let relays = Arc::new(RelayHelpers::new(run_dir));
     let ports = Arc::new(Ports::new(run_dir, attachments.clone(), options.publish_address));
     let passes = watch::Sender::new(Pass::default());
     let tunnel_wish = Arc::<TunnelWish>::default();
@@ -373,7 +376,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         attachments: attachments.clone(),
         plugs: Arc::new(plugs),
         passes: passes.subscribe(),
-        tunnel: TunnelWatch::new(tunnel.clone(), net.clone(), capabilities.backend),
+        tunnel: TunnelWatch::new(tunnel.clone(), net.clone(), capabilities.backend, relays.clone()),
         tunnel_wish: tunnel_wish.clone(),
         events: events.clone(),
         ports: ports.clone(),
@@ -387,6 +390,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         ledger: ledger.clone(),
         locals,
         attachments,
+        paths: PathsControl::new(relays, capabilities.backend, run_dir, tunnel.socket()),
         tunnel,
         private_key_file: data_dir.join("identity/wireguard.key"),
         names,

@@ -144,3 +144,5 @@ pub const VOLUME_REPORT_RETRY: (Duration, Duration) = (Duration::from_millis(100
 pub const VOLUME_REPORT_WAIT: Duration = Duration::from_secs(2);
 /// How long a node measures its volumes for a list.
 pub const VOLUME_MEASUREMENT: Duration = Duration::from_secs(3);
+/// How long all paths of a node that was blocked must be direct before it stops asking for relays.
+pub const RELAY_WITHDRAWAL: Duration = Duration::from_secs(600);

@@ -157,6 +157,7 @@ pub fn peer(node: &v1::Node) -> v1::Peer {
         behind_nat: description.behind_nat,
         needs_relay: description.needs_relay,
         supports_relay: node.supports_relay(),
+        applied_revision: 0,
     }
 }
 

@@ -65,7 +65,7 @@ fn peers(desired: &HostNetwork) -> BTreeMap<NodeId, Peer> {
 
 fn peer(desired: &HostNetwork, node: NodeId) -> Option<Peer> {
     let host = desired.hosts.get(&node)?;
-    let endpoint = host.data_address.map(|address| SocketAddr::new(address, desired.node.encrypted_port));
+    let endpoint = host.data_address.filter(|_| !host.managed_path).map(|address| SocketAddr::new(address, desired.node.encrypted_port));
     Some(Peer { node, public_key: PublicKey(host.wireguard_public_key?), endpoint, vtep: host.vtep? })
 }
 
@@ -99,6 +99,7 @@ mod tests {
             data_address: None,
             vtep: vtep.map(|last| Ipv4Addr::new(100, 96, 0, last)),
             wireguard_public_key: key.map(|key| [key; 32]),
+            managed_path: false,
         })
     }
 

@@ -20,7 +20,8 @@ fn seen_by(lab: &Lab, host: usize) -> HostNetwork {
     let mut desired = HostNetwork::default();
     desired.node.data_address = Some(lab.hosts[host].address);
     let other = &lab.hosts[1 - host];
-    let remote = RemoteHost { name: "other".into(), data_address: Some(other.address), vtep: None, wireguard_public_key: None };
+    let remote =
+        RemoteHost { name: "other".into(), data_address: Some(other.address), vtep: None, wireguard_public_key: None, managed_path: false };
     desired.hosts = BTreeMap::from([(other.node, remote)]);
     for number in 0..NETWORKS {
         let mut network = network(number, false);

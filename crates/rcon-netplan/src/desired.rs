@@ -150,6 +150,8 @@ pub struct RemoteHost {
     pub vtep: Option<Ipv4Addr>,
     /// Its X25519 public key; absent while unknown.
     pub wireguard_public_key: Option<[u8; 32]>,
+    /// Whether `rcond peer-paths` sets its WireGuard endpoint, because the path to it may need a relay.
+    pub managed_path: bool,
 }
 
 impl Default for NodeSettings {

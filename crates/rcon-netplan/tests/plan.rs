@@ -45,6 +45,7 @@ fn host(number: u8) -> RemoteHost {
         data_address: Some([192, 0, 2, number].into()),
         vtep: Some([100, 96, 0, number].into()),
         wireguard_public_key: Some([number; 32]),
+        managed_path: false,
     }
 }
 

@@ -31,6 +31,7 @@ use crate::{
         parts::Parts,
         paths::Paths,
         presence::{Place, Presence},
+        relays::RelayUse,
         role,
         settings::NodeSettings,
         view::View,
@@ -352,6 +353,7 @@ impl Membership {
             networking: parts.networking.clone(),
             changed: described_anew.clone(),
         };
+        let relays = RelayUse::new(view.clone(), parts.networking.clone(), place.description.clone());
         parts.networking.set_link(Some(link), None);
         self.view.send_replace(Some(view.clone()));
         let until = |stop: &CancellationToken, task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>| {
@@ -364,6 +366,7 @@ impl Membership {
             until(&stop, Box::pin(self.clone().watch_identity(view, place, described_anew))),
             until(&stop, Box::pin(keys.run())),
             until(&stop, Box::pin(paths.run())),
+            until(&stop, Box::pin(relays.run())),
         ];
         Ok(Active { stop, tasks })
     }

@@ -15,6 +15,7 @@ pub mod parts;
 mod paths;
 mod presence;
 pub mod recall;
+mod relays;
 mod role;
 pub mod settings;
 pub mod view;

@@ -116,6 +116,8 @@ impl Presence {
             let Ok(mut now) = self.describe(&settings).await else { continue };
             now.says.underlay_mtu = within(Mtu(now.says.underlay_mtu), narrow).0;
             place.description.send_if_modified(|known| {
+                // These are kept up by `RelayUse`.
+                (now.says.behind_nat, now.says.needs_relay) = (known.behind_nat, known.needs_relay);
                 *known != now.says && {
                     *known = now.says;
                     true

@@ -17,6 +17,7 @@ use rcon_netplan::{
 };
 use rcon_proto::{
     convert::{self, Malformed},
+    relays,
     services::INGRESS_NETWORK,
     v1,
 };
@@ -87,7 +88,18 @@ fn complete(kept: HostNetwork, affected: &Table, Sources { set, attachments, loc
     host.ports = publishing.map(|(container, held)| (*container, held.ports.clone())).collect();
     vips::add(&mut out, set);
     mesh::add(&mut out, set);
+    mark_managed_paths(&mut out.network, set);
     out
+}
+
+/// Marks the hosts, those of the routing mesh too, whose WireGuard endpoints `rcond peer-paths` sets.
+fn mark_managed_paths(network: &mut HostNetwork, set: &v1::Assignments) {
+    let Some(own) = &set.node else { return };
+    for peer in set.peers.iter().chain(&set.mesh_peers).filter(|peer| relays::is_managed(own, peer)) {
+        if let Some(host) = NodeId::from_slice(&peer.node_id).ok().and_then(|id| network.hosts.get_mut(&id)) {
+            host.managed_path = true;
+        }
+    }
 }
 
 /// The part that the cluster wants.
@@ -169,6 +181,7 @@ fn remote_host(peer: &v1::Peer) -> Result<(NodeId, RemoteHost), Malformed> {
         data_address: convert::ip("data_address", &peer.data_address)?,
         vtep: convert::ipv4("vtep_address", &peer.vtep_address)?,
         wireguard_public_key: key,
+        managed_path: false,
     };
     Ok((convert::id("node_id", &peer.node_id)?, host))
 }

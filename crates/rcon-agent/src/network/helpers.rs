@@ -178,3 +178,9 @@ pub(crate) fn tunnel_helper(data_dir: &std::path::Path, run_dir: &std::path::Pat
     }
     Helper::new("tunnel", arguments, socket, run_dir)
 }
+
+/// A helper whose only argument is its control socket, `ROLE.sock` in the run directory.
+pub(crate) fn socket_helper(role: &'static str, run_dir: &Path) -> Helper {
+    let socket = run_dir.join(format!("{role}.sock"));
+    Helper::new(role, vec!["--socket".to_owned(), socket.display().to_string()], socket, run_dir)
+}

@@ -17,6 +17,7 @@ pub mod networking;
 pub mod plugin;
 pub mod ports;
 pub mod reconcile;
+pub mod relays;
 pub mod requests;
 mod service_names;
 mod shared_names;

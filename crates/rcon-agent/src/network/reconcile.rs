@@ -38,6 +38,7 @@ use crate::{
         local::{LocalNetworks, LocalTable},
         names::NameServer,
         ports::{Ports, kept_from_mesh},
+        relays::PathsControl,
     },
     session::ledger::{Ledger, only_tasks_differ},
 };
@@ -151,6 +152,8 @@ pub struct Reconciler {
     pub attachments: Arc<Attachments>,
     /// The encrypted datapath, started when first needed.
     pub tunnel: Arc<Helper>,
+    /// Sets the WireGuard endpoints of peers that may need a relay.
+    pub paths: PathsControl,
     /// The node's X25519 key.
     pub private_key_file: PathBuf,
     /// The containers' name server.
@@ -266,6 +269,7 @@ impl Reconciler {
         let tunnels = self.capabilities.backend == EncryptedBackend::Userspace && self.passes.borrow().tunnel_listens;
         tokio::select! {
             () = self.tunnel.ended(), if tunnels => {}
+            () = self.paths.outdated() => {}
             () = self.names.ended() => {}
             () = self.ports.ended() => {}
         }
@@ -320,6 +324,7 @@ impl Reconciler {
         let Prepared { wanted, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
         let revision = Revision(set.revision);
         let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
+        let paths = self.paths.tables(set, tables.as_ref());
         let mut kernel = true;
         let mut incomplete: BTreeSet<NetworkId>;
         let (mut unruly, mut tunnel_listens) = (BTreeSet::new(), false);
@@ -373,6 +378,11 @@ impl Reconciler {
                 }
                 problems.extend(sufferers.into_iter().map(|network| Problem { network, failure: failure.clone() }));
             }
+        }
+        if let Err(failure) = self.paths.reconcile(paths).await {
+            // The networks count as applied: their other peers are reached.
+            whole = false;
+            problems.extend(tunnelled().map(|network| Problem { network: Some(network), failure: failure.clone() }));
         }
         let applied = kernel && !wanted.networks.keys().any(|id| incomplete.contains(id));
         let (endpoints, networks) = self.in_kernel(&wanted, &incomplete, &unruly);

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::network::helpers::Helper;
+use crate::network::{helpers::Helper, relays::RelayHelpers};
 
 /// The first pause between two questions to the tunnel while somebody waits for handshakes, and the longest: most take some milliseconds.
 const ASK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
@@ -31,6 +31,8 @@ pub struct TunnelWatch {
     helper: Arc<Helper>,
     net: HostNet,
     backend: EncryptedBackend,
+    /// The processes that choose and relay the paths to nodes behind NAT.
+    pub relays: Arc<RelayHelpers>,
 }
 
 /// Another host as the datapath sees it.
@@ -68,8 +70,8 @@ pub struct Missing {
 impl TunnelWatch {
     /// A view of the tunnel that a helper runs, or of the kernel's.
     #[must_use]
-    pub fn new(helper: Arc<Helper>, net: HostNet, backend: EncryptedBackend) -> Self {
-        Self { helper, net, backend }
+    pub fn new(helper: Arc<Helper>, net: HostNet, backend: EncryptedBackend, relays: Arc<RelayHelpers>) -> Self {
+        Self { helper, net, backend, relays }
     }
 
     /// Who encrypts, for people.

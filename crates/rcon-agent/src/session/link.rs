@@ -6,7 +6,7 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        atomic::{AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -59,7 +59,7 @@ pub struct ManagerLink {
     moved: ArcSwapOption<(Candidate, u64)>,
     /// Why a manager has refused a session, until there is one again.
     refusal: watch::Sender<Option<Failure>>,
-    behind_nat: AtomicBool,
+    behind_nat: watch::Sender<bool>,
     /// The heartbeat interval that a manager last asked for, as on the wire.
     interval_ms: AtomicU32,
 }
@@ -75,7 +75,7 @@ impl ManagerLink {
             seeds,
             current: ArcSwapOption::empty(),
             moved: ArcSwapOption::empty(),
-            behind_nat: AtomicBool::new(false),
+            behind_nat: watch::Sender::new(false),
             interval_ms: AtomicU32::new(0),
             refusal: watch::Sender::new(None),
         }
@@ -84,7 +84,11 @@ impl ManagerLink {
     /// Whether a manager last saw this node at an address that is none of its own.
     #[must_use]
     pub fn is_behind_nat(&self) -> bool {
-        self.behind_nat.load(Ordering::Relaxed)
+        *self.behind_nat.borrow()
+    }
+
+    pub(crate) fn watch_behind_nat(&self) -> watch::Receiver<bool> {
+        self.behind_nat.subscribe()
     }
 
     /// Whether other nodes probably cannot connect to this one: it is behind NAT, or needs relays, as behind a firewall without NAT.
@@ -95,7 +99,7 @@ impl ManagerLink {
     }
 
     pub(crate) fn set_behind_nat(&self, behind_nat: bool) {
-        self.behind_nat.store(behind_nat, Ordering::Relaxed);
+        self.behind_nat.send_if_modified(|known| std::mem::replace(known, behind_nat) != behind_nat);
     }
 
     /// The heartbeat interval that a manager last asked for.

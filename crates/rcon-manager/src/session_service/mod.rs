@@ -139,6 +139,9 @@ async fn members(shared: &Shared) -> v1::ListMembersResponse {
     for member in &mut members {
         let translated = NodeId::from_slice(&member.node_id).ok().and_then(|id| heard.get(&id)?.translated);
         member.translated_address = translated.map(convert::ip_bytes).unwrap_or_default();
+        let heard = NodeId::from_slice(&member.node_id).ok().and_then(|id| heard.get(&id));
+        let punctual = heard.filter(|heard| u128::from(heard.silent_ms) < 3 * heard.interval.duration().as_millis());
+        member.applied_revision = punctual.map_or(0, |heard| heard.applied_revision);
     }
     v1::ListMembersResponse { members }
 }

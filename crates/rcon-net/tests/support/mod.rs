@@ -246,6 +246,7 @@ fn remote(number: usize, host: &Host) -> RemoteHost {
         data_address: Some(host.address),
         vtep: Some([100, 96, 0, number].into()),
         wireguard_public_key: Some([number; 32]),
+        managed_path: false,
     }
 }
 

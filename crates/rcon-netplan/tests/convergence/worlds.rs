@@ -273,5 +273,6 @@ fn host(number: u8) -> RemoteHost {
         data_address: known.then(|| [192, 0, 2, 10 + number].into()),
         vtep: known.then(|| [100, 96, 0, 10 + number].into()),
         wireguard_public_key: known.then_some([number; 32]),
+        managed_path: false,
     }
 }

@@ -1,0 +1,170 @@
+//! Reports whether this node needs relays, and passes its credentials on to the helpers that use them.
+//!
+//! It needs them behind NAT, and from the moment that a peer is found blocked until all its paths have been direct for ten minutes.
+
+mod blocked;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use rcon_peer_paths::control::Path;
+use rcon_proto::{
+    relays::{RELAYS_LEVEL, is_managed},
+    v1,
+};
+use rcon_rpc::{batches::collect_or, tonic::Response};
+use rcon_types::NodeId;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+use self::blocked::{BlockedPeers, Sample};
+use crate::{
+    cluster::view::View,
+    limits,
+    network::{networking::Networking, relays::Access},
+};
+
+/// Runs for as long as the node is a member.
+pub struct RelayUse {
+    view: View,
+    networking: Arc<Networking>,
+    description: watch::Sender<v1::NodeDescription>,
+    /// Whether a peer was found blocked.
+    blocked: watch::Sender<bool>,
+}
+
+impl RelayUse {
+    /// Starts from what the node reported last, which holds until it knows better. Call it before the session opens.
+    pub fn new(view: View, networking: Arc<Networking>, description: watch::Sender<v1::NodeDescription>) -> Self {
+        let node = networking.ledger.current().node.clone().unwrap_or_default();
+        view.link.set_behind_nat(node.is_behind_nat());
+        let relays = Self { view, networking, description, blocked: watch::Sender::new(node.needs_relay() && !node.is_behind_nat()) };
+        relays.describe();
+        relays
+    }
+
+    /// Follows the node's address, certificate, membership and paths.
+    pub async fn run(self) {
+        let watch_paths = async {
+            loop {
+                if !*self.blocked.borrow() {
+                    self.until_a_peer_is_blocked().await;
+                    self.blocked.send_replace(true);
+                }
+                self.until_all_paths_are_direct().await;
+                info!("all paths to other nodes are direct again");
+                self.blocked.send_replace(false);
+            }
+        };
+        tokio::select! {
+            () = self.report() => {}
+            () = watch_paths => {}
+        }
+    }
+
+    async fn report(&self) {
+        let (mut behind_nat, mut blocked) = (self.view.link.watch_behind_nat(), self.blocked.subscribe());
+        let (mut removed, mut passed) = (self.view.removed.clone(), None);
+        loop {
+            self.describe();
+            let now = (*removed.borrow_and_update(), self.view.identity.replaced());
+            if passed.replace(now) != Some(now) {
+                let access = if now.0 { Access::Removed } else { Access::Member(self.view.identity.credentials()) };
+                self.networking.tunnel.relays.set_access(access);
+            }
+            tokio::select! {
+                Ok(()) = behind_nat.changed() => {}
+                Ok(()) = blocked.changed() => {}
+                Ok(()) = removed.changed() => {}
+                () = sleep(limits::BEAT) => {}
+            }
+        }
+    }
+
+    fn describe(&self) {
+        let behind_nat = self.view.link.is_behind_nat();
+        let flags = (behind_nat, behind_nat || *self.blocked.borrow());
+        self.description.send_if_modified(|known| {
+            let before = (known.behind_nat, known.needs_relay);
+            (known.behind_nat, known.needs_relay) = flags;
+            before != flags
+        });
+    }
+
+    /// Sleeps for a heartbeat interval, which grows with the cluster, and returns its seconds.
+    async fn next_sample(&self) -> u32 {
+        let interval = self.view.link.interval();
+        sleep(interval.duration()).await;
+        interval.seconds()
+    }
+
+    async fn until_a_peer_is_blocked(&self) {
+        let mut peers = BlockedPeers::default();
+        loop {
+            let elapsed_s = self.next_sample().await;
+            let set = self.networking.ledger.current();
+            if !peers.observe(&self.samples(&set).await, elapsed_s, set.revision) {
+                continue;
+            }
+            let applied = self.applied_revisions().await;
+            if let Some(node) = peers.check(|node| applied.get(&node).copied().unwrap_or(0)) {
+                let peer = by_id(&set).get(&node).map(|peer| peer.hostname.clone()).unwrap_or_default();
+                return warn!(peer, "WireGuard gets no answer from a node that is up; this node now uses relays where it has to");
+            }
+        }
+    }
+
+    /// None while the fault may be this node's own, or no relay could help.
+    async fn samples(&self, set: &v1::Assignments) -> Vec<Sample> {
+        let has_relays = set.cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= RELAYS_LEVEL);
+        let is_well = self.view.link.current().is_some() && {
+            let pass = self.networking.passes.borrow();
+            pass.applied && pass.tunnel_listens
+        };
+        let Some(own) = set.node.as_ref().filter(|own| has_relays && is_well && !own.needs_relay()) else { return Vec::new() };
+        let mut watched = by_id(set);
+        watched.retain(|_, peer| peer.state() == v1::NodeState::Ready && peer.supports_relay && !is_managed(own, peer));
+        let peers = self.networking.tunnel.all(set).await.into_iter().filter(|peer| watched.contains_key(&peer.node));
+        peers.map(|peer| Sample { node: peer.node, connected: peer.connected, rx_bytes: peer.rx_bytes, tx_bytes: peer.tx_bytes }).collect()
+    }
+
+    /// Empty if no manager answers.
+    async fn applied_revisions(&self) -> BTreeMap<NodeId, u64> {
+        let asking = self.view.link.ask("for the member list", v1::ListMembersRequest {}, |mut manager, request| async move {
+            let mut older = manager.clone();
+            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest {})).await.map(Response::new)
+        });
+        let members = timeout(limits::MANAGER_ATTEMPT, Box::pin(asking)).await.ok().and_then(Result::ok).unwrap_or_default().members;
+        members.iter().filter_map(|member| Some((NodeId::from_slice(&member.node_id).ok()?, member.applied_revision))).collect()
+    }
+
+    /// Paths to nodes that are down or behind NAT say nothing of this node, and time without any other path does not count.
+    async fn until_all_paths_are_direct(&self) {
+        let mut direct_s = 0;
+        while direct_s < limits::RELAY_WITHDRAWAL.as_secs() {
+            let elapsed_s = self.next_sample().await;
+            let mut paths = self.networking.tunnel.relays.paths_status().await.unwrap_or_default().peers;
+            let set = self.networking.ledger.current();
+            let peers = by_id(&set);
+            paths.retain(|path| peers.get(&path.node).is_some_and(|peer| peer.state() == v1::NodeState::Ready && !peer.behind_nat));
+            if paths.iter().any(|peer| !matches!(peer.path, Path::Direct { .. })) {
+                direct_s = 0;
+            } else if !paths.is_empty() {
+                direct_s += u64::from(elapsed_s);
+            }
+        }
+    }
+}
+
+impl Drop for RelayUse {
+    /// The key of a membership that has ended must not stay in memory, nor reach the helpers of the next one.
+    fn drop(&mut self) {
+        self.networking.tunnel.relays.set_access(Access::Unknown);
+    }
+}
+
+fn by_id(set: &v1::Assignments) -> BTreeMap<NodeId, &v1::Peer> {
+    set.peers.iter().chain(&set.mesh_peers).filter_map(|peer| Some((NodeId::from_slice(&peer.node_id).ok()?, peer))).collect()
+}

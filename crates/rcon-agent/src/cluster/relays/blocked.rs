@@ -1,0 +1,147 @@
+//! Finds peers that WireGuard cannot reach although neither node is behind NAT. Pure: one sample of the tunnel's counters at a time.
+//!
+//! A peer that reboots or is overloaded is silent too. So silence counts only between two moments at which a manager confirms that the peer
+//! sends heartbeats and has applied its networks. Time is counted in samples, which a stalled process does not take.
+
+use std::collections::BTreeMap;
+
+use rcon_types::NodeId;
+
+/// Seconds without a session after which a peer counts as blocked.
+const WITHOUT_SESSION_S: u32 = 10;
+/// The same for a session that has gone silent. WireGuard answers data within 10 s, and tries a new handshake after 15 s.
+const SILENT_SESSION_S: u32 = 20;
+/// How much longer a node waits that reaches other peers: if the peer reaches none, it reports first, and only its pairs change.
+const DEFERENCE_S: u32 = 3;
+/// Seconds of silence before the first confirmation, so that ordinary handshakes cost no request.
+const FIRST_CHECK_S: u32 = 3;
+/// The longest pause between two confirmations that fail.
+const MAX_BACKOFF_S: u32 = 120;
+/// Nothing waits for a peer to which nothing was sent for this long. WireGuard repeats a handshake every 5 s.
+const IDLE_S: u32 = 7;
+/// The size of WireGuard's keepalive, which is not answered.
+const KEEPALIVE_BYTES: u64 = 32;
+
+/// The tunnel's view of a peer that is ready, supports relays, and has no managed path.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sample {
+    pub(super) node: NodeId,
+    pub(super) connected: bool,
+    pub(super) rx_bytes: u64,
+    pub(super) tx_bytes: u64,
+}
+
+/// The peers' silences.
+#[derive(Debug, Default)]
+pub(super) struct BlockedPeers {
+    peers: BTreeMap<NodeId, Watched>,
+}
+
+#[derive(Debug)]
+struct Watched {
+    last: Sample,
+    silence: Option<Silence>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Silence {
+    /// The revision of this node's assignments when it began.
+    revision: u64,
+    since_sent_s: u32,
+    until_check_s: u32,
+    backoff_s: u32,
+    /// Whether the previous check has found the peer up.
+    confirmed: bool,
+}
+
+impl BlockedPeers {
+    /// Takes the samples of all peers, `elapsed_s` after the previous ones. Returns whether [`BlockedPeers::check`] is due.
+    pub(super) fn observe(&mut self, samples: &[Sample], elapsed_s: u32, revision: u64) -> bool {
+        let watched = |now: &Sample| {
+            let silence = self.peers.get(&now.node).and_then(|before| before.silence_after(now, elapsed_s, revision));
+            (now.node, Watched { last: *now, silence })
+        };
+        self.peers = samples.iter().map(watched).collect();
+        self.peers.values().filter_map(|peer| peer.silence).any(|silence| silence.until_check_s == 0)
+    }
+
+    /// Takes the revision that each node has applied according to a manager, 0 for one that is not heard. Returns a blocked peer.
+    pub(super) fn check(&mut self, applied: impl Fn(NodeId) -> u64) -> Option<NodeId> {
+        let reaches_others = self.peers.values().any(|peer| peer.last.connected && peer.silence.is_none());
+        for (node, peer) in &mut self.peers {
+            let Some(silence) = &mut peer.silence else { continue };
+            if applied(*node) < silence.revision.max(1) {
+                silence.backoff_s = (silence.backoff_s * 2).min(MAX_BACKOFF_S);
+                (silence.confirmed, silence.until_check_s) = (false, silence.backoff_s);
+            } else if !silence.confirmed {
+                let patience = if peer.last.connected { SILENT_SESSION_S } else { WITHOUT_SESSION_S };
+                // Also a peer that has only just come up gets time for two handshakes.
+                (silence.confirmed, silence.until_check_s) = (true, patience + if reaches_others { DEFERENCE_S } else { 0 });
+            } else if silence.until_check_s == 0 {
+                return Some(*node);
+            }
+        }
+        None
+    }
+}
+
+impl Watched {
+    fn silence_after(&self, now: &Sample, elapsed_s: u32, revision: u64) -> Option<Silence> {
+        // Handshakes that arrive without leading to a session show a block in one direction.
+        if now.connected && (now.rx_bytes != self.last.rx_bytes || !self.last.connected) {
+            return None;
+        }
+        let has_sent = now.tx_bytes > self.last.tx_bytes + KEEPALIVE_BYTES;
+        let Some(silence) = self.silence else {
+            let first = Silence { revision, since_sent_s: 0, until_check_s: FIRST_CHECK_S, backoff_s: FIRST_CHECK_S, confirmed: false };
+            return has_sent.then_some(first);
+        };
+        let since_sent_s = if has_sent { 0 } else { silence.since_sent_s + elapsed_s };
+        (since_sent_s <= IDLE_S).then_some(Silence {
+            since_sent_s,
+            until_check_s: silence.until_check_s.saturating_sub(elapsed_s),
+            ..silence
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId::from_bytes([2; 16]);
+
+    /// The second in which the peer is found blocked. `traffic` gives `connected`, `rx_bytes` and `tx_bytes` for each second.
+    fn blocked_at(traffic: impl Fn(u64) -> (bool, u64, u64), is_up: impl Fn(u64) -> bool) -> Option<u64> {
+        let mut peers = BlockedPeers::default();
+        (0..600).find(|second| {
+            let (connected, rx_bytes, tx_bytes) = traffic(*second);
+            let is_due = peers.observe(&[Sample { node: PEER, connected, rx_bytes, tx_bytes }], 1, 7);
+            is_due && peers.check(|_| if is_up(*second) { 7 } else { 6 }).is_some()
+        })
+    }
+
+    #[test]
+    fn a_peer_that_is_up_and_does_not_answer_is_blocked() {
+        assert_eq!(blocked_at(|second| (false, 0, second * 148), |_| true), Some(14));
+        assert_eq!(blocked_at(|second| (false, 0, second / 5 * 148), |_| true), Some(18), "the kernel's handshakes");
+        assert_eq!(blocked_at(|second| (false, second * 148, second * 92), |_| true), Some(14), "blocked in one direction");
+        assert_eq!(blocked_at(|second| (true, 500, second * 100), |_| true), Some(24), "blocked during a session");
+    }
+
+    #[test]
+    fn idle_sessions_and_streams_in_one_direction_are_not_blocked() {
+        assert_eq!(blocked_at(|second| (true, 0, second / 25 * 32), |_| true), None);
+        assert_eq!(blocked_at(|second| (true, second / 11 * 32, second * 1000), |_| true), None);
+        assert_eq!(blocked_at(|second| (false, 0, second.min(2) * 148), |_| true), None);
+    }
+
+    #[test]
+    fn a_peer_that_reboots_or_lags_is_not_blocked() {
+        assert_eq!(blocked_at(|second| (false, 0, second * 148), |_| false), None);
+        for back in 1..200 {
+            let traffic = |second: u64| (second >= back + 9, second.saturating_sub(back + 8) * 100, second * 148);
+            assert_eq!(blocked_at(traffic, |second| second >= back), None, "up after {back} s, with a session 9 s later");
+        }
+    }
+}
