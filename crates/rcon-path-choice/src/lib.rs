@@ -4,7 +4,8 @@
 //!
 //! 1. tells it what happens: [`configure`](PeerPath::configure), [`receive`](PeerPath::receive) and [`wireguard`](PeerPath::wireguard);
 //! 2. calls [`poll`](PeerPath::poll) after each of these and at [`deadline`](PeerPath::deadline), and executes the [`Action`]s in order;
-//! 3. forwards what WireGuard sends to the peer's loopback socket through [`relay`](PeerPath::relay).
+//! 3. forwards what WireGuard sends to the peer's loopback socket to [`bypass`](PeerPath::bypass), or else through
+//!    [`relay`](PeerPath::relay).
 //!
 //! Every path, direct or relayed, is checked end to end by the same authenticated probe. Each probe and each answer also carries the
 //! sender's addresses and its progress in hole punching, so a lost message is repaired by the next one. No message contains a time.

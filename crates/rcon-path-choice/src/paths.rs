@@ -112,6 +112,13 @@ impl Paths {
         }
     }
 
+    /// The peer has probed `route`. If that is not the current one, the peer may have noticed a failure while this node was idle.
+    pub(crate) fn check_current(&mut self, now: Instant, route: Route) {
+        if let Some(current) = self.current.filter(|current| *current != route).and_then(|current| self.get_mut(current)) {
+            current.urgent |= current.probed_at.is_none_or(|at| now >= at + ACTIVE_INTERVAL);
+        }
+    }
+
     /// Records an answer, and returns its path if the probe was pending there.
     pub(crate) fn answered(&mut self, now: Instant, route: Route, counter: u64) -> Option<&mut Path> {
         let sent_at = self.get_mut(route)?.answered(now, counter)?;

@@ -39,6 +39,7 @@ pub struct PeerPath {
     unconfirmed_answered_at: Option<Instant>,
     /// The route of the last [`Action::PathChanged`].
     announced: Option<Route>,
+    bypass: Option<SocketAddr>,
     status: Status,
     deadline: Instant,
 }
@@ -74,6 +75,7 @@ impl PeerPath {
             answers: Vec::new(),
             unconfirmed_answered_at: None,
             announced: None,
+            bypass: None,
             status: Status { route: None, since: now, round_trip: None },
             deadline: now,
         };
@@ -128,6 +130,7 @@ impl PeerPath {
         }
         if !answered {
             self.probe_back(now, from, confirmed);
+            self.paths.check_current(now, from);
         }
         Ok(())
     }
@@ -140,7 +143,7 @@ impl PeerPath {
             return;
         }
         // An address that was tried a moment ago gets no second grace: the path may work in one direction only.
-        if let Some(path) = self.paths.learn(route).filter(|path| !path.is_in_burst(now) && path.failed_at.is_none()) {
+        if let Some(path) = self.paths.learn(route).filter(|path| !path.is_in_burst(now)) {
             (path.urgent, path.burst_until) = (true, Some(now + LEARNING_WINDOW));
             self.wireguard.allow_roaming(now);
         }
@@ -150,7 +153,8 @@ impl PeerPath {
     pub fn poll(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
         self.keys.expire(now);
-        if let Some(Route::Direct(_)) = self.paths.drop_dead(now) {
+        if let Some(route @ Route::Direct(_)) = self.paths.drop_dead(now) {
+            self.note_packet(now, route);
             actions.push(Action::Observe);
         }
         self.paths.choose(now, self.wireguard.in_use());
@@ -177,6 +181,15 @@ impl PeerPath {
     /// When to call [`poll`](Self::poll) at the latest. After any input it is the time of that input.
     pub fn deadline(&self) -> Instant {
         self.deadline
+    }
+
+    /// While the path is direct, the address to which the driver sends, from WireGuard's port, whatever WireGuard still sends to the
+    /// peer's loopback socket. It takes precedence over [`relay`](Self::relay).
+    ///
+    /// A late relayed packet makes WireGuard roam back to the loopback socket. If its reply were relayed too, that would make the peer
+    /// roam back, and so on: a steady stream would never leave the relay.
+    pub fn bypass(&self) -> Option<SocketAddr> {
+        self.bypass
     }
 
     /// The relay for what WireGuard sends to the peer's loopback socket. There is one whenever a relay is connected, also before it is
@@ -309,12 +322,16 @@ impl PeerPath {
 
     fn probe(&mut self, now: Instant, route: Route, ttl: Option<u8>) -> Option<Action> {
         let action = self.message(route, ttl, None);
-        let path = self.paths.get_mut(route)?;
-        path.probed(now, self.counter);
-        if path.origin == Origin::Router {
+        self.paths.get_mut(route)?.probed(now, self.counter);
+        self.note_packet(now, route);
+        action
+    }
+
+    /// This node, or its WireGuard, has sent something by this route.
+    fn note_packet(&mut self, now: Instant, route: Route) {
+        if self.paths.get(route).is_some_and(|path| path.origin == Origin::Router) {
             self.punch.break_silence(now);
         }
-        action
     }
 
     fn message(&mut self, route: Route, ttl: Option<u8>, answer: Option<&Answer>) -> Option<Action> {
@@ -343,5 +360,9 @@ impl PeerPath {
         };
         let since = if route == self.status.route { self.status.since } else { now };
         self.status = Status { route, since, round_trip };
+        self.bypass = match self.paths.current().filter(|current| !current.is_overdue(now)).map(|current| current.route) {
+            Some(Route::Direct(address)) => Some(address),
+            _ => None,
+        };
     }
 }

@@ -1,0 +1,53 @@
+//! Datagrams that are damaged, replayed or meant for another node.
+
+use std::time::Instant;
+
+use rcon_path_choice::{Action, PeerPath, Reading, Rejected, Route};
+
+use crate::world::{local, peer};
+
+fn route(host: u8) -> Route {
+    Route::Direct(([192, 168, 1, host], 51820).into())
+}
+
+fn machine(now: Instant, instance: u64, own: u8, other: u8) -> PeerPath {
+    let [own, other] = [own, other].map(|host| local(host, ([192, 168, 1, host], 51820).into()));
+    PeerPath::new(now, instance, &own, &peer(&other, true), Reading::default())
+}
+
+fn sent(now: Instant, machine: &mut PeerPath) -> Vec<Vec<u8>> {
+    let datagram = |action| if let Action::Send { datagram, .. } = action { Some(datagram) } else { None };
+    machine.poll(now).into_iter().filter_map(datagram).collect()
+}
+
+#[test]
+fn a_probe_is_accepted_only_intact_only_once_and_only_by_its_recipient() {
+    let now = Instant::now();
+    let (mut a, mut b) = (machine(now, 1, 1, 2), machine(now, 2, 2, 1));
+    let probe = sent(now, &mut a).remove(0);
+    for index in 0..probe.len() {
+        let mut damaged = probe.clone();
+        damaged[index] ^= 1;
+        assert!(b.receive(now, route(1), &damaged).is_err() && b.receive(now, route(1), &probe[..index]).is_err(), "byte {index}");
+    }
+    assert_eq!(b.receive(now, route(1), &[&probe[..], &[0; 400]].concat()), Err(Rejected::Malformed));
+    assert_eq!(a.receive(now, route(2), &probe), Err(Rejected::OtherNode));
+    assert_eq!(machine(now, 3, 3, 1).receive(now, route(1), &probe), Err(Rejected::OtherNode));
+    assert_eq!(b.receive(now, route(1), &probe), Ok(()));
+    assert_eq!(b.receive(now, route(9), &probe), Err(Rejected::Replayed));
+}
+
+#[test]
+fn an_answer_confirms_only_the_address_and_the_instance_that_were_probed() {
+    let now = Instant::now();
+    let mut b = machine(now, 2, 2, 1);
+    b.receive(now, route(1), &sent(now, &mut machine(now, 1, 1, 2))[0]).unwrap();
+    let answer = sent(now, &mut b).remove(0);
+    for (instance, from, expected) in [(1, route(2), Some(route(2))), (1, route(9), None), (7, route(2), None)] {
+        let mut a = machine(now, instance, 1, 2);
+        a.poll(now);
+        a.receive(now, from, &answer).unwrap();
+        a.poll(now);
+        assert_eq!(a.status().route, expected, "instance {instance}, from {from:?}");
+    }
+}
