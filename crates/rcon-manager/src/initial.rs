@@ -111,11 +111,16 @@ pub fn initial_transaction(founding: &Founding, key: &RequestedKey, now: SystemT
     let certificate = authority.issue(key, subject, founding.certificate_life, now)?;
     let roots = authority.roots()?;
     let (worker, manager) = (JoinSecret::generate()?, JoinSecret::generate()?);
+    let (cluster, node) =
+        (cluster(founding, &authority, &roots, milliseconds(now))?, first_node(founding, node_id, key, milliseconds(now)));
+    if founding.relay_port != 0 {
+        crate::relays::check_control_port(&cluster, &node)?;
+    }
     let ops = vec![
-        op(v1::op::Op::InitCluster(cluster(founding, &authority, &roots, milliseconds(now))?)),
+        op(v1::op::Op::InitCluster(cluster)),
         op(v1::op::Op::PutToken(tokens::standing(Role::Worker, &worker))),
         op(v1::op::Op::PutToken(tokens::standing(Role::Manager, &manager))),
-        op(v1::op::Op::CreateNode(first_node(founding, node_id, key, milliseconds(now)))),
+        op(v1::op::Op::CreateNode(node)),
         op(v1::op::Op::ReserveRaftId(v1::ReserveRaftId { node_id: convert::id_bytes(node_id), address: founding.control_address.clone() })),
     ];
     let txn = transaction(random::id().map_err(RandomError::failure)?, now, ops);
@@ -211,6 +216,7 @@ mod tests {
             Founding { default_address_pools: vec!["224.0.0.0/8".parse().unwrap()], ..founding.clone() },
             Founding { subnet_length: 6, ..founding.clone() },
             Founding { encrypted_port: 4789, ..founding.clone() },
+            Founding { relay_port: 51820, ..founding.clone() },
             Founding { certificate_life: Duration::from_secs(60), ..founding.clone() },
             Founding { control_address: "nowhere".to_owned(), ..founding.clone() },
         ];

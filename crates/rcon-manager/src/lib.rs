@@ -28,6 +28,7 @@ mod peer_client;
 mod random;
 mod reachability;
 mod recovery;
+mod relays;
 mod replica;
 mod reports;
 mod rotation;

@@ -15,6 +15,8 @@ pub enum ClusterPort {
     Data(u16),
     /// That of encrypted overlays and of the routing mesh.
     Encrypted(u16),
+    /// That of a relay, which has one for UDP and one for TCP.
+    Relay(Protocol, u16),
 }
 
 impl ClusterPort {
@@ -33,7 +35,16 @@ impl ClusterPort {
     #[must_use]
     pub fn of_assignments(set: &v1::Assignments) -> Vec<Self> {
         let member = set.node.as_ref().zip(set.cluster.as_ref());
-        member.map(|(node, cluster)| Self::of_node(node, cluster.data_path_port, cluster.encrypted_port)).unwrap_or_default()
+        let mut ports =
+            member.map(|(node, cluster)| Self::of_node(node, cluster.data_path_port, cluster.encrypted_port)).unwrap_or_default();
+        ports.extend(crate::relays::served_port(set).into_iter().flat_map(Self::of_relay));
+        ports
+    }
+
+    /// The ports of a relay.
+    #[must_use]
+    pub const fn of_relay(port: u16) -> [Self; 2] {
+        [Self::Relay(Protocol::Tcp, port), Self::Relay(Protocol::Udp, port)]
     }
 
     /// Its protocol and number.
@@ -42,6 +53,7 @@ impl ClusterPort {
         match self {
             Self::Control(port) => (Protocol::Tcp, port),
             Self::Data(port) | Self::Encrypted(port) => (Protocol::Udp, port),
+            Self::Relay(protocol, port) => (protocol, port),
         }
     }
 
@@ -59,6 +71,7 @@ impl ClusterPort {
             Self::Control(_) => ("its control plane", None),
             Self::Data(_) => ("overlay networks", Some("--data-path-port")),
             Self::Encrypted(_) => ("encrypted networks and the routing mesh", Some("--encrypted-port")),
+            Self::Relay(..) => ("relays", Some("--relay-port")),
         };
         let alternative = flag.map(|flag| format!(", or move the cluster's with `rconctl swarm update {flag} PORT`")).unwrap_or_default();
         Failure::new(FailureKind::FailedPrecondition, format!("the cluster uses port {self} for {purpose}"))

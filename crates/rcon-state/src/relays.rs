@@ -14,11 +14,16 @@ impl State {
         !self.index.relay_users.is_empty()
     }
 
-    /// The nodes that are relays now: those that are chosen, else the managers.
+    /// The nodes that are relays now.
     pub fn relay_nodes(&self) -> impl Iterator<Item = (NodeId, &v1::Node)> {
+        self.relay_candidates().take_while(|_| self.needs_relays())
+    }
+
+    /// The nodes that are relays whenever some are needed: those that are chosen, else the managers.
+    pub fn relay_candidates(&self) -> impl Iterator<Item = (NodeId, &v1::Node)> {
         let chosen = self.index.chosen_relays.iter().filter_map(|id| Some((*id, self.node(*id)?)));
         let managers = self.managers().filter(|(_, node)| self.index.chosen_relays.is_empty() && can_relay(node));
-        chosen.chain(managers).take(if self.needs_relays() { relays::MAX_RELAYS } else { 0 })
+        chosen.chain(managers).take(relays::MAX_RELAYS)
     }
 
     /// The relays as they are in the assignments of `node`.

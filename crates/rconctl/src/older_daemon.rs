@@ -115,6 +115,15 @@ pub async fn require_cdi(agent: &Agent) -> Result<(), Report> {
     Err(failure.hint("upgrade rcond on this host and restart it").into())
 }
 
+/// Fails if the daemon predates relays, and would therefore ignore their settings. They came in the same release as CDI devices.
+pub async fn require_relays(agent: &Agent) -> Result<(), Report> {
+    if Box::pin(info(agent)).await?.details.is_some_and(|details| details.cdi.is_some()) {
+        return Ok(());
+    }
+    let failure = rcon_types::Failure::new(FailureKind::Unimplemented, "the running daemon is too old for relays");
+    Err(failure.hint("upgrade rcond on this host and restart it").into())
+}
+
 async fn info(agent: &Agent) -> Result<v1::InfoResponse, Report> {
     answer(agent.system().info(v1::InfoRequest {})).await
 }

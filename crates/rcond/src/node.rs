@@ -233,6 +233,7 @@ impl Node {
         if request.encrypted_port != 0 {
             founding.encrypted_port = port(request.encrypted_port, "encrypted-port")?;
         }
+        founding.relay_port = port(request.relay_port, "relay-port")?;
         if request.subnet_length != 0 {
             founding.subnet_length = u8::try_from(request.subnet_length)
                 .map_err(|_| Failure::new(FailureKind::InvalidArgument, "default-addr-pool-mask-length: longer than an address"))?;

@@ -58,6 +58,7 @@ pub fn object(view: &v1::NodeView) -> Value {
             "Role": convert::role(node.role).map(|role| role.to_string()),
             "Availability": convert::availability(node.availability).to_string(),
             "Labels": map_json(&node.labels),
+            "Relay": node.relay,
         },
         "Description": {
             "Hostname": description.hostname,
@@ -81,6 +82,8 @@ pub fn object(view: &v1::NodeView) -> Value {
             "LastBeatMs": view.last_beat_ms,
             "TranslatedAddr": ip_text(&view.translated_address),
             "OutOfReach": view.out_of_reach,
+            "NeedsRelay": description.needs_relay,
+            "RelayPort": view.relay_port,
         },
         "TunnelAddress": ip_text(&node.vtep_address),
         "ManagerStatus": node.manager.map(|manager| json!({
@@ -128,6 +131,14 @@ pub fn pretty(view: &v1::NodeView) -> String {
         format!(" Availability:\t\t{}", capitalised(&text("/Spec/Availability"))),
         format!(" Address:\t\t{}", text("/Status/Addr")),
     ]);
+    if view.relay_port != 0 {
+        lines.push(format!(" Relay:\t\t\tServing on port {}", view.relay_port));
+    } else if object["Spec"]["Relay"] == true {
+        lines.push(" Relay:\t\t\tChosen, not serving".to_owned());
+    }
+    if object["Status"]["NeedsRelay"] == true {
+        lines.push(" Needs Relay:\t\tYes".to_owned());
+    }
     if object["ManagerStatus"].is_object() {
         lines.extend([
             "Manager Status:".to_owned(),

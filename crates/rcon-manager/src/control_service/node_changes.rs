@@ -27,6 +27,9 @@ pub(super) async fn update(shared: &Shared, request: &v1::UpdateNodeRequest) -> 
         if next == *node {
             return Ok(None);
         }
+        if next.relay && !node.relay {
+            crate::relays::check_node(state, id, &next)?;
+        }
         match (convert::role(node.role), convert::role(next.role)) {
             (Some(Role::Manager), Some(Role::Worker)) => check_departure(id, state, &shared.replica.membership())?,
             (Some(Role::Worker), Some(Role::Manager)) => check_promotion(&next, state)?,
@@ -85,6 +88,7 @@ fn updated(node: &v1::Node, request: &v1::UpdateNodeRequest) -> Result<v1::Node,
         }
         next.name.clone_from(name);
     }
+    next.relay = request.relay.unwrap_or(node.relay);
     next.labels.retain(|key, _| !request.labels_remove.contains(key));
     next.labels.extend(request.labels_add.clone());
     Ok(next)
@@ -192,7 +196,7 @@ mod tests {
     #[test]
     fn an_update_changes_what_it_names_and_nothing_else() {
         let labels = [("zone".to_owned(), "a".to_owned()), ("disk".to_owned(), "ssd".to_owned())];
-        let node = v1::Node { role: v1::Role::Worker.into(), labels: labels.into(), ..Default::default() };
+        let node = v1::Node { role: v1::Role::Worker.into(), labels: labels.into(), relay: true, ..Default::default() };
         let request = v1::UpdateNodeRequest {
             availability: Some(v1::Availability::Drain.into()),
             labels_add: [("zone".to_owned(), "b".to_owned())].into(),

@@ -47,7 +47,7 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
     let Some(applied) = changed.applied else { return Ok(v1::UpdateClusterResponse::default()) };
     tracing::info!(?asked, "cluster settings changed");
     // Of the rest no node's networks know.
-    let moves = asked.data_path_port.is_some() || asked.encrypted_port.is_some();
+    let moves = asked.data_path_port.is_some() || asked.encrypted_port.is_some() || asked.relay_port.is_some();
     let behind = if moves { behind(shared, &changed.before, applied.index).await } else { Vec::new() };
     Ok(v1::UpdateClusterResponse { behind, unlock_key: shown.unwrap_or_default() })
 }
@@ -60,9 +60,10 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
     let mut new = v1::Cluster {
         data_path_port: asked.data_path_port.unwrap_or(old.data_path_port),
         encrypted_port: asked.encrypted_port.unwrap_or(old.encrypted_port),
+        relay_port: asked.relay_port.unwrap_or(old.relay_port),
         ..old.clone()
     };
-    if let Some(port) = [new.data_path_port, new.encrypted_port].into_iter().find(|port| u16::try_from(*port).is_err()) {
+    if let Some(port) = [new.data_path_port, new.encrypted_port, new.relay_port].into_iter().find(|port| u16::try_from(*port).is_err()) {
         return Err(Failure::new(FailureKind::InvalidArgument, format!("{port} is not a valid port")));
     }
     for pool in &asked.add_address_pools {
@@ -158,6 +159,7 @@ mod tests {
         let old = v1::Cluster {
             data_path_port: 4789,
             encrypted_port: 51820,
+            relay_port: 443,
             default_address_pools: vec![pool("10.0.0.0/8")],
             ..Default::default()
         };

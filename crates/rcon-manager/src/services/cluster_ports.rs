@@ -16,7 +16,7 @@ pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(),
     if !taken.is_empty() {
         of_nodes.for_each(|ports| taken.retain(|port| ports.contains(port)));
     }
-    let Some(port) = taken.first() else { return Ok(()) };
+    let Some(port) = taken.first().copied().or_else(|| crate::relays::port_published_by(state, spec)) else { return Ok(()) };
     let mut refusal = port.refusal();
     (refusal.kind, refusal.message) = (FailureKind::InvalidArgument, format!("--publish: {}", refusal.message));
     Err(refusal)
@@ -35,6 +35,9 @@ pub(super) fn warnings(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
 
 /// Refuses to move a port of the cluster to one that a service publishes.
 pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
+    if new.relay_port != old.relay_port {
+        crate::relays::check_port(state, new)?;
+    }
     let ports = |cluster: &v1::Cluster| ClusterPort::of_node(&v1::Node::default(), cluster.data_path_port, cluster.encrypted_port);
     for moved in ports(new).into_iter().filter(|port| !ports(old).contains(port)) {
         let publishes = |service: &&v1::Service| service.ports.iter().any(|port| moved.is_published_by(port));

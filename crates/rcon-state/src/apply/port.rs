@@ -38,7 +38,8 @@ impl Transition {
                 return Ok(port.clone());
             }
             let is_free = |number: &u32| {
-                let is_of_cluster = port.protocol == "udp" && of_cluster.contains(number);
+                let is_of_relays = cluster.is_some_and(|cluster| cluster.relay_port == *number);
+                let is_of_cluster = is_of_relays || (port.protocol == "udp" && of_cluster.contains(number));
                 !is_of_cluster && !own.conflicts(*number, port) && others.owner(*number, port).is_none()
             };
             let published = candidates.take(port, is_free).ok_or_else(|| {

@@ -94,6 +94,7 @@ impl Daemon {
             findings.push(Finding::bad("cluster", Verdict::Error, "this manager is locked", "`rconctl swarm unlock`"));
         } else if !info.cluster_id.is_empty() {
             findings.push(session(info));
+            findings.extend(self.check().and_then(relay));
             match check {
                 Ok(check) => findings.extend(check.probes.iter().map(probe).chain(check.paths.iter().flat_map(paths))),
                 Err(why) => findings.push(Finding::unknown("cluster", format!("no connections to other nodes were tried: {why}"))),
@@ -131,6 +132,16 @@ fn probe(probe: &v1::PeerProbe) -> Finding {
             Finding::bad("cluster", Verdict::Error, format!("node {peer} cannot connect to this node at {why}"), fix)
         }
         None => Finding::unknown("cluster", format!("node {peer} answers this node; the reverse direction was not tested")),
+    }
+}
+
+/// Whether this node's relay serves, if it is one.
+fn relay(check: &v1::HostCheck) -> Option<Finding> {
+    match &check.relay_failure {
+        Some(failure) => Some(Finding::bad("relay", Verdict::Error, &failure.text, &failure.hint)),
+        None => {
+            (check.relay_port != 0).then(|| Finding::ok("relay", format!("this node is a relay on port {}, UDP and TCP", check.relay_port)))
+        }
     }
 }
 

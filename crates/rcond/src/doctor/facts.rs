@@ -202,7 +202,9 @@ fn foreign_firewall([control, plain, encrypted]: [u16; 3], daemon: &Daemon) -> R
     // A connection that was made says more than any rule.
     let control = (!daemon.is_reached()).then_some(Dropped::Control { port: control });
     let udp = [plain, encrypted].into_iter().flat_map(|port| [Dropped::Incoming { port }, Dropped::Outgoing { port }]);
-    let mut flows: Vec<Flow> = control.into_iter().chain(udp).map(|traffic| Flow { traffic, ipv6 }).collect();
+    let relay = u16::try_from(check.relay_port).ok().filter(|port| *port != 0);
+    let relay = relay.into_iter().flat_map(|port| [Dropped::Incoming { port }, Dropped::Control { port }]);
+    let mut flows: Vec<Flow> = control.into_iter().chain(udp).chain(relay).map(|traffic| Flow { traffic, ipv6 }).collect();
     let future_bridge = names::host_bridge(NetworkId::from_bytes([0; 16]));
     for link in [DEFAULT_BRIDGE.to_owned(), HOST_LINK.to_owned()].into_iter().chain(check.bridges).chain([future_bridge]) {
         let forwarded = [Dropped::Forwarded { link: link.clone() }, Dropped::Published { link }];

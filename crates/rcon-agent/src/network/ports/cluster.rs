@@ -54,7 +54,8 @@ pub(super) fn taken_by(cluster: &[ClusterPort], port: &PublishedPort) -> Option<
 
 fn is_needed(port: ClusterPort, wanted: &HostNetwork) -> bool {
     match port {
-        ClusterPort::Control(_) => true,
+        // Only a node that is a relay has that port.
+        ClusterPort::Control(_) | ClusterPort::Relay(..) => true,
         ClusterPort::Data(_) => wanted.networks.values().any(|network| !network.encrypted),
         ClusterPort::Encrypted(_) => wanted.listens || wanted.has_encrypted(),
     }

@@ -32,6 +32,9 @@ pub struct Args {
     /// New address at which the other nodes reach this one
     #[arg(long, value_name = "HOST:PORT")]
     addr: Option<String>,
+    /// Make the node a relay for nodes behind NAT; while no node is chosen, the managers are
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
+    relay: Option<bool>,
     /// With --availability drain: wait until no task runs on the node, and the replacements run
     #[arg(long)]
     wait: bool,
@@ -41,6 +44,9 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.wait && args.availability != Some(Availability::Drain) {
         return Err(invalid("--wait waits for a drain to finish, and needs --availability drain"));
+    }
+    if args.relay.is_some() {
+        crate::older_daemon::require_relays(agent).await?;
     }
     let name = args.node.clone();
     // Before the drain begins, which may end them at once.
@@ -52,6 +58,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         labels_add: parse_pairs(&args.label_add),
         labels_remove: args.label_rm,
         control_address: args.addr,
+        relay: args.relay,
         ..Default::default()
     };
     answer(agent.control().update_node(update)).await?;

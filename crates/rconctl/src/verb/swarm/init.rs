@@ -32,6 +32,9 @@ pub struct Args {
     /// UDP port of encrypted overlay networks (WireGuard)
     #[arg(long, default_value_t = 51820, value_parser = clap::value_parser!(u16).range(1024..))]
     encrypted_port: u16,
+    /// UDP and TCP port of the relays for nodes behind NAT (default 51821)
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    relay_port: Option<u16>,
     /// Address pool for the subnets of overlay networks (repeatable)
     #[arg(long, value_name = "SUBNET")]
     default_addr_pool: Vec<String>,
@@ -78,6 +81,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.task_history_limit.is_some() {
         service::client::require_support(agent).await?;
     }
+    if args.relay_port.is_some() {
+        crate::older_daemon::require_relays(agent).await?;
+    }
     let pools = args.default_addr_pool.iter().map(|pool| parse_prefix("--default-addr-pool", pool)).collect::<Result<_, _>>()?;
     let made = v1::SwarmInitRequest {
         advertise_addr: args.advertise_addr,
@@ -93,7 +99,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         autolock: args.autolock,
         unlock_key: String::new(),
         task_history_limit: args.task_history_limit,
-        relay_port: 0,
+        relay_port: args.relay_port.map_or(0, u32::from),
     };
     let made = answer(agent.swarm().init(made)).await?;
     warnings(&made.warnings);

@@ -31,6 +31,9 @@ pub struct Args {
     /// UDP port of encrypted overlay networks (WireGuard)
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     encrypted_port: Option<u16>,
+    /// UDP and TCP port of the relays for nodes behind NAT (default 51821)
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    relay_port: Option<u16>,
     /// Add an address pool for the subnets of overlay networks (repeatable)
     #[arg(long, value_name = "SUBNET")]
     add_addr_pool: Vec<String>,
@@ -53,10 +56,14 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.task_history_limit.is_some() {
         service::client::require_support(agent).await?;
     }
+    if args.relay_port.is_some() {
+        crate::older_daemon::require_relays(agent).await?;
+    }
     let pools = args.add_addr_pool.iter().map(|pool| parse_prefix("--add-addr-pool", pool)).collect::<Result<_, _>>()?;
     let asked = v1::UpdateClusterRequest {
         data_path_port: args.data_path_port.map(u32::from),
         encrypted_port: args.encrypted_port.map(u32::from),
+        relay_port: args.relay_port.map(u32::from),
         add_address_pools: pools,
         autolock: args.autolock,
         certificate_life_s: args.cert_expiry,
