@@ -1,11 +1,12 @@
 //! Each guide runs in a lab that has what the guide assumes.
 
-use rcon_lab::{Daemon, HostOptions, Workload};
+use rcon_lab::{Daemon, HostOptions, Nat, Site, Workload};
 use rcon_tests::{Cluster, machine_can};
 
 use super::{backups, files, read, reference::assert_metrics_are_documented, script};
 
 const GETTING_STARTED: &str = "docs/getting-started.md";
+const NAT: &str = "docs/nat.md";
 const SERVICES: &str = "docs/services.md";
 const SERVICE_VOLUMES: &str = "docs/service-volumes.md";
 /// These run on a cluster of one node. The services of one are removed before the next.
@@ -40,6 +41,14 @@ fn getting_started_leads_to_a_stack_on_three_hosts_and_through_a_lost_manager() 
 }
 
 #[test]
+fn the_guide_to_nat_leads_from_a_cloud_host_and_two_home_machines_to_a_service() {
+    let homes = [1, 2].map(|number| Site { number, nat: Nat::Masquerade, subnet: 1 }.host());
+    let create = || Cluster::hosts_with([&[HostOptions::default()][..], &homes].concat());
+    let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], create) else { return };
+    script::run(&cluster, &read(NAT));
+}
+
+#[test]
 fn the_guide_to_services_works() {
     let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], || Cluster::one_manager(3)) else { return };
     script::run(&cluster, &read(SERVICES));
@@ -68,7 +77,7 @@ fn every_page_with_marked_blocks_is_run() {
     let pages = files("docs", "md");
     let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps);
     let forgotten: Vec<&str> = marked
-        .filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page))
+        .filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, NAT, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page))
         .collect();
     assert!(forgotten.is_empty(), "no test runs the marked blocks of {forgotten:?}");
 }
