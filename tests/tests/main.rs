@@ -81,7 +81,6 @@ mod terminals;
 mod three_managers;
 mod traffic;
 mod transcript;
-mod translation;
 mod trouble;
 mod upgrade;
 mod usage;

@@ -3,8 +3,6 @@
 use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
 
-use crate::translation::{join, put_behind_a_router};
-
 const SERVER: &str = "--init busybox sh -c 'echo started; exec httpd -f -h /www'";
 
 #[test]
@@ -92,11 +90,7 @@ fn a_node_behind_nat_is_reached_through_its_own_connection_also_after_the_manage
     if !machine_can() {
         return;
     }
-    let cluster = Cluster::hosts(2);
-    cluster.init();
-    put_behind_a_router(&cluster, "h2", "10.99.0.12", 12);
-    join(&cluster, "h2");
-    cluster.import_image("h2");
+    let cluster = crate::nat::cluster_behind(&[rcon_lab::Nat::FullyRandom]);
     cluster.rconctl("h2").line(&format!("run -d --name web --network none {IMAGE} sleep 1000")).unwrap();
     let h1 = cluster.rconctl("h1");
     let wait_until_listed = || {

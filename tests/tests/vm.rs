@@ -1,5 +1,7 @@
 //! A cluster of both kinds of hosts: with the machine's kernel, and with Debian's in a virtual machine.
 
+mod nat;
+
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};

@@ -2,8 +2,11 @@
 
 mod managers;
 mod modes;
+mod outages;
 mod port_forward;
+mod relays;
 mod reporting;
+pub mod traffic;
 
 use anyhow::ensure;
 use rcon_lab::{HostOptions, Nat, Site};
