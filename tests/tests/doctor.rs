@@ -25,6 +25,18 @@ fn expect(cluster: &Cluster, words: &[&str], code: &str, said: &str) {
     });
 }
 
+/// The same while WireGuard's port is blocked. If that lasts, a node turns to relays, and the verdict is then about them.
+#[track_caller]
+fn expect_while_blocked(cluster: &Cluster, words: &[&str], code: &str, said: &str) {
+    eventually(&format!("the verdict on {words:?} is `{code}`"), || {
+        let pair = examine(cluster, words)?;
+        let needs_relay = cluster.rconctl("h1").line("node inspect --format {{.Status.NeedsRelay}} h1 h2")?.contains("true");
+        let is_expected = pair["Code"] == code && format!("{} {}", pair["Verdict"], pair["Hint"]).contains(said);
+        ensure!(is_expected || (needs_relay && pair["Code"] == "no-path"), "{pair:#}");
+        Ok(())
+    });
+}
+
 /// A command in the network of a container, as its root might run it.
 fn inside(cluster: &Cluster, host: &str, container: &str, command: &str) {
     let id = cluster.rconctl(host).object(&["inspect", container]).unwrap()["Id"].as_str().unwrap().to_owned();
@@ -111,13 +123,14 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     cut(&cluster, "udp dport 51820 ip length > 1300");
     expect(&cluster, &["web", "db"], "mtu", "is below the MTU of their interfaces");
     mend(&cluster);
+    cut(&cluster, "meta l4proto { tcp, udp } th dport 51821");
     cut(&cluster, "iifname h2 udp dport 51820");
-    expect(&cluster, &["web", "db"], "path", "nothing that `db` sends arrives at `web`");
+    expect_while_blocked(&cluster, &["web", "db"], "path", "nothing that `db` sends arrives at `web`");
     for host in ["h1", "h2"] {
         // Whoever comes back has no session with anybody.
         cluster.lab.kill(host, Some("rcond tunnel")).unwrap();
     }
-    expect(&cluster, &["web", "db"], "no-handshake", "UDP port 51820");
+    expect_while_blocked(&cluster, &["web", "db"], "no-handshake", "UDP port 51820");
     let joined = cluster.rconctl("h1").finish(&["run", "--rm", "--network", "sealed", IMAGE, "true"]).unwrap();
     assert!(joined.stderr.contains("no WireGuard handshake yet with h2"), "{joined:?}");
     mend(&cluster);

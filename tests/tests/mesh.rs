@@ -282,6 +282,16 @@ fn the_doctor_follows_a_published_port_through_the_mesh_and_names_the_broken_par
 
     nft("fabric", "table bridge cut { chain c { type filter hook forward priority 0; tcp dport 8080 drop; }; }");
     expect("h1", "unreachable", "node h2 cannot connect to the published port");
-    nft("fabric", "add rule bridge cut c udp dport 51820 drop");
-    expect("h1", "path", "node h2 does not answer through the mesh");
+    nft("fabric", "add rule bridge cut c meta l4proto { tcp, udp } th dport { 51820, 51821 } drop");
+    // If the block lasts, a node turns to relays, and the verdict is then about them.
+    eventually("the doctor blames the path to h2", || {
+        let report = cluster.rconctl("h1").finish(&["network", "doctor", "--format", "json", "h1", "web"])?.stdout;
+        let needs_relay = cluster.rconctl("h1").line("node inspect --format {{.Status.NeedsRelay}} h1 h2")?.contains("true");
+        let fits = |path: &serde_json::Value| {
+            (path["Code"] == "path" || (needs_relay && path["Code"] == "no-path"))
+                && path["Verdict"].as_str().is_some_and(|text| text.contains("node h2 does not answer through the mesh"))
+        };
+        ensure!(serde_json::from_str::<Vec<serde_json::Value>>(&report)?.iter().any(fits), "{report}");
+        Ok(())
+    });
 }

@@ -1,5 +1,6 @@
 //! Clusters with nodes behind NAT, on the routers of `rcon_lab::Site`. This file has the setup that the tests beside it share.
 
+mod control;
 mod managers;
 mod modes;
 mod outages;
