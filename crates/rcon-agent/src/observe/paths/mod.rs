@@ -1,5 +1,6 @@
 //! This node's path to each peer, for `network top`, the doctors, the metrics and the dashboard.
 
+mod helpers;
 mod verdict;
 
 use std::{sync::Arc, time::Duration};
@@ -67,7 +68,12 @@ impl PathReporter {
 
     /// Why this node's own relay does not run; `None` if it does, or need not.
     pub async fn relay_failure(&self) -> Option<v1::Trouble> {
-        None
+        let failure = self.networking.tunnel.relays.relay_failure().await?;
+        let set = self.networking.ledger.current();
+        let own = &set.node.as_ref()?.description.as_ref()?.hostname;
+        let why = std::iter::once(failure.message).chain(failure.causes).collect::<Vec<_>>().join(": ");
+        let hint = failure.hint.unwrap_or_else(|| format!("see the log of rcond on {own}"));
+        Some(v1::Trouble { text: format!("the relay on node {own} does not run: {why}"), hint })
     }
 
     async fn facts(&self, set: &v1::Assignments) -> Facts {
@@ -79,6 +85,13 @@ impl PathReporter {
             down: down.map(|peer| peer.node_id.clone()).collect(),
             ..Default::default()
         };
+        if let Some(relays) = &set.relays {
+            let processes = &self.networking.tunnel.relays;
+            let (paths, relay) = tokio::join!(processes.paths_status(), processes.relay_status());
+            facts.helper_error = paths.as_ref().map_or_else(|| Some("it does not answer".to_owned()), |status| status.error.clone());
+            facts.helpers = paths.map(|status| helpers::from_paths(status, &relays.nodes)).unwrap_or_default();
+            facts.helpers.relay = relay.map(helpers::from_relay);
+        }
         // Public addresses are not in the assignments, and only a node behind NAT has to compare them.
         if facts.behind_nat {
             for member in self.peers.members().all_or_last().await.iter() {
