@@ -152,6 +152,13 @@ pub async fn stop(stream: &mut UnixStream) -> Result<(), Failure> {
     }
 }
 
+pub(crate) async fn export(stream: &mut UnixStream) -> Result<Option<Tables>, Failure> {
+    match ask(stream, &Request::Export).await? {
+        Reply::Exported(tables) => Ok(tables.map(|tables| *tables)),
+        _ => Err(unexpected()),
+    }
+}
+
 async fn ask(stream: &mut UnixStream, request: &Request) -> Result<Reply, Failure> {
     let exchange = async {
         stream.write_all(&to_line(request)?).await?;

@@ -109,6 +109,25 @@ pub fn relay(arguments: Vec<OsString>) -> ExitCode {
     finish(run())
 }
 
+/// `rcond peer-relay`: started by the agent, outlives it.
+#[derive(Debug, Parser)]
+#[command(name = "rcond peer-relay", version = rcon_version::VERSION, about = "Relays between rcon nodes without a direct path; started by rcond")]
+struct PeerRelayFlags {
+    /// Control socket to listen on
+    #[arg(long)]
+    socket: PathBuf,
+}
+
+/// The relay for other nodes. It has nothing to save, so signals keep their default actions.
+pub fn peer_relay(arguments: Vec<OsString>) -> ExitCode {
+    let flags: PeerRelayFlags = match parse("peer-relay", arguments) {
+        Ok(flags) => flags,
+        Err(code) => return code,
+    };
+    logging::start(logging::LogFormat::Text);
+    finish(rcon_peer_relay::run(&rcon_peer_relay::Options { socket: flags.socket }).map_err(anyhow::Error::new))
+}
+
 /// Completes with SIGTERM.
 fn terminated() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
