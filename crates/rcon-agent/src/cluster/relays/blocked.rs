@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use rcon_types::NodeId;
 
-/// Seconds without a session after which a peer counts as blocked.
-const WITHOUT_SESSION_S: u32 = 10;
-/// The same for a session that has gone silent. WireGuard answers data within 10 s, and tries a new handshake after 15 s.
-const SILENT_SESSION_S: u32 = 20;
+/// Seconds of silence between the two confirmations, after which a peer counts as blocked.
+const PATIENCE_S: u32 = 10;
 /// How much longer a node waits that reaches other peers: if the peer reaches none, it reports first, and only its pairs change.
 const DEFERENCE_S: u32 = 3;
 /// Seconds of silence before the first confirmation, so that ordinary handshakes cost no request.
 const FIRST_CHECK_S: u32 = 3;
+/// The same during a session, in which WireGuard may take 10 s to answer data. Each confirmation fetches the list of all members.
+const FIRST_SESSION_CHECK_S: u32 = 13;
 /// The longest pause between two confirmations that fail.
 const MAX_BACKOFF_S: u32 = 120;
 /// Nothing waits for a peer to which nothing was sent for this long. WireGuard repeats a handshake every 5 s.
@@ -72,11 +72,11 @@ impl BlockedPeers {
             let Some(silence) = &mut peer.silence else { continue };
             if applied(*node) < silence.revision.max(1) {
                 silence.backoff_s = (silence.backoff_s * 2).min(MAX_BACKOFF_S);
-                (silence.confirmed, silence.until_check_s) = (false, silence.backoff_s);
+                (silence.confirmed, silence.until_check_s) = (false, silence.until_check_s.max(silence.backoff_s));
             } else if !silence.confirmed {
-                let patience = if peer.last.connected { SILENT_SESSION_S } else { WITHOUT_SESSION_S };
                 // Also a peer that has only just come up gets time for two handshakes.
-                (silence.confirmed, silence.until_check_s) = (true, patience + if reaches_others { DEFERENCE_S } else { 0 });
+                silence.until_check_s += PATIENCE_S + if reaches_others { DEFERENCE_S } else { 0 };
+                silence.confirmed = true;
             } else if silence.until_check_s == 0 {
                 return Some(*node);
             }
@@ -93,7 +93,8 @@ impl Watched {
         }
         let has_sent = now.tx_bytes > self.last.tx_bytes + KEEPALIVE_BYTES;
         let Some(silence) = self.silence else {
-            let first = Silence { revision, since_sent_s: 0, until_check_s: FIRST_CHECK_S, backoff_s: FIRST_CHECK_S, confirmed: false };
+            let until_check_s = if now.connected { FIRST_SESSION_CHECK_S } else { FIRST_CHECK_S };
+            let first = Silence { revision, since_sent_s: 0, until_check_s, backoff_s: FIRST_CHECK_S, confirmed: false };
             return has_sent.then_some(first);
         };
         let since_sent_s = if has_sent { 0 } else { silence.since_sent_s + elapsed_s };
@@ -134,6 +135,17 @@ mod tests {
         assert_eq!(blocked_at(|second| (true, 0, second / 25 * 32), |_| true), None);
         assert_eq!(blocked_at(|second| (true, second / 11 * 32, second * 1000), |_| true), None);
         assert_eq!(blocked_at(|second| (false, 0, second.min(2) * 148), |_| true), None);
+    }
+
+    #[test]
+    fn healthy_sessions_cause_no_request_to_a_manager() {
+        let asks = |counters: fn(u64) -> (u64, u64)| {
+            let mut peers = BlockedPeers::default();
+            let sample = |(rx_bytes, tx_bytes)| Sample { node: PEER, connected: true, rx_bytes, tx_bytes };
+            (0..600).any(|second| peers.observe(&[sample(counters(second))], 1, 7))
+        };
+        assert!(!asks(|second| (second / 11 * 32, second * 1000)), "a stream in one direction");
+        assert!(!asks(|second| (second / 30 * 1000, second.saturating_sub(1) / 30 * 100)), "the last ACK of each connection");
     }
 
     #[test]
