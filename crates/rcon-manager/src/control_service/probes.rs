@@ -15,8 +15,10 @@ use tokio::{task::JoinSet, time::sleep};
 
 use crate::{assignments::control_address, reports::heard_of, shared::Shared};
 
-/// How long another manager may take for its two attempts. A joining host waits 8 s for its answer.
-const ANSWER: Duration = Duration::from_secs(5);
+/// How long another manager may take for its two attempts. They take 4 s if packets are dropped, and a late answer counts as consent.
+const ANSWER: Duration = Duration::from_secs(15);
+/// The same for a joining host, which waits 8 s for its own answer.
+const ANSWER_FOR_JOINER: Duration = Duration::from_secs(6);
 /// For how many heartbeat intervals a node that no manager reaches is watched for a heartbeat.
 const HEARTBEATS: u32 = 4;
 /// How often it is looked at meanwhile.
@@ -94,7 +96,7 @@ async fn ask_managers(shared: &Shared, state: &State, request: &v1::ProbeNodeReq
         let is_asked = convert::role(node.role) == Some(Role::Manager) && convert::node_state(node.state) != NodeState::Down;
         let Some(channel) = is_asked.then(|| shared.peers.channel(id, state).ok()).flatten() else { continue };
         let mut request = Request::new(request.clone());
-        request.set_timeout(ANSWER);
+        request.set_timeout(if request.get_ref().greeting.is_empty() { ANSWER } else { ANSWER_FOR_JOINER });
         others.spawn(async move { (id, SessionReportsClient::new(channel).probe_node(request).await.map_err(status_to_failure)) });
     }
     let mut reasons = if is_probed(own) { Vec::new() } else { vec![(own, Box::pin(probe(shared, request)).await)] };
