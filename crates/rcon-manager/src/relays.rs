@@ -35,6 +35,16 @@ pub(crate) fn check_port(state: &State, cluster: &v1::Cluster) -> Result<(), Fai
     state.relay_candidates().try_for_each(|(id, node)| check_ports_of_node(state, cluster, id, node))
 }
 
+/// Refuses an overlay port that would move the default port of relays while they are in use: firewalls are open for the old one.
+pub(crate) fn check_port_stays(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
+    let (from, to) = (relays::port(old), relays::port(new));
+    if from == to || !state.needs_relays() {
+        return Ok(());
+    }
+    let failure = refused(format!("this would move the relays, which are in use, from port {from} to {to}"));
+    Err(failure.hint("give their port with --relay-port in the same command"))
+}
+
 /// The relays' port, if `spec` newly publishes it in the routing mesh. The default port is free for services until a node needs relays. In
 /// `host` mode a relay refuses the port itself, and the other nodes may publish it.
 pub(crate) fn port_published_by(state: &State, spec: &v1::ServiceSpec) -> Option<ClusterPort> {
@@ -180,6 +190,20 @@ mod tests {
         assert!(port_refusal(&fixture, 443).is_some());
         choose(&mut fixture, worker).unwrap();
         assert_eq!(port_refusal(&fixture, 443), None, "the proxy is not on the relay");
+    }
+
+    #[test]
+    fn an_overlay_port_does_not_move_relays_that_are_in_use() {
+        let mut fixture = Fixture::new();
+        let refusal = |fixture: &Fixture, encrypted_port, relay_port| {
+            let old = fixture.state.cluster().unwrap();
+            let new = v1::Cluster { encrypted_port, relay_port, ..old.clone() };
+            crate::services::cluster_ports::check_cluster(&fixture.state, old, &new).err().map(|failure| failure.message)
+        };
+        assert_eq!(refusal(&fixture, 51821, 0), None);
+        add_node_behind_nat(&mut fixture, 2);
+        assert!(refusal(&fixture, 51821, 0).unwrap().ends_with("from port 51821 to 51822"));
+        assert_eq!([refusal(&fixture, 51821, 51822), refusal(&fixture, 5000, 0)], [None, None]);
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub(super) fn warnings(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
 pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
     if new.relay_port != old.relay_port {
         crate::relays::check_port(state, new)?;
+    } else {
+        crate::relays::check_port_stays(state, old, new)?;
     }
     let ports = |cluster: &v1::Cluster| ClusterPort::of_node(&v1::Node::default(), cluster.data_path_port, cluster.encrypted_port);
     for moved in ports(new).into_iter().filter(|port| !ports(old).contains(port)) {
