@@ -33,6 +33,9 @@ pub const DATA_HEADER: usize = 16;
 /// Bytes of a data message behind the sealed packet.
 pub const DATA_TAG: usize = 16;
 
+/// The first bytes of the datagrams that `rcond peer-paths` receives on WireGuard's port: probes of peers, and answers of relays.
+pub const PATH_PROBE_TYPES: [u8; 2] = [0xf7, 0xd4];
+
 impl Message {
     /// What a datagram is, or `None` where it is no WireGuard message.
     #[must_use]

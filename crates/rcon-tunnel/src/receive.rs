@@ -20,7 +20,7 @@ use rcon_packet::{
     frame,
     merge::Merger,
     vxlan,
-    wireguard::{COOKIE_LEN, DATA_HEADER, DATA_TAG, Message},
+    wireguard::{COOKIE_LEN, DATA_HEADER, DATA_TAG, Message, PATH_PROBE_TYPES},
 };
 use rcon_types::{MacAddr, Vni};
 
@@ -179,6 +179,7 @@ impl Batch<'_> {
         match Message::of(&arena[range.clone()]) {
             Some(Message::Data { receiver }) => self.data(arena, range, receiver, from),
             Some(_) => self.handshake(&arena[range], from),
+            None if PATH_PROBE_TYPES.contains(&arena[range.start]) => {}
             None => self.shared.drops.count(DropReason::UnknownSession),
         }
     }

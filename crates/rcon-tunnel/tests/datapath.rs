@@ -540,3 +540,25 @@ fn an_endpoint_that_was_set_stays_when_the_tables_name_one_again_unless_it_is_on
     });
     eventually("containers reach each other", || a.container.pings("10.0.0.2").then_some(()));
 }
+
+#[test]
+fn path_probes_are_not_counted_as_drops() {
+    if !possible(&[]) {
+        return;
+    }
+    let mut lab = Lab::new(1);
+    let (_, tables) = (lab.hosts[0].start(), lab.tables(0));
+    let (host, port) = (&lab.hosts[0], tables.listen_port);
+    host.apply(tables);
+    host.host.inside(|| {
+        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
+        let initiation = [&[1, 0, 0, 0][..], &[0; 144]].concat();
+        for datagram in rcon_packet::wireguard::PATH_PROBE_TYPES.map(|kind| vec![kind; 100]).into_iter().chain([initiation]) {
+            socket.send_to(&datagram, (crate::lab::underlay(1), port)).unwrap();
+        }
+    });
+    let drops = eventually("the last datagram is counted", || {
+        Some(host.status()?.drops).filter(|drops| drops.contains_key(&DropReason::HandshakeRefused))
+    });
+    assert_eq!(drops.len(), 1, "{drops:?}");
+}

@@ -109,6 +109,30 @@ pub fn relay(arguments: Vec<OsString>) -> ExitCode {
     finish(run())
 }
 
+/// `rcond peer-paths`: started by the agent, outlives it.
+#[derive(Debug, Parser)]
+#[command(name = "rcond peer-paths", version = rcon_version::VERSION, about = "Chooses an rcon node's paths across NAT; started by rcond")]
+struct PeerPathsFlags {
+    /// Control socket to listen on
+    #[arg(long)]
+    socket: PathBuf,
+}
+
+/// The choice between direct and relayed paths.
+pub fn peer_paths(arguments: Vec<OsString>) -> ExitCode {
+    let flags: PeerPathsFlags = match parse("peer-paths", arguments) {
+        Ok(flags) => flags,
+        Err(code) => return code,
+    };
+    logging::start(logging::LogFormat::Text);
+    let run = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let options = rcon_peer_paths::Options { socket: flags.socket };
+        runtime.block_on(async { rcon_peer_paths::run(options, terminated()?).await.map_err(anyhow::Error::new) })
+    };
+    finish(run())
+}
+
 /// `rcond peer-relay`: started by the agent, outlives it.
 #[derive(Debug, Parser)]
 #[command(name = "rcond peer-relay", version = rcon_version::VERSION, about = "Relays between rcon nodes without a direct path; started by rcond")]
