@@ -16,6 +16,8 @@ pub mod limits;
 mod outbox;
 mod queue;
 mod server;
+#[cfg(test)]
+mod tests;
 mod tls;
 mod wire;
 
