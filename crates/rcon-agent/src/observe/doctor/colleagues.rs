@@ -42,7 +42,6 @@ impl Colleagues {
     pub async fn find(&self, names: Vec<String>) -> Found {
         let members = self.peers.members();
         let (own_id, all) = (members.own().map(|own| own.node_id()), members.refreshed().await);
-        let translated = all.iter().find(|member| Some(member.id) == own_id).and_then(|member| member.translated);
         // Also who is counted as down: perhaps only the managers do not hear it.
         let others: Vec<Member> = all.iter().filter(|member| Some(member.id) != own_id).cloned().collect();
         let find = |channel: Channel| find_on(DiagnosisClient::new(channel), names.clone());
@@ -59,7 +58,7 @@ impl Colleagues {
                 Ok((answer, client)) => (answer, Ok(client)),
                 Err(failure) => {
                     let node_id = rcon_proto::convert::id_bytes(member.id);
-                    let why = silence(failure.message, translated, member.translated);
+                    let why = silence(failure.message, member.translated);
                     (FindResponse { node_id, hostname: member.hostname, ..Default::default() }, Err(why))
                 }
             };
@@ -109,15 +108,11 @@ pub fn ip_of(member: &Member) -> Option<IpAddr> {
     member.address.parse::<SocketAddr>().ok().map(|address| address.ip())
 }
 
-/// Why a node does not answer, where its address tells more than its silence. `own` and `other`: what routers make of the two addresses.
-fn silence(why: String, own: Option<IpAddr>, other: Option<IpAddr>) -> String {
-    match other {
-        Some(other) if own != Some(other) => {
-            format!(
-                "it is behind NAT (public address {other}), so it is called through a manager, which older releases do not support ({why})"
-            )
-        }
-        _ => why,
+/// Why a node does not answer. `public` is its address if it is behind NAT, where it is called through a manager.
+fn silence(why: String, public: Option<IpAddr>) -> String {
+    match public {
+        Some(public) => format!("it is behind NAT (public address {public}), and does not answer through a manager either: {why}"),
+        None => why,
     }
 }
 
