@@ -6,18 +6,13 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use nix::{
-    ifaddrs::{InterfaceAddress, getifaddrs},
-    sys::socket::{setsockopt, sockopt},
-};
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::namespace;
 
 /// The most addresses that are tried.
 const ADDRESSES: usize = 16;
-/// Seconds before and between TCP keepalive probes. A container that exits may lose its address before its last segments are sent.
-const KEEPALIVE_S: u32 = 10;
 
 /// Connects to `port` in the network namespace `namespace`: on the loopback, or else on one of its other addresses.
 ///
@@ -31,12 +26,7 @@ pub async fn connect_in_namespace(namespace: File, port: u16) -> io::Result<TcpS
         let error = match socket.connect(address).await {
             // Without a listener, a socket whose ephemeral port happens to be `port` connects to itself.
             Ok(stream) if stream.local_addr()? == address => io::ErrorKind::ConnectionRefused.into(),
-            Ok(stream) => {
-                setsockopt(&stream, sockopt::KeepAlive, &true)?;
-                setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_S)?;
-                setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_S)?;
-                return Ok(stream);
-            }
+            Ok(stream) => return Ok(stream),
             Err(error) => error,
         };
         first_error.get_or_insert(error);

@@ -153,6 +153,12 @@ fn a_port_forward_finds_any_address_of_a_container_and_says_what_is_wrong() {
         assert!(error.contains(complaint), "{line}: {error}");
     }
 
+    // The test keeps the server's socket open, so only the daemon can end this connection.
+    let (client, _server) = pair(&here, 8080, &listener);
+    h1.line("restart -t 0 box").unwrap();
+    assert_reset(client);
+
+    let listener = listen(&cluster, "h1", "box", "127.0.0.1:80");
     let (client, server) = pair(&here, 8080, &listener);
     terminal.press("\x03");
     eventually("the command has closed its port", || {

@@ -31,13 +31,15 @@ impl PortForward for PortForwardService {
             return Err(missing_head("the first message of a port forward must name the container and the port"));
         };
         self.0.record_origin(extensions.get(), &format!("port-forward {}", head.port), Some(&head.container));
-        let (socket, permit) = self.0.forward(&head).await.map_err(failure_to_status)?;
+        let (socket, expired) = self.0.forward(&head).await.map_err(failure_to_status)?;
         let (outgoing, frames) = mpsc::channel(forward::QUEUE);
         tokio::spawn(async move {
-            if let Err(status) = forward::carry(socket, client, outgoing).await {
-                debug!(%status, "the client of a forwarded connection was lost");
+            tokio::select! {
+                carried = forward::carry(socket, client, outgoing) => if let Err(status) = carried {
+                    debug!(%status, "the client of a forwarded connection was lost");
+                },
+                () = expired => {}
             }
-            drop(permit);
         });
         Ok(Response::new(ReceiverStream::new(frames).map(Ok).boxed()))
     }

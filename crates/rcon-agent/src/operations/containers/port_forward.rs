@@ -2,10 +2,14 @@
 
 use std::{fs::File, io, time::Duration};
 
-use rcon_engine::{ContainerRecord, EngineError};
+use futures::{FutureExt, future::BoxFuture};
+use rcon_engine::{ContainerRecord, EngineError, WaitCondition};
 use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
-use tokio::{net::TcpStream, sync::OwnedSemaphorePermit, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
 
 use super::Containers;
 
@@ -13,6 +17,9 @@ use super::Containers;
 pub(super) const CONNECTIONS: usize = 1024;
 /// How long a server may take to accept: a full listen queue drops the first attempts. Less than the deadline of the call.
 const CONNECT: Duration = Duration::from_secs(8);
+/// How long a connection may outlive its container, so that a slow client gets the last data. The container's address may be gone
+/// before its socket could close the connection.
+const AFTER_EXIT: Duration = Duration::from_secs(30);
 
 impl Containers {
     /// Fails unless the container can take connections.
@@ -20,8 +27,9 @@ impl Containers {
         self.accepting(container).map(|_| v1::CheckForwardResponse {})
     }
 
-    /// Connects to a port from inside the container, and records that as an event. Hold the permit while the connection is open.
-    pub async fn forward(&self, asked: &v1::OpenForward) -> Result<(TcpStream, OwnedSemaphorePermit), Failure> {
+    /// Connects to a port from inside the container, and records that as an event. The future completes when the connection
+    /// must be closed. Until it is dropped, the connection counts against the limit.
+    pub async fn forward(&self, asked: &v1::OpenForward) -> Result<(TcpStream, BoxFuture<'static, ()>), Failure> {
         let port = u16::try_from(asked.port).ok().filter(|port| *port != 0);
         let port = port.ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "a port is a number from 1 to 65535"))?;
         let (record, pid) = self.accepting(&asked.container)?;
@@ -29,6 +37,7 @@ impl Containers {
             Failure::new(FailureKind::ResourceExhausted, format!("the node has reached its limit of {CONNECTIONS} forwarded connections"))
                 .hint("close some, or publish the port")
         })?;
+        let exited = self.engine.wait_for(record.id, WaitCondition::NextExit)?;
         let namespace = File::open(format!("/proc/{pid}/ns/net"));
         // The process id may have been reused if the container exited meanwhile.
         let is_same_run = self.accepting(&record.id.to_string())?.0.run == record.run;
@@ -41,7 +50,12 @@ impl Containers {
         let socket =
             connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| not_connected(&record, port, &error))?;
         self.events.tell_of(&record, "port_forward", Some(("port", port.to_string())));
-        Ok((socket, permit))
+        let expired = async move {
+            let _permit = permit;
+            exited.await;
+            sleep(AFTER_EXIT).await;
+        };
+        Ok((socket, expired.boxed()))
     }
 
     /// A container that runs and is not paused, and its process id.
