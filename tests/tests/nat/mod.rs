@@ -4,6 +4,7 @@ mod control;
 mod managers;
 mod modes;
 mod outages;
+mod paths;
 mod port_forward;
 mod relays;
 mod reporting;
