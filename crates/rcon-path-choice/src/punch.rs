@@ -76,8 +76,8 @@ impl Punch {
         if pair.routers() != self.routers {
             (self.routers, self.failures, self.silent_since) = (pair.routers(), 0, None);
         }
-        if self.timeout.is_none() && self.silent_until().is_some_and(|until| now < until) {
-            self.progress = None;
+        // A node that is ready stays so: the last probes of a failed path must not delay the attempt with a new address.
+        if self.progress.is_none() && self.silent_until().is_some_and(|until| now < until) {
             return None;
         }
         let plan = pair.plan();

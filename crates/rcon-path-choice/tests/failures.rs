@@ -77,6 +77,19 @@ fn traffic_resumes_within_ten_seconds_when_a_public_address_changes_and_becomes_
 }
 
 #[test]
+fn a_new_public_address_is_tried_without_the_silence() {
+    for (seed, outage) in seeds().flat_map(|seed| [0, 2500, 15_000].map(|outage| (seed, outage))) {
+        let mut world = settled(seed, [&[Filtering], &[Filtering]]);
+        world.direct_cut = [true; 2];
+        world.run(outage);
+        world.direct_cut = [false; 2];
+        world.change_public_address(0);
+        let new = Some(Route::Direct((world.routers[0].outside, 51820).into()));
+        assert!(world.within(10_000, |world| world.is_direct() && world.routes()[1] == new), "seed {seed}, after {outage} ms");
+    }
+}
+
+#[test]
 fn a_host_that_stalls_for_two_seconds_changes_no_path() {
     for (seed, mode) in seeds().flat_map(|seed| [(seed, Masquerade), (seed, Random)]) {
         let mut world = settled(seed, [&[Masquerade], &[mode]]);
