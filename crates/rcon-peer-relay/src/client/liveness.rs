@@ -69,17 +69,16 @@ impl Liveness {
         if self.fallback_at().is_some_and(|at| now >= at) {
             self.udp_confirmed = false;
         }
-        let due = Due {
-            udp_ping: now >= self.udp_ping_at(active),
-            tls_ping: self.tls_ping_at(active).is_some_and(|at| now >= at),
-            reconnect: self.reconnect_at().is_some_and(|at| now >= at),
-        };
-        for (pings, sent) in [(&mut self.udp, due.udp_ping), (&mut self.tls, due.tls_ping)] {
-            if sent {
-                *pings = Pings { last: now, urgent: false, unanswered_since: pings.unanswered_since.or(Some(now)) };
-            }
+        // UDP first, because a repeated UDP ping makes a TLS ping due.
+        let udp_ping = now >= self.udp_ping_at(active);
+        if udp_ping {
+            self.udp.sent(now);
         }
-        due
+        let tls_ping = self.tls_ping_at(active).is_some_and(|at| now >= at);
+        if tls_ping {
+            self.tls.sent(now);
+        }
+        Due { udp_ping, tls_ping, reconnect: self.reconnect_at().is_some_and(|at| now >= at) }
     }
 
     /// When [`Liveness::poll`] has something to do next.
@@ -112,6 +111,10 @@ impl Liveness {
 }
 
 impl Pings {
+    fn sent(&mut self, now: Instant) {
+        *self = Self { last: now, urgent: false, unanswered_since: self.unanswered_since.or(Some(now)) };
+    }
+
     fn after(&self, interval: Duration) -> Instant {
         if self.urgent { self.last } else { self.last + interval }
     }
