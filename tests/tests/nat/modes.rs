@@ -45,7 +45,7 @@ fn every_pair_of_routers_carries_a_vip_and_the_routing_mesh_and_is_direct_where_
             let paths = paths(&cluster, name)?;
             for (peer, theirs) in hosts.iter().zip(&router_of).filter(|(peer, _)| peer.name != name) {
                 let path = paths.get(&peer.name).with_context(|| format!("{} is missing: {paths:?}", peer.name))?;
-                if !expected_paths(own, *theirs).contains(&path.as_str()) {
+                if path != expected_path(own, *theirs) {
                     reach_all(&hosts, &format!("the VIP on {name}"), &task, vip);
                     anyhow::bail!("`{path}` to {}, behind {theirs:?}", peer.name);
                 }
@@ -60,15 +60,13 @@ fn every_pair_of_routers_carries_a_vip_and_the_routing_mesh_and_is_direct_where_
     });
 }
 
-/// The paths that a node may end up with, by its router and its peer's. `None` is the public node, which is the relay.
-fn expected_paths(own: Option<Nat>, peer: Option<Nat>) -> &'static [&'static str] {
-    use Nat::{Double, FullyRandom, Masquerade, Random, UdpBlocked};
+/// The path that a node ends up with, by its router and its peer's. `None` is the public node, which is the relay.
+fn expected_path(own: Option<Nat>, peer: Option<Nat>) -> &'static str {
+    use Nat::{Double, FullyRandom, Masquerade, MasqueradeOpen, Random, UdpBlocked};
     match (own, peer) {
-        (Some(UdpBlocked), _) => &["relay h1 (tcp)"],
-        (_, Some(UdpBlocked)) | (Some(Random | FullyRandom), Some(_)) | (Some(_), Some(Random | FullyRandom)) => &["relay h1 (udp)"],
-        (None, _) | (_, None) | (Some(Masquerade | Double), Some(Masquerade | Double)) => &["direct"],
-        // Without an input filter the outcome depends on which packet arrives first.
-        _ => &["direct", "relay h1 (udp)"],
+        (Some(UdpBlocked), _) => "relay h1 (tcp)",
+        (_, Some(UdpBlocked)) | (Some(Random | FullyRandom), Some(_)) | (Some(_), Some(Random | FullyRandom)) => "relay h1 (udp)",
+        (None | Some(Masquerade | MasqueradeOpen | Double), _) | (_, None) => "direct",
     }
 }
 
