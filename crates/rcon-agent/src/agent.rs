@@ -243,12 +243,13 @@ impl Wiring {
         let engine = &self.options.engine;
         // With a list of its own: asking all the time, it would leave everybody else an old one.
         let recall = recall::call_missing(self.peers.clone(), Members::new(self.membership.clone()), self.ledger.clone());
+        let relay = self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone(), reconciler.attachments.clone());
         vec![
             tokio::spawn(self.ledger.clone().persist()),
             tokio::spawn(reconciler.run(stop.clone())),
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
-            until(stop, self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone())),
+            until(stop, relay),
             until(stop, recall),
             until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
@@ -365,7 +366,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
     let journal = journal.map_err(|e| internal("could not read the records of network plugins", &e))?;
     let names = Arc::new(NameServer::new(data_dir, run_dir, attachments.clone()));
     let tunnel = Arc::new(tunnel_helper(data_dir, run_dir, options.batch_cipher));
-    let relays = Arc::new(RelayHelpers::new(run_dir));
+    let relays = Arc::new(RelayHelpers::new(data_dir, run_dir));
     let ports = Arc::new(Ports::new(run_dir, attachments.clone(), options.publish_address));
     let passes = watch::Sender::new(Pass::default());
     let tunnel_wish = Arc::<TunnelWish>::default();

@@ -146,3 +146,5 @@ pub const VOLUME_REPORT_WAIT: Duration = Duration::from_secs(2);
 pub const VOLUME_MEASUREMENT: Duration = Duration::from_secs(3);
 /// How long all paths of a node that was blocked must be direct before it stops asking for relays.
 pub const RELAY_WITHDRAWAL: Duration = Duration::from_secs(600);
+/// How long a relay leaves its port free after a container or service last published it.
+pub const RELAY_PORT_YIELDED: Duration = Duration::from_secs(600);

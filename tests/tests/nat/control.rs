@@ -151,3 +151,38 @@ fn relayed_traffic_survives_new_keys_a_new_root_and_a_locked_manager() {
     expect_helpers(&cluster, "h1", &[PATHS, RELAY]);
     wait_until_reachable(&cluster, "h2", "h3");
 }
+
+#[test]
+fn a_relay_leaves_its_port_to_a_container_that_published_it_first() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts_with(vec![HostOptions::default(), Site::new(1, Nat::FullyRandom).host()]);
+    let h1 = cluster.rconctl("h1");
+    cluster.init();
+    cluster.import_image("h1");
+    h1.line(&format!("run -d --init --name web -p 51821:80 {IMAGE} httpd -f -h /www")).unwrap();
+    cluster.join("h2", "worker");
+    let expect_page = || {
+        eventually("the published port answers", || {
+            let page = cluster.lab.run("h2", &["timeout", "5", "busybox", "wget", "-qO-", "http://10.99.0.11:51821/"])?.success()?;
+            ensure!(page.contains("a page"), "{page}");
+            Ok(())
+        });
+    };
+    eventually("the doctor says why the relay does not run", || {
+        let report = h1.finish(&["doctor"])?.stdout;
+        ensure!(report.contains("port 51821 is published by container `web`") && report.contains("--relay-port"), "{report}");
+        Ok(())
+    });
+    expect_page();
+
+    cluster.lab.off("h1").unwrap();
+    cluster.lab.on("h1").unwrap();
+    eventually("the container starts again", || h1.line("start web"));
+    expect_page();
+    expect_helpers(&cluster, "h1", &[]);
+    eventually("the relays move", || h1.line("swarm update --relay-port 8443"));
+    expect_helpers(&cluster, "h1", &[RELAY]);
+    expect_page();
+}

@@ -29,7 +29,8 @@ impl Networking {
             self.write_down_ports(guest, ports)
         };
         if !split.translated.is_empty() {
-            let cluster = ClusterPort::of_assignments(&self.ledger.current());
+            let mut cluster = ClusterPort::of_assignments(&self.ledger.current());
+            cluster.retain(|port| !matches!(port, ClusterPort::Relay(..)) || !self.tunnel.relays.has_yielded_its_port());
             let cluster = if guest.id.task().is_some() { self.ports.kept_from_task(&cluster, &split.translated) } else { cluster };
             self.ports.publish(&split.translated, options.binding, &cluster, write_down).await?;
         } else if !split.direct.is_empty() {

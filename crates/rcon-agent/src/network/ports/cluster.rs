@@ -54,8 +54,9 @@ pub(super) fn taken_by(cluster: &[ClusterPort], port: &PublishedPort) -> Option<
 
 fn is_needed(port: ClusterPort, wanted: &HostNetwork) -> bool {
     match port {
-        // Only a node that is a relay has that port.
-        ClusterPort::Control(_) | ClusterPort::Relay(..) => true,
+        ClusterPort::Control(_) => true,
+        // The relay yields to whoever has published its port first.
+        ClusterPort::Relay(..) => false,
         ClusterPort::Data(_) => wanted.networks.values().any(|network| !network.encrypted),
         ClusterPort::Encrypted(_) => wanted.listens || wanted.has_encrypted(),
     }

@@ -4,6 +4,7 @@
 //! Each runs only while the assignments ask for it. Both get the node's TLS credentials over their control sockets, and keep them in memory.
 
 mod paths;
+mod published;
 mod server;
 mod tables;
 
@@ -17,6 +18,7 @@ use rcon_types::Failure;
 use tokio::{net::UnixStream, sync::watch};
 
 pub use self::paths::PathsControl;
+use self::published::YieldedPort;
 use crate::network::helpers::{Helper, socket_helper};
 
 /// Whether this node may use relays, and serve as one.
@@ -37,18 +39,26 @@ pub struct RelayHelpers {
     access: watch::Sender<Access>,
     /// Why the relay could not be started or configured.
     relay_failure: Mutex<Option<Failure>>,
+    yielded: YieldedPort,
 }
 
 impl RelayHelpers {
     /// The helpers with their sockets in `run_dir`; nothing is started yet.
     #[must_use]
-    pub fn new(run_dir: &Path) -> Self {
+    pub fn new(data_dir: &Path, run_dir: &Path) -> Self {
         Self {
             paths: socket_helper("peer-paths", run_dir),
             relay: socket_helper("peer-relay", run_dir),
             access: watch::Sender::new(Access::Unknown),
             relay_failure: Mutex::new(None),
+            yielded: YieldedPort::open(data_dir.join("agent/published-relay-port")),
         }
+    }
+
+    /// Whether the relay leaves its port to a container or service that published it first.
+    #[must_use]
+    pub fn has_yielded_its_port(&self) -> bool {
+        self.yielded.get().is_some()
     }
 
     /// Passes new credentials, or their loss, on to the helpers.

@@ -2,7 +2,10 @@
 //!
 //! It has a loop of its own, so that a removed node loses the relay without waiting for the reconciliation of this host's networks.
 
-use std::sync::{Arc, PoisonError};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Instant,
+};
 
 use rcon_peer_relay::control::{self, Outcome, Tables};
 use rcon_proto::{relays::served_port, v1::Assignments};
@@ -13,17 +16,22 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{Access, RelayHelpers, tables};
-use crate::{limits, session::ledger::Ledger};
+use super::{Access, RelayHelpers, published::publisher, tables};
+use crate::{limits, network::attachments::Attachments, session::ledger::Ledger};
 
 impl RelayHelpers {
     /// Runs the relay whenever the assignments name this node as one. Returns only when the agent ends.
-    pub async fn follow_assignments(self: Arc<Self>, ledger: Arc<Ledger>) {
+    pub async fn follow_assignments(self: Arc<Self>, ledger: Arc<Ledger>, attachments: Arc<Attachments>) {
         let (mut sets, mut accesses) = (ledger.watch(), self.access.subscribe());
         let mut pause = limits::PASS_RETRY.0;
         loop {
             let (set, access) = (sets.borrow_and_update().clone(), accesses.borrow_and_update().clone());
-            let outcome = self.reconcile_relay(&set, &access).await;
+            let port = served_port(&set);
+            let publisher = port.and_then(|port| attachments.read(|table| publisher(port, &set, table)));
+            let outcome = match self.yielded.update(port, publisher.as_deref(), Instant::now()) {
+                Ok(()) => self.reconcile_relay(&set, &access).await,
+                Err(yielded) => self.stop_relay().await.and(Err(yielded)),
+            };
             let should_run = outcome == Ok(true);
             pause = if outcome.is_ok() { limits::PASS_RETRY.0 } else { (pause * 2).min(limits::PASS_RETRY.1) };
             let wait = if outcome.is_ok() { limits::RESYNC } else { pause };
@@ -50,11 +58,15 @@ impl RelayHelpers {
             Access::Member(credentials) => tables::relay(set, credentials),
             Access::Unknown | Access::Removed => None,
         };
-        match (tables, UnixStream::connect(self.relay.socket()).await) {
-            (Some(tables), _) => self.configure_relay(tables).await.map(|()| true),
-            (None, Ok(mut stream)) => control::stop(&mut stream).await.map(|()| false),
-            (None, Err(_)) => Ok(false),
+        match tables {
+            Some(tables) => self.configure_relay(tables).await.map(|()| true),
+            None => self.stop_relay().await.map(|()| false),
         }
+    }
+
+    async fn stop_relay(&self) -> Result<(), Failure> {
+        let Ok(mut stream) = UnixStream::connect(self.relay.socket()).await else { return Ok(()) };
+        control::stop(&mut stream).await
     }
 
     /// A relay ends when it is given another port, which only a new process may bind.
@@ -72,7 +84,7 @@ impl RelayHelpers {
     fn note_relay_failure(&self, failure: Option<Failure>) {
         let mut known = self.relay_failure.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(failure) = failure.as_ref().filter(|_| *known != failure) {
-            warn!(%failure, "could not configure this node's relay; retrying");
+            warn!(%failure, "this node's relay does not serve; retrying");
         }
         *known = failure;
     }
