@@ -140,7 +140,7 @@ impl RelayUse {
         members.iter().filter_map(|member| Some((NodeId::from_slice(&member.node_id).ok()?, member.applied_revision))).collect()
     }
 
-    /// Paths to nodes that are down or behind NAT say nothing of this node, and time without any other path does not count.
+    /// Paths to nodes that are down or behind NAT say nothing of this node.
     async fn until_all_paths_are_direct(&self) {
         let mut direct_s = 0;
         while direct_s < limits::RELAY_WITHDRAWAL.as_secs() {
@@ -151,7 +151,7 @@ impl RelayUse {
             paths.retain(|path| peers.get(&path.node).is_some_and(|peer| peer.state() == v1::NodeState::Ready && !peer.behind_nat));
             if paths.iter().any(|peer| !matches!(peer.path, Path::Direct { .. })) {
                 direct_s = 0;
-            } else if !paths.is_empty() {
+            } else {
                 direct_s += u64::from(elapsed_s);
             }
         }
