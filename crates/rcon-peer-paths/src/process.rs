@@ -1,6 +1,12 @@
 //! The process: takes over from a predecessor, serves the control socket, and runs the [`Driver`].
 
-use std::{fs, future::Future, io, os::fd::OwnedFd, path::PathBuf};
+use std::{
+    fs,
+    future::Future,
+    io,
+    os::{fd::OwnedFd, unix::fs::MetadataExt},
+    path::PathBuf,
+};
 
 use rcon_helper::{
     Starting,
@@ -11,7 +17,7 @@ use thiserror::Error;
 use tokio::{
     net::{UnixListener, UnixStream},
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
 use crate::{
@@ -70,6 +76,10 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
     rcon_helper::raise_descriptor_limit();
     let (mut driver, listener) = start(&options).await?;
     let mut clients = JoinSet::new();
+    // A successor that is too slow to confirm still takes the control socket. Two processes would then compete for the relays for good.
+    let socket_inode = || fs::metadata(&options.socket).map(|metadata| metadata.ino()).ok();
+    let (own_inode, mut may_have_successor, mut inode_check) = (socket_inode(), false, interval(limits::REFRESH));
+    inode_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     tokio::pin!(shutdown);
     loop {
         tokio::select! {
@@ -77,6 +87,10 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
                 driver.release().await;
                 return Ok(());
             }
+            _ = inode_check.tick(), if may_have_successor => if socket_inode() != own_inode {
+                tracing::info!("a successor has taken over late");
+                return Ok(());
+            },
             event = driver.next_event() => driver.handle(event).await.map_err(PathsError::Forward)?,
             accepted = listener.accept(), if clients.len() < limits::CONTROL_CLIENTS => match accepted {
                 Ok((stream, _)) => drop(clients.spawn(read_request(stream))),
@@ -102,6 +116,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
                         Ok(()) => return Ok(()),
                         Err(error) => {
                             tracing::warn!(%error, "a successor did not take over");
+                            may_have_successor = true;
                             continue;
                         }
                     },
@@ -169,4 +184,31 @@ async fn hand_over(driver: &mut Driver, stream: UnixStream) -> io::Result<()> {
     tokio::task::spawn_blocking(move || handover::give(stream, &sockets)).await??;
     tracing::info!("a successor has taken over");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_process_ends_when_a_successor_takes_its_control_socket_after_a_failed_handover() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("paths.sock");
+        let successor = async {
+            while UnixStream::connect(&socket).await.is_err() {
+                sleep(limits::RETRY).await;
+            }
+            let path = socket.clone();
+            let taken = tokio::task::spawn_blocking(move || handover::take::<NodeId, 1>(&path, &Request::HandOver)).await;
+            drop(taken.unwrap().unwrap().unwrap());
+            control::status(&mut UnixStream::connect(&socket).await.unwrap()).await.unwrap();
+            rcon_helper::control::listen(&socket).unwrap()
+        };
+        let both = async { tokio::join!(run(Options { socket: socket.clone() }, std::future::pending()), successor) };
+        let (ended, _listener) = timeout(Duration::from_secs(60), both).await.unwrap();
+        ended.unwrap();
+        assert!(socket.exists());
+    }
 }
