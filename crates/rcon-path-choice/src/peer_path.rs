@@ -158,6 +158,9 @@ impl PeerPath {
             actions.push(Action::Observe);
         }
         self.paths.choose(now, self.wireguard.in_use());
+        if self.paths.current().is_none() {
+            self.instances.readmit_replaced();
+        }
         self.steer(now, &mut actions);
         self.punch(now, &mut actions);
         for answer in std::mem::take(&mut self.answers) {

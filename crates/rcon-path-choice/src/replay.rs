@@ -49,6 +49,13 @@ impl Instances {
         true
     }
 
+    /// Lets replaced instances be confirmed again. A late answer of an ended instance may have replaced the one that runs.
+    pub(crate) fn readmit_replaced(&mut self) {
+        for window in &mut self.others {
+            window.replaced = false;
+        }
+    }
+
     fn remember(&mut self, window: Window) {
         self.others.truncate(MAX_INSTANCES - 1);
         self.others.push_front(window);

@@ -1,6 +1,6 @@
 //! Datagrams that are damaged, replayed or meant for another node.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rcon_path_choice::{Action, PeerPath, Reading, Rejected, Route};
 
@@ -50,4 +50,27 @@ fn an_answer_confirms_only_the_address_and_the_instance_that_were_probed() {
         a.poll(now);
         assert_eq!(a.status().route, expected, "instance {instance}, from {from:?}");
     }
+}
+
+#[test]
+fn a_late_answer_of_an_ended_instance_does_not_lock_out_the_one_that_runs() {
+    let (mut now, step) = (Instant::now(), Duration::from_millis(200));
+    let (mut a, mut running, mut ended) = (machine(now, 1, 1, 2), machine(now, 2, 2, 1), machine(now, 3, 2, 1));
+    let first = sent(now, &mut a).remove(0);
+    now += step;
+    let second = sent(now, &mut a).remove(0);
+    for (instance, probe) in [(&mut running, first), (&mut ended, second)] {
+        instance.receive(now, route(1), &probe).unwrap();
+        a.receive(now, route(2), &sent(now, instance)[0]).unwrap();
+    }
+    let mut outcomes = Vec::new();
+    for _ in 0..300 {
+        now += step;
+        for datagram in sent(now, &mut a) {
+            running.receive(now, route(1), &datagram).unwrap();
+        }
+        outcomes.extend(sent(now, &mut running).iter().map(|datagram| a.receive(now, route(2), datagram)));
+    }
+    assert_eq!((outcomes.first(), outcomes.last()), (Some(&Err(Rejected::Replayed)), Some(&Ok(()))));
+    assert_eq!(a.status().route, Some(route(2)));
 }
