@@ -29,20 +29,24 @@ fn with_deadline(socket: TcpStream) -> TcpStream {
     socket
 }
 
-fn connect(namespace: &Path, port: u16) -> TcpStream {
-    with_deadline(inside(namespace, || TcpStream::connect(("127.0.0.1", port))).unwrap())
+/// `None` if the connection was reset before `connect` returned, as happens on a busy machine.
+fn connect(namespace: &Path, port: u16) -> Option<TcpStream> {
+    match inside(namespace, || TcpStream::connect(("127.0.0.1", port))) {
+        Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
+        connected => Some(with_deadline(connected.unwrap())),
+    }
 }
 
 /// The client's and the server's socket of a new connection. One that is refused meanwhile is made again.
 fn pair(namespace: &Path, port: u16, listener: &TcpListener) -> (TcpStream, TcpStream) {
     let mut client = connect(namespace, port);
     let server = eventually("the server gets a connection", || {
-        if client.take_error()?.is_some() {
+        if client.as_ref().is_none_or(|client| client.take_error().unwrap().is_some()) {
             client = connect(namespace, port);
         }
         Ok(listener.accept()?.0)
     });
-    (client, with_deadline(server))
+    (client.unwrap(), with_deadline(server))
 }
 
 /// `first` sends a request and closes its direction; then `second` answers with 2 MB.
@@ -70,6 +74,13 @@ fn fill(socket: &mut TcpStream) {
 
 fn assert_reset(mut socket: TcpStream) {
     assert_eq!(socket.read_to_end(&mut Vec::new()).unwrap_err().kind(), ErrorKind::ConnectionReset);
+}
+
+/// A new connection is reset, while it is made or afterwards.
+fn assert_refused(namespace: &Path, port: u16) {
+    if let Some(socket) = connect(namespace, port) {
+        assert_reset(socket);
+    }
 }
 
 #[test]
@@ -114,7 +125,7 @@ fn a_laptop_reaches_a_service_behind_nat_over_ssh_through_stalls_updates_and_res
     assert_reset(client);
     terminal.expect("was interrupted");
     // A login fails meanwhile.
-    assert_reset(connect(&here, 15432));
+    assert_refused(&here, 15432);
     cluster.lab.start("h1").unwrap();
     let (client, server_side) = pair(&here, 15432, &listener);
     exchange(client, server_side);
@@ -136,7 +147,7 @@ fn a_port_forward_finds_any_address_of_a_container_and_says_what_is_wrong() {
     let mut terminal = Terminal::rconctl(&cluster.lab, "h1", &["port-forward", "box", "8080:80", "81"]);
     terminal.expect("Forwarding from 127.0.0.1:81 ");
 
-    assert_reset(connect(&here, 81));
+    assert_refused(&here, 81);
     terminal.expect("nothing listens on port 81/tcp in container `box`");
     let (client, server) = pair(&here, 8080, &listener);
     exchange(client, server);
