@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use rcon_planner::{CompactOp, Plan, Planner};
 use rcon_raft::Mailbox;
 use rcon_state::{ObjectKey, State};
-use rcon_types::{Failure, FailureKind, TaskId};
+use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
@@ -78,16 +78,24 @@ impl Worker {
     /// On a thread of its own: placing thousands of tasks must not delay heartbeats.
     async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>, now_ms: u64) -> Result<(Self, Plan<CompactOp>), Failure> {
         let planned = tokio::task::spawn_blocking(move || {
-            let mut new_id = || {
-                self.ids += 1;
-                let digest = Sha256::new().chain_update(self.seed.to_bytes()).chain_update(self.ids.to_be_bytes()).finalize();
-                TaskId::from_bytes(std::array::from_fn(|index| digest[index]))
-            };
+            let mut new_id = || next_task_id(self.seed, &mut self.ids);
             let plan = self.planner.plan_compact(&state, changed.as_ref(), now_ms, &mut new_id);
             plan.ops.iter().for_each(|op| log(&state, op));
             (self, plan)
         });
         planned.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
+    }
+}
+
+/// Skips an id whose container's short id is all digits. That is the default hostname, and resolvers would parse it as an address.
+fn next_task_id(seed: TaskId, drawn: &mut u64) -> TaskId {
+    loop {
+        *drawn += 1;
+        let digest = Sha256::new().chain_update(seed.to_bytes()).chain_update(drawn.to_be_bytes()).finalize();
+        let id = TaskId::from_bytes(std::array::from_fn(|index| digest[index]));
+        if !ContainerId::of_task(id).short().bytes().all(|byte| byte.is_ascii_digit()) {
+            return id;
+        }
     }
 }
 
@@ -108,5 +116,22 @@ fn log(state: &State, op: &CompactOp) {
             }
         }
         CompactOp::AssignTask(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_task_gets_a_hostname_that_is_a_number() {
+        let mut drawn = 0;
+        let ids: BTreeSet<TaskId> = (0..5000).map(|_| next_task_id(TaskId::from_bytes([1; 16]), &mut drawn)).collect();
+        assert_eq!(ids.len(), 5000);
+        assert!(drawn > 5000, "about one id in 280 is skipped");
+        for id in ids {
+            let hostname = ContainerId::of_task(id).short();
+            assert!(hostname.parse::<u64>().is_err(), "{hostname}");
+        }
     }
 }
