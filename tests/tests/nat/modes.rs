@@ -15,15 +15,30 @@ use super::{NETWORK, cluster_behind, cluster_of, start_container};
 
 #[test]
 fn every_pair_of_routers_carries_a_vip_and_the_routing_mesh_and_is_direct_where_it_can_be() {
+    serve_behind(Nat::ALL);
+}
+
+// One cluster with each kind twice is more than two busy cores can run.
+#[test]
+fn every_pair_of_equal_routers_that_keep_ports_carries_a_vip_and_the_routing_mesh() {
+    serve_behind([Nat::Masquerade, Nat::Masquerade, Nat::MasqueradeOpen, Nat::MasqueradeOpen, Nat::Double, Nat::Double]);
+}
+
+#[test]
+fn every_pair_of_equal_routers_that_need_a_relay_carries_a_vip_and_the_routing_mesh() {
+    serve_behind([Nat::Random, Nat::Random, Nat::FullyRandom, Nat::FullyRandom, Nat::UdpBlocked, Nat::UdpBlocked]);
+}
+
+/// Runs a task on the manager and behind each router, and checks that every node reaches every task, on the best path.
+fn serve_behind(routers: [Nat; 6]) {
     if !machine_can() {
         return;
     }
-    // Each kind twice, so that it meets itself too.
-    let routers = [Nat::ALL, Nat::ALL].concat();
     let cluster = cluster_behind(&routers);
     let h1 = cluster.rconctl("h1");
     let flags = format!("--name web --mode global --network {NETWORK} --publish 8080:80 --hostname {{{{.Node.Hostname}}}}");
-    h1.line(&format!("service create --detach --no-resolve-image {flags} {IMAGE} httpd -f -h /etc")).unwrap();
+    // A node that misses heartbeats on a busy machine keeps its task.
+    h1.line(&format!("service create --detach --no-resolve-image --reschedule-after 10m {flags} {IMAGE} httpd -f -h /etc")).unwrap();
     let hosts = cluster.lab.status().unwrap().hosts;
     eventually_within(PATH_DEADLINE, "every node runs a task", || {
         ensure!(h1.running_tasks("web")?.len() == hosts.len(), "{:#?}", h1.tasks("web")?);
