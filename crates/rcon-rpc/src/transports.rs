@@ -3,9 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rcon_identity::{Identity, IdentityError};
+use rcon_identity::{Identity, IdentityError, JoinSecret, JoinToken, joining_config};
 use rcon_types::{Failure, FailureKind, NodeId};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     Address, Channel, ConnectError,
@@ -121,20 +121,21 @@ pub async fn probe(address: &Address, identity: &Identity, expected: NodeId) -> 
     Box::pin(dial::tls(address.clone(), config)).await.map(drop).map_err(|error| error.failure())
 }
 
-/// Checks that whoever listens at `address` sends `greeting`, as a host does while it joins and has no certificate yet.
+/// Checks by a TLS handshake that whoever listens at `address` has a certificate of the root whose key digest is `greeting`. A joining
+/// host makes such a root for itself, as it has no certificate of the cluster yet.
 ///
 /// # Errors
 /// Why it does not.
 pub async fn probe_greeting(address: &Address, greeting: &[u8]) -> Result<(), Failure> {
+    let root = greeting.try_into().map_err(|_| Failure::new(FailureKind::InvalidArgument, "the greeting is no key digest"))?;
+    // The secret is not sent.
+    let config = joining_config(&JoinToken::new(root, JoinSecret::from_bytes([0; 16])))?;
     let probe = async {
-        let mut received = vec![0; greeting.len()];
-        let read = dial::tcp(address).await.map_err(|error| error.failure())?.read_exact(&mut received).await;
-        if read.is_ok() && received == greeting {
-            return Ok(());
-        }
-        Err(Failure::new(FailureKind::Unavailable, format!("another program or host answers at {address}")))
+        let stream = dial::tcp(address).await.map_err(|error| error.failure())?;
+        let greeted = dial::handshake(address.clone(), config, async { Ok(stream) }).await;
+        greeted.map(drop).map_err(|_| Failure::new(FailureKind::Unavailable, format!("another program or host answers at {address}")))
     };
-    let probed = tokio::time::timeout(limits::CONNECT_TIMEOUT, probe).await;
+    let probed = tokio::time::timeout(limits::CONNECT_TIMEOUT, Box::pin(probe)).await;
     probed.unwrap_or_else(|_| Err(ConnectError::Timeout { address: address.clone() }.failure()))
 }
 

@@ -23,8 +23,6 @@ const ANSWER_FOR_JOINER: Duration = Duration::from_secs(6);
 const HEARTBEATS: u32 = 4;
 /// How often it is looked at meanwhile.
 const POLL: Duration = Duration::from_millis(100);
-/// The longest greeting of a joining host, in bytes.
-const GREETING_BYTES: usize = 64;
 
 /// The host names of the managers that could not connect, each with its reason.
 type Unreached = Vec<(String, String)>;
@@ -74,12 +72,11 @@ pub(crate) async fn check_joiner(shared: &Shared, state: &State, join: &v1::Join
 /// Connects from this manager, twice if need be. Returns why that failed, or an empty text.
 pub(crate) async fn probe(shared: &Shared, request: &v1::ProbeNodeRequest) -> String {
     let Ok(address) = request.address.parse::<Address>() else { return format!("`{}` is not HOST:PORT", request.address) };
-    let greeting = &request.greeting[..request.greeting.len().min(GREETING_BYTES)];
     let mut reason = String::new();
     for _ in 0..2 {
         let probed = match NodeId::from_slice(&request.node_id) {
             Ok(node) => rcon_rpc::probe(&address, &shared.identity, node).await,
-            Err(_) => rcon_rpc::probe_greeting(&address, greeting).await,
+            Err(_) => rcon_rpc::probe_greeting(&address, &request.greeting).await,
         };
         let Err(failure) = probed else { return String::new() };
         reason = failure.causes.iter().fold(failure.message.clone(), |text, cause| format!("{text}: {cause}"));

@@ -18,7 +18,7 @@ use crate::{
     cluster::{
         addresses::{self, AddressFlags},
         cluster_side::Entry,
-        join_probe,
+        join_probe::Greeter,
         settings::NodeSettings,
     },
     limits,
@@ -121,13 +121,14 @@ impl Membership {
         settings: &NodeSettings,
     ) -> Result<v1::JoinResponse, Failure> {
         let key = self.parts.store.node_key().map_err(Failure::from)?;
+        let greeter = Greeter::new(settings).map_err(Failure::from)?;
         let asked = v1::JoinRequest {
             token_secret: token.secret().as_bytes().to_vec().into(),
             csr: key.certificate_request().map_err(Failure::from)?.into(),
             description: Some(self.presence.describe(settings).await?.reachable()?),
             availability: request.availability,
             request_id: key.request_id().to_vec().into(),
-            greeting: join_probe::greeting(settings).into(),
+            greeting: greeter.as_ref().map(Greeter::greeting).unwrap_or_default().into(),
         };
         if settings.managers.is_empty() {
             return Err(Failure::new(FailureKind::InvalidArgument, "no manager address was given")
@@ -143,7 +144,11 @@ impl Membership {
             let answer = CertificateAuthorityClient::new(channel).join(request).await.map(Response::into_inner);
             answer.map_err(|status| status_to_failure(status).during(format!("could not join the cluster through `{address}`")))
         };
-        join_probe::answering(settings.listen, &asked.greeting, Box::pin(first_answer(settings.managers.clone(), ask))).await
+        let join = Box::pin(first_answer(settings.managers.clone(), ask));
+        match greeter {
+            Some(greeter) => greeter.answering(settings.listen, join).await,
+            None => join.await,
+        }
     }
 
     /// Brings a cluster back out of such a file, with this host as its only manager.
