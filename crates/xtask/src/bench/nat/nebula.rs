@@ -14,6 +14,9 @@ use crate::bench::path::Endpoint;
 use crate::bench::site::Site;
 
 const PORT: u16 = 4242;
+/// Without this rule, our nodes find a direct path to each other through nebula's interface.
+const KEEP_OURS_OUT: &str =
+    "table ip bench { chain input { type filter hook input priority 0; iifname \"nebula1\" udp dport 51820 drop; }; }";
 /// A started nebula, until it has a tunnel to a lighthouse.
 const READY: Duration = Duration::from_secs(30);
 
@@ -35,6 +38,9 @@ impl Nebula {
     /// Starts it on all hosts, and waits until the two behind NAT have a tunnel to every relay. The processes end with their hosts.
     pub fn start<'a>(&self, site: &'a Site) -> anyhow::Result<Pair<'a>> {
         let (public, private) = pair::hosts(site)?;
+        for host in private {
+            site.lab.run(host, &["nft", KEEP_OURS_OUT])?.success()?;
+        }
         let files = site.lab.directory().join("nebula");
         fs::create_dir(&files)?;
         self.certify(&files, &["ca", "-name", "bench"])?;

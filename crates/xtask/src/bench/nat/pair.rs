@@ -72,12 +72,12 @@ impl<'a> Pair<'a> {
         Ok(self.next_reply()? - begin)
     }
 
-    /// Pings for five seconds between a pair that is new.
+    /// Pings for fifteen seconds between a pair that is new.
     pub fn until_direct(&self) -> anyhow::Result<Upgrade> {
         let capture = self.site.lab.capture()?;
         let begin = SystemTime::now().duration_since(UNIX_EPOCH)?;
         self.connect()?;
-        let lost = self.ping(5)?;
+        let lost = self.ping(15)?;
         let recording = capture.stop()?;
         let mut last = begin;
         for (from, to) in [(&self.ends[0], &self.ends[1]), (&self.ends[1], &self.ends[0])] {
