@@ -140,32 +140,43 @@ impl Driver {
     }
 
     /// Fails if packets are no longer forwarded.
+    ///
+    /// All probes that wait are taken before any decision. Otherwise an overloaded host would fall further behind with each one, and give
+    /// up paths whose answers it has not read yet.
     pub(crate) async fn handle(&mut self, event: Event) -> io::Result<()> {
+        let (mut direct, mut relayed, mut is_general) = (Vec::new(), Vec::new(), false);
         match event {
-            Event::Direct(datagram) if !choice::is_probe(&datagram.payload) => {
-                if self.relays.take_answer(&datagram) {
-                    self.update_local(false);
-                    self.poll_all().await;
-                } else {
-                    self.links.drops.add(DropReason::InvalidProbe, 1);
-                }
-            }
-            Event::Direct(datagram) => self.receive(Route::Direct(datagram.from), &datagram.payload).await,
-            Event::Relayed(probe) => self.receive(Route::Relay(probe.relay), &probe.bytes).await,
+            Event::Direct(datagram) => direct.push(datagram),
+            Event::Relayed(probe) => relayed.push(probe),
             Event::RelayChanged => {
                 self.relays.refresh();
-                self.update_local(false);
-                self.poll_all().await;
+                is_general = true;
             }
             Event::Timer => {
                 self.outbound.check()?;
-                let has_changed = self.node.as_mut().is_some_and(Node::refresh);
-                if has_changed {
-                    self.relays.check_now();
-                }
-                self.update_local(has_changed);
-                self.poll_all().await;
+                is_general = true;
             }
+        }
+        direct.extend(self.node.iter().flat_map(|node| &node.raw).flat_map(RawPort::waiting));
+        relayed.extend(std::iter::from_fn(|| self.probes.try_recv().ok()).take(PROBE_QUEUE));
+        let mut senders = BTreeSet::new();
+        for datagram in direct {
+            if self.relays.take_answer(&datagram) {
+                is_general = true;
+            } else {
+                senders.extend(self.receive(Route::Direct(datagram.from), &datagram.payload));
+            }
+        }
+        senders.extend(relayed.iter().filter_map(|probe| self.receive(Route::Relay(probe.relay), &probe.bytes)));
+        if is_general {
+            let has_changed = self.node.as_mut().is_some_and(Node::refresh);
+            if has_changed {
+                self.relays.check_now();
+            }
+            self.update_local(has_changed);
+            self.poll_all().await;
+        } else {
+            self.poll(&Vec::from_iter(senders)).await;
         }
         Ok(())
     }
@@ -217,14 +228,18 @@ impl Driver {
         node.set(peers.iter().filter_map(restored).collect()).await;
     }
 
-    async fn receive(&mut self, from: Route, probe: &[u8]) {
-        let Some(sender) = choice::sender(probe) else { return self.links.drops.add(DropReason::InvalidProbe, 1) };
+    /// Gives a probe to its sender's state machine, and returns that peer if it is accepted.
+    fn receive(&mut self, from: Route, probe: &[u8]) -> Option<NodeId> {
         // Probes of nodes that are not managed here yet, and those for another site's host with this private address, are no fault.
-        match self.peers.get_mut(&sender).map(|peer| peer.path.receive(Instant::now(), from, probe)) {
-            Some(Ok(())) => self.poll(&[sender]).await,
-            None | Some(Err(Rejected::OtherNode)) => {}
-            Some(Err(_)) => self.links.drops.add(DropReason::InvalidProbe, 1),
+        if let Some(sender) = choice::sender(probe) {
+            match self.peers.get_mut(&sender)?.path.receive(Instant::now(), from, probe) {
+                Ok(()) => return Some(sender),
+                Err(Rejected::OtherNode) => return None,
+                Err(_) => {}
+            }
         }
+        self.links.drops.add(DropReason::InvalidProbe, 1);
+        None
     }
 
     /// Tells the state machines of the connected relays and the public addresses, if these or anything else has changed.

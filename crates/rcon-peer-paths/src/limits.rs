@@ -26,6 +26,8 @@ pub(crate) const REFRESH: Duration = Duration::from_secs(1);
 pub(crate) const MAX_PROBE_BYTES: usize = rcon_path_choice::limits::MAX_DATAGRAM;
 /// Most relayed probes that wait for the control thread.
 pub(crate) const PROBE_QUEUE: usize = 4096;
+/// Most datagrams read from a raw socket before anything else is done.
+pub(crate) const RAW_RECEIVES_PER_TURN: usize = 256;
 /// The TTLs that probes have in turn. None is a system's default, which WireGuard's packets have.
 pub(crate) const PROBE_TTLS: Range<u8> = 96..112;
 /// The time after which an unanswered observation request is repeated; it doubles.

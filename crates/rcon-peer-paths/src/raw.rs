@@ -22,7 +22,7 @@ use rcon_packet::{
 };
 use tokio::io::{Interest, unix::AsyncFd};
 
-use crate::limits::{MAX_PROBE_BYTES, PROBE_TTLS};
+use crate::limits::{MAX_PROBE_BYTES, PROBE_TTLS, RAW_RECEIVES_PER_TURN};
 
 /// The highest type of a WireGuard message, its first byte (WireGuard paper §5.4).
 const LAST_WIREGUARD_TYPE: u32 = 4;
@@ -76,6 +76,13 @@ impl RawPort {
     pub(crate) fn flow(&self, to: SocketAddr) -> io::Result<Flow> {
         let socket = if to.is_ipv4() { &self.v4 } else { self.v6.as_ref().ok_or(io::ErrorKind::Unsupported)? };
         Ok(Flow { socket: Arc::clone(socket.get_ref()), from: SocketAddr::new(source_for(to)?, self.port), to })
+    }
+
+    /// The datagrams that have arrived already, up to a limit.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = Datagram> {
+        let sockets = std::iter::once(&self.v4).chain(&self.v6);
+        let packets = sockets.flat_map(|socket| std::iter::from_fn(move || receive(socket.get_ref()).ok()).take(RAW_RECEIVES_PER_TURN));
+        packets.filter_map(|(from, packet)| parse(from?, &packet, self.port))
     }
 
     /// The next datagram. Its checksum is not verified. Cancel safe.
@@ -242,6 +249,11 @@ mod tests {
             }
             let answer = Datagram { from: peer.local_addr().unwrap(), ttl: address.is_ipv4().then_some(77), payload: b"answer".to_vec() };
             assert_eq!(timeout(DEADLINE, raw.receive()).await.unwrap().unwrap(), answer);
+
+            // A raw socket gets its copy before the UDP socket does.
+            peer.send_to(b"last", own).await.unwrap();
+            while timeout(DEADLINE, wireguard.recv(&mut buffer)).await.unwrap().unwrap() != 4 || &buffer[..4] != b"last" {}
+            assert_eq!(raw.waiting().map(|datagram| datagram.payload).collect::<Vec<_>>(), [b"last"]);
         }
     }
 }
