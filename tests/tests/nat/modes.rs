@@ -68,11 +68,10 @@ fn serve_behind(routers: [Nat; 6]) {
             Ok(())
         });
     };
-    std::thread::scope(|scope| {
-        for (host, own) in hosts.iter().zip(&router_of) {
-            scope.spawn(move || check(host, *own));
-        }
-    });
+    // One host at a time: on a busy machine, the retries of all at once make nodes miss their heartbeats.
+    for (host, own) in hosts.iter().zip(&router_of) {
+        check(host, *own);
+    }
 }
 
 /// The path that a node ends up with, by its router and its peer's. `None` is the public node, which is the relay.
