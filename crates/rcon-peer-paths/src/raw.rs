@@ -159,7 +159,8 @@ fn open(family: AddressFamily, port: u16) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
     if unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, (&raw const value).cast(), length) } < 0 {
         return Err(io::Error::last_os_error());
     }
-    AsyncFd::with_interest(Arc::new(socket), Interest::READABLE)
+    // SAFETY: the `Arc` keeps the descriptor open, and the same, for as long as it is registered.
+    Ok(unsafe { AsyncFd::register_with_interest(Arc::new(socket), Interest::READABLE) }?)
 }
 
 /// Classic BPF that accepts datagrams for `port` whose first byte is no WireGuard message type.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use rcon_lab::{HostOptions, HostStatus, Nat, Site};
-use rcon_tests::{Cluster, IMAGE, eventually, eventually_within, inside, machine_can};
+use rcon_tests::{IMAGE, eventually, eventually_within, inside, machine_can};
 
 use super::traffic::{Connection, PATH_DEADLINE, connect, namespace, paths};
 use super::{NETWORK, cluster_behind, cluster_of, start_container};
