@@ -124,6 +124,8 @@ mod tests {
     #[test]
     fn a_task_of_a_large_published_service_waits_exactly_for_the_nodes_that_were_told() {
         let mut fixture = Fixture::new();
+        // Its id is random, so it may be the node that lags below, and only a ready node is waited for.
+        fixture.set_state(fixture.founded.node_id, v1::NodeState::Ready);
         let nodes: Vec<NodeId> = (2..=200).map(|number| fixture.add_node(number, Role::Worker)).collect();
         let service = fixture.add_service("web", &[], Some(8080));
         let tasks: Vec<TaskId> = (1..).zip(&nodes).map(|(slot, node)| fixture.run_task(service, slot, *node)).collect();
