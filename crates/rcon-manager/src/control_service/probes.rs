@@ -19,6 +19,10 @@ use crate::{assignments::control_address, reports::heard_of, shared::Shared};
 const ANSWER: Duration = Duration::from_secs(15);
 /// The same for a joining host, which waits 8 s for its own answer.
 const ANSWER_FOR_JOINER: Duration = Duration::from_secs(6);
+/// For how long a node that sends heartbeats is dialled. Its port is closed for some seconds while its role changes.
+const REOPENING: Duration = Duration::from_secs(10);
+/// The pause between those attempts.
+const REDIAL: Duration = Duration::from_millis(250);
 /// For how many heartbeat intervals a node that no manager reaches is watched for a heartbeat.
 const HEARTBEATS: u32 = 4;
 /// How often it is looked at meanwhile.
@@ -32,6 +36,7 @@ type Unreached = Vec<(String, String)>;
 pub(super) async fn check_node(shared: &Shared, state: &State, id: NodeId, node: &v1::Node) -> Result<(), Failure> {
     let description = node.description.clone().unwrap_or_default();
     let request = v1::ProbeNodeRequest { address: control_address(node).to_owned(), node_id: convert::id_bytes(id), ..Default::default() };
+    let began = Instant::now();
     let mut unreached = ask_managers(shared, state, &request).await;
     let is_known_behind_nat = description.behind_nat && node.control_address_override.is_empty();
     if !unreached.is_empty() && !is_known_behind_nat {
@@ -40,6 +45,10 @@ pub(super) async fn check_node(shared: &Shared, state: &State, id: NodeId, node:
         }
         // Its daemon may have been restarting.
         unreached = ask_managers(shared, state, &request).await;
+        while !unreached.is_empty() && began.elapsed() < REOPENING {
+            sleep(REDIAL).await;
+            unreached = ask_managers(shared, state, &request).await;
+        }
     }
     if unreached.is_empty() {
         return Ok(());
