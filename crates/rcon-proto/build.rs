@@ -14,7 +14,8 @@ use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 const REPLICATED: [&str; 2] = ["Txn", "StateSnapshot"];
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 14] = [
+const SECRET: [&str; 15] = [
+    "BuildHead",
     "Cluster",
     "JoinToken",
     "GetJoinTokenResponse",
@@ -51,6 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "files",
         "images",
         "blobs",
+        "builds",
         "usage",
         "diagnosis",
         "forward",

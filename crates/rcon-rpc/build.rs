@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "files",
         "images",
         "blobs",
+        "builds",
         "usage",
         "diagnosis",
         "forward",

@@ -85,6 +85,11 @@ impl fmt::Debug for v1::RegistryLogin {
         f.debug_struct("RegistryLogin").field("host", &self.host).finish_non_exhaustive()
     }
 }
+impl fmt::Debug for v1::BuildHead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BuildHead").field("tags", &self.tags).field("target", &self.target).finish_non_exhaustive()
+    }
+}
 impl fmt::Debug for v1::SecretData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SecretData").field("secret_id", &self.secret_id).field("data_version", &self.data_version).finish_non_exhaustive()
@@ -125,6 +130,8 @@ mod tests {
         assert!(!shown.contains(secret), "{shown}");
         let stored = v1::SecretData { data: bytes(), ..Default::default() };
         let shown = format!("{stored:?} {:?}", v1::PutSecretRequest { data: Some(bytes()), ..Default::default() });
+        assert!(!shown.contains(secret), "{shown}");
+        let shown = format!("{:?}", v1::BuildHead { secrets: [("id".to_owned(), bytes())].into(), ..Default::default() });
         assert!(!shown.contains(secret), "{shown}");
     }
 }
