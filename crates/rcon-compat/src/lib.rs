@@ -5,6 +5,7 @@
 
 pub mod cluster_summary;
 pub mod container;
+pub mod dockerignore;
 pub mod event;
 pub mod filters;
 pub mod image;
