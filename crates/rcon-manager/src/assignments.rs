@@ -63,6 +63,7 @@ pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
         mesh_mtu: mesh.mtu,
         feature_level: feature_level(),
         relays: state.relays_known_to(id),
+        ingress: crate::ingress::assignment(state, id),
     };
     sort(&mut set);
     Some(set)
@@ -157,6 +158,7 @@ pub fn peer(node: &v1::Node) -> v1::Peer {
         behind_nat: description.behind_nat,
         needs_relay: description.needs_relay,
         supports_relay: node.supports_relay(),
+        supports_routes: node.supports_routes(),
         applied_revision: 0,
     }
 }

@@ -5,13 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_proto::{assignments::difference, convert, services::INGRESS_NETWORK, v1};
+use rcon_proto::{
+    assignments::{difference, ingress_difference},
+    convert,
+    services::INGRESS_NETWORK,
+    v1,
+};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{EndpointId, NetworkId, NodeId};
 
 use crate::{
     assignments::{Underlay, addresses_on, cluster_view, managers, peer, templates},
-    mesh,
+    ingress, mesh,
 };
 
 /// The change that leads from the set of node `id` in one state to that in a later one of the same epoch. `keys` has all objects that were
@@ -39,6 +44,9 @@ pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectK
     if keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Cluster)) {
         let (old, new) = (before.relays_known_to(id), after.relays_known_to(id));
         out.relays = (old != new).then(|| new.unwrap_or_default());
+    }
+    if keys.iter().any(|key| !matches!(key, ObjectKey::Endpoint(_) | ObjectKey::Task(_) | ObjectKey::Template(_))) {
+        (out.ingress, out.removed_ingress) = ingress_difference(ingress::assignment(before, id).as_ref(), ingress::assignment(after, id));
     }
     between.networks(keys, &mut out);
     between.endpoints(&mut out);

@@ -147,6 +147,7 @@ fn cluster(founding: &Founding, authority: &CertificateAuthority, roots: &RootBu
         ca_key_pkcs8: authority.key_pkcs8().to_vec().into(),
         certificate_life_s: founding.certificate_life.as_secs(),
         key_generation: 0,
+        ingress: None,
         task_history_limit: founding.task_history_limit.map(task_history_limit).transpose()?,
         cross_signed_pem: Default::default(),
         docker_spec: String::new(),

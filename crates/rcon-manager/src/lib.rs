@@ -16,6 +16,7 @@ mod control_service;
 mod feature_level;
 #[cfg(test)]
 mod fixture;
+mod ingress;
 pub mod initial;
 mod leader;
 pub mod limits;

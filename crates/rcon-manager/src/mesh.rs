@@ -61,8 +61,11 @@ fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service
         ports: service.ports.iter().filter(|port| port.mode() == v1::PublishMode::Ingress).cloned().collect(),
         network_id: network.map(|network| network.id.clone()).unwrap_or_default(),
         ipv6: network.and_then(|network| network.spec.as_ref()).is_some_and(|spec| spec.ipv6),
-        backends: backends.map(|(node, serving)| v1::MeshBackend { node_id: convert::id_bytes(node), serving }).collect(),
+        backends: backends
+            .map(|(node, serving)| v1::MeshBackend { node_id: convert::id_bytes(node), serving, ..Default::default() })
+            .collect(),
         entries: entries.map(convert::id_bytes).collect(),
+        routes: service.mesh_routes.clone(),
     }
 }
 

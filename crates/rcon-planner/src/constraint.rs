@@ -79,7 +79,7 @@ impl<'a> Constraint<'a> {
         Ok(Self { attribute, equal: text[operator..].starts_with('='), value })
     }
 
-    fn holds(&self, node: &v1::Node) -> bool {
+    pub fn holds(&self, node: &v1::Node) -> bool {
         let is = |actual: &str| actual.chars().flat_map(char::to_lowercase).eq(self.value.chars().flat_map(char::to_lowercase));
         let description = node.description.as_ref();
         let matches = match self.attribute {

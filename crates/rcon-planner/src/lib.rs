@@ -8,6 +8,7 @@ mod batch;
 mod constraint;
 mod cron;
 mod dependencies;
+mod ingress;
 mod orchestrator;
 mod planner;
 mod platform;
@@ -21,6 +22,7 @@ pub mod volumes;
 
 pub use batch::CompactOp;
 pub use cron::{Schedule, ScheduleError};
+pub use ingress::{check_constraint, ingress_nodes, is_ingress_node};
 pub use planner::{Plan, Planner};
 pub use scheduler::{explain_pending, pending_reasons};
 pub use spec::is_current;

@@ -86,7 +86,18 @@ pub fn delta(old: &v1::Assignments, new: &v1::Assignments) -> v1::AssignmentsDel
     (out.mesh_peers, out.removed_mesh_peers) = difference(&old.mesh_peers, &new.mesh_peers);
     out.mesh_mtu = Some(new.mesh_mtu).filter(|mtu| *mtu != old.mesh_mtu);
     out.relays = (old.relays != new.relays).then(|| new.relays.clone().unwrap_or_default());
+    (out.ingress, out.removed_ingress) = ingress_difference(old.ingress.as_ref(), new.ingress.clone());
     out
+}
+
+/// The fields `ingress` and `removed_ingress` of a delta.
+#[must_use]
+pub fn ingress_difference(
+    old: Option<&v1::IngressAssignment>,
+    new: Option<v1::IngressAssignment>,
+) -> (Option<v1::IngressAssignment>, bool) {
+    let is_removed = old.is_some() && new.is_none();
+    (new.filter(|new| old != Some(new)), is_removed)
 }
 
 /// Whether the delta changes nothing but the revision.
@@ -146,6 +157,7 @@ pub fn apply_delta(mut set: v1::Assignments, delta: v1::AssignmentsDelta) -> Res
     list::apply(&mut set.mesh_peers, delta.mesh_peers, delta.removed_mesh_peers);
     set.mesh_mtu = delta.mesh_mtu.unwrap_or(set.mesh_mtu);
     set.relays = delta.relays.or(set.relays).filter(|relays| *relays != v1::Relays::default());
+    set.ingress = delta.ingress.or(set.ingress).filter(|_| !delta.removed_ingress);
     sort(&mut set);
     Ok(set)
 }
@@ -249,6 +261,7 @@ mod tests {
                 mesh_peers: managers.iter().map(|(number, version)| peer(*number, *version)).collect(),
                 mesh_mtu: own.try_into().unwrap(),
                 feature_level: 3,
+                ingress: (own > 0).then(|| v1::IngressAssignment { trusted_proxies: (1..own).map(|n| n.to_string()).collect(), ..Default::default() }),
                 relays: (own > 0).then(|| v1::Relays { port: own.try_into().unwrap(), ..Default::default() }),
             };
             sort(&mut set);

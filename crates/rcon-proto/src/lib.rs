@@ -19,6 +19,7 @@ pub mod ports;
 pub mod reachability;
 mod redacted;
 pub mod relays;
+pub mod routes;
 pub mod secrets;
 pub mod services;
 pub mod volumes;

@@ -20,6 +20,7 @@ mod lookup;
 mod mesh;
 mod recent;
 mod relays;
+mod routes;
 mod secrets;
 mod snapshot;
 mod state;

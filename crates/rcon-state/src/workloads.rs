@@ -78,6 +78,8 @@ pub(crate) struct WorkloadIndex {
     pub(crate) vips: OrdSet<(NetworkId, IpAddr)>,
     /// Published ports of all protocols and both modes.
     pub(crate) ports: OrdSet<(u32, ServiceId)>,
+    /// By host and path.
+    pub(crate) routes: OrdMap<(String, String), ServiceId>,
     /// Services with ports in the routing mesh.
     pub(crate) in_mesh: OrdSet<ServiceId>,
     /// The number is the task's sequence.
@@ -192,6 +194,14 @@ impl WorkloadIndex {
             set(&mut self.network_services, (network, id), present);
             for vip in [&address.ipv4, &address.ipv6].into_iter().filter_map(|bytes| convert::ip("vip", bytes).ok().flatten()) {
                 set(&mut self.vips, (network, vip), present);
+            }
+        }
+        for route in service.spec.iter().flat_map(|spec| &spec.routes) {
+            let key = (route.host.clone(), route.path.clone());
+            if present {
+                self.routes.insert(key, id);
+            } else {
+                self.routes.remove(&key);
             }
         }
         for port in service.ports.iter().filter(|port| port.published != 0) {

@@ -349,12 +349,13 @@ pub fn only_networks_and_tasks_differ(old: &Assignments, new: &Assignments) -> b
         mesh_mtu,
         feature_level,
         relays,
+        ingress,
         revision: _,
         tasks: _,
         templates: _,
     } = new;
     (epoch, node, cluster, mesh_mtu, feature_level) == (&old.epoch, &old.node, &old.cluster, &old.mesh_mtu, &old.feature_level)
-        && (peers, managers, relays) == (&old.peers, &old.managers, &old.relays)
+        && (peers, managers, relays, ingress) == (&old.peers, &old.managers, &old.relays, &old.ingress)
         && (service_addresses, mesh_services, mesh_peers) == (&old.service_addresses, &old.mesh_services, &old.mesh_peers)
 }
 

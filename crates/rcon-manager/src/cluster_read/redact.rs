@@ -64,6 +64,7 @@ fn service(service: &mut v1::Service) {
         ports: _,
         change: _,
         released_addresses: _,
+        mesh_routes: _,
     } = service;
     spec.iter_mut().for_each(service_spec);
     previous_spec.iter_mut().for_each(service_spec);
@@ -85,6 +86,7 @@ fn service_spec(spec: &mut v1::ServiceSpec) {
         rollback: _,
         reschedule_after_ms: _,
         depends_on: _,
+        routes: _,
     } = spec;
     docker_spec.clear();
     task.iter_mut().for_each(task_spec);
@@ -157,8 +159,18 @@ fn task_status(status: &mut v1::TaskStatus) {
 }
 
 fn template(template: &mut v1::Template) {
-    let v1::Template { task, id: _, version: _, service_id: _, service_name: _, service_labels: _, endpoint: _, network_ids: _, mode: _ } =
-        template;
+    let v1::Template {
+        task,
+        id: _,
+        version: _,
+        service_id: _,
+        service_name: _,
+        service_labels: _,
+        endpoint: _,
+        network_ids: _,
+        mode: _,
+        routes: _,
+    } = template;
     task.iter_mut().for_each(task_spec);
 }
 

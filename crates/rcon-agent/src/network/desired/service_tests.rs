@@ -158,7 +158,8 @@ fn the_mesh_exists_only_while_a_service_publishes_a_port() {
 #[test]
 fn a_node_without_a_key_gets_no_clients() {
     let mut cluster = Cluster::new();
-    cluster.set.mesh_services[0].backends = [2, 3, 4].map(|node| v1::MeshBackend { node_id: id(node), serving: 5 }).to_vec();
+    cluster.set.mesh_services[0].backends =
+        [2, 3, 4].map(|node| v1::MeshBackend { node_id: id(node), serving: 5, ..Default::default() }).to_vec();
     cluster.set.mesh_peers[1].wireguard_public_key = Bytes::new();
     let nodes: Vec<(String, u32)> = cluster.mesh_port().nodes.iter().map(|(node, weight)| (node.v4().to_string(), *weight)).collect();
     assert_eq!(nodes, [("100.112.0.2".to_owned(), 5)]);

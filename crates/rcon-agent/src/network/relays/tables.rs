@@ -88,7 +88,8 @@ mod tests {
     /// The assignments of node 1, which has these backends in the routing mesh.
     fn set(needs_relay: bool, mesh_peers: Vec<v1::Peer>) -> v1::Assignments {
         let description = Some(v1::NodeDescription { feature_level: relays::RELAYS_LEVEL, needs_relay, ..Default::default() });
-        let backends = mesh_peers.iter().map(|peer| v1::MeshBackend { node_id: peer.node_id.clone(), serving: 1 }).collect();
+        let backends =
+            mesh_peers.iter().map(|peer| v1::MeshBackend { node_id: peer.node_id.clone(), serving: 1, ..Default::default() }).collect();
         let ports = vec![v1::ServicePort { protocol: "tcp".to_owned(), target: 80, published: 80, ..Default::default() }];
         let relay = v1::Relay {
             node_id: vec![9; 16].into(),

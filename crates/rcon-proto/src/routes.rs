@@ -1,0 +1,85 @@
+//! Routes as managers, nodes and clients must agree on them: their normal form, their text form and their limits.
+
+use std::fmt;
+
+use crate::v1;
+
+/// The feature level that brought routes.
+pub const ROUTES_LEVEL: u32 = 6;
+/// The TCP ports on which ingress nodes serve HTTP and HTTPS.
+pub const INGRESS_PORTS: [u16; 2] = [80, 443];
+/// Default of `IngressSettings.acme_directory`.
+pub const DEFAULT_ACME_DIRECTORY: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+impl v1::Route {
+    /// Its host and path, which no other route of the cluster has.
+    #[must_use]
+    pub fn key(&self) -> (&str, &str) {
+        (&self.host, &self.path)
+    }
+
+    /// `HOST[/PATH]`
+    #[must_use]
+    pub fn location(&self) -> String {
+        format!("{}{}", self.host, self.path.trim_end_matches('/'))
+    }
+}
+
+/// `HOST[/PATH]:PORT`, or the long form if that cannot express it.
+impl fmt::Display for v1::Route {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if (self.protocol(), self.tls()) == (v1::RouteProtocol::Http, v1::RouteTls::Auto) {
+            return write!(f, "{}:{}", self.location(), self.port);
+        }
+        write!(f, "host={}", self.host)?;
+        if self.path.len() > 1 {
+            write!(f, ",path={}", self.path)?;
+        }
+        write!(f, ",port={}", self.port)?;
+        if self.protocol() != v1::RouteProtocol::Http {
+            write!(f, ",protocol={}", self.protocol().name())?;
+        }
+        if self.tls() != v1::RouteTls::Auto {
+            write!(f, ",tls={}", self.tls().name())?;
+        }
+        Ok(())
+    }
+}
+
+impl v1::RouteProtocol {
+    /// As users write it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::H2c => "h2c",
+        }
+    }
+}
+
+impl v1::RouteTls {
+    /// As users write it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::None => "none",
+        }
+    }
+}
+
+impl v1::IngressSettings {
+    /// The URL of the ACME directory.
+    #[must_use]
+    pub fn directory(&self) -> &str {
+        if self.acme_directory.is_empty() { DEFAULT_ACME_DIRECTORY } else { &self.acme_directory }
+    }
+}
+
+impl v1::Node {
+    /// Whether its release can run the proxy, and take a proxy's connections for its tasks.
+    #[must_use]
+    pub fn supports_routes(&self) -> bool {
+        self.description.as_ref().is_some_and(|described| described.feature_level >= ROUTES_LEVEL)
+    }
+}
