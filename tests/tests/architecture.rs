@@ -69,6 +69,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-tunnel", &["rcon-types", "rcon-disk", "rcon-packet", "rcon-aead", "rcon-udp"]),
     ("rcon-udp", &[]),
     ("rcon-peer-relay", &["rcon-types", "rcon-identity", "rcon-helper", "rcon-udp"]),
+    ("rcon-ingress", &["rcon-types", "rcon-identity", "rcon-helper"]),
     ("rcon-aead", &[]),
     ("rcon-version", &[]),
     (
@@ -90,6 +91,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-netplan",
             "rcon-peer-paths",
             "rcon-peer-relay",
+            "rcon-ingress",
         ],
     ),
     ("rcon-docker", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-build", "rcon-rpc", "rcon-agent"]),
@@ -129,7 +131,9 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["tonic*"], &["rcon-rpc"]),
     (&["imbl"], &["rcon-state"]),
     // The TLS of registries has nothing in common with that of the cluster.
-    (&["rcgen", "rustls"], &["rcon-identity", "rcon-image"]),
+    (&["rustls"], &["rcon-identity", "rcon-image"]),
+    // The proxy's tests make their own certificates.
+    (&["rcgen"], &["rcon-identity", "rcon-image", "rcon-ingress"]),
     (&["openraft*", "raft-log"], &["rcon-raft"]),
     (&["reqwest", "zstd"], &["rcon-image"]),
     // The caller's side of `rconctl cp` is packed and unpacked as the caller.

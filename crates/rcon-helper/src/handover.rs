@@ -75,6 +75,16 @@ pub fn take<K: DeserializeOwned, const N: usize>(
     let mut request = serde_json::to_vec(request)?;
     request.push(b'\n');
     stream.write_all(&request)?;
+    receive(stream).map(Some)
+}
+
+/// Takes the sockets that the other end [`give`]s. Blocks, for a bounded time.
+///
+/// # Errors
+/// When they do not come, or not in this format.
+pub fn receive<K: DeserializeOwned, const N: usize>(mut stream: UnixStream) -> io::Result<(TakingOver, Vec<Handed<K, N>>)> {
+    stream.set_nonblocking(false)?;
+    bound(&stream)?;
     let mut taken = Vec::new();
     loop {
         let (batch, descriptors) = receive_batch::<K>(&mut stream)?;
@@ -85,7 +95,7 @@ pub fn take<K: DeserializeOwned, const N: usize>(
             taken.push((name, sockets.map_err(|_| invalid("received fewer file descriptors than announced"))?));
         }
         if !batch.more {
-            return Ok(Some((TakingOver { stream }, taken)));
+            return Ok((TakingOver { stream }, taken));
         }
     }
 }

@@ -4,12 +4,14 @@
 //! sockets of the one that runs, serves them, takes the place of the control socket, and only then tells its predecessor to stop. So nobody
 //! who speaks to either notices that a program was replaced.
 
+mod confine;
 pub mod control;
 pub mod handover;
 mod starting;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
+pub use confine::{Allowed, NOBODY, confine};
 pub use starting::Starting;
 
 /// Allows this process as many descriptors as it may have without asking for a privilege.

@@ -1,7 +1,6 @@
 //! The relay process: one thread with one event loop, in which every ready socket gets a bounded turn.
 
 mod admission;
-mod confine;
 mod control_socket;
 mod forward;
 mod port;
@@ -20,7 +19,7 @@ use std::{
 };
 
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent};
-use rcon_helper::handover;
+use rcon_helper::{Allowed, handover};
 use rcon_identity::rustls::ServerConfig;
 use rcon_types::{Failure, FailureKind};
 use rcon_udp::ReceiveBuffer;
@@ -215,7 +214,7 @@ impl Server {
     /// Drops the privileges, and only then starts to read from the port.
     fn open(&mut self) -> io::Result<()> {
         let Some(port) = &self.port else { return Ok(()) };
-        confine::confine()?;
+        rcon_helper::confine(Allowed::default())?;
         self.admission.register(&self.epoll)?;
         port.register(&self.epoll)?;
         tracing::info!(port = port.number(), "the relay is listening");

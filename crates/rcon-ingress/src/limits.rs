@@ -1,0 +1,88 @@
+//! The limits and intervals of the proxy. `docs/limits.md` states those that users meet.
+
+use std::time::Duration;
+
+/// How often a client's connection is checked against the time limits below.
+pub const TICK: Duration = Duration::from_secs(1);
+/// For the TLS handshake together with the first request's head, and for each later HTTP/1.1 head from its first byte.
+pub const HEAD: Duration = Duration::from_secs(10);
+/// A connection without a request is closed after this. Load balancers in front usually keep theirs for 60 s.
+pub const IDLE: Duration = Duration::from_secs(75);
+/// How long a client may send nothing of a request's body, or read nothing of a response. A gRPC request may pause for any time.
+pub const STALL: Duration = Duration::from_secs(60);
+/// How long a connection without requests may take to close.
+pub const CLOSING: Duration = Duration::from_secs(10);
+/// The size of a request's line and headers.
+pub const HEAD_BYTES: usize = 64 * 1024;
+/// The headers of an HTTP/1.1 request. Up to this number hyper parses them without an allocation.
+pub const HEADERS: usize = 100;
+/// Concurrent streams of an HTTP/2 connection.
+pub const STREAMS: u32 = 128;
+/// What an HTTP/2 peer may send ahead on one stream.
+pub const STREAM_WINDOW: u32 = 512 * 1024;
+/// What a client may send ahead on all streams of its connection.
+pub const CLIENT_WINDOW: u32 = 1024 * 1024;
+/// What is buffered in each direction of an HTTP/1.1 connection, and for sending on an HTTP/2 stream.
+pub const BUFFER_BYTES: usize = 128 * 1024;
+
+/// Connections of all clients, and also their concurrent requests. Each takes a descriptor, so a low open file limit lowers it.
+pub const CONNECTIONS: usize = 16_384;
+/// One address, or one IPv6 /64, gets this fraction of [`CONNECTIONS`], unless it is a trusted proxy.
+pub const CLIENT_SHARE: usize = 8;
+
+/// For a connection to a backend; it allows for one lost SYN.
+pub const CONNECT: Duration = Duration::from_millis(2500);
+/// How long refused connections are tried again: a task without a health check gets traffic before it listens.
+pub const CONNECT_RETRY: Duration = Duration::from_secs(2);
+/// The pause before a backend is tried that has failed already.
+pub const CONNECT_PAUSE: Duration = Duration::from_millis(50);
+/// Backends that a request tries even after [`CONNECT_RETRY`].
+pub const CONNECT_ATTEMPTS: u32 = 3;
+/// How long other backends are preferred to one that refused a connection.
+pub const AVOID_REFUSED: Duration = Duration::from_millis(500);
+/// The same for one that did not answer; its node is probably down.
+pub const AVOID_SILENT: Duration = Duration::from_secs(10);
+/// How often an idempotent request without a body is sent again when its connection breaks before the response.
+pub const RESENDS: u32 = 2;
+/// A peer that acknowledges nothing for this long is gone. Silent connections are probed after a third of it.
+pub const DEAD_PEER: Duration = Duration::from_secs(60);
+
+/// Idle HTTP/1.1 connections to one backend.
+pub const POOL_IDLE: usize = 256;
+/// The most connections that are opened only to reach all tasks of a node.
+pub const POOL_SPREAD: usize = 32;
+/// A connection to a backend gets no new request after this, so that the tasks of a node share the load over time.
+pub const POOL_AGE: Duration = Duration::from_secs(60);
+/// A request that cannot be sent again only takes a connection that was used this recently. Common servers close theirs after 2 s or more.
+pub const POOL_FRESH: Duration = Duration::from_secs(1);
+/// Requests on one HTTP/2 connection to a backend: the least that RFC 9113 §6.5.2 recommends servers to allow.
+pub const POOL_STREAMS: usize = 100;
+/// How often closed and old connections are removed from the pools.
+pub const POOL_SWEEP: Duration = Duration::from_secs(5);
+/// How long requests on a retired pool hold back the applied revision. The leader waits 2 s for that.
+pub const RETIRE: Duration = Duration::from_secs(1);
+
+/// After a handover, connections go on for this long before they are told to close. Not every HTTP/2 client repeats what GOAWAY refuses.
+pub const HANDOVER_GRACE: Duration = Duration::from_secs(30);
+/// After that, how long WebSockets and other open requests keep the old process.
+pub const HANDOVER_DRAIN: Duration = Duration::from_secs(3600);
+/// How long open requests keep a process that was told to stop.
+pub const STOP_DRAIN: Duration = Duration::from_secs(10);
+
+/// The most threads that serve requests.
+pub const THREADS: usize = 8;
+/// The size at which the access log is rotated. One older file is kept.
+pub const ACCESS_LOG_BYTES: u64 = 32 * 1024 * 1024;
+/// What may wait to be written to the access log; further lines are dropped and counted.
+pub const ACCESS_LOG_BUFFER: usize = 4 * 1024 * 1024;
+/// How often the access log is written.
+pub const ACCESS_LOG_FLUSH: Duration = Duration::from_millis(200);
+
+/// For one request on the control socket.
+pub const CONTROL: Duration = Duration::from_secs(10);
+/// For a predecessor's answer to a request that is passed on to it.
+pub const CONTROL_PREDECESSOR: Duration = Duration::from_secs(3);
+/// The longest line on the control socket.
+pub const CONTROL_LINE: u64 = 64 * 1024 * 1024;
+/// Concurrent connections to the control socket.
+pub const CONTROL_CONNECTIONS: usize = 256;
