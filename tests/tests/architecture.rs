@@ -21,6 +21,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-clock", &[]),
     ("rcon-disk", &[]),
     ("rcon-identity", &["rcon-types", "rcon-disk"]),
+    ("rcon-acme", &["rcon-types", "rcon-proto"]),
     ("rcon-raft", &["rcon-types", "rcon-disk", "rcon-state", "rcon-proto", "rcon-rpc", "rcon-identity"]),
     (
         "rcon-manager",
@@ -30,6 +31,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-state",
             "rcon-planner",
             "rcon-raft",
+            "rcon-acme",
             "rcon-identity",
             "rcon-proto",
             "rcon-compat",
@@ -131,11 +133,13 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["tonic*"], &["rcon-rpc"]),
     (&["imbl"], &["rcon-state"]),
     // The TLS of registries has nothing in common with that of the cluster.
-    (&["rustls"], &["rcon-identity", "rcon-image"]),
+    (&["rustls"], &["rcon-identity", "rcon-image", "rcon-acme"]),
     // The proxy's tests make their own certificates.
-    (&["rcgen"], &["rcon-identity", "rcon-image", "rcon-ingress"]),
+    (&["rcgen"], &["rcon-identity", "rcon-image", "rcon-ingress", "rcon-acme"]),
     (&["openraft*", "raft-log"], &["rcon-raft"]),
-    (&["reqwest", "zstd"], &["rcon-image"]),
+    (&["reqwest"], &["rcon-image", "rcon-acme"]),
+    (&["instant-acme"], &["rcon-acme"]),
+    (&["zstd"], &["rcon-image"]),
     // The caller's side of `rconctl cp` is packed and unpacked as the caller.
     (&["tar"], &["rcon-image", "rconctl"]),
     // One package has the image format and the runtime format; the shim's second role reads what rcon-oci wrote.
