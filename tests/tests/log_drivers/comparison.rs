@@ -12,8 +12,9 @@ use super::{
     host, log_flags,
 };
 
-/// Seven records: one is empty, two are the parts of a long line, and the last has no end.
-const SCRIPT: &str = r#"echo "plain <a&b> \"é\""; echo; printf "tab\there\r\n"; seq -s "" 4600; echo bad >&2; printf last"#;
+/// Seven records: one is empty, two are the parts of a long line, and the last has no end. The second part is short, because
+/// whether a message of about a datagram's size is sent in chunks depends on the compressor and on the length of its times.
+const SCRIPT: &str = r#"echo "plain <a&b> \"é\""; echo; printf "tab\there\r\n"; seq -s "" 4400; echo bad >&2; printf last"#;
 const CONTAINER: &str = "--name web --network none --label tier=front --label _own=1 --label other=x --env APP_MODE=test --env B=2";
 const SELECTED: &str = "labels=tier,absent labels-regex=^_ env-regex=^APP_";
 /// Without `.ImageID`, which Engine 28 cuts to `sha256:` and five digits.
@@ -63,7 +64,9 @@ fn collectors_get_the_bytes_that_a_docker_engine_sends() {
             };
             let flags = log_flags(driver, &format!("{driver}-address={transport}://{place} {options}"));
             let flags: Vec<_> = flags.iter().map(|flag| format!("'{flag}'")).collect();
-            let run = format!("docker run {CONTAINER} {} {IMAGE} sh -c '{SCRIPT}' >/dev/null 2>&1", flags.join(" "));
+            // Docker sends both streams at once on one connection, and then mixes up their acknowledgements.
+            let streams = if options.contains("request-ack") { "exec 2>&1;" } else { "" };
+            let run = format!("docker run {CONTAINER} {} {IMAGE} sh -c '{streams}{SCRIPT}' >/dev/null 2>&1", flags.join(" "));
             let ids = docker.sh(&format!("{run}\ndocker inspect -f '{{{{.Id}}}} {{{{.Image}}}}' web\ndocker rm web >/dev/null")).unwrap();
             eventually("all messages have arrived", || {
                 let messages = messages(driver, transport, collector.received());
