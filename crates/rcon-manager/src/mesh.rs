@@ -61,12 +61,15 @@ fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service
         ports: service.ports.iter().filter(|port| port.mode() == v1::PublishMode::Ingress).cloned().collect(),
         network_id: network.map(|network| network.id.clone()).unwrap_or_default(),
         ipv6: network.and_then(|network| network.spec.as_ref()).is_some_and(|spec| spec.ipv6),
-        backends: backends
-            .map(|(node, serving)| v1::MeshBackend { node_id: convert::id_bytes(node), serving, ..Default::default() })
-            .collect(),
+        backends: backends.map(wire_backend).collect(),
         entries: entries.map(convert::id_bytes).collect(),
         routes: service.mesh_routes.clone(),
     }
+}
+
+fn wire_backend((node, backend): (NodeId, MeshBackend)) -> v1::MeshBackend {
+    let MeshBackend { serving, generation, withdrawing, .. } = backend;
+    v1::MeshBackend { node_id: convert::id_bytes(node), serving, generation, withdrawing }
 }
 
 /// How one node selects its backends and entries of one service.
@@ -90,20 +93,20 @@ impl Selection {
         self.as_backend.is_some_and(|own| own.rank(entry).is_some())
     }
 
-    /// The rank and the serving tasks of a node that this node may choose.
-    fn candidate(&self, state: &State, node: NodeId) -> Option<(u64, u32)> {
+    /// The rank and the tasks of a node that this node may choose.
+    fn candidate(&self, state: &State, node: NodeId) -> Option<(u64, MeshBackend)> {
         // The hash alone rules out most nodes, and costs less than the lookups.
         let backend = self.filter.may_choose(self.own, node).then(|| self.filter.backend(state, node))??;
-        Some((backend.rank(self.own)?, backend.serving))
+        Some((backend.rank(self.own)?, backend))
     }
 
-    /// The chosen backends with their serving tasks, in order of their ids.
-    fn backends(&self, state: &State) -> Vec<(NodeId, u32)> {
+    /// The chosen backends with their tasks, in order of their ids.
+    fn backends(&self, state: &State) -> Vec<(NodeId, MeshBackend)> {
         let candidates = state.nodes_of_service(self.service).filter_map(|(node, _)| Some((node, self.candidate(state, node)?)));
-        let mut ranked: Vec<(NodeId, (u64, u32))> = candidates.collect();
-        ranked.sort_unstable_by_key(|(node, (rank, serving))| (*serving == 0, *rank, *node));
-        let mut chosen: Vec<(NodeId, u32)> = ranked.into_iter().take(MESH_BACKENDS).map(|(node, (_, serving))| (node, serving)).collect();
-        chosen.sort_unstable();
+        let mut ranked: Vec<(NodeId, (u64, MeshBackend))> = candidates.collect();
+        ranked.sort_unstable_by_key(|(node, (rank, backend))| (backend.serving == 0, *rank, *node));
+        let mut chosen: Vec<_> = ranked.into_iter().take(MESH_BACKENDS).map(|(node, (_, backend))| (node, backend)).collect();
+        chosen.sort_unstable_by_key(|(node, _)| *node);
         chosen
     }
 }

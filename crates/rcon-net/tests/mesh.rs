@@ -55,7 +55,7 @@ fn desired(lab: &Lab, world: &World, host: usize, serving: &str) -> HostNetwork 
         standby: local(false),
         nodes: nodes.clone(),
     });
-    let mesh = Mesh { address: mesh_address(host), ports: ports.into() };
+    let mesh = Mesh { address: mesh_address(host), ports: ports.into(), route_ports: [].into() };
     let peers: BTreeMap<_, _> = (0..3).filter(|at| *at != host).map(|at| (lab.hosts[at].node, mesh_address(at))).collect();
     let mut desired = world.seen_by(lab, host);
     desired.networks.insert(MESH_NETWORK, mesh.network(&peers, Mtu(1370)));
@@ -294,4 +294,24 @@ fn containers_on_an_isolated_network_reach_the_outside_and_not_each_other() {
     run(&task, &format!("ip route add {neighbour} dev eth0; ip neighbour replace {neighbour} lladdr {mac} dev eth0"));
     let direct = inside(&task, || TcpStream::connect_timeout(&(neighbour, 80).into(), std::time::Duration::from_millis(500)));
     assert!(direct.is_err(), "the bridge forwards between isolated ports");
+}
+
+#[test]
+fn the_port_of_a_route_is_open_to_nodes_and_closed_to_their_clients() {
+    let Some(cluster) = Cluster::start() else { return };
+    // The first host lags: it still publishes the number, which has become a route's on the second.
+    cluster.serve_with(&[0], "b");
+    let mut with_route = cluster.desired(1, "b");
+    let mesh = with_route.mesh.as_mut().unwrap();
+    mesh.ports.iter_mut().for_each(|port| port.host = None);
+    mesh.route_ports.insert(8080);
+    apply(&cluster.lab, 1, &with_route);
+    assert_eq!(answers(&cluster.lab.overlay(0), tcp, "100.112.0.2:8080"), "b<10.10.1.1");
+    assert_eq!(answers(&cluster.lab.overlay(1), tcp, "10.10.1.12:80"), "b<10.10.1.1");
+    assert_eq!(answers(&cluster.outside, tcp, "10.77.0.2:8080"), "ConnectionRefused");
+    let forwarded =
+        inside(&cluster.outside, || TcpStream::connect_timeout(&ENTRY_V4.parse().unwrap(), std::time::Duration::from_millis(500)));
+    assert!(forwarded.is_err(), "a client from outside has reached the route's port");
+    cluster.serve_with(&[1], "b");
+    assert_eq!(answers(&cluster.outside, tcp, ENTRY_V4), "b<10.77.0.100");
 }

@@ -8,7 +8,7 @@ mod pools;
 pub(crate) mod rules;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
@@ -38,8 +38,10 @@ pub(crate) const ANY_NODE: MeshAddress = MeshAddress(Ipv4Addr::new(100, 119, 255
 pub struct Mesh {
     /// This node.
     pub address: MeshAddress,
-    /// The published ports of all services.
+    /// The published ports of all services, and the mesh ports of their routes.
     pub ports: Vec<MeshPort>,
+    /// The TCP ports among them that belong to routes. They have no host port, and take only connections that a node itself has opened.
+    pub route_ports: BTreeSet<u16>,
 }
 
 /// One published port of a service.

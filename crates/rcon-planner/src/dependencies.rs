@@ -71,7 +71,7 @@ fn unmet(state: &State, dependency: &v1::ServiceDependency) -> Option<&'static s
     // Finished work does not run again for a change of its placement.
     let is_same_work = |task: &v1::Task| {
         is_current(state, service, task)
-            || state.template_of(task).is_some_and(|old| crate::spec::has_same_work(spec, old.task.as_ref(), old.endpoint.as_ref()))
+            || state.template_of(task).is_some_and(|old| spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref()))
     };
     let completed = state.tasks_of_service(id).filter(|(_, task)| task.state() == TaskState::Complete && is_same_work(task)).count() as u64;
     let (is_met, goal) = match dependency.condition() {

@@ -6,6 +6,7 @@ use rcon_proto::{
     v1::{self, UpdateState},
 };
 use rcon_state::State;
+use rcon_types::TemplateId;
 
 use crate::{constraint, platform};
 
@@ -46,19 +47,16 @@ pub fn is_current(state: &State, service: &v1::Service, task: &v1::Task) -> bool
     }
     let node = task.node().filter(|_| task.assigned_ms != 0).and_then(|id| state.node(id));
     let (Some(node), Some(spec), Some(template)) = (node, &service.spec, state.template_of(task)) else { return false };
-    has_same_work(spec, template.task.as_ref(), template.endpoint.as_ref())
+    spec.has_same_work(template.task.as_ref(), template.endpoint.as_ref())
+        && has_networks_for_routes(state, service, template)
         && constraint::satisfied(spec.task.as_ref(), node)
         && supports_platform(spec.task.as_ref(), node)
 }
 
-/// Whether a specification has these tasks and ports, wherever it places them.
-pub(crate) fn has_same_work(spec: &v1::ServiceSpec, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
-    let (Some(wanted), Some(actual)) = (&spec.task, task) else { return false };
-    // Without `..`, so that a new field cannot be forgotten.
-    let v1::TaskSpec { container, reservations, placement: _, restart, force_update, stop_drain_ms, entrypoint_args, secrets } = wanted;
-    (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
-        && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
-        && spec.endpoint.as_ref() == endpoint
+/// Whether the proxy reaches the tasks of a template. The first route of a service without a gateway gives it the ingress network.
+fn has_networks_for_routes(state: &State, service: &v1::Service, template: &v1::Template) -> bool {
+    let current = || state.template(TemplateId::from_slice(&service.template_id).ok()?);
+    service.mesh_routes.is_empty() || current().is_none_or(|current| current.network_ids == template.network_ids)
 }
 
 pub(crate) fn update_state(service: &v1::Service) -> UpdateState {

@@ -2,7 +2,7 @@
 
 use rcon_proto::v1::{self, ServiceChange, UpdateState};
 
-use crate::spec::{has_same_work, update_state};
+use crate::spec::update_state;
 
 /// The status to store with a user's change. `before` is `None` on creation; `spec` is the specification that will be current.
 #[must_use]
@@ -24,17 +24,18 @@ pub fn status_after(before: Option<&v1::Service>, spec: &v1::ServiceSpec, change
     v1::ServiceStatus { update, job: None }
 }
 
-/// Whether the tasks' template changes, or an earlier update has left tasks to replace.
+/// Whether the tasks' template changes, or an earlier update has left tasks to replace. A first route may bring the ingress network.
 fn may_replace_tasks(before: &v1::Service, spec: &v1::ServiceSpec) -> bool {
     let was_finished = matches!(update_state(before), UpdateState::Unspecified | UpdateState::Completed | UpdateState::RollbackCompleted);
-    !was_finished || before.spec.as_ref().is_none_or(|old| old.task != spec.task || old.endpoint != spec.endpoint)
+    let gets_first_route = before.mesh_routes.is_empty() && !spec.routes.is_empty();
+    !was_finished || gets_first_route || before.spec.as_ref().is_none_or(|old| old.task != spec.task || old.endpoint != spec.endpoint)
 }
 
 /// A change of its tasks runs a job again, unless it has a schedule: then a run in progress continues with the new specification.
 fn job_after(before: Option<&v1::Service>, spec: &v1::ServiceSpec, change: ServiceChange, now_ms: u64) -> v1::JobStatus {
     let job = before.and_then(|before| before.status.as_ref()?.job).unwrap_or_default();
     let old = before.and_then(|before| before.spec.as_ref());
-    let is_same_job = old.is_some_and(|old| old.schedule == spec.schedule && has_same_work(spec, old.task.as_ref(), old.endpoint.as_ref()));
+    let is_same_job = old.is_some_and(|old| old.schedule == spec.schedule && spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref()));
     if change == ServiceChange::Rebalance || is_same_job {
         job
     } else if spec.schedule.is_empty() {

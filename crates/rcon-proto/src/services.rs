@@ -130,6 +130,19 @@ impl v1::Task {
     }
 }
 
+impl v1::ServiceSpec {
+    /// Whether it has these tasks and ports, wherever it places them.
+    #[must_use]
+    pub fn has_same_work(&self, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
+        let (Some(wanted), Some(actual)) = (&self.task, task) else { return false };
+        // Without `..`, so that a new field cannot be forgotten.
+        let v1::TaskSpec { container, reservations, placement: _, restart, force_update, stop_drain_ms, entrypoint_args, secrets } = wanted;
+        (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
+            && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
+            && self.endpoint.as_ref() == endpoint
+    }
+}
+
 impl v1::TaskRestartPolicy {
     /// The delay before a restart, after this many earlier crashes in a row.
     ///

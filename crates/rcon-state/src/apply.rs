@@ -9,6 +9,7 @@ mod login;
 mod network;
 mod node;
 mod port;
+mod route;
 mod secret;
 mod service;
 mod task;

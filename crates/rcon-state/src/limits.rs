@@ -77,6 +77,10 @@ pub const MAX_RESERVED: usize = 256;
 
 /// The ports of the routing mesh that are given to services that name none.
 pub const AUTOMATIC_PORTS: std::ops::RangeInclusive<u32> = 30_000..=32_767;
+/// The ports of the routing mesh that routes get. No host listens on them.
+pub const ROUTE_PORTS: std::ops::RangeInclusive<u32> = 61_000..=65_535;
+/// The most routes of a cluster.
+pub const MAX_ROUTES: usize = 2_000;
 /// The most nodes that an entry of the routing mesh sends one service's clients to.
 pub const MESH_BACKENDS: usize = 32;
 /// The most ports of a service.

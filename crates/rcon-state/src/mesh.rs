@@ -27,6 +27,7 @@ pub struct MeshFilter {
     standby_cutoff: u64,
     /// Whether a node that is not down has a task that gets traffic.
     has_live: bool,
+    has_routes: bool,
 }
 
 /// A node with an active task of a service.
@@ -34,6 +35,10 @@ pub struct MeshFilter {
 pub struct MeshBackend {
     /// Its tasks that get traffic: none if it is down, unless no others are left.
     pub serving: u32,
+    /// As in [`v1::MeshBackend`]; 0 without routes.
+    pub generation: u64,
+    /// As in [`v1::MeshBackend`]; false without routes.
+    pub withdrawing: bool,
     node: NodeId,
     service: ServiceId,
     cutoff: u64,
@@ -48,7 +53,8 @@ impl MeshFilter {
         let [serving, running, active] = [nodes.serving, nodes.running, nodes.active].map(|count| count as usize);
         let has_live = serving > down;
         let serving_cutoff = cutoff(if has_live { serving - down } else { serving });
-        Self { service, serving_cutoff, running_cutoff: cutoff(running), standby_cutoff: cutoff(active), has_live }
+        let has_routes = state.service(service).is_some_and(|service| !service.mesh_routes.is_empty());
+        Self { service, serving_cutoff, running_cutoff: cutoff(running), standby_cutoff: cutoff(active), has_live, has_routes }
     }
 
     /// `None` for a node without an active task.
@@ -62,7 +68,8 @@ impl MeshFilter {
             (0, _) => self.running_cutoff,
             _ => self.serving_cutoff,
         };
-        Some(MeshBackend { serving, node, service: self.service, cutoff })
+        let counts = if self.has_routes { counts } else { counts.of_ports() };
+        Some(MeshBackend { serving, generation: counts.digest, withdrawing: counts.withdrawn > 0, node, service: self.service, cutoff })
     }
 
     /// Whether an entry may choose a node while that one gets traffic. If not, it never does.

@@ -14,6 +14,8 @@ use crate::{
     volumes::Volumes,
 };
 
+const FNV_PRIME: u64 = 0x100_0000_01b3;
+
 /// The place of a task in its service. A replacement takes the slot of the task before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slot {
@@ -43,16 +45,35 @@ pub struct TaskCounts {
     pub running: u32,
     /// Those of them that get traffic.
     pub serving: u32,
+    /// Those of them that were withdrawn, and are not released yet.
+    pub withdrawn: u32,
+    /// A sum over the ids of the serving and the withdrawn ones, which differs when either set does.
+    pub digest: u64,
 }
 
 impl TaskCounts {
     /// What one task adds.
     pub(crate) fn of(task: &v1::Task) -> Self {
+        let is_withdrawn = task.is_active() && task.withdrawn_revision != 0;
+        let id = task.id.iter().fold(0_u64, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME).wrapping_add(1));
         Self {
             active: task.is_active().into(),
             running: (task.state() == v1::TaskState::Running).into(),
             serving: task.is_serving().into(),
+            withdrawn: is_withdrawn.into(),
+            digest: if task.is_serving() {
+                id
+            } else if is_withdrawn {
+                id.rotate_left(32)
+            } else {
+                0
+            },
         }
+    }
+
+    /// Without what only routes depend on.
+    pub(crate) const fn of_ports(self) -> Self {
+        Self { withdrawn: 0, digest: 0, ..self }
     }
 }
 
@@ -80,7 +101,9 @@ pub(crate) struct WorkloadIndex {
     pub(crate) ports: OrdSet<(u32, ServiceId)>,
     /// By host and path.
     pub(crate) routes: OrdMap<(String, String), ServiceId>,
-    /// Services with ports in the routing mesh.
+    /// The mesh ports of routes.
+    pub(crate) route_ports: OrdMap<u32, ServiceId>,
+    /// Services with ports or routes in the routing mesh.
     pub(crate) in_mesh: OrdSet<ServiceId>,
     /// The number is the task's sequence.
     pub(crate) slots: OrdMap<(ServiceId, Slot, u64), TaskId>,
@@ -204,6 +227,14 @@ impl WorkloadIndex {
                 self.routes.remove(&key);
             }
         }
+        for route in &service.mesh_routes {
+            set(&mut self.in_mesh, id, present);
+            if present {
+                self.route_ports.insert(route.mesh_port, id);
+            } else {
+                self.route_ports.remove(&route.mesh_port);
+            }
+        }
         for port in service.ports.iter().filter(|port| port.published != 0) {
             set(&mut self.ports, (port.published, id), present);
             if port.mode() == v1::PublishMode::Ingress {
@@ -248,6 +279,7 @@ impl WorkloadIndex {
             active: tasks.active.min(1),
             running: tasks.running.min(1),
             serving: tasks.serving.min(1),
+            ..TaskCounts::default()
         });
         if before != after {
             replace_share(&mut self.backend_counts, service, before, after);
@@ -262,6 +294,8 @@ fn replace_share<Key: Ord + Clone>(sums: &mut OrdMap<Key, TaskCounts>, key: Key,
         active: (before.active + new.active).saturating_sub(old.active),
         running: (before.running + new.running).saturating_sub(old.running),
         serving: (before.serving + new.serving).saturating_sub(old.serving),
+        withdrawn: (before.withdrawn + new.withdrawn).saturating_sub(old.withdrawn),
+        digest: before.digest.wrapping_add(new.digest).wrapping_sub(old.digest),
     };
     if after.active == 0 {
         sums.remove(&key);

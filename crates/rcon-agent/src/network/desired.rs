@@ -5,6 +5,7 @@
 
 mod cache;
 mod mesh;
+mod routes;
 #[cfg(test)]
 mod service_tests;
 mod vips;
@@ -23,7 +24,10 @@ use rcon_proto::{
 };
 use rcon_types::{ClusterId, ContainerId, EndpointId, Mtu, NetworkId, NodeId, Vni};
 
-pub use self::cache::DesiredCache;
+pub use self::{
+    cache::DesiredCache,
+    routes::{RouteBackend, RouteBackends},
+};
 use crate::network::{
     attachments::{Attached, ContainerNetworks, Lease, Table},
     changes::overlay_id,
@@ -40,6 +44,8 @@ pub struct Desired {
     pub malformed: Vec<(String, Malformed)>,
     /// The host's ports that the routing mesh needs. They lead nowhere until [`Desired::grant`].
     pub mesh_requests: Vec<MeshRequest>,
+    /// All routes of the cluster, for the proxy. Empty unless this is an ingress node.
+    pub routes: Vec<RouteBackends>,
 }
 
 impl Desired {

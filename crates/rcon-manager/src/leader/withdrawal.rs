@@ -72,7 +72,9 @@ impl Balancers {
         let networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok()).filter(|id| *id != INGRESS_NETWORK);
         let on_overlays = networks.flat_map(|id| state.nodes_of_network(id)).filter_map(live).min().map_or(u64::MAX, |(lowest, _)| lowest);
         let in_mesh = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.mode() == v1::PublishMode::Ingress);
-        let mesh = ServiceId::from_slice(&task.service_id).ok().filter(|_| in_mesh).map(|service| {
+        let has_routes =
+            |id: &ServiceId| !template.routes.is_empty() || state.service(*id).is_some_and(|service| !service.mesh_routes.is_empty());
+        let mesh = ServiceId::from_slice(&task.service_id).ok().filter(|id| in_mesh || has_routes(id)).map(|service| {
             let mut nodes: Vec<(u64, NodeId)> = state.nodes().filter_map(|(id, _)| live(id)).collect();
             nodes.sort_unstable();
             (MeshFilter::of(state, service), nodes)

@@ -77,7 +77,7 @@ mod tests {
     }
 
     fn stages(port: MeshPort) -> Vec<String> {
-        let pools = Mesh { address: node(1), ports: vec![port] }.pools(&LinkAddresses::candidate(0));
+        let pools = Mesh { address: node(1), ports: vec![port], route_ports: [].into() }.pools(&LinkAddresses::candidate(0));
         let line = |(frontend, backends): (&Frontend, &Vec<Backend>)| {
             let backends = backends.iter().map(|backend| format!(" {}", SocketAddr::new(backend.address, backend.port.unwrap())));
             format!("{} ->{}", SocketAddr::new(frontend.address, frontend.port.unwrap().1), backends.collect::<String>())

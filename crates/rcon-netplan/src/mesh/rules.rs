@@ -10,6 +10,9 @@ use crate::{
     names::{self, OVERLAY_LINK},
 };
 
+/// The set of [`super::Mesh::route_ports`].
+pub(crate) const ROUTE_PORTS: &str = "route_ports";
+
 /// Declarations for `inet rcon`, to which the rules below belong as well.
 ///
 /// One client port can reach one task through two entry nodes. A conntrack zone for each entry node, taken from the last two bytes of its MAC
@@ -17,6 +20,8 @@ use crate::{
 ///
 /// A container that connects to this node's address in the mesh means a machine outside ([`crate::egress`]). A translation that changes
 /// nothing keeps the load balancer from that connection.
+///
+/// A route's port is closed to clients that a node forwards. One that lags may still publish that number for a removed service.
 pub(crate) fn inet_chains() -> String {
     let bridge = names::bridge(MESH_VNI);
     format!(
@@ -29,6 +34,9 @@ pub(crate) fn inet_chains() -> String {
 \tset {INSIDE_V6} {{
 \t\ttype ipv6_addr; flags interval;
 \t}}
+\tset {ROUTE_PORTS} {{
+\t\ttype inet_service;
+\t}}
 \tchain mesh_zones {{
 \t\ttype filter hook prerouting priority -300; policy accept;
 \t\tiifname \"{bridge}\" fib daddr type local ct original zone set @ll,80,16
@@ -40,6 +48,7 @@ pub(crate) fn inet_chains() -> String {
 \t}}
 \tchain mesh_bypass {{
 \t\ttype nat hook prerouting priority -101; policy accept;
+\t\tiifname \"{bridge}\" tcp dport @{ROUTE_PORTS} ip saddr != {SUBNET_V4} drop
 \t\tiifname != \"{bridge}\" ip daddr {SUBNET_V4} dnat ip to ip daddr
 \t}}
 \tchain mesh_own_replies {{

@@ -11,7 +11,7 @@ use crate::{
     firewall::{self, BRIDGE, INET},
     kernel::Namespace,
     members::Member,
-    mesh::{ANY_NODE, MESH_NETWORK, MESH_VNI, Mesh, MeshAddress},
+    mesh::{ANY_NODE, MESH_NETWORK, MESH_VNI, Mesh, MeshAddress, rules::ROUTE_PORTS},
     names,
 };
 
@@ -60,6 +60,7 @@ impl Wanted {
         overlay.tables.entry(BRIDGE).or_default().members.extend(peers.iter().copied().map(Member::NodeMac));
         let table = overlay.tables.entry(INET).or_default();
         table.members.extend(peers.into_iter().map(Member::NodeMark));
+        table.sets.insert(ROUTE_PORTS, mesh.route_ports.iter().map(ToString::to_string).collect());
         let subnets = desired.networks.values().flat_map(|network| &network.subnets);
         firewall::set_inside(table, &outermost(subnets.map(|subnet| subnet.prefix.trunc()).collect()));
     }

@@ -126,7 +126,11 @@ impl World {
             let host = Some(PublishedPort { protocol, address: None, port, container_port: 53, own_number: port });
             let nodes = on(peers).map(|number| (mesh_address(2 + number), 1)).collect();
             let port = MeshPort { protocol, port, host, ipv6, serving: Vec::new(), standby: Vec::new(), nodes };
-            let mesh = Mesh { address: mesh_address(1), ports: vec![port] };
+            let mesh = Mesh {
+                address: mesh_address(1),
+                ports: vec![port],
+                route_ports: on(peers).map(|number| 61_000 + u16::from(number)).collect(),
+            };
             let peers = on(peers).map(|number| (node(number), mesh_address(2 + number))).collect();
             desired.networks.insert(MESH_NETWORK, mesh.network(&peers, Mtu(1370)));
             desired.mesh = Some(mesh);

@@ -131,7 +131,7 @@ impl<'a> Context<'a> {
 
     /// Whether the service asks for something else than this task did. Where a task has completed, its placement no longer matters.
     pub fn supersedes(&self, task: &v1::Task) -> bool {
-        let has_same_work = |template: &v1::Template| spec::has_same_work(self.spec, template.task.as_ref(), template.endpoint.as_ref());
+        let has_same_work = |template: &v1::Template| self.spec.has_same_work(template.task.as_ref(), template.endpoint.as_ref());
         let is_done = task.state() == v1::TaskState::Complete && self.state.template_of(task).is_some_and(has_same_work);
         !is_done && !self.is_current(task)
     }

@@ -19,6 +19,7 @@ pub(crate) enum Filter {
     Available,
     FeatureLevel,
     Secrets,
+    Routes,
     Resources,
     MissingDevices,
     ReservedDevices,
@@ -29,8 +30,8 @@ pub(crate) enum Filter {
     ReplicasPerNode,
 }
 
-const OF_NODE: [Filter; 6] =
-    [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Drivers, Filter::Constraints, Filter::Platform];
+const OF_NODE: [Filter; 7] =
+    [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Routes, Filter::Drivers, Filter::Constraints, Filter::Platform];
 const OF_LOAD: [Filter; 5] =
     [Filter::Resources, Filter::MissingDevices, Filter::ReservedDevices, Filter::HostPorts, Filter::ReplicasPerNode];
 
@@ -41,6 +42,7 @@ impl Filter {
             Self::Available => description.is_some() && takes_tasks(node),
             Self::FeatureLevel => description.is_none_or(|node| node.feature_level >= SERVICES_LEVEL),
             Self::Secrets => description.is_none_or(|node| node.feature_level >= template.node_level()),
+            Self::Routes => description.is_none() || template.routes.is_empty() || node.supports_routes(),
             Self::Resources => {
                 task.and_then(|task| task.reservations.as_ref()).is_none_or(|wanted| has_room(wanted, &load.usage.reserved, description))
             }
@@ -68,6 +70,7 @@ impl Filter {
             Self::Available => format!("{nodes} not available for new tasks"),
             Self::FeatureLevel => format!("rcond is too old for services on {nodes}: upgrade it"),
             Self::Secrets => format!("rcond is too old for secrets and configs on {nodes}: upgrade it"),
+            Self::Routes => format!("rcond is too old for routes on {nodes}: upgrade it"),
             Self::Resources => format!("insufficient resources on {nodes}"),
             Self::MissingDevices => format!("insufficient resources on {nodes}: missing CDI devices"),
             Self::ReservedDevices => format!("insufficient resources on {nodes}: CDI devices reserved by other tasks"),

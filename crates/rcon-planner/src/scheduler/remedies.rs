@@ -51,7 +51,10 @@ impl Remedies<'_> {
             let Some(node) = self.state.node(id) else { continue };
             let obstacles = filter::failures(self.template, node, &load);
             let is_hard = |filter: &Filter| {
-                matches!(filter, Filter::FeatureLevel | Filter::Secrets | Filter::MissingDevices | Filter::Drivers | Filter::Platform)
+                matches!(
+                    filter,
+                    Filter::FeatureLevel | Filter::Secrets | Filter::Routes | Filter::MissingDevices | Filter::Drivers | Filter::Platform
+                )
             };
             let effort = (node.state() != NodeState::Ready || obstacles.iter().any(is_hard), obstacles.len());
             candidates.entry((effort, obstacles)).or_insert(Candidate { id, node, load, peers: 0 }).peers += 1;
@@ -100,7 +103,10 @@ impl Remedies<'_> {
         }
         for obstacle in obstacles {
             match obstacle {
-                Filter::Secrets => steps.push(format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)")),
+                Filter::Routes if obstacles.contains(&Filter::Secrets) => {}
+                Filter::Secrets | Filter::Routes => {
+                    steps.push(format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)"))
+                }
                 Filter::Drivers => {
                     let Some((container, description)) = task.and_then(|task| task.container.as_ref()).zip(node.description.as_ref())
                     else {

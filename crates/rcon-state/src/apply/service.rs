@@ -171,9 +171,12 @@ impl Transition {
         validate::labels("labels", &spec.labels)?;
         self.check_secrets(&spec)?;
         service.ports = self.allocate_ports(id, &spec)?;
+        self.check_routes(id, &spec, &service.ports)?;
+        service.mesh_routes = self.allocate_route_ports(id, &spec, &service.ports)?;
         let addresses = self.allocate_addresses(&service, &spec)?;
         let earlier = std::mem::replace(&mut service.addresses, addresses);
         service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
+        self.update_template_routes(id, &spec);
         let is_held = |network: &[u8]| service.addresses.iter().any(|address| address.network_id == network && !address.ipv4.is_empty());
         let previous = service.previous_spec.iter().flat_map(|spec| &spec.task).flat_map(|task| &task.container);
         let rollback_networks: Vec<NetworkId> =
@@ -188,23 +191,28 @@ impl Transition {
             self.unpin_all(id);
         }
         self.write_service(id, Some(service));
-        Ok(())
+        Ok(self.move_route_ports(id)?)
     }
 
     fn store_template(&mut self, id: ServiceId, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<TemplateId, Halt> {
         let mut template =
             v1::Template { service_id: service.id.clone(), task: spec.task.clone(), endpoint: spec.endpoint.clone(), ..Default::default() };
-        let template_id =
-            TemplateId::from_slice(&Sha256::digest(template.encode_to_vec())[..16]).map_err(|e| Refusal::invalid(e.to_string()))?;
+        let mut digest = Sha256::new_with_prefix(template.encode_to_vec());
         template.network_ids = service.addresses.iter().map(|address| address.network_id.clone()).collect();
         let networks = template.network_ids.iter().filter_map(|id| self.state.network(NetworkId::from_slice(id).ok()?)?.spec.as_ref());
         let has_gateway = networks.into_iter().any(|network| !network.internal);
-        if !has_gateway && service.ports.iter().any(|port| port.mode() == v1::PublishMode::Ingress) {
+        let is_published = service.ports.iter().any(|port| port.mode() == v1::PublishMode::Ingress);
+        if !has_gateway && (is_published || !spec.routes.is_empty()) {
             self.ensure_ingress_network()?;
             template.network_ids.push(convert::id_bytes(INGRESS_NETWORK));
+            if !is_published {
+                // Without routes, the same tasks and ports make a template without that network.
+                digest.update(INGRESS_NETWORK.to_bytes());
+            }
         }
+        let template_id = TemplateId::from_slice(&digest.finalize()[..16]).map_err(|e| Refusal::invalid(e.to_string()))?;
         match self.state.template(template_id) {
-            Some(known) if known.service_labels == spec.labels => return Ok(template_id),
+            Some(known) if known.service_labels == spec.labels && known.routes == spec.routes => return Ok(template_id),
             Some(_) => {
                 let nodes = self.state.tasks_of_service(id).filter_map(|(_, task)| task.node());
                 self.dirty.nodes.extend(nodes);
@@ -213,6 +221,7 @@ impl Transition {
         }
         (template.id, template.version, template.mode) = (convert::id_bytes(template_id), self.index, spec.mode);
         (template.service_name, template.service_labels) = (spec.name.clone(), spec.labels.clone());
+        template.routes.clone_from(&spec.routes);
         self.state.workloads.templates.insert(template_id, Arc::new(template));
         self.dirty.keys.insert(ObjectKey::Template(template_id));
         Ok(template_id)

@@ -150,12 +150,14 @@ impl Transition {
         if finished || task.is_meant_to_stop() {
             self.services_with_changed_tasks.insert(ids.service);
         }
-        if old.unwrap_or_default() != TaskCounts::of(&task) {
+        let (before, after) = (old.unwrap_or_default(), TaskCounts::of(&task));
+        let is_recounted = before.of_ports() != after.of_ports();
+        if is_recounted {
             self.update_endpoints(ids.task, &task);
             self.settle_claims(&task);
-            if self.state.workloads.index.in_mesh.contains(&ids.service) {
-                self.backends.entry(ids.service).or_default().extend(task.node());
-            }
+        }
+        if before != after && self.state.mesh_service(ids.service).is_some_and(|service| is_recounted || !service.mesh_routes.is_empty()) {
+            self.backends.entry(ids.service).or_default().extend(task.node());
         }
         if finished && task.desired_state() == TaskState::Remove {
             return self.delete_task(&task);

@@ -42,12 +42,12 @@ impl State {
         ids.filter_map(|(_, id)| Some((*id, self.service(*id)?)))
     }
 
-    /// The services that have ports in the routing mesh, in order of their ids.
+    /// The services that have ports or routes in the routing mesh, in order of their ids.
     pub fn mesh_services(&self) -> impl Iterator<Item = (ServiceId, &v1::Service)> {
         self.workloads.index.in_mesh.iter().filter_map(|id| Some((*id, self.service(*id)?)))
     }
 
-    /// A service, if it has ports in the routing mesh.
+    /// A service, if it has ports or routes in the routing mesh.
     #[must_use]
     pub fn mesh_service(&self, id: ServiceId) -> Option<&v1::Service> {
         self.workloads.index.in_mesh.contains(&id).then(|| self.service(id)).flatten()

@@ -12,15 +12,19 @@ use rcon_proto::{
 };
 use rcon_types::{EndpointId, Mtu, NetworkId, NodeId, Protocol};
 
-use super::{Desired, remote_host};
+use super::{Desired, RouteBackend, RouteBackends, remote_host, routes};
 use crate::network::ports::MeshRequest;
 
 /// A task whose container has its default route on an overlay of this node.
 struct LocalTask<'a> {
+    /// This tells it from an earlier task with its address.
+    assigned_ms: u64,
     role: Role,
     addresses: &'a [IpAddr],
     /// The ports of its own template, which differ from the service's during an update.
     ports: &'a [v1::ServicePort],
+    /// Likewise its routes.
+    routes: &'a [v1::Route],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,7 +38,7 @@ enum Role {
     Released,
 }
 
-/// Adds the mesh, if any service publishes a port. The host's ports are requested, not yet reserved.
+/// Adds the mesh, if any service publishes a port or has a route. The host's ports are requested, not yet reserved.
 pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
     if set.mesh_services.is_empty() {
         return;
@@ -47,6 +51,10 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
     let peers = add_peers(out, set, address);
     let tasks = local_tasks(set, &out.network);
     let mut ports = BTreeMap::new();
+    let mut route_ports = Vec::new();
+    // A node of an older release would drop the connections.
+    let capable = set.mesh_peers.iter().filter(|peer| peer.supports_routes).filter_map(|peer| NodeId::from_slice(&peer.node_id).ok());
+    let route_peers = capable.filter_map(|id| Some((id, *peers.get(&id)?))).collect();
     for service in &set.mesh_services {
         let tasks = tasks.get(&service.service_id[..]).map_or(&[][..], Vec::as_slice);
         for wire in &service.ports {
@@ -57,9 +65,23 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
                 Err(error) => out.malformed.push((format!("published port {}", wire.published), error)),
             }
         }
+        for (route, mesh_port) in service.routes.iter().filter_map(|wire| Some((wire.route.as_ref()?, wire.mesh_port))) {
+            match port_number("mesh_port", mesh_port) {
+                Ok(mesh_port) => {
+                    route_ports.push(route_port(route, mesh_port, tasks));
+                    if set.ingress.is_some() {
+                        let backends = routes::backends(local_backends(route, tasks), service, mesh_port, &route_peers);
+                        out.routes.push(RouteBackends { route: route.clone(), backends });
+                    }
+                }
+                Err(error) => out.malformed.push((format!("route {}", route.location()), error)),
+            }
+        }
     }
-    let (requests, ports) = ports.into_values().unzip();
-    let mesh = Mesh { address, ports };
+    let (requests, mut ports): (_, Vec<MeshPort>) = ports.into_values().unzip();
+    let numbers = route_ports.iter().map(|port| port.port).collect();
+    ports.extend(route_ports);
+    let mesh = Mesh { address, ports, route_ports: numbers };
     out.network.networks.insert(MESH_NETWORK, mesh.network(&peers, Mtu(set.mesh_mtu)));
     (out.network.mesh, out.mesh_requests) = (Some(mesh), requests);
 }
@@ -85,8 +107,7 @@ fn add_peers(out: &mut Desired, set: &v1::Assignments, own: MeshAddress) -> BTre
 /// This node's tasks by service.
 fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&'a [u8], Vec<LocalTask<'a>>> {
     let tasks: HashMap<&[u8], &v1::Task> = set.tasks.iter().map(|task| (&task.id[..], task)).collect();
-    let specs: HashMap<&[u8], &v1::EndpointSpec> =
-        set.templates.iter().filter_map(|template| Some((&template.id[..], template.endpoint.as_ref()?))).collect();
+    let templates: HashMap<&[u8], &v1::Template> = set.templates.iter().map(|template| (&template.id[..], template)).collect();
     let mut found: HashMap<&[u8], Vec<LocalTask<'_>>> = HashMap::new();
     for assignment in &set.networks {
         let id = assignment.network.as_ref().and_then(|network| NetworkId::from_slice(&network.id).ok());
@@ -101,8 +122,11 @@ fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&
                 (false, true) => continue,
                 (false, false) => Role::Starting,
             };
-            let ports = specs.get(&task.template_id[..]).map_or(&[][..], |spec| &spec.ports);
-            found.entry(&task.service_id[..]).or_default().push(LocalTask { role, addresses: &local.addresses, ports });
+            let template = templates.get(&task.template_id[..]).copied();
+            let ports = template.and_then(|template| template.endpoint.as_ref()).map_or(&[][..], |spec| &spec.ports);
+            let routes = template.map_or(&[][..], |template| &template.routes);
+            let local = LocalTask { assigned_ms: task.assigned_ms, role, addresses: &local.addresses, ports, routes };
+            found.entry(&task.service_id[..]).or_default().push(local);
         }
     }
     found
@@ -111,7 +135,6 @@ fn local_tasks<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> HashMap<&
 fn mesh_port(request: &MeshRequest, service: &v1::MeshService, tasks: &[LocalTask<'_>], peers: &BTreeMap<NodeId, MeshAddress>) -> MeshPort {
     let in_role =
         |role: Role| -> Vec<SocketAddr> { tasks.iter().filter(|task| task.role == role).flat_map(|task| task.targets(request)).collect() };
-    let standby = [Role::Withdrawn, Role::Starting, Role::Released].into_iter().map(in_role).find(|targets| !targets.is_empty());
     let node = |backend: &v1::MeshBackend| Some((*peers.get(&NodeId::from_slice(&backend.node_id).ok()?)?, backend.serving));
     MeshPort {
         protocol: request.protocol,
@@ -119,12 +142,37 @@ fn mesh_port(request: &MeshRequest, service: &v1::MeshService, tasks: &[LocalTas
         host: None,
         ipv6: service.ipv6,
         serving: in_role(Role::Serving),
-        standby: standby.unwrap_or_default(),
+        standby: standby(in_role),
         nodes: service.backends.iter().filter_map(node).collect(),
     }
 }
 
+/// The second stage alone: proxies choose the node themselves.
+fn route_port(route: &v1::Route, port: u16, tasks: &[LocalTask<'_>]) -> MeshPort {
+    let in_role = |role: Role| -> Vec<SocketAddr> {
+        tasks.iter().filter(|task| task.role == role).filter_map(|task| task.route_target(route)).collect()
+    };
+    let (serving, standby) = (in_role(Role::Serving), standby(in_role));
+    MeshPort { protocol: Protocol::Tcp, port, host: None, ipv6: false, serving, standby, nodes: Vec::new() }
+}
+
+fn local_backends(route: &v1::Route, tasks: &[LocalTask<'_>]) -> Vec<RouteBackend> {
+    let serving = tasks.iter().filter(|task| task.role == Role::Serving);
+    serving.filter_map(|task| Some(RouteBackend { address: task.route_target(route)?, weight: 1, generation: task.assigned_ms })).collect()
+}
+
+/// The tasks of the first role that has any, among those that do not serve.
+fn standby(in_role: impl Fn(Role) -> Vec<SocketAddr>) -> Vec<SocketAddr> {
+    [Role::Withdrawn, Role::Starting, Role::Released].into_iter().map(in_role).find(|targets| !targets.is_empty()).unwrap_or_default()
+}
+
 impl LocalTask<'_> {
+    /// Where the task listens for a route: at the port in its own template, else at the service's.
+    fn route_target(&self, route: &v1::Route) -> Option<SocketAddr> {
+        let port = self.routes.iter().find(|own| own.key() == route.key()).unwrap_or(route).port;
+        Some(SocketAddr::new(*self.addresses.iter().find(|address| address.is_ipv4())?, port_number("port", port).ok()?))
+    }
+
     /// Where the task listens for a published port: at the target in its own template, else at the service's.
     fn targets(&self, published: &MeshRequest) -> impl Iterator<Item = SocketAddr> {
         let mut own = self.ports.iter().filter(|port| port.mode() == v1::PublishMode::Ingress).filter_map(|port| request(port).ok());
@@ -133,18 +181,16 @@ impl LocalTask<'_> {
     }
 }
 
+fn port_number(field: &'static str, value: u32) -> Result<u16, Malformed> {
+    u16::try_from(value).ok().filter(|port| *port != 0).ok_or_else(|| Malformed { field, why: "a port must be from 1 to 65535".to_owned() })
+}
+
 fn request(wire: &v1::ServicePort) -> Result<MeshRequest, Malformed> {
-    let number = |field, value: u32| {
-        u16::try_from(value)
-            .ok()
-            .filter(|port| *port != 0)
-            .ok_or_else(|| Malformed { field, why: "a port must be from 1 to 65535".to_owned() })
-    };
     let protocol = if wire.protocol.is_empty() { Ok(Protocol::Tcp) } else { wire.protocol.parse() };
     Ok(MeshRequest {
         protocol: protocol.map_err(|_| Malformed { field: "protocol", why: "it is not tcp, udp or sctp".to_owned() })?,
         address: convert::ip("address", &wire.address)?,
-        port: number("published", wire.published)?,
-        target: number("target", wire.target)?,
+        port: port_number("published", wire.published)?,
+        target: port_number("target", wire.target)?,
     })
 }

@@ -202,3 +202,53 @@ fn a_malformed_port_is_reported_and_the_others_are_published() {
     let desired = cluster.desired();
     assert_eq!((desired.malformed.len(), desired.mesh_requests.len()), (2, 1));
 }
+
+fn route(port: u32) -> v1::Route {
+    v1::Route { host: "shop.example.org".into(), path: "/".into(), port, ..Default::default() }
+}
+
+impl Cluster {
+    /// Gives the service a route to port 9000 in place of its published port, and makes all nodes ingress nodes.
+    fn routed(mut self) -> Self {
+        self.set.mesh_services[0].ports.clear();
+        self.set.mesh_services[0].routes = vec![v1::MeshRoute { route: Some(route(9000)), mesh_port: 61_000 }];
+        self.set.mesh_peers.iter_mut().for_each(|peer| peer.supports_routes = true);
+        self.set.ingress = Some(v1::IngressAssignment::default());
+        self
+    }
+
+    fn route_backends(&self) -> Vec<String> {
+        self.desired().routes[0].backends.iter().map(|backend| format!("{} x{}", backend.address, backend.weight)).collect()
+    }
+}
+
+#[test]
+fn a_route_has_a_second_stage_and_no_port_on_the_host() {
+    let mut cluster = Cluster::new().serving(11, OWN).routed();
+    let desired = cluster.desired();
+    assert_eq!((desired.mesh_requests.len(), desired.network.mesh.unwrap().route_ports), (0, [61_000].into()));
+    cluster.set.ingress = None;
+    assert_eq!(cluster.desired().routes, []);
+    let port = cluster.mesh_port();
+    assert_eq!((port.port, port.host, texts(&port.serving)), (61_000, None, vec!["10.0.0.11:9000".to_owned()]));
+}
+
+#[test]
+fn an_old_task_keeps_the_port_that_its_route_had() {
+    let mut cluster = Cluster::new().serving(11, OWN).serving(12, OWN).routed();
+    cluster.set.templates.push(v1::Template { id: id(11), routes: vec![route(80)], ..Default::default() });
+    assert_eq!(texts(&cluster.mesh_port().serving), ["10.0.0.11:80", "10.0.0.12:9000"]);
+    assert_eq!(cluster.route_backends(), ["10.0.0.11:80 x1", "10.0.0.12:9000 x1"]);
+}
+
+#[test]
+fn the_proxy_avoids_a_withdrawing_node_and_never_dials_one_of_an_older_release() {
+    let mut cluster = Cluster::new().routed();
+    cluster.set.mesh_services[0].backends =
+        [2, 3].map(|node| v1::MeshBackend { node_id: id(node), serving: node.into(), ..Default::default() }).to_vec();
+    assert_eq!(cluster.route_backends(), ["100.112.0.2:61000 x2", "100.112.0.3:61000 x3"]);
+    cluster.set.mesh_services[0].backends[0].withdrawing = true;
+    assert_eq!(cluster.route_backends(), ["100.112.0.3:61000 x3"]);
+    cluster.set.mesh_peers[1].supports_routes = false;
+    assert_eq!(cluster.route_backends(), ["100.112.0.2:61000 x2"]);
+}
