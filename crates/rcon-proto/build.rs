@@ -14,7 +14,7 @@ use protox::prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 const REPLICATED: [&str; 2] = ["Txn", "StateSnapshot"];
 
 /// They have secrets; `src/redacted.rs` says how they show themselves.
-const SECRET: [&str; 15] = [
+const SECRET: [&str; 19] = [
     "BuildHead",
     "Cluster",
     "JoinToken",
@@ -30,6 +30,10 @@ const SECRET: [&str; 15] = [
     "RegistryLogin",
     "SecretData",
     "PutSecretRequest",
+    "AcmeOrder",
+    "AcmeAccount",
+    "CreateCertificateRequest",
+    "CertificateKey",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -42,6 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "control",
         "services",
         "secrets",
+        "certificates",
         "session",
         "recall",
         "ca",

@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "control",
         "services",
         "secrets",
+        "certificates",
         "session",
         "recall",
         "ca",

@@ -10,5 +10,5 @@ pub fn assignment(state: &State, node: NodeId) -> Option<v1::IngressAssignment> 
     state.routes().next()?;
     state.node(node).filter(|node| rcon_planner::is_ingress_node(state, node))?;
     let trusted_proxies = state.cluster()?.ingress.as_ref().map(|settings| settings.trusted_proxies.clone()).unwrap_or_default();
-    Some(v1::IngressAssignment { trusted_proxies, ..v1::IngressAssignment::default() })
+    Some(v1::IngressAssignment { trusted_proxies, ..state.assigned_certificates() })
 }

@@ -5,6 +5,7 @@
 
 pub mod assignments;
 pub mod batches;
+pub mod certificates;
 pub mod cluster_ports;
 pub mod convert;
 pub mod devices;

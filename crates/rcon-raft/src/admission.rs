@@ -41,6 +41,8 @@ const fn is_growth(op: &Op) -> bool {
             | Op::UpdateService(_)
             | Op::PutRegistryLogin(_)
             | Op::PutSecret(_)
+            | Op::PutCertificate(_)
+            | Op::PutAcmeAccount(_)
     )
 }
 

@@ -2,6 +2,7 @@
 
 mod address;
 mod assign;
+mod certificate;
 mod claim;
 mod cluster;
 mod endpoint;
@@ -244,6 +245,9 @@ impl Transition {
             Some(Op::RemoveSecret(id)) => return unrecorded(self.remove_secret(id)),
             Some(Op::UpdateVolumeInventory(update)) => return unrecorded(self.update_volume_inventory(update)),
             Some(Op::EditVolumes(edit)) => return unrecorded(self.edit_volumes(edit)),
+            Some(Op::PutCertificate(certificate)) => return unrecorded(self.put_certificate(certificate)),
+            Some(Op::RemoveCertificate(certificate)) => return unrecorded(self.remove_certificate(certificate)),
+            Some(Op::PutAcmeAccount(account)) => return unrecorded(self.put_acme_account(account)),
         };
         written.map(Some)
     }

@@ -47,6 +47,8 @@ pub enum ObjectKey {
     Secret(SecretId),
     /// The copies and claims of all volumes. Changes of inventories have this key too, but leave its version alone.
     Volumes,
+    /// All certificates and the ACME account. It has no version: their operations check their own.
+    Certificates,
 }
 
 impl ObjectKey {
@@ -67,6 +69,7 @@ impl ObjectKey {
             Some(Key::Task(id)) => convert::id("key.task", id).map(Self::Task),
             Some(Key::Secret(id)) => convert::id("key.secret", id).map(Self::Secret),
             Some(Key::Volumes(_)) => Ok(Self::Volumes),
+            Some(Key::Certificates(_)) => Ok(Self::Certificates),
             None => Err(convert::Malformed { field: "key", why: "it names no object".to_owned() }),
         }
     }
@@ -86,6 +89,7 @@ impl ObjectKey {
             Self::Task(id) => Key::Task(convert::id_bytes(id)),
             Self::Secret(id) => Key::Secret(convert::id_bytes(id)),
             Self::Volumes => Key::Volumes(true),
+            Self::Certificates => Key::Certificates(true),
         };
         v1::Key { key: Some(key) }
     }
@@ -104,6 +108,7 @@ impl fmt::Display for ObjectKey {
             Self::Task(id) => write!(f, "task {id}"),
             Self::Secret(id) => write!(f, "secret or config {id}"),
             Self::Volumes => f.write_str("the record of volumes"),
+            Self::Certificates => f.write_str("the certificates"),
         }
     }
 }

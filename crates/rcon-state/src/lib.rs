@@ -9,6 +9,7 @@
 
 mod allocate;
 mod apply;
+mod certificates;
 mod cursor;
 mod dirty;
 mod error;

@@ -93,6 +93,8 @@ pub const MAX_LOGINS: usize = 256;
 pub const MAX_LOGIN_BYTES: usize = 32 << 10;
 /// The most secrets and configs of a cluster.
 pub const MAX_SECRETS: usize = 10_000;
+/// The most certificates of a cluster, with those that are still being ordered.
+pub const MAX_CERTIFICATES: usize = 2_000;
 /// The most data in all their versions, in bytes. Every manager keeps it in memory and in each snapshot.
 pub const MAX_SECRET_BYTES: usize = 256 << 20;
 /// From this feature level on, an assignment is also skipped for a taken host port or too many replicas on the node.

@@ -13,7 +13,10 @@ use rcon_types::{
 };
 use sha2::{Digest, Sha256};
 
-use crate::{SnapshotError, State, cursor::AddressCursor, index::EndpointIds, limits::feature_level, volumes::Volumes, workloads::TaskIds};
+use crate::{
+    SnapshotError, State, certificates::Certificates, cursor::AddressCursor, index::EndpointIds, limits::feature_level, volumes::Volumes,
+    workloads::TaskIds,
+};
 
 /// Field numbers of `StateSnapshot`. Each is below 16, so that its key is one byte.
 const NODES_FIELD: u8 = 3;
@@ -115,6 +118,7 @@ impl State {
             secrets: self.secrets().map(|(_, secret)| secret.clone()).collect(),
             secret_data: self.workloads.secrets.all_versions().cloned().collect(),
             volumes: self.workloads.volumes.snapshot(),
+            certificates: self.workloads.certificates.snapshot(),
         }
     }
 
@@ -145,6 +149,7 @@ impl State {
                 && again.workloads.index == self.workloads.index
                 && again.workloads.secrets.index == self.workloads.secrets.index
                 && again.workloads.volumes.index == self.workloads.volumes.index
+                && again.workloads.certificates.hosts == self.workloads.certificates.hosts
         })
     }
 
@@ -208,6 +213,7 @@ impl State {
             workloads.secrets.write_version(id, data.data_version, Some(data));
         }
         workloads.volumes = Volumes::from_snapshot(snapshot.volumes.unwrap_or_default()).map_err(|e| malformed("volumes", 0, e))?;
+        workloads.certificates = Certificates::from_snapshot(snapshot.certificates.unwrap_or_default());
         Ok(state)
     }
 }

@@ -261,6 +261,7 @@ impl State {
             ObjectKey::Task(id) => self.task(id).map_or(0, |o| o.version),
             ObjectKey::Secret(id) => self.secret(id).map_or(0, |o| o.version),
             ObjectKey::Volumes => self.workloads.volumes.version,
+            ObjectKey::Certificates => 0,
         }
     }
 }

@@ -9,6 +9,7 @@ use rcon_proto::{convert, secrets::SecretId, v1};
 use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 
 use crate::{
+    certificates::Certificates,
     logins::Logins,
     secrets::{Secrets, references},
     volumes::Volumes,
@@ -85,6 +86,7 @@ pub(crate) struct Workloads {
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: Logins,
     pub(crate) secrets: Secrets,
+    pub(crate) certificates: Certificates,
     pub(crate) volumes: Volumes,
     pub(crate) index: WorkloadIndex,
 }

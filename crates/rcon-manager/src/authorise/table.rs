@@ -167,6 +167,8 @@ pub const STREAM_MEMBERS: Rule = rule("NodeSession", "StreamMembers", MEMBERS);
 pub const GET_REGISTRY_LOGIN: Rule = rule("NodeSession", "GetRegistryLogin", MEMBERS);
 /// A secret or config for a task of the calling node.
 pub const GET_SECRET: Rule = rule("NodeSession", "GetSecret", MEMBERS);
+/// The keys of certificates, for an ingress node.
+pub const GET_CERTIFICATES: Rule = rule("NodeSession", "GetCertificates", MEMBERS);
 /// A redacted [`READ_CLUSTER`], for a node with a task that binds the read-only API socket.
 pub const READ_CLUSTER_AS_NODE: Rule = rule("NodeSession", "ReadCluster", MEMBERS);
 /// Stores which volumes the calling node has.
@@ -237,6 +239,7 @@ pub const TABLE: &[Rule] = &[
     STREAM_MEMBERS,
     GET_REGISTRY_LOGIN,
     GET_SECRET,
+    GET_CERTIFICATES,
     READ_CLUSTER_AS_NODE,
     REPORT_VOLUMES,
     REPORT_SESSIONS,

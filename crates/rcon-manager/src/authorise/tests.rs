@@ -63,6 +63,7 @@ const EXPECTED: &str = "
     NodeSession.StreamMembers       - x x x - - - - - -
     NodeSession.GetRegistryLogin    - x x x - - - - - -
     NodeSession.GetSecret           - x x x - - - - - -
+    NodeSession.GetCertificates     - x x x - - - - - -
     NodeSession.ReadCluster         - x x x - - - - - -
     NodeSession.ReportVolumes       - x x x - - - - - -
     SessionReports.Report           - x x - - - - - - -

@@ -1,5 +1,6 @@
 //! The service `NodeSession`: what a node and the managers say to each other.
 
+mod certificates;
 mod endpoints;
 mod flush;
 mod logins;
@@ -109,6 +110,15 @@ impl NodeSession for SessionService {
         let at = self.gate.admit(&table::GET_SECRET, &request).await?;
         let node = at.caller.node().map_err(refused)?;
         reply(secrets::get(&at.shared, node, &request.into_inner()).await)
+    }
+
+    async fn get_certificates(
+        &self,
+        request: Request<v1::GetCertificatesRequest>,
+    ) -> Result<Response<v1::GetCertificatesResponse>, Status> {
+        let at = self.gate.admit(&table::GET_CERTIFICATES, &request).await?;
+        let node = at.caller.node().map_err(refused)?;
+        reply(certificates::get(&at.shared, node, &request.into_inner()).await)
     }
 
     type ReadClusterStream = Batches<v1::ReadClusterResponse>;
