@@ -4,6 +4,7 @@
 //! [`Plan`] compares that with the cluster. Files and variables come in through [`Host`]; nothing here reads them itself.
 //! Each step adds all the errors and warnings that it finds to [`Diagnostics`], each with its file, line and key.
 
+mod build;
 mod convert;
 mod dotenv;
 mod interpolate;
@@ -20,6 +21,7 @@ mod yaml;
 
 use std::{io, path::Path};
 
+pub use build::{Build, Building, Dockerfile};
 pub use load::{Options, Project, load};
 pub use plan::{Cluster, Plan, SecretStep, ServiceStep};
 pub use problem::{Diagnostics, Position, Problem};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use rcon_proto::{Bytes, v1};
 
-use crate::{Diagnostics, Host, Position, path};
+use crate::{Build, Diagnostics, Host, Position, path};
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -58,6 +58,8 @@ pub struct Service {
     pub position: Position,
     /// With the image as the file names it, and without the defaults that managers fill in.
     pub spec: v1::ServiceSpec,
+    /// How its image is built, if it is.
+    pub build: Option<Build>,
     /// The length of its longest chain of dependencies.
     pub(crate) level: usize,
     /// Where the settings are that managers name by a flag or a word.

@@ -51,7 +51,7 @@ fn what_is_no_compose_file_is_refused() {
         ("services:\n\u{a0}\u{a0}web:", "no-break space"),
         ("volumes: {}", "no service"),
         ("services: {a.b: {image: a}}", "not a valid service name"),
-        ("services: {web: {build: .}}", "name it with `image`"),
+        ("services: {web: {init: true}}", "add `image` or `build`"),
         ("services: {web: {image: a}}\nsecrets: {key: {file: key}}", "compose.yaml:2: secrets.key: could not read `/app/key`"),
         ("services: {web: {image: a}}\nconfigs: {c: {content: ''}}", "compose.yaml:2: configs.c: it is empty"),
     ] {

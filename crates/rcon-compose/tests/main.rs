@@ -1,5 +1,6 @@
 //! Tests of Compose files from their text to the plan of a deploy, as one program.
 
+mod builds;
 mod conversion;
 mod errors;
 mod files;

@@ -47,11 +47,8 @@ pub fn check_templates(field: Field<'_>, part: &v1::CreateContainerRequest) {
 
 fn image(service: Field<'_>) -> String {
     let image = service.get("image").string();
-    if image.is_empty() && service.peek("build").is_some() {
-        let hint = "build the image, push it to a registry or load it on a node with `rconctl image load`, and name it with `image`";
-        service.get("build").error("a deploy builds no image, and the service has no `image`", hint);
-    } else if image.is_empty() {
-        service.error("the service has no image", "add `image`");
+    if image.is_empty() && service.peek("build").is_none() {
+        service.error("the service has no image", "add `image` or `build`");
     }
     image
 }

@@ -5,7 +5,9 @@ use crate::node::Node;
 
 /// Keys, separated by spaces; why they are ignored; and what to do instead.
 const REASONS: &[(&str, &str, &str)] = &[
-    ("build", "a deploy builds no image, and uses `image`", "build and push the image first"),
+    ("build", "the service has an `image`, which is used as it is", "to build it, deploy with --build"),
+    ("cache_from cache_to", "the build cache is that of the node that builds", ""),
+    ("no_cache_filter", "the cache is used for all stages or for none", "set `no_cache`"),
     ("container_name", "containers are named after their tasks", "for a name in DNS, add `aliases` under the service's `networks`"),
     ("expose", "all ports are open to the services on the same network", ""),
     ("links external_links", "services on the same network find each other by name", "use `networks`, their `aliases`, and `depends_on`"),

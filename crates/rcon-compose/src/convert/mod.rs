@@ -1,5 +1,6 @@
 //! Converts a project into the specifications of a stack.
 
+mod build;
 mod container;
 mod deploy;
 mod devices;
@@ -17,7 +18,7 @@ use field::{Field, Record};
 use rcon_proto::v1::{self, DependencyCondition};
 use rcon_types::ContainerName;
 
-use crate::{Diagnostics, Host, IMAGE_LABEL, Project, STACK_LABEL, Service, Stack, load::references, node::Node};
+use crate::{Building, Diagnostics, Host, IMAGE_LABEL, Project, STACK_LABEL, Service, Stack, load::references, node::Node};
 
 /// The words by which managers name a setting in a refusal, and the keys of that setting. The first match counts.
 const SETTINGS: &[(&str, &[&str])] = &[
@@ -48,6 +49,11 @@ const SETTINGS: &[(&str, &[&str])] = &[
 impl Project {
     /// The stack called `name`. It is complete only if this has added no errors to `diagnostics`.
     pub fn convert(&self, host: &dyn Host, name: &str, diagnostics: &mut Diagnostics) -> Stack {
+        self.convert_with(host, name, Building::WithoutImage, diagnostics)
+    }
+
+    /// As [`Project::convert`], with a choice of the services that are built.
+    pub fn convert_with(&self, host: &dyn Host, name: &str, building: Building, diagnostics: &mut Diagnostics) -> Stack {
         let record = Record::default();
         let root = Field::new(&self.root, &record);
         // The format's version changes nothing.
@@ -59,7 +65,8 @@ impl Project {
         let levels = services.node().and_then(|services| references::start_levels(services).ok()).unwrap_or_default();
         let entries = services.node().into_iter().flat_map(Node::entries).flat_map(|(_, service)| references::dependencies(service));
         let awaited = entries.filter(|(_, entry)| entry.text_of("condition") == "service_completed_successfully").map(|(name, _)| name);
-        let mut converter = Converter { host, name, root, awaited: awaited.collect(), used: BTreeSet::new() };
+        let mut converter =
+            Converter { host, name, root, awaited: awaited.collect(), used: BTreeSet::new(), building, build_secrets: BTreeSet::new() };
         let services = services.entries().map(|(key, service)| converter.service(key, service, levels.get(key).copied().unwrap_or(0)));
         let services: Vec<Service> = services.collect();
         if services.is_empty() {
@@ -84,6 +91,9 @@ struct Converter<'a> {
     awaited: BTreeSet<&'a str>,
     /// The top-level section and the key of each object that a service uses.
     used: BTreeSet<(&'a str, &'a str)>,
+    building: Building,
+    /// The keys of the secrets that builds read.
+    build_secrets: BTreeSet<&'a str>,
 }
 
 impl<'a> Converter<'a> {
@@ -95,6 +105,10 @@ impl<'a> Converter<'a> {
         }
         let mut task = container::task(service, self.host);
         let container = task.container.get_or_insert_default();
+        let built_image = self.built_image(key, service);
+        if let Some(image) = &built_image {
+            container.image.clone_from(image);
+        }
         container.labels = self.labels(service.get("labels"));
         container.mounts = self.mounts(service);
         container.networks = self.attachments(key, service);
@@ -105,13 +119,15 @@ impl<'a> Converter<'a> {
         let mut spec = v1::ServiceSpec { name, labels, task: Some(task), endpoint, ..Default::default() };
         spec.depends_on = self.dependencies(service);
         deploy::apply(service, self.awaited.contains(key), &mut spec);
+        let platform = spec.task.as_ref().and_then(|task| task.placement.as_ref()?.platforms.first());
+        let build = built_image.map(|image| self.build(service.get("build"), image, platform));
         // These have had their effect when the files were loaded.
         for key in ["profiles", "env_file", "label_file"] {
             service.get(key).items().for_each(|item| item.entries().for_each(drop));
         }
         let position = |keys: &[&str]| Some(keys.iter().try_fold(service.node()?, |node, key| node.get(key))?.position.clone());
         let settings = SETTINGS.iter().filter_map(|(word, keys)| Some((*word, position(keys)?))).collect();
-        Service { position: service.position.clone(), spec, level, settings }
+        Service { position: service.position.clone(), spec, build, level, settings }
     }
 
     fn dependencies(&self, service: Field<'a>) -> Vec<v1::ServiceDependency> {

@@ -42,6 +42,10 @@ impl<'a> Converter<'a> {
         let (mut secrets, mut names) = (Vec::new(), BTreeSet::new());
         for (section, kind) in SECTIONS {
             for (key, definition) in self.root.get(section).entries() {
+                // A secret that only builds read is not stored in the cluster.
+                if kind == SecretKind::Secret && self.build_secrets.contains(key) && !self.used.contains(&(section, key)) {
+                    continue;
+                }
                 let name = self.object_name(key, definition);
                 let (position, labels, template_driver) = (definition.position.clone(), Default::default(), String::new());
                 let mut secret = Secret { position, kind, name, labels, template_driver, source: Source::External };
@@ -64,7 +68,7 @@ impl<'a> Converter<'a> {
         secrets
     }
 
-    fn source(&self, definition: Field<'a>, kind: SecretKind) -> Option<Source> {
+    pub(super) fn source(&self, definition: Field<'a>, kind: SecretKind) -> Option<Source> {
         let variable = definition.get("environment");
         match (definition.get("file").text(), variable.text(), definition.get("content").text()) {
             (Some(file), None, None) => return Some(Source::File(file.into())),

@@ -40,7 +40,7 @@ fn capabilities(list: Field<'_>) -> Vec<String> {
     names
 }
 
-fn ulimit(name: &str, limit: Field<'_>) -> Option<v1::Ulimit> {
+pub fn ulimit(name: &str, limit: Field<'_>) -> Option<v1::Ulimit> {
     let value = |key: &str| limit.text().or_else(|| limit.require(key))?.parse::<i64>().ok();
     Some(v1::Ulimit { name: name.to_owned(), soft: value("soft")?, hard: value("hard")? })
 }

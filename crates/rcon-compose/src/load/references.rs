@@ -28,7 +28,8 @@ pub fn select_profiles(root: &mut Node, enabled: &BTreeSet<&str>, diagnostics: &
         }
     }
     let used = |services: &Map, section: &str| -> BTreeSet<String> {
-        services.values().flat_map(|service| service.items_of(section)).map(|item| item.text_of("source").to_owned()).collect()
+        let users = services.values().chain(services.values().filter_map(|service| service.get("build")));
+        users.flat_map(|user| user.items_of(section)).map(|item| item.text().unwrap_or_else(|| item.text_of("source")).to_owned()).collect()
     };
     let unneeded = ["secrets", "configs"].map(|section| (section, &used(&disabled, section) - &used(&kept, section)));
     *services = kept;

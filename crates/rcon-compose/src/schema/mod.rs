@@ -5,6 +5,7 @@ mod scalars;
 mod short;
 
 use scalars::Checked;
+pub use scalars::parse_flag;
 
 use crate::{
     Diagnostics, Host, Problem,

@@ -15,10 +15,15 @@ pub fn text(_: &Node, text: &str) -> Checked {
 }
 
 pub fn flag(node: &Node, text: &str) -> Checked {
+    parse_flag(text).map(literal).ok_or_else(|| wrong(node, text, "a boolean", "write true or false"))
+}
+
+/// A boolean of YAML 1.1.
+pub fn parse_flag(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "y" | "on" => Ok(literal(true)),
-        "false" | "no" | "n" | "off" => Ok(literal(false)),
-        _ => Err(wrong(node, text, "a boolean", "write true or false")),
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
     }
 }
 

@@ -1,0 +1,126 @@
+//! The key `build`.
+
+use std::{collections::BTreeMap, path::Path};
+
+use rcon_compose::{Building, Diagnostics, Dockerfile, Stack};
+use rcon_proto::v1;
+
+use crate::files::{Files, assert_has, compose, lines};
+
+fn convert(files: &Files, name: &str, building: Building) -> (Stack, Diagnostics) {
+    let mut diagnostics = Diagnostics::default();
+    (files.project().convert_with(files, name, building, &mut diagnostics), diagnostics)
+}
+
+fn pairs<V: From<&'static str>>(pairs: &[(&str, &'static str)]) -> BTreeMap<String, V> {
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), V::from(*value))).collect()
+}
+
+#[test]
+fn a_service_without_an_image_is_always_built_and_one_with_an_image_on_request() {
+    let files = compose(
+        "services:
+  api: {build: ./api, depends_on: [Base]}
+  Base: {build: {}}
+  web: {build: ../web, image: 'registry.lan/web:1'}
+  db: {image: postgres}
+",
+    );
+    let built = |stack: &Stack| -> Vec<String> {
+        stack.builds().iter().map(|build| format!("{} {}", build.image, build.context.display())).collect()
+    };
+    let (stack, found) = convert(&files, "Shop", Building::WithoutImage);
+    assert_eq!(built(&stack), ["shop_base /app", "shop_api /app/api"]);
+    assert_eq!(
+        stack.services.iter().map(|service| service.image()).collect::<Vec<_>>(),
+        ["shop_base", "shop_api", "postgres", "registry.lan/web:1"]
+    );
+    assert_has(&lines(&found.warnings).concat(), &["services.web.build: ignored", "--build"]);
+
+    let (stack, found) = convert(&files, "Shop", Building::All);
+    assert_eq!(built(&stack), ["shop_base /app", "registry.lan/web:1 /web", "shop_api /app/api"]);
+    assert!(found.errors.is_empty() && found.warnings.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn the_settings_of_a_build_reach_its_request_and_its_secrets_are_not_stored() {
+    let files = compose(
+        "services:
+  web:
+    platform: arm64
+    secrets: [shared]
+    build:
+      context: web
+      dockerfile: docker/Dockerfile.prod
+      target: final
+      args: [A=1, FROM_SHELL, FROM_FILE, UNSET]
+      labels: {team: shop}
+      tags: ['web:2']
+      network: host
+      extra_hosts: {db: 10.0.0.5}
+      no_cache: yes
+      pull: true
+      shm_size: 1m
+      ulimits: {nofile: {soft: 10, hard: 20}}
+      secrets: [shared, {source: token, target: npm}]
+  tool: {profiles: [debug], image: tool, secrets: [token]}
+secrets:
+  token: {environment: TOKEN}
+  shared: {file: shared.txt}
+",
+    );
+    let files = files.variable("FROM_SHELL", "2").variable("TOKEN", "t").file(".env", "FROM_FILE=3").file("shared.txt", "s");
+    let (stack, mut found) = convert(&files, "shop", Building::WithoutImage);
+    let build = stack.builds()[0];
+    let expected = v1::BuildHead {
+        tags: vec!["shop_web".into(), "web:2".into()],
+        target: "final".into(),
+        build_args: pairs(&[("A", "1"), ("FROM_SHELL", "2"), ("FROM_FILE", "3")]),
+        labels: pairs(&[("team", "shop")]),
+        secrets: pairs(&[("npm", "t"), ("shared", "s")]),
+        network: "host".into(),
+        extra_hosts: vec!["db:10.0.0.5".into()],
+        no_cache: true,
+        pull: true,
+        platform: "linux/arm64".into(),
+        ulimits: vec![v1::Ulimit { name: "nofile".into(), soft: 10, hard: 20 }],
+        shm_size_bytes: Some(1 << 20),
+        ..Default::default()
+    };
+    assert_eq!(build.head(&files, 10, &mut found), expected);
+    assert_eq!(build.dockerfile, Dockerfile::File("/app/web/docker/Dockerfile.prod".into()));
+    assert_eq!(stack.secrets.iter().map(|secret| &secret.name).collect::<Vec<_>>(), ["shop_shared"]);
+    assert!(found.errors.is_empty() && found.warnings.is_empty(), "{found:#?}");
+
+    build.head(&files, 0, &mut found);
+    assert_has(&lines(&found.errors).concat(), &["secrets.shared", "larger than the limit"]);
+}
+
+#[test]
+fn the_context_of_an_included_file_is_relative_to_that_file() {
+    let other = "services: {api: {build: src}, job: {build: {dockerfile_inline: FROM scratch}}}";
+    let stack = compose("include: [parts/api.yaml]").file("parts/api.yaml", other).stack();
+    let [api, job] = stack.builds()[..] else { panic!("two builds were expected") };
+    assert_eq!((api.context.as_path(), &api.dockerfile), (Path::new("/app/parts/src"), &Dockerfile::Default));
+    assert_eq!((job.context.as_path(), &job.dockerfile), (Path::new("/app/parts"), &Dockerfile::Text(b"FROM scratch".to_vec())));
+}
+
+#[test]
+fn what_cannot_be_built_is_refused_only_if_the_service_is_built() {
+    for (build, part) in [
+        ("'https://example.org/web.git'", "cannot be a URL"),
+        ("{ssh: [default]}", "build.ssh: it is not supported"),
+        ("{additional_contexts: {lib: ../lib}}", "build.additional_contexts: it is not supported"),
+        ("{dockerfile: a, dockerfile_inline: b}", "remove one of them"),
+        ("{no_cache: perhaps}", "true or false"),
+        ("{ulimits: {nofile: many}}", "whole number"),
+        ("{secrets: [missing]}", "`missing` is not defined"),
+        ("{secrets: [stored]}", "a secret of the cluster"),
+    ] {
+        let files = compose(format!("services: {{web: {{image: web, build: {build}}}}}\nsecrets: {{stored: {{external: true}}}}"));
+        assert_eq!(lines(&convert(&files, "shop", Building::WithoutImage).1.errors), [""; 0]);
+        assert_has(&lines(&convert(&files, "shop", Building::All).1.errors).concat(), &["compose.yaml:1", part]);
+    }
+    let pinned = compose("services: {web: {image: 'web@sha256:ab', build: .}}");
+    assert_has(&lines(&convert(&pinned, "shop", Building::All).1.errors).concat(), &["services.web.image", "digest"]);
+}
