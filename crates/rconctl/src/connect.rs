@@ -13,10 +13,11 @@ use rcon_rpc::{
     status::is_unknown_method,
     tonic::{Code, Request, Response, Status},
     v1::{
-        containers_client::ContainersClient, control_client::ControlClient, disk_usage_client::DiskUsageClient,
-        doctor_client::DoctorClient, files_client::FilesClient, host_networks_client::HostNetworksClient, images_client::ImagesClient,
-        networks_client::NetworksClient, secrets_client::SecretsClient, services_client::ServicesClient, swarm_client::SwarmClient,
-        system_client::SystemClient, volumes_client::VolumesClient,
+        builds_client::BuildsClient, containers_client::ContainersClient, control_client::ControlClient,
+        disk_usage_client::DiskUsageClient, doctor_client::DoctorClient, files_client::FilesClient,
+        host_networks_client::HostNetworksClient, images_client::ImagesClient, networks_client::NetworksClient,
+        secrets_client::SecretsClient, services_client::ServicesClient, swarm_client::SwarmClient, system_client::SystemClient,
+        volumes_client::VolumesClient,
     },
 };
 use rcon_types::{Failure, FailureKind, NodeId};
@@ -93,6 +94,10 @@ impl Agent {
     /// Images of the host.
     pub fn images(&self) -> ImagesClient<Channel> {
         ImagesClient::new(self.channel.clone())
+    }
+    /// Image builds on the host.
+    pub fn builds(&self) -> BuildsClient<Channel> {
+        BuildsClient::new(self.channel.clone())
     }
     /// The room that things take on the host.
     pub fn disk_usage(&self) -> DiskUsageClient<Channel> {

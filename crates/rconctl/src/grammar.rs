@@ -200,8 +200,8 @@ mod tests {
     #[test]
     fn unsupported_verbs_say_what_to_use_instead() {
         for (line, advice) in [
-            ("rconctl build -t web .", "buildah"),
-            ("rconctl -H /a image build .", "buildah"),
+            ("rconctl buildx build -t web .", "rconctl build"),
+            ("rconctl -H /a context export a", "context inspect"),
             ("rconctl compose version", "stack deploy"),
             ("rconctl plugin ls", "/run/docker/plugins"),
         ] {

@@ -5,19 +5,16 @@ use std::fmt::Write;
 use clap::Command;
 
 /// In this order.
-const COMMON: &[&str] = &["run", "exec", "ps", "pull", "push", "images", "login", "logout", "version", "info", "doctor"];
+const COMMON: &[&str] = &["run", "exec", "ps", "build", "pull", "push", "images", "login", "logout", "version", "info", "doctor"];
 const SWARM: &[&str] = &["config", "dashboard", "node", "secret", "service", "stack", "swarm"];
 
-const BUILD: &str = "rcon does not build images. Build with buildah, podman or BuildKit, then use `rconctl pull` or `rconctl load`";
+const BUILD: &str = "build one image with `rconctl build`, and those of a Compose file with `rconctl stack deploy --build`";
 const CONTEXT: &str = "a context holds only an address: `rconctl context inspect` shows it, and `rconctl context create` sets it elsewhere";
 
 /// Docker's verbs that are not supported, with what to use instead.
 const ALTERNATIVES: &[(&str, &str)] = &[
-    ("build", BUILD),
-    ("builder", BUILD),
     ("buildx", BUILD),
     ("bake", BUILD),
-    ("image build", BUILD),
     ("compose", "deploy a Compose file with `rconctl stack deploy -c FILE NAME`; on a single host, run `rconctl swarm init` first"),
     (
         "plugin",

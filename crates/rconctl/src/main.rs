@@ -77,6 +77,9 @@ enum Command {
     /// Manage images
     #[command(subcommand)]
     Image(verb::image::Image),
+    /// Manage builds and their cache
+    #[command(subcommand)]
+    Builder(verb::build::Builder),
     /// Manage containers
     #[command(subcommand)]
     Container(Box<verb::container::Container>),
@@ -165,6 +168,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Network(verb) => verb.run(&agent).await,
         Command::Volume(verb) => verb.run(&agent).await,
         Command::Image(verb) => verb.run(&agent).await,
+        Command::Builder(verb) => Box::pin(verb.run(&agent)).await,
         Command::Container(verb) => Box::pin(verb.run(&agent)).await,
         Command::Short(verb) => match *verb {
             // Without `container` before it, this one looks for whatever has the name.

@@ -51,6 +51,11 @@ impl DockerConfig {
         entries.get(key).or_else(|| entries.iter().find(|(known, _)| same(known, key)).map(|(_, value)| value))
     }
 
+    /// The keys of the registries that have an entry or a helper of their own.
+    pub fn registries(&self) -> impl Iterator<Item = &String> {
+        ["auths", "credHelpers"].into_iter().filter_map(|section| self.value.get(section)?.as_object()).flat_map(Map::keys)
+    }
+
     /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path

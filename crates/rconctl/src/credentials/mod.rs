@@ -5,6 +5,8 @@
 mod file;
 mod helper;
 
+use std::collections::BTreeSet;
+
 use rcon_proto::v1::RegistryCredentials;
 use rcon_types::registry::registry_host;
 
@@ -27,7 +29,20 @@ pub async fn find(host: &str) -> Result<Option<RegistryCredentials>, Report> {
 
 /// The credentials for the registry of an image. A helper that fails does not stop what needs no login, such as the pull of a public image.
 pub async fn for_image(image: &str) -> Result<Option<RegistryCredentials>, Report> {
-    look_up(&DockerConfig::load()?, key_of(registry_host(image)), go_on_anonymously).await
+    for_registry(registry_host(image)).await
+}
+
+/// As [`for_image`], for a registry's host.
+pub async fn for_registry(host: &str) -> Result<Option<RegistryCredentials>, Report> {
+    look_up(&DockerConfig::load()?, key_of(host), go_on_anonymously).await
+}
+
+/// The hosts of the registries that there may be a login for.
+pub fn registries() -> Result<BTreeSet<String>, Report> {
+    let of_variable = std::env::var(LOGINS_VARIABLE).ok().and_then(|text| DockerConfig::from_variable(&text).ok());
+    let stored = DockerConfig::load()?;
+    let hosts = of_variable.iter().chain([&stored]).flat_map(DockerConfig::registries).map(|key| bare(key));
+    Ok(hosts.map(|host| if is_docker_hub(host) { "docker.io" } else { host }.to_owned()).collect())
 }
 
 type Found = Result<Option<RegistryCredentials>, Report>;

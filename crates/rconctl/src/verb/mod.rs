@@ -1,5 +1,6 @@
 //! The verbs, one file each, grouped by what they act on.
 
+pub mod build;
 pub mod container;
 pub mod context;
 pub mod dashboard;

@@ -3,7 +3,7 @@
 mod attach;
 mod cidfile;
 mod commit;
-mod cp;
+pub mod cp;
 mod create;
 mod creation;
 mod diff;

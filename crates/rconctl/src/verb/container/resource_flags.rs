@@ -90,7 +90,7 @@ fn no_real_time(text: &str) -> Result<u64, &'static str> {
 }
 
 /// A size, or -1 for no limit.
-fn size_or_all(text: &str) -> Result<i64, String> {
+pub fn size_or_all(text: &str) -> Result<i64, String> {
     if text == "-1" {
         return Ok(-1);
     }

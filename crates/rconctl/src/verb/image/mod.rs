@@ -6,7 +6,7 @@ pub mod inspect;
 mod load;
 mod ls;
 mod platform;
-mod progress;
+pub mod progress;
 mod prune;
 mod pull;
 mod push;
@@ -20,12 +20,14 @@ use clap::Subcommand;
 pub use progress::To;
 pub use pull::{Wanted, pull_image};
 
-use crate::{connect::Agent, report::Outcome};
+use crate::{connect::Agent, remote::OnNode, report::Outcome, verb::build::command as build};
 
 /// The verbs of `rconctl image`.
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Image {
+    /// Build an image from a Dockerfile
+    Build(Box<OnNode<build::Args>>),
     /// Show the history of an image
     History(history::Args),
     /// Create an image from a root file system in a tar archive
@@ -56,6 +58,8 @@ pub enum Image {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Short {
+    /// Build an image from a Dockerfile
+    Build(Box<OnNode<build::Args>>),
     /// Show the history of an image
     History(history::Args),
     /// List images
@@ -80,6 +84,7 @@ impl Image {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
+            Self::Build(args) => Box::pin(args.run(agent, build::run)).await,
             Self::History(args) => history::run(args, agent).await,
             Self::Import(args) => import::run(args, agent).await,
             Self::Inspect(args) => inspect::run(args, agent).await,
@@ -99,6 +104,7 @@ impl Short {
     /// The verb in full.
     pub fn whole(self) -> Image {
         match self {
+            Self::Build(args) => Image::Build(args),
             Self::History(args) => Image::History(args),
             Self::Images(args) => Image::Ls(args),
             Self::Import(args) => Image::Import(args),

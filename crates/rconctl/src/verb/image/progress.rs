@@ -28,17 +28,15 @@ pub enum To {
 pub async fn follow(mut updates: Streaming<v1::TransferUpdate>, to: To) -> Result<v1::TransferDone, Report> {
     let mut screen = Screen::new(to);
     while let Some(message) = updates.message().await? {
-        match message.update {
-            Some(Update::Note(text)) => screen.line(&text),
-            Some(Update::Part(part)) => screen.part(&part),
-            Some(Update::Done(done)) => return Ok(done),
-            None => {}
+        if let Some(done) = screen.update(message) {
+            return Ok(done);
         }
     }
     Err(Failure::new(FailureKind::Unavailable, "the transfer ended without a result").hint("try again: it resumes where it stopped").into())
 }
 
-struct Screen {
+/// The lines or bars of transfers.
+pub struct Screen {
     to: To,
     /// None where there is no terminal.
     bars: Option<MultiProgress>,
@@ -46,7 +44,8 @@ struct Screen {
 }
 
 impl Screen {
-    fn new(to: To) -> Self {
+    /// Shows nothing yet.
+    pub fn new(to: To) -> Self {
         let terminal = match to {
             To::Stdout => std::io::stdout().is_terminal(),
             To::Stderr => std::io::stderr().is_terminal(),
@@ -54,6 +53,16 @@ impl Screen {
         };
         let target = if to == To::Stdout { ProgressDrawTarget::stdout() } else { ProgressDrawTarget::stderr() };
         Self { to, bars: terminal.then(|| MultiProgress::with_draw_target(target)), parts: BTreeMap::new() }
+    }
+
+    /// Shows an update. Returns the result if it is the last of its transfer.
+    pub fn update(&mut self, message: v1::TransferUpdate) -> Option<v1::TransferDone> {
+        match message.update? {
+            Update::Note(text) => self.line(&text),
+            Update::Part(part) => self.part(&part),
+            Update::Done(done) => return Some(done),
+        }
+        None
     }
 
     fn line(&self, text: &str) {

@@ -10,8 +10,9 @@ use rcon_types::FailureKind;
 
 use super::{
     apply,
+    builds::{BuildFlags, Builds},
     files::{FileFlags, ThisMachine, report},
-    images::ImageOptions,
+    images::{ImageOptions, pin_built},
     label_filter, stack_name,
 };
 use crate::{
@@ -38,10 +39,12 @@ pub struct Args {
     files: FileFlags,
     #[command(flatten)]
     images: ImageOptions,
+    #[command(flatten)]
+    builds: BuildFlags,
     /// Remove services that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
-    /// Check everything and show what would change, but change nothing
+    /// Check everything and show what would change, but build and change nothing
     #[arg(long)]
     dry_run: bool,
     /// Return at once (default); with --detach=false, wait for the services to converge
@@ -55,25 +58,25 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
+    let project = args.files.load(Some(&args.stack), false)?;
+    let convert = |diagnostics: &mut Diagnostics| project.convert_with(&ThisMachine, &args.stack, args.builds.building(), diagnostics);
     let mut diagnostics = Diagnostics::default();
-    let mut stack = args.files.load(Some(&args.stack), false)?.convert(&ThisMachine, &args.stack, &mut diagnostics);
-    let secrets = stack.secrets.iter().map(|secret| secret.request(&ThisMachine, &mut diagnostics)).collect();
+    let mut stack = convert(&mut diagnostics);
+    let mut builds = Builds::prepare(&stack, &mut diagnostics);
+    let secrets: Vec<_> = stack.secrets.iter().map(|secret| secret.request(&ThisMachine, &mut diagnostics)).collect();
     report(&mut diagnostics)?;
 
-    let cluster = Box::pin(observe(agent, &args.stack)).await?;
-    let mut plan = Plan::new(&mut stack, &cluster, args.prune, &mut diagnostics);
-    Box::pin(plan_secrets(agent, &stack, secrets, &mut plan, &mut diagnostics)).await?;
-    Box::pin(args.images.pin(agent, &mut stack, &cluster, &mut diagnostics)).await?;
-    let logins = Box::pin(args.images.logins(&stack)).await?;
-    report(&mut diagnostics)?;
-
-    let answers = client::validate(agent, plan.validation(&stack)).await?.into_iter().skip(plan.port_releases.len());
-    for (service, validated) in stack.services.iter().zip(answers) {
-        plan.add_service(service, validated, &mut diagnostics);
+    // Builds take minutes: what the cluster refuses is found before them, and the plan that counts is made after them.
+    if !builds.is_empty() && !args.dry_run {
+        let trial = Planner { agent, args: &args, builds: &builds, is_trial: true };
+        Box::pin(trial.plan(&mut convert(&mut Diagnostics::default()), secrets.clone())).await?;
+        Box::pin(builds.run(agent, &args.builds, args.quiet)).await?;
     }
-    report(&mut diagnostics)?;
+    let planner = Planner { agent, args: &args, builds: &builds, is_trial: false };
+    let plan = Box::pin(planner.plan(&mut stack, secrets)).await?;
+    let logins = Box::pin(args.images.logins(&stack, &builds)).await?;
     if args.dry_run {
-        return print(&plan.to_string());
+        return print(&format!("{}{plan}", builds.describe()));
     }
 
     let again = |report: Report| match report.kind() {
@@ -84,6 +87,44 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     };
     let unsettled = Box::pin(apply::run(agent, &plan, &logins)).await.map_err(again)?;
     if args.detach == Some(false) { WaitFlags::waiting(args.quiet).until_converged(agent, unsettled).await } else { Ok(ExitCode::SUCCESS) }
+}
+
+struct Planner<'a> {
+    agent: &'a Agent,
+    args: &'a Args,
+    builds: &'a Builds,
+    /// Only errors are of interest: no registry is asked, and no warning printed.
+    is_trial: bool,
+}
+
+impl Planner<'_> {
+    /// Compares the stack with the cluster, pins its images, and has the managers check it. `secrets` has an entry for each of the stack's.
+    async fn plan(&self, stack: &mut Stack, secrets: Vec<Option<v1::PutSecretRequest>>) -> Result<Plan, Report> {
+        let (agent, mut diagnostics) = (self.agent, Diagnostics::default());
+        let cluster = Box::pin(observe(agent, &self.args.stack)).await?;
+        let mut plan = Plan::new(stack, &cluster, self.args.prune, &mut diagnostics);
+        Box::pin(plan_secrets(agent, stack, secrets, &mut plan, &mut diagnostics)).await?;
+        let (built, pulled): (Vec<_>, Vec<_>) = stack.services.iter_mut().partition(|service| self.builds.makes(service.image()));
+        built.into_iter().for_each(|service| pin_built(service, self.builds, &cluster));
+        if !self.is_trial {
+            Box::pin(self.args.images.pin(agent, pulled, &cluster, &mut diagnostics)).await?;
+        }
+        self.report(&mut diagnostics)?;
+
+        let answers = client::validate(agent, plan.validation(stack)).await?.into_iter().skip(plan.port_releases.len());
+        for (service, validated) in stack.services.iter().zip(answers) {
+            plan.add_service(service, validated, &mut diagnostics);
+        }
+        self.report(&mut diagnostics)?;
+        Ok(plan)
+    }
+
+    fn report(&self, diagnostics: &mut Diagnostics) -> Result<(), Report> {
+        if self.is_trial {
+            diagnostics.warnings.clear();
+        }
+        report(diagnostics)
+    }
 }
 
 async fn observe(agent: &Agent, stack: &str) -> Result<Cluster, Report> {

@@ -7,7 +7,10 @@ use rcon_compose::{Cluster, Diagnostics, Service, Stack};
 use rcon_proto::{services::registry_host, v1};
 use rcon_types::{FailureKind, registry::ImageParts};
 
-use super::apply::{Logins, concurrently};
+use super::{
+    apply::{Logins, concurrently},
+    builds::Builds,
+};
 use crate::{
     connect::Agent,
     output::warnings,
@@ -38,10 +41,17 @@ enum Resolve {
 
 impl ImageOptions {
     /// Gives each service its image. One that gets no new digest keeps the one it has, so a registry that is down replaces no task.
-    pub async fn pin(&self, agent: &Agent, stack: &mut Stack, cluster: &Cluster, diagnostics: &mut Diagnostics) -> Result<(), Report> {
+    pub async fn pin(
+        &self,
+        agent: &Agent,
+        services: Vec<&mut Service>,
+        cluster: &Cluster,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<(), Report> {
         let flags = &ImageFlags { no_resolve_image: self.resolve_image == Resolve::Never, with_registry_auth: false };
         let is_looked_up = |service: &&Service| self.resolve_image == Resolve::Always || current_image(cluster, service).is_none();
-        let names: BTreeSet<String> = stack.services.iter().filter(is_looked_up).map(|service| service.image().to_owned()).collect();
+        let names: BTreeSet<String> =
+            services.iter().map(|service| &**service).filter(is_looked_up).map(|service| service.image().to_owned()).collect();
         let lookups = names.iter().map(|name| async move {
             match flags.look_up(agent, name).await {
                 Err(failure) if failure.kind() != FailureKind::InvalidArgument => Err(failure),
@@ -50,7 +60,7 @@ impl ImageOptions {
         });
         let found: BTreeMap<&str, Result<Image, Report>> = concurrently(lookups).await?.into_iter().collect();
         let mut notes = BTreeSet::new();
-        for service in &mut stack.services {
+        for service in services {
             let current = current_image(cluster, service);
             let looked_up = found.get(service.image()).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
             let image = match (looked_up, current) {
@@ -76,15 +86,22 @@ impl ImageOptions {
     }
 
     /// Credential helpers are asked once for each registry, and one at a time, since they may prompt.
-    pub async fn logins(&self, stack: &Stack) -> Result<Logins, Report> {
+    pub async fn logins(&self, stack: &Stack, builds: &Builds) -> Result<Logins, Report> {
         let flags = ImageFlags { no_resolve_image: true, with_registry_auth: self.with_registry_auth };
-        let registries: BTreeMap<&str, &str> =
-            stack.services.iter().map(|service| (registry_host(service.image()), service.image())).collect();
+        let pulled = stack.services.iter().map(Service::image).filter(|image| !builds.makes(image));
+        let registries: BTreeMap<&str, &str> = pulled.map(|image| (registry_host(image), image)).collect();
         let mut logins = Logins::new();
         for (registry, image) in registries {
             logins.extend(flags.login(image).await?.map(|login| (registry.to_owned(), login)));
         }
         Ok(logins)
+    }
+}
+
+/// Gives a service the result of its build. Until there is one, as in a dry run, it keeps the image that it has.
+pub fn pin_built(service: &mut Service, builds: &Builds, cluster: &Cluster) {
+    if let Some(image) = builds.result(service.image()).or_else(|| current_image(cluster, service)) {
+        apply(&image, &mut service.spec);
     }
 }
 

@@ -1,8 +1,8 @@
 //! `rconctl cp`: a tar stream from one side to the other; a side is a container, this host, or standard input and output.
 
 mod local;
-mod pack;
-mod pieces;
+pub mod pack;
+pub mod pieces;
 mod place;
 mod remote;
 mod unpack;

@@ -1,0 +1,231 @@
+//! The build context on this machine: its Dockerfile, its `.dockerignore`, and the tar stream of what that leaves.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use rcon_build::limits::DOCKERFILE_BYTES;
+use rcon_compat::dockerignore::{IgnoreRules, Verdict};
+use rcon_compose::Dockerfile;
+use rcon_proto::v1;
+use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_bytes, read_text};
+
+use crate::{
+    report::{Report, invalid, local},
+    verb::container::cp::pack::Packer,
+};
+
+/// How much of standard input tells an archive from a Dockerfile.
+const TAR_BLOCK_BYTES: u64 = 512;
+/// The offsets and magic numbers of tar, gzip, bzip2, xz and zstd.
+const ARCHIVE_MAGIC: [(usize, &[u8]); 5] = [(257, b"ustar"), (0, b"\x1f\x8b"), (0, b"BZh"), (0, b"\xfd7zXZ\0"), (0, b"\x28\xb5\x2f\xfd")];
+
+/// The files that a build can copy.
+pub enum Context {
+    /// A directory, without what the rules exclude.
+    Directory(PathBuf, IgnoreRules),
+    /// A tar archive, which is sent as it is.
+    Archive(Box<dyn Read + Send>),
+    /// No files.
+    Empty,
+}
+
+impl Context {
+    /// Reads the ignore file of a directory, and the Dockerfile into `head`.
+    pub fn of_directory(directory: &Path, dockerfile: &Dockerfile, head: &mut v1::BuildHead) -> Result<Self, Report> {
+        fs::read_dir(directory).map_err(|error| {
+            local(format!("could not read the build context `{}`", directory.display()), &error)
+                .with_hint("name a directory of the machine where rconctl runs".to_owned())
+        })?;
+        let mut ignore_files = vec![directory.join(".dockerignore")];
+        let path = match dockerfile {
+            Dockerfile::Text(text) => {
+                head.dockerfile_text = Some(text.clone().into());
+                None
+            }
+            Dockerfile::File(path) => Some(path.clone()),
+            Dockerfile::Default => {
+                let [usual, lower_case] = ["Dockerfile", "dockerfile"].map(|name| directory.join(name));
+                Some(if !usual.exists() && lower_case.exists() { lower_case } else { usual })
+            }
+        };
+        if let Some(path) = path {
+            let text = File::open(&path).and_then(|file| read_bytes(file, DOCKERFILE_BYTES)).map_err(|error| {
+                local(format!("could not read the Dockerfile `{}`", path.display()), &error)
+                    .with_hint("name it with --file, or with `build.dockerfile` in a Compose file".to_owned())
+            })?;
+            head.dockerfile_text = Some(text.into());
+            head.dockerfile = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            ignore_files.insert(0, path.with_added_extension("dockerignore"));
+        }
+        Ok(Self::Directory(directory.to_owned(), first_rules(&ignore_files)?))
+    }
+
+    /// Takes an archive as the context. Anything else is a Dockerfile without a context, and is read into `head`.
+    pub fn of_stream(mut input: impl Read + Send + 'static, head: &mut v1::BuildHead) -> Result<Self, Report> {
+        let failed = |error: io::Error| local("could not read standard input", &error);
+        let mut start = Vec::new();
+        input.by_ref().take(TAR_BLOCK_BYTES).read_to_end(&mut start).map_err(failed)?;
+        let is_archive = ARCHIVE_MAGIC.iter().any(|(offset, magic)| start.get(*offset..).is_some_and(|rest| rest.starts_with(magic)));
+        let whole = io::Cursor::new(start).chain(input);
+        if is_archive {
+            return Ok(Self::Archive(Box::new(whole)));
+        }
+        if !head.dockerfile.is_empty() {
+            return Err(invalid("standard input is not a tar archive, so it cannot contain the file that --file names"));
+        }
+        head.dockerfile_text = Some(read_bytes(whole, DOCKERFILE_BYTES).map_err(failed)?.into());
+        Ok(Self::Empty)
+    }
+
+    /// Writes the context as a tar stream. Blocks.
+    pub fn write(self, mut output: impl Write) -> io::Result<()> {
+        match self {
+            Self::Directory(directory, rules) => pack(&directory, &rules, output),
+            Self::Archive(mut archive) => io::copy(&mut archive, &mut output).and_then(|_| output.flush()),
+            Self::Empty => Packer::owned_by_root(output).finish(),
+        }
+    }
+}
+
+/// The rules of the first of these files that exists.
+fn first_rules(paths: &[PathBuf]) -> Result<IgnoreRules, Report> {
+    for path in paths {
+        let what = format!("could not read `{}`", path.display());
+        match File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::WholeLine)) {
+            Ok(text) => return Ok(IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(local(what, &error)),
+        }
+    }
+    Ok(IgnoreRules::default())
+}
+
+/// Packs in the order of the names, and follows no link. What is excluded is not opened, so it need not be readable.
+fn pack(root: &Path, rules: &IgnoreRules, output: impl Write) -> io::Result<()> {
+    let mut packer = Packer::owned_by_root(output);
+    let named = |name: &Path, error: io::Error| io::Error::new(error.kind(), format!("`{}`: {error}", root.join(name).display()));
+    let mut waiting = entries(root, Path::new(""), rules, &Verdict::default()).map_err(|error| named(Path::new(""), error))?;
+    // The excluded directories above the current entry. They are packed only if something in them is.
+    let mut unpacked: Vec<PathBuf> = Vec::new();
+    while let Some(Entry { name, is_directory, verdict }) = waiting.pop() {
+        unpacked.retain(|directory| name.starts_with(directory));
+        if verdict.is_excluded {
+            unpacked.push(name.clone());
+        } else {
+            for name in unpacked.drain(..).chain([name.clone()]) {
+                let path = root.join(&name);
+                fs::symlink_metadata(&path)
+                    .and_then(|metadata| packer.add(&path, &name, &metadata))
+                    .map_err(|error| named(&name, error))?;
+            }
+        }
+        if is_directory {
+            match entries(root, &name, rules, &verdict) {
+                Ok(found) => waiting.extend(found),
+                // Such as a database's volume, in a project with an exception like `!**/*.example`.
+                Err(error) if verdict.is_excluded && error.kind() == io::ErrorKind::PermissionDenied => {}
+                Err(error) => return Err(named(&name, error)),
+            }
+        }
+    }
+    packer.finish()
+}
+
+struct Entry {
+    /// Relative to the context.
+    name: PathBuf,
+    is_directory: bool,
+    verdict: Verdict,
+}
+
+/// The entries of a directory that are included or may contain something that is, the last name first.
+fn entries(root: &Path, directory: &Path, rules: &IgnoreRules, parent: &Verdict) -> io::Result<Vec<Entry>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(root.join(directory))? {
+        let entry = entry?;
+        let (name, is_directory) = (directory.join(entry.file_name()), entry.file_type()?.is_dir());
+        let verdict = rules.judge(&name.to_string_lossy(), parent);
+        if !verdict.is_excluded || (is_directory && rules.may_include_below(&name.to_string_lossy())) {
+            found.push(Entry { name, is_directory, verdict });
+        }
+    }
+    found.sort_by(|a, b| b.name.cmp(&a.name));
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{lchown, symlink};
+
+    use super::*;
+
+    fn directory_with(files: &[(&str, &str)]) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            let path = directory.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        directory
+    }
+
+    /// The names in the archive, all of which must belong to root.
+    fn packed(context: Context) -> String {
+        let mut bytes = Vec::new();
+        context.write(&mut bytes).unwrap();
+        let mut archive = tar::Archive::new(bytes.as_slice());
+        let names = archive.entries().unwrap().map(Result::unwrap).map(|entry| {
+            assert_eq!((entry.header().uid().unwrap(), entry.header().gid().unwrap()), (0, 0));
+            entry.path().unwrap().display().to_string()
+        });
+        names.collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_directory_is_packed_in_order_without_what_is_ignored_and_without_following_links() {
+        let directory = directory_with(&[
+            (".dockerignore", "\u{feff}.*\r\nDockerfile\r\nvendor\r\n!vendor/*/keep\r\n"),
+            ("Dockerfile", "FROM scratch"),
+            (".env", "secret"),
+            ("src/main.c", ""),
+            ("vendor/a/drop", ""),
+            ("vendor/b/keep", ""),
+            ("vendor/c/drop", ""),
+            ("z", ""),
+        ]);
+        symlink("src", directory.path().join("link")).unwrap();
+        // For anybody but root, the files have another owner than root anyway.
+        let _ = lchown(directory.path().join("z"), Some(1000), Some(1000));
+        let mut head = v1::BuildHead::default();
+        let context = Context::of_directory(directory.path(), &Dockerfile::Default, &mut head).unwrap();
+        assert_eq!(packed(context), "link src src/main.c vendor vendor/b vendor/b/keep z");
+        assert_eq!((head.dockerfile.as_str(), head.dockerfile_text.unwrap()), ("Dockerfile", "FROM scratch".into()));
+    }
+
+    #[test]
+    fn the_ignore_file_beside_a_dockerfile_replaces_that_of_the_context() {
+        let files =
+            [("app/.dockerignore", "a"), ("app/a", ""), ("app/b", ""), ("web.Dockerfile", ""), ("web.Dockerfile.dockerignore", "b")];
+        let directory = directory_with(&files);
+        let open = |dockerfile| Context::of_directory(&directory.path().join("app"), &dockerfile, &mut v1::BuildHead::default());
+        assert_eq!(packed(open(Dockerfile::File(directory.path().join("web.Dockerfile"))).unwrap()), ".dockerignore a");
+        assert_eq!(packed(open(Dockerfile::Text(Vec::new())).unwrap()), ".dockerignore b");
+        let missing = open(Dockerfile::Default).err().unwrap().to_string();
+        assert!(missing.contains("app/Dockerfile") && missing.contains("--file"), "{missing}");
+    }
+
+    #[test]
+    fn a_stream_is_an_archive_or_a_dockerfile() {
+        let directory = directory_with(&[("Dockerfile", "FROM scratch")]);
+        let (mut archive, mut head) = (Vec::new(), v1::BuildHead::default());
+        pack(directory.path(), &IgnoreRules::default(), &mut archive).unwrap();
+        assert_eq!(packed(Context::of_stream(io::Cursor::new(archive), &mut head).unwrap()), "Dockerfile");
+        assert_eq!(head.dockerfile_text, None);
+        let text = "FROM scratch\n".repeat(100);
+        assert_eq!(packed(Context::of_stream(io::Cursor::new(text.clone()), &mut head).unwrap()), "");
+        assert_eq!(head.dockerfile_text.unwrap(), text);
+    }
+}
