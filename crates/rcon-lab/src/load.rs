@@ -1,6 +1,7 @@
-//! HTTP load on published ports, from a client outside the cluster. The generator is Debian's `hey`.
+//! HTTP load on published ports and routes, from a client outside the cluster. The generator is Debian's `hey`.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -11,10 +12,26 @@ use crate::{Lab, LabError, wait};
 const HEY: &str = "/usr/bin/hey";
 /// For each URL: 40 requests a second, each on a new connection, for five minutes at most.
 const OPTIONS: &str = "-c 2 -q 20 -t 10 -z 5m -disable-keepalive";
+/// The same on two connections that stay open. Neither clients nor proxies repeat a POST that was sent, so no failure is hidden.
+const KEEP_ALIVE_OPTIONS: &str = "-c 2 -q 20 -t 10 -z 5m -m POST";
 /// Requests for each URL that are sent after the start and before the end, so that the load covers what happens between.
 const MARGIN: u64 = 10;
 /// How long those may take.
 const DEADLINE: Duration = Duration::from_secs(60);
+
+/// A TCP counter of the fabric that grows with the requests.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    /// Its position among the numbers of `Tcp:` in `/proc/net/snmp`.
+    column: usize,
+    /// The most that one request adds.
+    per_request: u64,
+}
+
+/// `ActiveOpens`: the connections that were opened.
+const CONNECTIONS: Progress = Progress { column: 4, per_request: 1 };
+/// `InSegs`: the segments that were received.
+const SEGMENTS: Progress = Progress { column: 9, per_request: 4 };
 
 /// Running load. It ends when this is dropped.
 #[derive(Debug)]
@@ -22,6 +39,7 @@ pub struct Load {
     generators: Vec<Child>,
     /// The TCP counters of the client's network namespace.
     counters: String,
+    progress: Progress,
 }
 
 /// What became of the requests.
@@ -50,12 +68,29 @@ impl Load {
     /// # Errors
     /// When the generator does not start.
     pub fn start(lab: &Lab, urls: &[String]) -> Result<Self, LabError> {
+        Self::spawn(lab, urls.iter().map(|url| (OPTIONS.to_owned(), url.clone())), CONNECTIONS)
+    }
+
+    /// Starts load on the route of `name` at each address, by HTTP/1.1 with keep-alive and by HTTP/2, and returns when requests flow.
+    /// The certificate is not verified.
+    ///
+    /// # Errors
+    /// When the generator does not start.
+    pub fn start_https(lab: &Lab, name: &str, addresses: &[Ipv4Addr]) -> Result<Self, LabError> {
+        let both = |address: &Ipv4Addr| {
+            ["", "-h2"].map(|version| (format!("{KEEP_ALIVE_OPTIONS} -host {name} {version}"), format!("https://{address}/")))
+        };
+        Self::spawn(lab, addresses.iter().flat_map(both), SEGMENTS)
+    }
+
+    /// Starts a generator for each pair of options and URL.
+    fn spawn(lab: &Lab, targets: impl Iterator<Item = (String, String)>, progress: Progress) -> Result<Self, LabError> {
         let fabric = lab.lock()?.fabric()?;
-        let mut load = Self { generators: Vec::new(), counters: format!("/proc/{fabric}/net/snmp") };
-        for url in urls {
+        let mut load = Self { generators: Vec::new(), counters: format!("/proc/{fabric}/net/snmp"), progress };
+        for (options, url) in targets {
             let mut command = lab.command(FABRIC, "sh")?;
             // The end of the input interrupts the generator, which then prints its report.
-            command.args(["-c", &format!("{HEY} {OPTIONS} \"$0\" & read -r _; kill -INT $!; wait"), url]);
+            command.args(["-c", &format!("{HEY} {options} \"$0\" & read -r _; kill -INT $!; wait"), &url]);
             let spawned = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
             load.generators.push(spawned.map_err(|source| LabError::Spawn { command: HEY.into(), source })?);
         }
@@ -82,15 +117,15 @@ impl Load {
     }
 
     fn wait_for_requests(&self) -> Result<(), LabError> {
-        let enough = self.connections()? + MARGIN * self.generators.len() as u64;
-        wait::until("the load generator sends requests", DEADLINE, || Ok((self.connections()? >= enough).then_some(())))
+        let enough = self.count()? + MARGIN * self.progress.per_request * self.generators.len() as u64;
+        wait::until("the load generator sends requests", DEADLINE, || Ok((self.count()? >= enough).then_some(())))
     }
 
-    /// `ActiveOpens`: the TCP connections that were opened from the fabric.
-    fn connections(&self) -> Result<u64, LabError> {
+    fn count(&self) -> Result<u64, LabError> {
         let text = fs::read_to_string(&self.counters).map_err(|error| LabError::file("read", &self.counters, error))?;
-        let opens = text.lines().filter_map(|line| line.strip_prefix("Tcp:")).find_map(|line| line.split_whitespace().nth(4)?.parse().ok());
-        opens.ok_or_else(|| LabError::Invalid(format!("`{}` has no TCP counters", self.counters)))
+        let mut lines = text.lines().filter_map(|line| line.strip_prefix("Tcp:"));
+        let count = lines.find_map(|line| line.split_whitespace().nth(self.progress.column)?.parse().ok());
+        count.ok_or_else(|| LabError::Invalid(format!("`{}` has no TCP counters", self.counters)))
     }
 }
 
