@@ -73,9 +73,15 @@ impl Cluster {
 
     /// A cluster of that many hosts: h1 its manager, all others workers.
     pub fn one_manager(hosts: usize) -> Self {
-        let cluster = Self::hosts(hosts);
+        Self::one_manager_with(vec![HostOptions::default(); hosts])
+    }
+
+    /// The same with hosts of other kinds.
+    pub fn one_manager_with(hosts: Vec<HostOptions>) -> Self {
+        let count = hosts.len();
+        let cluster = Self::hosts_with(hosts);
         cluster.init();
-        (2..=hosts).for_each(|number| cluster.join(&format!("h{number}"), "worker"));
+        (2..=count).for_each(|number| cluster.join(&format!("h{number}"), "worker"));
         cluster
     }
 

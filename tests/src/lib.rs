@@ -27,7 +27,7 @@ pub use debian::Debian;
 pub use docker::{Client, DOCKER_SOCKET, Docker, HttpResponse};
 pub use namespace::inside;
 pub use older::older_build;
-pub use programs::Programs;
+pub use programs::{Programs, bind_program};
 pub use rconctl::{Node, Rconctl};
 pub use readme::commands;
 pub use services::Task;

@@ -1,6 +1,6 @@
 //! The programs of one host, which are replaced below it as a package does that.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use rcon_lab::{Binaries, HostOptions};
 use tempfile::TempDir;
@@ -75,4 +75,13 @@ impl Programs {
         fs::set_permissions(&new, fs::metadata(&path).unwrap().permissions()).unwrap();
         fs::rename(&new, &path).unwrap();
     }
+}
+
+/// Flags that bind a program at `/bin/program`, with its shared libraries. That is quicker than an image of hundreds of megabytes.
+pub fn bind_program(program: &Path) -> String {
+    // Traefik needs the dynamic loader, which `ldd` names only for programs that have libraries.
+    let linked = String::from_utf8(Command::new("ldd").arg(program).arg("/bin/sh").output().unwrap().stdout).unwrap();
+    let libraries: BTreeSet<&str> = linked.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':')).collect();
+    let binds = libraries.into_iter().map(|library| (library, library)).chain([(program.to_str().unwrap(), "/bin/program")]);
+    binds.map(|(source, target)| format!("--mount type=bind,readonly,src={source},dst={target}")).collect::<Vec<_>>().join(" ")
 }

@@ -30,6 +30,7 @@ mod full_disk;
 mod garbage;
 mod history;
 mod host_networks;
+mod https;
 mod image_archives;
 mod images;
 mod install;

@@ -30,7 +30,14 @@ impl<'a> Browser<'a> {
     }
 
     pub fn start(lab: &'a Lab, laptop: &Laptop<'_>) -> Self {
-        laptop.run("TMPDIR=$HOME /usr/bin/chromedriver --port=9515 >chromedriver.log 2>&1 </dev/null &").unwrap();
+        Self::start_in(lab, laptop.home(), "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+    }
+
+    /// Starts it with that home directory, and with `rules` in place of DNS.
+    pub fn start_in(lab: &'a Lab, home: &Path, rules: &str) -> Self {
+        let driver = r#"unset XDG_CONFIG_HOME XDG_DATA_HOME; cd "$0" || exit
+            HOME=$0 TMPDIR=$0 /usr/bin/chromedriver --port=9515 >chromedriver.log 2>&1 </dev/null &"#;
+        lab.run("fabric", &["sh", "-c", driver, home.to_str().unwrap()]).unwrap().success().unwrap();
         let mut browser = Self { lab, session: String::new() };
         eventually("chromedriver listens", || browser.call("GET", "/status", &json!({})));
         let arguments = [
@@ -40,7 +47,7 @@ impl<'a> Browser<'a> {
             "--disable-dev-shm-usage",
             "--no-proxy-server",
             "--window-size=1280,900",
-            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+            &format!("--host-resolver-rules={rules}"),
         ];
         let capabilities = json!({"goog:chromeOptions": {"args": arguments}, "goog:loggingPrefs": {"browser": "ALL"}});
         let session = browser.call("POST", "/session", &json!({"capabilities": {"alwaysMatch": capabilities}})).unwrap();

@@ -1,6 +1,6 @@
 //! `rconctl dashboard` in a real browser, from a laptop over ssh.
 
-mod browser;
+pub mod browser;
 mod scale;
 
 use anyhow::Context;

@@ -1,9 +1,9 @@
 //! Traefik and Prometheus, as services that find others through the API.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs};
 
 use anyhow::ensure;
-use rcon_tests::{Client, Cluster, Docker, eventually};
+use rcon_tests::{Client, Cluster, Docker, bind_program, eventually};
 use serde_json::Value;
 
 use super::{CREATE, cli, cluster, restart_daemon};
@@ -20,15 +20,6 @@ scrape_configs:
       - {host: 'unix:///var/run/docker.sock', role: nodes, refresh_interval: 1s}
       - {host: 'unix:///var/run/docker.sock', role: tasks, refresh_interval: 1s}
 ";
-
-/// Flags that bind a program at `/bin/program`, with its shared libraries. That is quicker than an image of hundreds of megabytes.
-fn bind_program(program: &Path) -> String {
-    // Traefik needs the dynamic loader, which `ldd` names only for programs that have libraries.
-    let linked = String::from_utf8(Command::new("ldd").arg(program).arg("/bin/sh").output().unwrap().stdout).unwrap();
-    let libraries: BTreeSet<&str> = linked.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':')).collect();
-    let binds = libraries.into_iter().map(|library| (library, library)).chain([(program.to_str().unwrap(), "/bin/program")]);
-    binds.map(|(source, target)| format!("--mount type=bind,readonly,src={source},dst={target}")).collect::<Vec<_>>().join(" ")
-}
 
 /// Waits until consecutive requests to the proxy get exactly these pages.
 #[track_caller]
