@@ -11,6 +11,7 @@ mod engine;
 mod failover;
 mod heal;
 mod hostnet;
+mod https;
 mod idle;
 mod images;
 mod logs;
@@ -102,6 +103,9 @@ const BENCHES: &[Bench] = &[
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
     Bench { name: "api", run: api::run },
+    Bench { name: "https.cpu", run: https::cost },
+    Bench { name: "https.failed", run: https::changes },
+    Bench { name: "https.issue20", run: https::issuance },
 ];
 
 impl Bench {

@@ -143,7 +143,7 @@ fn add_idlers(site: &Site, engine: &Engine, count: usize) -> anyhow::Result<()> 
 }
 
 /// The processes of a host that have one of these titles.
-fn processes(site: &Site, host: &str, titles: &[&str]) -> anyhow::Result<Vec<i32>> {
+pub fn processes(site: &Site, host: &str, titles: &[&str]) -> anyhow::Result<Vec<i32>> {
     let all = in_pid_namespace_of(site.init(host)?)?;
     Ok(all.into_iter().filter(|process| titles.iter().any(|title| process.is_called(title))).map(|process| process.pid).collect())
 }
@@ -162,7 +162,8 @@ fn cpu_ticks(stat: &str) -> Option<u64> {
     stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2).map(|field| field.parse::<u64>().ok()).sum()
 }
 
-fn resident_megabytes(process: i32) -> anyhow::Result<f64> {
+/// The resident memory of a process.
+pub fn resident_megabytes(process: i32) -> anyhow::Result<f64> {
     let rollup = fs::read_to_string(format!("/proc/{process}/smaps_rollup")).with_context(|| format!("process {process} has ended"))?;
     Ok(super::memory::kibibytes(&rollup, &["Rss"]).context("smaps_rollup has other fields")? * 1024.0 / 1e6)
 }
