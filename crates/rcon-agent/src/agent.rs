@@ -52,10 +52,11 @@ use crate::{
         sample::Sampler,
     },
     operations::{
-        Containers, HostNetworks, Images, Networks, Operations, SetLogFilter, System, Volumes, caretaker::Caretaker, starter::Starter,
+        Containers, HostNetworks, ImageCollection, Images, Networks, Operations, SetLogFilter, System, Volumes, caretaker::Caretaker,
+        starter::Starter,
     },
     peers::{
-        blobs::{BlobsService, ClusterImages},
+        blobs::{BlobsService, ClusterImages, ImageCopies},
         client::Peers,
         recall, reverse,
         volumes::ClusterVolumes,
@@ -108,6 +109,8 @@ pub struct AgentOptions {
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may seal several packets at once with our own code, where the processor can.
     pub batch_cipher: bool,
+    /// When old images of tasks are removed.
+    pub image_collection: ImageCollection,
     /// The host's labels and generic resources.
     pub attributes: Attributes,
     /// What `info` shows of the host's kernel and of the daemon's configuration.
@@ -159,7 +162,8 @@ impl Agent {
         let starter = Starter::new(options.engine.clone(), networking.clone());
         let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
         let log_forwarder = LogForwarder::start(options.engine.clone());
-        let wiring = Wiring { options, log_forwarder, facts, ledger, events, networking, membership, peers, starter, inventory };
+        let copies = ImageCopies::new(peers.clone(), Members::new(membership.clone()), options.transfers.clone(), ledger.clone());
+        let wiring = Wiring { options, copies, log_forwarder, facts, ledger, events, networking, membership, peers, starter, inventory };
 
         let stop = CancellationToken::new();
         let mut tasks = wiring.spawn_loops(reconciler, &stop);
@@ -169,6 +173,7 @@ impl Agent {
         wiring.membership.resume().await;
         // Not earlier: what it starts may be on networks of the cluster.
         tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
+        tasks.extend(wiring.spawn_image_loops(&operations, &stop));
         let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
         let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
         tasks.push(until(&stop, runner.run()));
@@ -233,6 +238,7 @@ struct Wiring {
     networking: Arc<Networking>,
     membership: Arc<Membership>,
     peers: Peers,
+    copies: ImageCopies,
     starter: Starter,
     inventory: VolumeInventory,
     log_forwarder: LogForwarder,
@@ -257,6 +263,15 @@ impl Wiring {
         ]
     }
 
+    /// Only after the membership has resumed: until then, no service seems to need any image.
+    fn spawn_image_loops(&self, operations: &Operations, stop: &CancellationToken) -> [JoinHandle<()>; 2] {
+        let AgentOptions { data_dir, side, image_collection, .. } = &self.options;
+        [
+            until(stop, self.copies.clone().run(side.cluster_events())),
+            until(stop, operations.images.clone().collect_by_disk_use(data_dir.clone(), *image_collection)),
+        ]
+    }
+
     fn operations(&self) -> Operations {
         let Self { options, events, networking, .. } = self;
         let engine = &options.engine;
@@ -272,7 +287,7 @@ impl Wiring {
                 self.inventory.clone(),
                 self.membership.withdrawals().clone(),
             ),
-            images: Images::new(engine.clone(), options.transfers.clone(), events.clone()),
+            images: Images::new(engine.clone(), options.transfers.clone(), events.clone(), self.membership.clone(), self.copies.clone()),
             volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone(), self.inventory.clone()),
             networks: Networks::new(host_networks, control),
             system: System {

@@ -29,7 +29,7 @@ pub use cluster::{
 };
 pub use network::{lingering, local::BridgeMtu, ports::holder_of_port};
 pub use observe::{doctor::DiagnosisService, figures::sample_metrics};
-pub use operations::{Operations, SetLogFilter};
+pub use operations::{ImageCollection, Operations, SetLogFilter};
 pub use peers::blobs::BlobsService;
 pub use session::{
     address, ledger,

@@ -214,6 +214,8 @@ mod tests {
             layers: vec![digest],
             size_bytes: 0,
             created_ms: 0,
+            aliases: Vec::new(),
+            task_use_ms: None,
         }
     }
 

@@ -64,9 +64,19 @@ pub struct Image {
     pub size_bytes: u64,
     /// When it was made, in ms since 1970; 0 when it does not say.
     pub created_ms: u64,
+    /// Other manifests of this image, whose layers are compressed differently, oldest first. Services may be pinned to them.
+    pub aliases: Vec<Digest>,
+    /// When a task last used it, in ms since 1970, if it is here only for services. None once a user has pulled, loaded or tagged it.
+    pub task_use_ms: Option<u64>,
 }
 
 impl Image {
+    /// The manifest that a service is pinned to. Without a registry it is the first that the image had, on whichever node.
+    #[must_use]
+    pub fn pinned_manifest(&self) -> Digest {
+        self.aliases.first().copied().filter(|_| self.digests.is_empty()).unwrap_or(self.manifest)
+    }
+
     /// Whether `REPOSITORY@DIGEST` means this image.
     #[must_use]
     pub fn has_digest(&self, repository: &Repository, digest: &Digest) -> bool {

@@ -22,6 +22,10 @@ pub(crate) struct IndexEntry {
     pub(crate) references: Vec<Reference>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) digests: Vec<RepositoryDigest>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) aliases: Vec<Digest>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) task_use_ms: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -36,6 +36,8 @@ pub fn of(path: &str) -> Option<Duration> {
         "Files/StreamDiff" | "DiskUsage/StreamMeasure" | "Containers/Prune" | "Volumes/StreamPrune" => Some(BULK),
         "Volumes/Prune" | "Volumes/Remove" | "NodeVolumes/Remove" => Some(BULK),
         "Volumes/Import" | "Volumes/Copy" | "Volumes/Relocate" | "NodeVolumes/Import" => Some(VOLUME),
+        "Images/Replicate" | "Images/KeepCopy" | "NodePrune/Volumes" => Some(BULK),
+        "NodePrune/Networks" => Some(CONTAINER),
         // Whoever asks may wait until the node has the blob itself.
         "Blobs/Get" => Some(BULK),
         "Raft/JoinMembership" | "Raft/HandOver" => Some(MEMBERSHIP),

@@ -38,9 +38,13 @@ pub async fn images(agent: &Agent, filters: Vec<String>) -> Result<Vec<v1::Image
     older_daemon::or(listed, older_daemon::images(agent, &filters)).await
 }
 
-/// Removes unused images.
+/// Removes unused images, and says which were kept for services.
 pub async fn prune_images(agent: &Agent, request: v1::PruneImagesRequest) -> Result<v1::PruneImagesResponse, Report> {
-    Ok(collect_or(agent.images().stream_prune(request.clone()), agent.images().prune(request)).await?)
+    let pruned = collect_or(agent.images().stream_prune(request.clone()), agent.images().prune(request)).await?;
+    if !pruned.warning.is_empty() {
+        crate::output::warnings(std::slice::from_ref(&pruned.warning));
+    }
+    Ok(pruned)
 }
 
 /// The volumes that match the filters.

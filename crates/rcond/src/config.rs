@@ -6,11 +6,12 @@ use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     str::FromStr,
+    time::Duration,
 };
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
-use rcon_agent::host::Attributes;
+use rcon_agent::{ImageCollection, host::Attributes};
 use rcon_engine::CdiDirs;
 use rcon_image::RegistrySettings;
 use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_text};
@@ -130,6 +131,9 @@ struct File {
     insecure_registries: Vec<String>,
     #[serde(default, deserialize_with = "unless_empty")]
     registry_certificates: Option<PathBuf>,
+    image_gc_high_percent: Option<u8>,
+    image_gc_low_percent: Option<u8>,
+    image_gc_min_age_s: Option<u64>,
     #[serde(default, deserialize_with = "unless_empty")]
     publish_address: Option<IpAddr>,
     bridge_mtu: Option<rcon_agent::BridgeMtu>,
@@ -174,6 +178,8 @@ pub struct Config {
     pub raft_timing_ms: [u64; 3],
     /// How registries are spoken to.
     pub registries: RegistrySettings,
+    /// When old images of tasks are removed.
+    pub image_collection: ImageCollection,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
     /// The MTU of bridge networks that set none; `None` follows the host's default route.
@@ -204,6 +210,8 @@ impl Config {
         };
         let path = |flag: &Option<PathBuf>, file: Option<PathBuf>, default: &str| flag.clone().or(file).unwrap_or_else(|| default.into());
         let cdi_dirs = Some(flags.cdi_spec_dirs.clone()).filter(|dirs| !dirs.is_empty()).or(file.cdi_spec_dirs);
+        let collection = ImageCollection::default();
+        let high_percent = file.image_gc_high_percent.unwrap_or(collection.high_percent);
         let config = Self {
             data_dir: path(&flags.data_dir, file.data_dir, "/var/lib/rcond"),
             run_dir: path(&flags.run_dir, file.run_dir, "/run/rcond"),
@@ -223,6 +231,11 @@ impl Config {
                 mirrors: file.registry_mirrors,
                 insecure: file.insecure_registries,
                 certificates: file.registry_certificates.unwrap_or_else(|| "/etc/docker/certs.d".into()),
+            },
+            image_collection: ImageCollection {
+                high_percent,
+                low_percent: file.image_gc_low_percent.unwrap_or(collection.low_percent.min(high_percent)),
+                min_age: file.image_gc_min_age_s.map_or(collection.min_age, Duration::from_secs),
             },
             bridge_mtu: flags.bridge_mtu.or(file.bridge_mtu),
             publish_address: flags.publish_address.or(file.publish_address),
@@ -246,6 +259,10 @@ impl Config {
             }
         }
         self.registries.check().map_err(anyhow::Error::msg)?;
+        let ImageCollection { high_percent, low_percent, .. } = self.image_collection;
+        if high_percent > 100 || low_percent > high_percent {
+            bail!("image_gc_high_percent ({high_percent}) must be at most 100, and at least image_gc_low_percent ({low_percent})");
+        }
         let [heartbeat, shortest, longest] = self.raft_timing_ms;
         if heartbeat == 0 || shortest < heartbeat.saturating_mul(2) || longest <= shortest {
             bail!(
@@ -274,6 +291,16 @@ mod tests {
         let config = load("data_dir = \"/a\"\nrun_dir = \"/b\"", &["--run-dir", "/c"]).unwrap();
         assert_eq!((config.data_dir, config.run_dir), (PathBuf::from("/a"), PathBuf::from("/c")));
         assert_eq!(config.raft_timing_ms, [100, 400, 800]);
+    }
+
+    #[test]
+    fn the_thresholds_of_image_collection_are_percentages_in_order() {
+        let thresholds =
+            |file: &str| load(file, &[]).ok().map(|config| config.image_collection).map(|gc| (gc.high_percent, gc.low_percent));
+        assert_eq!(thresholds(""), Some((85, 75)));
+        assert_eq!(thresholds("image_gc_high_percent = 60"), Some((60, 60)));
+        assert_eq!(thresholds("image_gc_high_percent = 101"), None);
+        assert_eq!(thresholds("image_gc_low_percent = 90"), None);
     }
 
     #[test]

@@ -63,6 +63,14 @@ impl Images for ImagesService {
         reply(self.0.resolve(request.into_inner()).await)
     }
 
+    async fn replicate(&self, request: Request<v1::PinnedImage>) -> Reply<v1::ReplicateImageResponse> {
+        reply(self.0.replicate(request.into_inner()).await)
+    }
+
+    async fn keep_copy(&self, request: Request<v1::PinnedImage>) -> Reply<v1::KeepCopyResponse> {
+        reply(self.0.keep_copy(request.into_inner()).await.map(|()| v1::KeepCopyResponse {}))
+    }
+
     async fn list(&self, _: Request<v1::ListImagesRequest>) -> Reply<v1::ListImagesResponse> {
         reply(self.0.list(&[]).await)
     }

@@ -1,7 +1,9 @@
 //! Images of this host, and transfers to and from registries.
 
+mod collection;
 mod lookup;
 mod names;
+mod needed;
 mod tags;
 
 use std::sync::Arc;
@@ -17,12 +19,13 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 
+pub use self::collection::ImageCollection;
 use super::{
     Messages,
     archive::{self, Upload},
     transfers,
 };
-use crate::events::EventLog;
+use crate::{cluster::membership::Membership, events::EventLog, peers::blobs::ImageCopies};
 
 /// Images of this host.
 #[derive(Clone)]
@@ -30,11 +33,19 @@ pub struct Images {
     engine: Engine,
     transfers: Transfers,
     events: Arc<EventLog>,
+    membership: Arc<Membership>,
+    copies: ImageCopies,
 }
 
 impl Images {
-    pub(crate) fn new(engine: Engine, transfers: Transfers, events: Arc<EventLog>) -> Self {
-        Self { engine, transfers, events }
+    pub(crate) fn new(
+        engine: Engine,
+        transfers: Transfers,
+        events: Arc<EventLog>,
+        membership: Arc<Membership>,
+        copies: ImageCopies,
+    ) -> Self {
+        Self { engine, transfers, events, membership, copies }
     }
 
     /// Creates an image from the archive of a root file system.
@@ -102,8 +113,9 @@ impl Images {
         if let Some(image) = self.by_id(&asked.image) {
             // Other nodes fetch an image by its manifest, under any name.
             let name = image.references.first().map_or_else(|| format!("{}:latest", image.id.short()), ToString::to_string);
-            let reference = format!("{name}@{}", image.manifest);
-            return Ok(v1::ResolveImageResponse { reference, platforms: vec![image.platform.to_string()], ..Default::default() });
+            let reference = format!("{name}@{}", image.pinned_manifest());
+            let (platforms, is_local_build) = (vec![image.platform.to_string()], image.digests.is_empty());
+            return Ok(v1::ResolveImageResponse { reference, platforms, is_local_build, ..Default::default() });
         }
         let name: ImageName = asked.image.parse().map_err(bad_name)?;
         let resolved = self.transfers.resolve(&name, transfers::credentials(asked.credentials).as_ref()).await;
@@ -137,7 +149,8 @@ impl Images {
     /// from other nodes, or else from its registry. Concurrent calls for one image share one transfer. An empty `platform` is this host's.
     pub async fn ensure(&self, image: &str, platform: &str, credentials: Option<v1::RegistryCredentials>) -> Result<String, Failure> {
         let platform = self::platform(platform)?;
-        if self.engine.images().resolve_for(image, platform.as_ref()).is_ok() {
+        if let Ok(found) = self.engine.images().resolve_for(image, platform.as_ref()) {
+            self.record_task_use(&found).await;
             return Ok(image.to_owned());
         }
         let request = PullRequest {
@@ -240,15 +253,22 @@ impl Images {
         Ok(())
     }
 
-    /// Removes a name, and the image with its last name.
+    /// Removes a name, and the image with its last name. Without `force`, an image that a service needs and no registry has stays.
     pub async fn remove(&self, asked: v1::RemoveImageRequest) -> Result<v1::RemoveImageResponse, Failure> {
-        let removed = self.engine.remove_image(&asked.image, asked.force).await?;
+        let service = if asked.force { None } else { Box::pin(self.service_against_removal(&asked.image)).await? };
+        let (removed, warning) = match service {
+            Some(service) => {
+                let warning = format!("the image stays without a tag: service {service} needs it, and no registry has it");
+                (self.engine.untag_image(&asked.image).await?, warning)
+            }
+            None => (self.engine.remove_image(&asked.image, asked.force).await?, String::new()),
+        };
         self.tell_of_removed(&removed);
         let (untagged, deleted) = gone(&removed);
-        Ok(v1::RemoveImageResponse { untagged, deleted })
+        Ok(v1::RemoveImageResponse { untagged, deleted, warning })
     }
 
-    /// Removes unused images.
+    /// Removes the images that no container uses and no service needs.
     pub async fn prune(&self, asked: v1::PruneImagesRequest) -> Result<v1::PruneImagesResponse, Failure> {
         let label = |text: String| match text.split_once('=') {
             Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
@@ -259,12 +279,13 @@ impl Images {
             until_ms: Some(asked.until_ms).filter(|ms| *ms > 0),
             labels: asked.labels.into_iter().map(label).collect(),
             unwanted_labels: asked.unwanted_labels.into_iter().map(label).collect(),
+            ..PruneFilter::default()
         };
-        let pruned = self.engine.prune_images(filter).await?;
+        let (pruned, warning) = Box::pin(self.prune_unneeded(filter)).await?;
         self.tell_of_removed(&pruned.removed);
         self.events.tell("image", "prune", String::new(), [("reclaimed".to_owned(), pruned.reclaimed_bytes.to_string())]);
         let (untagged, deleted) = gone(&pruned.removed);
-        Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed_bytes: pruned.reclaimed_bytes })
+        Ok(v1::PruneImagesResponse { untagged, deleted, reclaimed_bytes: pruned.reclaimed_bytes, warning })
     }
 
     /// Records an event of the image that `id` names, with its labels among the attributes, as Docker does.

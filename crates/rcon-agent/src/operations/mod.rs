@@ -34,7 +34,7 @@ pub(crate) use containers::tasks::SERVICE_NAME_LABEL;
 pub use containers::tasks::{TaskContainer, TaskRun};
 pub use containers::{Containers, origin::Origin};
 pub use host_networks::HostNetworks;
-pub use images::Images;
+pub use images::{ImageCollection, Images};
 pub use membership::MembershipStatus;
 pub use networks::Networks;
 pub use rcon_engine::{FileOwner, WaitCondition};

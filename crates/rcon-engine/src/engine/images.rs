@@ -75,6 +75,15 @@ impl Engine {
         self.with_usage(move |images, usage| Ok(images.remove(&image, force, usage)?)).await
     }
 
+    /// Takes a name from an image, which stays after its last one.
+    ///
+    /// # Errors
+    /// As [`Engine::remove_image`].
+    pub async fn untag_image(&self, name: &str) -> Result<Removed, EngineError> {
+        let name = name.to_owned();
+        self.with_usage(move |images, usage| Ok(images.untag(&name, usage)?)).await
+    }
+
     /// Removes images that nobody needs.
     ///
     /// # Errors

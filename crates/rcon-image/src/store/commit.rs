@@ -93,7 +93,7 @@ impl ImageStore {
         layers.push(described(&report.media_type, &digest, bytes)?);
         let config = described("application/vnd.oci.image.config.v1+json", &id, text.len() as u64)?;
         let manifest = self.put(&pins, &document(&manifest(config, layers).map_err(spec_error)?)?)?;
-        let names = Names { references: reference.iter().cloned().collect(), digests: Vec::new() };
+        let names = Names { references: reference.iter().cloned().collect(), ..Names::default() };
         let published = self.publish(&pins, &manifest, names)?;
         Ok(Imported { id: published.image.id, reference, replaced: published.replaced.first().copied() })
     }

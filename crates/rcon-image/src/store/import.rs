@@ -64,7 +64,7 @@ impl ImageStore {
         let is_stored_as_it_came = self.compression_of(&blob.0)?.has_media_type();
         let made = self.make_image(&pins, blob, &defaults, request);
         let imported = made.and_then(|manifest| {
-            let names = Names { references: reference.iter().cloned().collect(), digests: Vec::new() };
+            let names = Names { references: reference.iter().cloned().collect(), ..Names::default() };
             let published = self.publish(&pins, &manifest, names)?;
             Ok(Imported { id: published.image.id, reference, replaced: published.replaced.first().copied() })
         });

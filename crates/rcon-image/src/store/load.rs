@@ -70,6 +70,9 @@ struct Loading<'store> {
 impl ImageStore {
     /// Brings the images of an archive (plain, gzip, zstd, bzip2 or xz). Of an image for several machines, the one for `platform` is taken.
     ///
+    /// An image of an OCI layout keeps its manifest. One that only `manifest.json` lists gets the blobs that this host has for its layers,
+    /// however the archive compresses them.
+    ///
     /// # Errors
     /// When the archive is bad or has no images, or the disk is full; no image is kept then that was not there.
     pub fn load(&self, input: &mut dyn Read, platform: &Platform) -> Result<Vec<Loaded>, ImageError> {
@@ -85,7 +88,7 @@ impl ImageStore {
         let mut loaded = Vec::new();
         for (id, (manifest, references)) in loading.found {
             let references: Vec<_> = references.into_iter().collect();
-            self.publish(&loading.pins, &manifest, Names { references: references.clone(), digests: Vec::new() })?;
+            self.publish(&loading.pins, &manifest, Names { references: references.clone(), ..Names::default() })?;
             loaded.push(Loaded { id, references });
         }
         Ok(loaded)
@@ -189,6 +192,8 @@ impl Loading<'_> {
         }
         let config = descriptor("application/vnd.oci.image.config.v1+json", &id, configuration.len() as u64).map_err(spec_error)?;
         let manifest = self.store.put(&self.pins, &document(&manifest(config, layers).map_err(spec_error)?)?)?;
+        // The archive has no manifest to be true to, and an image that is loaded again keeps its digest.
+        let manifest = self.store.stored_manifest(&self.pins, &id).unwrap_or(manifest);
         self.found.insert(id, (manifest, names.into_iter().collect()));
         Ok(())
     }
@@ -202,6 +207,13 @@ impl Loading<'_> {
             return Ok(known);
         }
         let file = self.archive.file(path)?;
+        let file_bytes = file.metadata().map_err(ImageError::io("stat", path))?.len();
+        // A blob of the same size is likely the same one. It is verified and stored as ever.
+        if let Some(stored) = diff_id.and_then(|diff_id| self.store.reusable_layer(&self.pins, diff_id, false))
+            && stored.size() != file_bytes
+        {
+            return Ok(stored);
+        }
         let compression = Compression::of(&file).map_err(ImageError::io("read", path))?;
         let (digest, bytes) =
             if compression.has_media_type() { self.take_file(&file, None)? } else { self.store.put_decompressed(&self.pins, &file)? };

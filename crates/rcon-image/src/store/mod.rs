@@ -11,7 +11,9 @@ mod layer_blobs;
 mod load;
 mod publish;
 mod remove;
+mod reuse;
 mod save;
+mod task_use;
 mod unindexed;
 
 use std::{
@@ -239,6 +241,8 @@ impl ImageStore {
             manifest: image.manifest,
             references: image.references.clone(),
             digests: image.digests.clone(),
+            aliases: image.aliases.clone(),
+            task_use_ms: image.task_use_ms,
         });
         let entries: Vec<IndexEntry> = whole.chain(self.damaged().iter().cloned()).collect();
         let next: BTreeSet<Digest> = entries.iter().map(|entry| entry.manifest).collect();
@@ -266,7 +270,7 @@ fn find(images: &BTreeMap<ImageId, Arc<Image>>, text: &str) -> Result<(Arc<Image
             Some(digest) => image.has_digest(name.reference.repository(), digest) || image.manifest == *digest,
             None => image.references.contains(&name.reference),
         });
-        if let Some(image) = found {
+        if let Some(image) = found.or_else(|| images.values().find(|image| name.digest.is_some_and(|pin| image.aliases.contains(&pin)))) {
             return Ok((image.clone(), Some(name.reference).filter(|_| name.digest.is_none())));
         }
     }
@@ -298,5 +302,7 @@ fn load_image(content: &ContentStore, layers: &LayerStore, entry: IndexEntry) ->
         layers: chain,
         size_bytes,
         created_ms: created_ms(&configuration),
+        aliases: entry.aliases,
+        task_use_ms: entry.task_use_ms,
     })
 }

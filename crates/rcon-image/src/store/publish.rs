@@ -17,7 +17,7 @@ use crate::{
     index::IndexEntry,
     pins::Pins,
     reference::{Reference, RepositoryDigest},
-    store::{ImageStore, load_image},
+    store::{ImageStore, load_image, reuse::aliases},
     unpack::UnpackError,
 };
 
@@ -28,6 +28,10 @@ pub struct Names {
     pub references: Vec<Reference>,
     /// Where it came from by digest.
     pub digests: Vec<RepositoryDigest>,
+    /// The manifest under which another node has it.
+    pub alias: Option<Digest>,
+    /// It was fetched for a service, and no user asked for it.
+    pub is_for_tasks: bool,
 }
 
 /// An image that is now to be seen.
@@ -93,7 +97,13 @@ impl ImageStore {
     /// All its blobs must be there and pinned. An image that is there already keeps the names that it has.
     pub(crate) fn publish(&self, pins: &Pins, manifest: &Digest, names: Names) -> Result<Published, ImageError> {
         self.unpack_layers(pins, manifest)?;
-        let entry = IndexEntry { manifest: self.whole_manifest(pins, manifest)?, references: names.references, digests: names.digests };
+        let entry = IndexEntry {
+            manifest: self.whole_manifest(pins, manifest)?,
+            references: names.references,
+            digests: names.digests,
+            aliases: Vec::new(),
+            task_use_ms: names.is_for_tasks.then(rcon_clock::now_ms),
+        };
         let mut image = load_image(&self.content, &self.layers, entry)?;
         let mut images = self.images();
         let mut next = images.clone();
@@ -105,7 +115,10 @@ impl ImageStore {
                 replaced.push(other.id);
             }
         }
+        let earlier = next.get(&image.id).into_iter().flat_map(|known| known.aliases.iter().copied().chain([known.manifest]));
+        image.aliases = aliases(earlier.chain(names.alias), image.manifest);
         if let Some(known) = next.get(&image.id) {
+            image.task_use_ms = known.task_use_ms.and(image.task_use_ms);
             image.references.extend(known.references.iter().cloned());
             image.digests.extend(known.digests.iter().filter(|digest| !image.digests.contains(digest)).cloned().collect::<Vec<_>>());
         }
@@ -122,6 +135,18 @@ impl ImageStore {
     /// # Errors
     /// When there is no such image, or the name is none.
     pub fn tag(&self, image: &str, name: &str) -> Result<Reference, ImageError> {
+        self.move_tag(image, name, false)
+    }
+
+    /// The same on behalf of a task: an image that is here only for services stays so.
+    ///
+    /// # Errors
+    /// As [`ImageStore::tag`].
+    pub fn tag_for_task(&self, image: &str, name: &str) -> Result<Reference, ImageError> {
+        self.move_tag(image, name, true)
+    }
+
+    fn move_tag(&self, image: &str, name: &str, is_for_task: bool) -> Result<Reference, ImageError> {
         let name: Reference = name.parse()?;
         if matches!(self.resolve(image), Err(ImageError::Unknown(_))) {
             self.reindex(image)?;
@@ -135,8 +160,9 @@ impl ImageStore {
                 references.push(name.clone());
                 references.sort();
             }
-            if references != other.references {
-                next.insert(*id, Arc::new(Image { references, ..(**other).clone() }));
+            let task_use_ms = other.task_use_ms.filter(|_| is_for_task || *id != image.id);
+            if references != other.references || task_use_ms != other.task_use_ms {
+                next.insert(*id, Arc::new(Image { references, task_use_ms, ..(**other).clone() }));
             }
         }
         self.save_index(&next)?;

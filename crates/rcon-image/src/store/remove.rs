@@ -45,6 +45,10 @@ pub struct PruneFilter {
     pub labels: Vec<(String, Option<String>)>,
     /// Only those with none of these.
     pub unwanted_labels: Vec<(String, Option<String>)>,
+    /// Only these: the images that no service was found to need. One that has arrived since is not among them.
+    pub only: Option<BTreeSet<ImageId>>,
+    /// Only those that are here for services alone, and that no task has used since, in ms since 1970.
+    pub task_use_until_ms: Option<u64>,
 }
 
 /// The outcome of a prune.
@@ -54,6 +58,8 @@ pub struct Pruned {
     pub removed: Removed,
     /// Bytes of blobs and of unpacked files that are gone.
     pub reclaimed_bytes: u64,
+    /// Images that stay only because [`PruneFilter::only`] does not have them.
+    pub spared: Vec<ImageId>,
 }
 
 /// What a collection of garbage removed.
@@ -74,6 +80,18 @@ impl ImageStore {
     /// # Errors
     /// When there is no such image, it is in use, or (without `force`) an id is given of an image with several names.
     pub fn remove(&self, text: &str, force: bool, usage: &Usage<'_>) -> Result<Removed, ImageError> {
+        self.remove_names(text, force, usage, true)
+    }
+
+    /// As [`ImageStore::remove`] without `force`, but the image stays after its last name.
+    ///
+    /// # Errors
+    /// Likewise.
+    pub fn untag(&self, text: &str, usage: &Usage<'_>) -> Result<Removed, ImageError> {
+        self.remove_names(text, false, usage, false)
+    }
+
+    fn remove_names(&self, text: &str, force: bool, usage: &Usage<'_>, may_delete: bool) -> Result<Removed, ImageError> {
         let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
         let mut images = self.images();
         let (image, name) = match find(&images, text) {
@@ -98,7 +116,7 @@ impl ImageStore {
         };
         let mut next = images.clone();
         let references: Vec<_> = image.references.iter().filter(|name| !untagged.contains(name)).cloned().collect();
-        let goes = references.is_empty() && users.is_empty();
+        let goes = may_delete && references.is_empty() && users.is_empty();
         if goes {
             next.remove(&image.id);
         } else {
@@ -123,7 +141,10 @@ impl ImageStore {
     pub fn prune(&self, filter: &PruneFilter, usage: &Usage<'_>) -> Result<Pruned, ImageError> {
         let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
         let mut images = self.images();
-        let goes = |image: &Image| filter.takes(image) && (usage.users)(&image.id).is_empty();
+        let is_unused = |image: &Image| filter.takes(image) && (usage.users)(&image.id).is_empty();
+        let is_allowed = |image: &Image| filter.only.as_ref().is_none_or(|only| only.contains(&image.id));
+        let goes = |image: &Image| is_allowed(image) && is_unused(image);
+        let spared = images.values().filter(|image| !is_allowed(image) && is_unused(image)).map(|image| image.id).collect();
         let (gone, next): (BTreeMap<_, _>, BTreeMap<_, _>) = images.clone().into_iter().partition(|(_, image)| goes(image));
         if !gone.is_empty() {
             self.save_index(&next)?;
@@ -134,7 +155,7 @@ impl ImageStore {
         let untagged = gone.values().flat_map(|image| image.references.clone()).collect();
         let images: Vec<ImageId> = gone.into_keys().collect();
         let deleted = images.iter().copied().chain(collected.layers).collect();
-        Ok(Pruned { removed: Removed { untagged, deleted, images }, reclaimed_bytes: collected.bytes })
+        Ok(Pruned { removed: Removed { untagged, deleted, images }, reclaimed_bytes: collected.bytes, spared })
     }
 
     /// Removes blobs and layers that no image refers to, but for the layers in `keep` (those that containers stand on).
@@ -180,6 +201,7 @@ impl ImageStore {
         let mut visited = BTreeSet::new();
         for image in images.values() {
             used_blobs.extend([image.id, image.manifest]);
+            used_blobs.extend(&image.aliases);
             // Indexes: other nodes need them to verify a pinned name.
             let mut documents = Vec::from_iter(image.digests.iter().map(|known| known.digest));
             while let Some(digest) = documents.pop() {
@@ -213,12 +235,15 @@ impl ImageStore {
 }
 
 impl PruneFilter {
-    fn takes(&self, image: &Image) -> bool {
+    /// Whether an image passes all conditions but `only`.
+    #[must_use]
+    pub fn takes(&self, image: &Image) -> bool {
         let labels = &image.defaults.labels;
         let has =
             |(key, value): &(String, Option<String>)| labels.get(key).is_some_and(|have| value.as_ref().is_none_or(|value| have == value));
         (self.all || image.references.is_empty())
             && self.until_ms.is_none_or(|until| image.created_ms < until)
+            && self.task_use_until_ms.is_none_or(|until| image.task_use_ms.is_some_and(|used| used <= until))
             && self.labels.iter().all(has)
             && !self.unwanted_labels.iter().any(has)
     }

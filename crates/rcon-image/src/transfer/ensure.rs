@@ -26,6 +26,8 @@ impl Transfers {
     /// Pulls an image unless this node has it. Concurrent calls with the same request share one pull and its error; only the call that
     /// pulled returns [`Pulled`]. If that call is cancelled, the next one resumes the transfer.
     ///
+    /// It is for tasks: collection by disk use may remove an image that came this way.
+    ///
     /// # Errors
     /// As [`Transfers::pull`].
     pub async fn ensure(&self, request: &PullRequest) -> Result<Option<Pulled>, Arc<ImageError>> {
@@ -45,7 +47,7 @@ impl Transfers {
         if let Some(error) = last_error.filter(|_| failed > failed_before) {
             return Err(error);
         }
-        self.pull(request, &Progress::default()).await.map(Some).map_err(|error| {
+        self.pull_for(request, &Progress::default(), true).await.map(Some).map_err(|error| {
             let error = Arc::new(error);
             *shared.failures() = (failed + 1, Some(error.clone()));
             error

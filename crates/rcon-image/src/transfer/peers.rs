@@ -44,6 +44,8 @@ pub struct PeerImage {
     pub manifest: Digest,
     /// Bytes of that.
     pub manifest_bytes: u64,
+    /// The manifest that services are pinned to: see [`crate::Image::pinned_manifest`].
+    pub pinned_manifest: Digest,
     /// Where registries have it, by digest.
     pub digests: Vec<RepositoryDigest>,
 }

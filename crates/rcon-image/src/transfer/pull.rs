@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::{
     digest::Digest,
-    documents::{LayerPlan, blobs, layer_plans, parse, parse_digest, read_configuration, read_manifest},
+    documents::{LayerPlan, blobs, parse, parse_digest, read_manifest},
     error::ImageError,
     image::Image,
     index_walk::{IndexWalk, names_index},
@@ -72,6 +72,13 @@ struct Found {
     digests: Vec<RepositoryDigest>,
 }
 
+impl Found {
+    /// What the name means on another node, if no registry knows the image by that.
+    fn alias(&self) -> Option<Digest> {
+        Some(self.digest).filter(|digest| !self.digests.iter().any(|known| known.digest == *digest))
+    }
+}
+
 impl Transfers {
     /// Brings an image and gives it its name. What is here already is not fetched again.
     ///
@@ -79,6 +86,27 @@ impl Transfers {
     /// When nobody has it, access is denied, its content is not what its digests promise, or the disk is full; what came stays for the
     /// next attempt, and nobody sees it.
     pub async fn pull(&self, request: &PullRequest, progress: &Progress) -> Result<Pulled, ImageError> {
+        self.pull_for(request, progress, false).await
+    }
+
+    /// Copies the image of a service from other nodes, whatever its platform is, unless this node has it. No registry is asked and no
+    /// tag is set. Returns whether it was copied.
+    ///
+    /// # Errors
+    /// When no node has it, or the disk is full.
+    pub async fn copy_from_nodes(&self, name: &ImageName) -> Result<bool, ImageError> {
+        let (inner, pins) = (&self.inner, Arc::new(self.inner.store.pins()));
+        if inner.store.resolve(&name.canonical()).is_ok() {
+            return Ok(false);
+        }
+        let found = inner.find_for(&pins, name, None, Reach::All).await.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
+        let manifest = inner.bring(&pins, &found, &Progress::default()).await?;
+        let names = Names { references: Vec::new(), alias: found.alias(), digests: found.digests, is_for_tasks: true };
+        let store = inner.store.clone();
+        blocking(move || store.publish(&pins, &manifest, names).map(|_| true)).await
+    }
+
+    pub(super) async fn pull_for(&self, request: &PullRequest, progress: &Progress, is_for_tasks: bool) -> Result<Pulled, ImageError> {
         let (inner, name) = (&self.inner, &request.name);
         let pins = Arc::new(inner.store.pins());
         let mut found = inner.find(&pins, request).await?;
@@ -98,7 +126,9 @@ impl Transfers {
         let names = Names {
             // A name that was pinned is no tag of its own, as with Docker.
             references: Vec::from_iter(Some(name.reference.clone()).filter(|_| name.digest.is_none())),
+            alias: found.alias(),
             digests: found.digests,
+            is_for_tasks,
         };
         let store = inner.store.clone();
         let (image, is_new) = blocking(move || {
@@ -156,7 +186,12 @@ impl Inner {
 
     /// Asks other nodes for a name's manifest.
     async fn find_on_nodes(&self, pins: &Arc<Pins>, request: &PullRequest, reach: Reach) -> Option<Found> {
-        let image = self.peers.get()?.image(&request.name, Some(&request.platform), reach).await?;
+        self.find_for(pins, &request.name, Some(&request.platform), reach).await
+    }
+
+    /// The same for one platform, or for any.
+    async fn find_for(&self, pins: &Arc<Pins>, name: &ImageName, platform: Option<&Platform>, reach: Reach) -> Option<Found> {
+        let image = self.peers.get()?.image(name, platform, reach).await?;
         let wanted = Wanted { digest: image.manifest, bytes: image.manifest_bytes };
         if wanted.bytes > DOCUMENT_BYTES {
             return None;
@@ -169,12 +204,12 @@ impl Inner {
         };
         match read {
             Ok(manifest) => {
-                let digest = request.name.digest.unwrap_or(wanted.digest);
-                let links = self.links(digest, &manifest, &request.platform).await?;
+                let digest = name.digest.unwrap_or(image.pinned_manifest);
+                let links = self.links(digest, &manifest, &platform.cloned().unwrap_or_else(Platform::host)).await?;
                 Some(Found { registry: None, fallback: Some(0), digest, manifest: manifest.into(), links, digests: image.digests })
             }
             Err(error) => {
-                tracing::warn!(image = %request.name, %error, "a node has an image but does not serve it");
+                tracing::warn!(image = %name, %error, "a node has an image but does not serve it");
                 None
             }
         }
@@ -269,10 +304,13 @@ impl Inner {
         }
         self.fetch(pins, found.registry.as_ref(), configuration, &Progress::default()).await?;
         let (store, ours, bytes, links) = (self.store.clone(), pins.clone(), found.manifest.clone(), found.links.clone());
-        let layers = blocking(move || {
+        // An image of a registry keeps its manifest, and with it its digest in a push.
+        let may_reuse = found.digests.is_empty();
+        let (digest, layers) = blocking(move || {
             store.put(&ours, &bytes)?;
             links.iter().try_for_each(|link| store.put(&ours, link).map(drop))?;
-            layer_plans(&manifest, &read_configuration(store.content(), &configuration.digest)?)
+            let digest = if may_reuse { store.with_stored_layers(&ours, &digest)? } else { digest };
+            Ok((digest, store.plan_layers(&digest)?))
         })
         .await?;
         let count = layers.len().max(1);

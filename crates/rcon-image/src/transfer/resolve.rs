@@ -123,10 +123,10 @@ impl Inner {
 
     async fn cluster_image(&self, name: &ImageName) -> Option<ClusterImage> {
         if let Ok(image) = self.store.resolve(&name.canonical()) {
-            return Some(ClusterImage::new(name, image.manifest, &image.digests));
+            return Some(ClusterImage::new(name, image.pinned_manifest(), &image.digests));
         }
         let image = timeout(RESOLVE_PEERS, self.peers.get()?.image(name, None, Reach::All)).await.ok()??;
-        Some(ClusterImage::new(name, image.manifest, &image.digests))
+        Some(ClusterImage::new(name, image.pinned_manifest, &image.digests))
     }
 
     async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {

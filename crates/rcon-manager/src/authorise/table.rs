@@ -173,6 +173,10 @@ pub const GET_CERTIFICATES: Rule = rule("NodeSession", "GetCertificates", MEMBER
 pub const READ_CLUSTER_AS_NODE: Rule = rule("NodeSession", "ReadCluster", MEMBERS);
 /// Stores which volumes the calling node has.
 pub const REPORT_VOLUMES: Rule = rule("NodeSession", "ReportVolumes", MEMBERS);
+/// Says which of the caller's images services need.
+pub const FIND_NEEDED_IMAGES: Rule = rule("NodeSession", "FindNeededImages", MEMBERS);
+/// Lists the pinned images of all services.
+pub const LIST_SERVICE_IMAGES: Rule = rule("NodeSession", "ListServiceImages", MANAGERS);
 /// What a manager hears, to the leader.
 pub const REPORT_SESSIONS: Rule = rule("SessionReports", "Report", CONSENSUS);
 /// What all managers hear, from the leader.
@@ -242,6 +246,8 @@ pub const TABLE: &[Rule] = &[
     GET_CERTIFICATES,
     READ_CLUSTER_AS_NODE,
     REPORT_VOLUMES,
+    FIND_NEEDED_IMAGES,
+    LIST_SERVICE_IMAGES,
     REPORT_SESSIONS,
     COLLECT_SESSIONS,
     COLLECT_TASKS,

@@ -66,6 +66,8 @@ const EXPECTED: &str = "
     NodeSession.GetCertificates     - x x x - - - - - -
     NodeSession.ReadCluster         - x x x - - - - - -
     NodeSession.ReportVolumes       - x x x - - - - - -
+    NodeSession.FindNeededImages    - x x x - - - - - -
+    NodeSession.ListServiceImages   - x - - - - - - - -
     SessionReports.Report           - x x - - - - - - -
     SessionReports.Collect          - x - - - - - - - -
     SessionReports.CollectTasks     - x - - - - - - - -

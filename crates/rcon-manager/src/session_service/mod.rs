@@ -3,6 +3,7 @@
 mod certificates;
 mod endpoints;
 mod flush;
+mod images;
 mod logins;
 mod secrets;
 mod stream;
@@ -133,6 +134,24 @@ impl NodeSession for SessionService {
         let at = self.gate.admit(&table::REPORT_VOLUMES, &request).await?;
         let node = at.caller.node().map_err(refused)?;
         reply(volumes::report(&at.shared, node, request.into_inner()).await)
+    }
+
+    async fn find_needed_images(
+        &self,
+        request: Request<v1::FindNeededImagesRequest>,
+    ) -> Result<Response<v1::FindNeededImagesResponse>, Status> {
+        let at = self.gate.admit(&table::FIND_NEEDED_IMAGES, &request).await?;
+        Ok(Response::new(images::find_needed(&at.shared, request.into_inner()).await))
+    }
+
+    type ListServiceImagesStream = Batches<v1::ListServiceImagesResponse>;
+
+    async fn list_service_images(
+        &self,
+        request: Request<v1::ListServiceImagesRequest>,
+    ) -> Result<Response<Self::ListServiceImagesStream>, Status> {
+        let at = self.gate.admit(&table::LIST_SERVICE_IMAGES, &request).await?;
+        batches::respond(Ok(images::pinned(&at.shared.replica.state())))
     }
 
     type StreamMembersStream = Batches<v1::ListMembersResponse>;

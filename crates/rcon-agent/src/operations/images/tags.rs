@@ -39,7 +39,7 @@ impl Images {
         self.ask(move |images| {
             let id = images.resolve(&pinned)?.id;
             if !images.resolve(&tag).is_ok_and(|image| image.id == id) {
-                images.tag(&pinned, &tag)?;
+                images.tag_for_task(&pinned, &tag)?;
             }
             Ok(())
         })

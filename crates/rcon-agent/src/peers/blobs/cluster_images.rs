@@ -172,7 +172,8 @@ impl ClusterImages {
 
     async fn find_image(&self, name: &ImageName, platform: Option<&Platform>, reach: Reach) -> Option<PeerImage> {
         let (own, others) = self.others().await?;
-        let wanted = v1::FindImageRequest { image: name.canonical(), platform: platform.map(ToString::to_string).unwrap_or_default() };
+        let platform = platform.map(ToString::to_string).unwrap_or_default();
+        let wanted = v1::FindImageRequest { image: name.canonical(), platform, accepts_alias: true };
         let (first, mut rest) = self.candidates(&wanted.image, others);
         let found = self.ask_for_image(first, &wanted).await;
         if found.is_some() || reach == Reach::Few {
@@ -211,8 +212,10 @@ impl ClusterImages {
         for (node, _) in found.iter().filter(|(_, found)| found.manifest == newest.manifest).take(SOURCES_PER_IMAGE) {
             lock(&self.sources).add(*node);
         }
+        let manifest = Digest::from_bytes(newest.manifest[..].try_into().ok()?);
         Some(PeerImage {
-            manifest: Digest::from_bytes(newest.manifest[..].try_into().ok()?),
+            manifest,
+            pinned_manifest: newest.pinned_manifest[..].try_into().map_or(manifest, Digest::from_bytes),
             manifest_bytes: newest.manifest_bytes,
             digests: newest.digests.iter().filter_map(|digest| digest.parse().ok()).collect(),
         })

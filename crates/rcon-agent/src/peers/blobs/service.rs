@@ -85,10 +85,17 @@ impl Blobs for BlobsService {
             if platform.is_some_and(|wanted| wanted.architecture() != image.platform.architecture()) {
                 return None;
             }
+            // An older node would fetch the image, and then not find it by the digest of its task.
+            let pin = asked.image.parse::<rcon_image::ImageName>().ok().and_then(|name| name.digest);
+            let is_alias = |pin: Digest| pin != image.manifest && !image.digests.iter().any(|known| known.digest == pin);
+            if pin.is_some_and(is_alias) && !asked.accepts_alias {
+                return None;
+            }
             let manifest_bytes = store.content().size(&image.manifest).ok()?;
             Some(v1::FindImageResponse {
                 manifest: image.manifest.to_bytes().to_vec().into(),
                 manifest_bytes,
+                pinned_manifest: image.pinned_manifest().to_bytes().to_vec().into(),
                 created_ms: image.created_ms,
                 digests: image.digests.iter().map(|digest| digest.canonical()).collect(),
             })

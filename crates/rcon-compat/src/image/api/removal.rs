@@ -82,7 +82,10 @@ mod tests {
     #[test]
     fn digests_go_with_the_last_tag_of_their_repository() {
         let stale = |references: &[&str], deleted: &[String]| {
-            stale_digests(&image(references), &v1::RemoveImageResponse { untagged: vec!["web:1".into()], deleted: deleted.into() })
+            stale_digests(
+                &image(references),
+                &v1::RemoveImageResponse { untagged: vec!["web:1".into()], deleted: deleted.into(), ..Default::default() },
+            )
         };
         assert_eq!(stale(&["web:1", "db:1"], &[]), ["web@sha256:1"]);
         assert_eq!(stale(&["web:1"], &["sha256:abcdef".into()]).len(), 2);

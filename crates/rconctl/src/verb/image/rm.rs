@@ -15,7 +15,7 @@ pub struct Args {
     /// Names or ids
     #[arg(required = true)]
     images: Vec<String>,
-    /// Remove an image even if a stopped container uses it, and ignore one that does not exist
+    /// Remove an image even if a stopped container or a service uses it, and ignore one that does not exist
     #[arg(short, long)]
     force: bool,
     /// Accepted for compatibility: images have no parents in rcon
@@ -34,6 +34,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
             return unless_missing(Err(report), args.force);
         }
         let removed = answer(agent.images().remove(v1::RemoveImageRequest { image, force: args.force })).await.map(|removed| {
+            if !removed.warning.is_empty() {
+                crate::output::warnings(std::slice::from_ref(&removed.warning));
+            }
             let untagged = removed.untagged.iter().map(|reference| format!("Untagged: {reference}"));
             untagged.chain(removed.deleted.iter().map(|id| format!("Deleted: {id}"))).collect::<Vec<_>>().join("\n")
         });

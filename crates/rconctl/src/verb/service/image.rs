@@ -54,6 +54,23 @@ impl Image {
         self.warning.as_deref().map_or("", |warning| warning.rsplit_once("; ").map_or(warning, |(error, _)| error))
     }
 
+    /// Copies it to the managers if no registry has it. Call this before a service is written with it, and not in a dry run.
+    ///
+    /// A failure is printed as a warning: the service can run from the copies that exist, and the managers keep trying.
+    pub async fn replicate(&self, agent: &Agent) {
+        if !self.is_local_build || !self.reference.contains('@') {
+            return;
+        }
+        let warning = match answer(agent.images().replicate(v1::PinnedImage { image: self.reference.clone() })).await {
+            Ok(replicated) => replicated.warning,
+            Err(report) if report.kind() == FailureKind::Unimplemented => return,
+            Err(report) => format!("image {} was not copied to the managers: {}", self.reference, report.summary()),
+        };
+        if !warning.is_empty() {
+            warnings(&[printable(&warning)]);
+        }
+    }
+
     /// Makes it the image of a service.
     pub fn apply(&self, spec: &mut v1::ServiceSpec) {
         let task = spec.task.get_or_insert_default();
@@ -63,10 +80,12 @@ impl Image {
 }
 
 impl ImageFlags {
-    /// The image with its digest; without one if that is not wanted or cannot be found. Prints its warning.
+    /// The image with its digest; without one if that is not wanted or cannot be found. Prints its warning, and copies an image
+    /// that no registry has to the managers.
     pub async fn resolve(&self, agent: &Agent, image: &str) -> Result<Image, Report> {
         let found = self.look_up(agent, image).await?;
         warnings(found.warning.as_slice());
+        found.replicate(agent).await;
         Ok(found)
     }
 
@@ -80,6 +99,7 @@ impl ImageFlags {
             return Err(failure.into());
         }
         warnings(found.warning.as_slice());
+        found.replicate(agent).await;
         Ok(found)
     }
 
