@@ -22,7 +22,19 @@ const PROTOS: [&str; 6] = [
 ];
 
 /// What a manager may call. A worker may call none of these files' methods.
-const FOR_MANAGERS: [&str; 7] = ["Containers/", "PortForward/", "Files/", "DiskUsage/", "NodeVolumes/", "Images/Inspect", "Images/Pull"];
+const FOR_MANAGERS: [&str; 11] = [
+    "Containers/",
+    "PortForward/",
+    "Files/",
+    "DiskUsage/",
+    "NodeVolumes/",
+    "Images/Inspect",
+    "Images/Pull",
+    "Images/KeepCopy",
+    "Images/StreamList",
+    "Images/StreamPrune",
+    "NodePrune/",
+];
 
 /// Each as `Service/Method`.
 fn methods() -> Vec<String> {

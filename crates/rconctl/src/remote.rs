@@ -63,6 +63,23 @@ impl<A: Args> OnNode<A> {
     }
 }
 
+// As `OnNode`, for a verb that names no container.
+#[derive(Debug, Args)]
+pub struct ForNode<A: Args> {
+    #[command(flatten)]
+    verb: A,
+    /// Act on this node of the cluster (from a manager)
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+impl<A: Args> ForNode<A> {
+    /// Runs a verb on the node.
+    pub async fn run(self, agent: &Agent, verb: impl AsyncFnOnce(A, &Agent) -> Outcome) -> Outcome {
+        OnNode { verb: self.verb, node: self.node }.run(agent, verb).await
+    }
+}
+
 /// The node and the name in `NODE/NAME`. Docker's `/NAME` has no node.
 pub fn split(reference: &str) -> Option<(&str, &str)> {
     reference.split_once('/').filter(|(node, _)| !node.is_empty())

@@ -6,6 +6,7 @@ mod forwarding;
 mod images;
 mod monitoring;
 mod networks;
+mod node_prune;
 mod node_volumes;
 mod port_forward;
 mod remote;
@@ -21,8 +22,8 @@ use rcon_rpc::{
     v1::{
         containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
         host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
-        networks_server::NetworksServer, node_volumes_server::NodeVolumesServer, port_forward_server::PortForwardServer,
-        swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
+        networks_server::NetworksServer, node_prune_server::NodePruneServer, node_volumes_server::NodeVolumesServer,
+        port_forward_server::PortForwardServer, swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
     },
 };
 
@@ -37,6 +38,7 @@ pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers:
     let Operations { containers, images, volumes, networks, system } = operations.clone();
     Routes::new(SystemServer::new(system::SystemService(system.clone())))
         .add_service(Forwarding::new(DiskUsageServer::new(system::SystemService(system)), &peers))
+        .add_service(Forwarding::new(NodePruneServer::new(node_prune::NodePruneService(operations.clone())), &peers))
         .add_service(SwarmServer::new(swarm::SwarmService::new(membership)))
         .add_service(Forwarding::new(ImagesServer::new(images::ImagesService(images)), &peers))
         .add_service(VolumesServer::new(volumes::VolumesService(volumes)))

@@ -1,4 +1,4 @@
-//! What a node serves to managers on its control port: its containers, their files, and as much of its images as `run` needs.
+//! What a node serves to managers on its control port: its containers, their files, and the calls that fetch, list and prune its images.
 
 use std::{
     convert::Infallible,
@@ -30,6 +30,7 @@ use rcon_rpc::{
         images_server::ImagesServer,
         monitoring_server::MonitoringServer,
         node_proxy_server::{NodeProxy, NodeProxyServer},
+        node_prune_server::NodePruneServer,
         port_forward_server::PortForwardServer,
         reverse_dial_server::{ReverseDial, ReverseDialServer},
     },
@@ -38,7 +39,7 @@ use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tracing::info;
 
 use super::{
-    containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService,
+    containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService, node_prune::NodePruneService,
     port_forward::PortForwardService, system::SystemService,
 };
 use crate::{
@@ -55,14 +56,18 @@ pub const PRIVILEGE: &str = "access the containers";
 const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";
 
 /// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
-const FOR_MANAGERS: [&str; 7] = [
+const FOR_MANAGERS: [&str; 11] = [
     SAMPLE,
     "/rcon.v1.Containers/",
     "/rcon.v1.Files/",
     "/rcon.v1.PortForward/",
     "/rcon.v1.DiskUsage/",
     "/rcon.v1.Images/Inspect",
+    "/rcon.v1.Images/KeepCopy",
     "/rcon.v1.Images/Pull",
+    "/rcon.v1.Images/StreamList",
+    "/rcon.v1.Images/StreamPrune",
+    "/rcon.v1.NodePrune/",
 ];
 
 type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
@@ -88,6 +93,7 @@ impl NodeContainersService {
             .add_service(Named::<DiskUsageServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<MonitoringServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<PortForwardServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<NodePruneServer<()>>(self.clone(), PhantomData))
             .add_service(NodeProxyServer::new(self.clone()))
             .add_service(ReverseDialServer::new(self.clone()))
             .add_service(self)
@@ -98,6 +104,7 @@ impl NodeContainersService {
             .add_service(FilesServer::new(FilesService(operations.containers.clone())))
             .add_service(PortForwardServer::new(PortForwardService(operations.containers.clone())))
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
+            .add_service(NodePruneServer::new(NodePruneService(operations.clone())))
             .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.

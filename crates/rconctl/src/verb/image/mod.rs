@@ -20,14 +20,14 @@ use clap::Subcommand;
 pub use progress::To;
 pub use pull::{Wanted, pull_image};
 
-use crate::{connect::Agent, remote::OnNode, report::Outcome, verb::build::command as build};
+use crate::{connect::Agent, remote::ForNode, report::Outcome, verb::build::command as build};
 
 /// The verbs of `rconctl image`.
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Image {
     /// Build an image from a Dockerfile
-    Build(Box<OnNode<build::Args>>),
+    Build(Box<ForNode<build::Args>>),
     /// Show the history of an image
     History(history::Args),
     /// Create an image from a root file system in a tar archive
@@ -38,9 +38,9 @@ pub enum Image {
     Load(load::Args),
     /// List images
     #[command(alias = "list")]
-    Ls(ls::Args),
+    Ls(ForNode<ls::Args>),
     /// Remove unused images
-    Prune(prune::Args),
+    Prune(ForNode<prune::Args>),
     /// Download an image from a registry
     Pull(pull::Args),
     /// Upload an image to a registry
@@ -59,11 +59,11 @@ pub enum Image {
 #[command(defer = true)]
 pub enum Short {
     /// Build an image from a Dockerfile
-    Build(Box<OnNode<build::Args>>),
+    Build(Box<ForNode<build::Args>>),
     /// Show the history of an image
     History(history::Args),
     /// List images
-    Images(ls::Args),
+    Images(ForNode<ls::Args>),
     /// Create an image from a root file system in a tar archive
     Import(import::Args),
     /// Load images from an archive
@@ -89,8 +89,8 @@ impl Image {
             Self::Import(args) => import::run(args, agent).await,
             Self::Inspect(args) => inspect::run(args, agent).await,
             Self::Load(args) => load::run(args, agent).await,
-            Self::Ls(args) => ls::run(args, agent).await,
-            Self::Prune(args) => prune::run(args, agent).await,
+            Self::Ls(args) => args.run(agent, ls::run).await,
+            Self::Prune(args) => args.run(agent, prune::run).await,
             Self::Pull(args) => pull::run(args, agent).await,
             Self::Push(args) => push::run(args, agent).await,
             Self::Rm(args) => rm::run(args, agent).await,

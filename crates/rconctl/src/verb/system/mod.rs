@@ -10,14 +10,14 @@ pub mod version;
 
 use clap::Subcommand;
 
-use crate::{connect::Agent, report::Outcome};
+use crate::{connect::Agent, remote::ForNode, report::Outcome};
 
 /// The verbs of `rconctl system`.
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum System {
     /// Show the disk usage of images, containers and volumes
-    Df(df::Args),
+    Df(ForNode<df::Args>),
     /// Stream events from the daemon
     Events(events::Args),
     /// Show information on the daemon, its host and its cluster
@@ -25,7 +25,7 @@ pub enum System {
     /// Change the daemon's log level until it restarts
     LogFilter(log_filter::Args),
     /// Remove stopped containers and unused networks and images
-    Prune(prune::Args),
+    Prune(ForNode<prune::Args>),
     /// Connect standard input and output to the daemon's socket, for ssh
     #[command(hide = true, after_help = "Example: ssh HOST rconctl system dial-stdio")]
     DialStdio,
@@ -35,11 +35,11 @@ impl System {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
-            Self::Df(args) => df::run(args, agent).await,
+            Self::Df(args) => args.run(agent, df::run).await,
             Self::Events(args) => events::run(args, agent).await,
             Self::Info(args) => info::run(args, agent).await,
             Self::LogFilter(args) => log_filter::run(args, agent).await,
-            Self::Prune(args) => prune::run(args, agent).await,
+            Self::Prune(args) => args.run(agent, prune::run).await,
             Self::DialStdio => unreachable!("it runs before an agent is chosen"),
         }
     }

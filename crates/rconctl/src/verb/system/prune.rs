@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Args as ClapArgs;
 use rcon_compat::prune;
 use rcon_proto::v1;
+use rcon_rpc::{batches::collect, v1::node_prune_client::NodePruneClient};
 use rcon_types::ByteSize;
 
 use crate::{
@@ -52,13 +53,23 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     }
     let (filters, now_ms) = (clock::with_absolute_times(&args.filter)?, clock::now_ms());
     let (networks, asked) = (prune::networks(&filters, now_ms)?, prune::images(args.all, &filters, now_ms)?);
+    // The daemon ignores the node in calls to `Volumes` and `HostNetworks`, and would prune its own host.
+    let mut node = agent.is_forwarded().then(|| NodePruneClient::new(agent.channel()));
     let (mut reclaimed, code) = remove_ended(filters, agent).await?;
     if args.volumes {
-        let pruned = listing::prune_volumes(agent, v1::PruneVolumesRequest { all: false, filters: args.filter.clone() }).await?;
+        let request = v1::PruneVolumesRequest { all: false, filters: args.filter.clone() };
+        let pruned = match &mut node {
+            Some(node) => collect(node.volumes(request)).await?,
+            None => listing::prune_volumes(agent, request).await?,
+        };
         tell("Volumes", &pruned.removed)?;
         reclaimed += pruned.reclaimed_bytes;
     }
-    tell("Networks", &answer(agent.host_networks().prune(networks)).await?.removed)?;
+    let pruned = match &mut node {
+        Some(node) => answer(node.networks(networks)).await?,
+        None => answer(agent.host_networks().prune(networks)).await?,
+    };
+    tell("Networks", &pruned.removed)?;
     let pruned = listing::prune_images(agent, asked).await?;
     let untagged = pruned.untagged.iter().map(|reference| format!("untagged: {reference}"));
     tell("Images", &untagged.chain(pruned.deleted.iter().map(|id| format!("deleted: {id}"))).collect::<Vec<_>>())?;

@@ -1,0 +1,27 @@
+//! The service `NodePrune`.
+
+use rcon_proto::v1;
+use rcon_rpc::{
+    batches,
+    tonic::{self, Request},
+    v1::node_prune_server::NodePrune,
+};
+
+use super::wire::{Replies, Reply, reply};
+use crate::operations::Operations;
+
+/// The prunes of `Volumes` and `HostNetworks`, in a service that managers forward.
+pub struct NodePruneService(pub Operations);
+
+#[tonic::async_trait]
+impl NodePrune for NodePruneService {
+    type VolumesStream = Replies<v1::PruneVolumesResponse>;
+
+    async fn volumes(&self, request: Request<v1::PruneVolumesRequest>) -> Reply<Self::VolumesStream> {
+        batches::respond(self.0.volumes.prune(request.into_inner()).await)
+    }
+
+    async fn networks(&self, request: Request<v1::PruneHostNetworksRequest>) -> Reply<v1::PruneHostNetworksResponse> {
+        reply(self.0.networks.host.prune(&request.into_inner()).await)
+    }
+}
