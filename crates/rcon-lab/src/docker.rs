@@ -16,6 +16,8 @@ const READY: Duration = Duration::from_secs(30);
 /// What an engine without networks of its own is started with.
 const WITHOUT_NETWORKS: [&str; 3] = ["--bridge", "none", "--iptables=false"];
 
+const INSECURE_REGISTRY: &str = "--insecure-registry";
+
 /// An engine. Its files are in the lab's directory, and go with it; the engine ends when this is dropped.
 #[derive(Debug)]
 pub struct DockerEngine {
@@ -33,6 +35,11 @@ impl DockerEngine {
     /// The same as people have it, with a bridge, ports and a firewall: the host's own from then on.
     pub fn start_with_networks(lab: &Lab, host: &str) -> Result<Option<Self>, LabError> {
         Self::start_with(lab, host, &[])
+    }
+
+    /// Starts one with networks that pulls from a registry without TLS at `HOST:PORT`, also for the tasks of a swarm.
+    pub fn start_with_registry(lab: &Lab, host: &str, registry: &str) -> Result<Option<Self>, LabError> {
+        Self::start_with(lab, host, &[INSECURE_REGISTRY, registry])
     }
 
     /// Starts one without networks of its own that reads the CDI specifications of `directory` only; none where it is older than 28.
@@ -62,7 +69,9 @@ impl DockerEngine {
         command.arg("--config-file").arg(&config).args(["--data-root", &format!("{place}/root"), "--exec-root", &format!("{place}/exec")]);
         command.args(["-H", &format!("unix://{place}/docker.sock"), "-p", &format!("{place}/pid")]);
         // Else Swarm asks Docker Hub before each task, and the time-out of that would be measured.
-        command.env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
+        if !options.contains(&INSECURE_REGISTRY) {
+            command.env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
+        }
         command.args(options).stdin(Stdio::null()).stdout(output).stderr(errors);
         let process = command.spawn().map_err(|source| LabError::Spawn { command: "dockerd".to_owned(), source })?;
         let mut engine = Self { process, client: format!("docker -H unix://{place}/docker.sock"), socket: directory.join("docker.sock") };

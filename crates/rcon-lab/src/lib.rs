@@ -22,6 +22,7 @@ mod daemon;
 pub mod debian;
 mod disk;
 mod docker;
+pub mod dockerfiles;
 mod errand;
 mod error;
 mod faults;

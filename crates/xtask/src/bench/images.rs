@@ -29,7 +29,7 @@ const DEADLINE: Duration = Duration::from_secs(300);
 const READY: Duration = Duration::from_secs(30);
 
 /// A server on the host; ended when dropped.
-struct Server(Child);
+pub struct Server(pub Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
@@ -42,7 +42,7 @@ impl Drop for Server {
 /// Measures on one host that is in no cluster.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     let site = Site::hosts(1)?;
-    let _registry = Server(registry(&site)?);
+    let _registry = Server(registry(&site, REGISTRY)?);
     let files = effort.of(FILES, FILES / 20);
     push(&site, files)?;
     let engines = Engine::all_on(&site, "h1", "h1")?;
@@ -57,24 +57,25 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     Ok(vec![row(("image.pull", &what, "s"), &all, &runs, |ms| ms / 1e3)])
 }
 
-fn listens(site: &Site) -> Result<Option<()>, rcon_lab::LabError> {
-    let connect = format!(": < /dev/tcp/{}", REGISTRY.replace(':', "/"));
+fn listens(site: &Site, address: &str) -> Result<Option<()>, rcon_lab::LabError> {
+    let connect = format!(": < /dev/tcp/{}", address.replace(':', "/"));
     Ok(site.lab.run("h1", &["bash", "-c", &connect])?.status.success().then_some(()))
 }
 
-fn registry(site: &Site) -> anyhow::Result<Child> {
+/// Starts a registry without TLS at an address of h1.
+pub fn registry(site: &Site, address: &str) -> anyhow::Result<Child> {
     let directory = site.lab.directory().join("registry");
     fs::create_dir_all(&directory)?;
     let config = directory.join("config.yml");
     let data = directory.join("data");
     fs::write(
         &config,
-        format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: {REGISTRY}}}\n", data.display()),
+        format!("version: 0.1\nstorage: {{filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: {address}}}\n", data.display()),
     )?;
     let mut command = site.lab.command("h1", "docker-registry")?;
     command.arg("serve").arg(&config).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let child = command.spawn().context("Debian's docker-registry is needed")?;
-    wait::until("the registry answers", READY, || listens(site))?;
+    wait::until("the registry answers", READY, || listens(site, address))?;
     Ok(child)
 }
 

@@ -5,6 +5,7 @@
 
 mod api;
 mod attach;
+mod build;
 mod contest;
 mod crowd;
 mod engine;
@@ -102,6 +103,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "services.scheduling", run: services::scheduling },
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
+    Bench { name: "build", run: build::run },
     Bench { name: "api", run: api::run },
     Bench { name: "https.cpu", run: https::cost },
     Bench { name: "https.failed", run: https::changes },
