@@ -29,11 +29,8 @@ services:
     deploy: *rolling
 
   app:
-    image: busybox:1.37
-    command: httpd -f -p 8000 -h /www
-    user: nobody
+    build: ./app
     init: true
-    configs: [{source: app, target: /www/cgi-bin/shop, mode: 0555}]
     networks: [front, back]
     healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1:8000/cgi-bin/shop/health"}
     depends_on: {redis: {condition: service_healthy}}
@@ -84,5 +81,4 @@ secrets:
 
 configs:
   site: {file: ./nginx.conf}
-  app: {file: ./app.sh}
   worker: {file: ./worker.sh}

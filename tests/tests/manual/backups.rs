@@ -34,7 +34,7 @@ fn cluster_with_s3() -> Option<Cluster> {
     let on_h1 = |line: &str| script::shell(&cluster, "h1", line);
     on_h1(&format!("HOME=$PWD {MINIO_SETTINGS} setsid {} server --address 10.99.0.11:9000 s3 >minio.log 2>&1 &", minio.display())).unwrap();
     let example = fs::canonicalize(REPOSITORY).unwrap().join("deploy/shop");
-    on_h1(&format!("cp {}/* . && echo secret >db_password && echo 'BACKUP_SCHEDULE=* * * * *' >.env", example.display())).unwrap();
+    on_h1(&format!("cp -r {}/* . && echo secret >db_password && echo 'BACKUP_SCHEDULE=* * * * *' >.env", example.display())).unwrap();
     on_h1("rconctl node update --availability pause h1 && rconctl node update --availability pause h3").unwrap();
 
     thread::scope(|scope| {
