@@ -48,8 +48,7 @@ impl Images {
     }
 
     async fn collect(&self, data_dir: &Path, settings: ImageCollection) -> Result<(), Failure> {
-        let used = || used_percent(data_dir).map_err(|error| Failure::from_error(FailureKind::Internal, &error));
-        if used()? <= settings.high_percent {
+        if !DiskUse::of(data_dir)?.exceeds(settings.high_percent) {
             return Ok(());
         }
         let until_ms = now_ms().saturating_sub(u64::try_from(settings.min_age.as_millis()).unwrap_or(u64::MAX));
@@ -59,15 +58,17 @@ impl Images {
         candidates.sort_by_key(|image| image.task_use_ms);
         let needed = self.needed(&candidates).await?;
         candidates.retain(|image| !needed.contains_key(&image.id));
+        let mut disk = DiskUse::of(data_dir)?;
         for image in candidates {
-            let used_percent = used()?;
-            if used_percent <= settings.low_percent {
+            if !disk.exceeds(settings.low_percent) {
                 break;
             }
             // The store applies the filter again under its lock: a user may have tagged the image meanwhile.
             let pruned = self.engine.prune_images(PruneFilter { only: Some([image.id].into()), ..filter.clone() }).await?;
+            // Most file systems report freed blocks only after their next commit.
+            disk = DiskUse { bytes: disk.bytes.after_freeing(pruned.reclaimed_bytes), ..DiskUse::of(data_dir)? };
             if !pruned.removed.images.is_empty() {
-                info!(image = %image.id, used_percent, reclaimed_bytes = pruned.reclaimed_bytes, "removed an old image of tasks");
+                info!(image = %image.id, reclaimed_bytes = pruned.reclaimed_bytes, "removed an old image of tasks");
                 self.tell_of_removed(&pruned.removed);
             }
         }
@@ -85,16 +86,42 @@ impl Images {
     }
 }
 
-fn used_percent(path: &Path) -> io::Result<u8> {
-    let disk = rustix::fs::statvfs(path)?;
-    Ok(percent(disk.f_blocks.saturating_sub(disk.f_bfree), disk.f_bavail)
-        .max(percent(disk.f_files.saturating_sub(disk.f_ffree), disk.f_favail)))
+/// The use of a file system. As with `df`, what is reserved for root counts neither as used nor as available.
+#[derive(Debug, Clone, Copy)]
+struct DiskUse {
+    bytes: Count,
+    inodes: Count,
 }
 
-/// As `df` has it: rounded up, and without what is reserved for root. 0 for a file system that has no such count.
-fn percent(used: u64, available: u64) -> u8 {
-    let total = (u128::from(used) + u128::from(available)).max(1);
-    u8::try_from((u128::from(used) * 100).div_ceil(total)).unwrap_or(100)
+#[derive(Debug, Clone, Copy)]
+struct Count {
+    used: u64,
+    available: u64,
+}
+
+impl DiskUse {
+    fn of(path: &Path) -> Result<Self, Failure> {
+        let disk = rustix::fs::statvfs(path).map_err(|error| Failure::from_error(FailureKind::Internal, &io::Error::from(error)))?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Ok(Self {
+            bytes: Count { used: bytes(disk.f_blocks.saturating_sub(disk.f_bfree)), available: bytes(disk.f_bavail) },
+            inodes: Count { used: disk.f_files.saturating_sub(disk.f_ffree), available: disk.f_favail },
+        })
+    }
+
+    fn exceeds(self, percent: u8) -> bool {
+        self.bytes.exceeds(percent) || self.inodes.exceeds(percent)
+    }
+}
+
+impl Count {
+    fn exceeds(self, percent: u8) -> bool {
+        u128::from(self.used) * 100 > (u128::from(self.used) + u128::from(self.available)) * u128::from(percent)
+    }
+
+    fn after_freeing(self, amount: u64) -> Self {
+        Self { used: self.used.saturating_sub(amount), available: self.available.saturating_add(amount) }
+    }
 }
 
 #[cfg(test)]
@@ -102,8 +129,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_use_of_a_disk_is_that_of_df() {
-        let cases = [(0, 0), (0, 9), (850, 150), (851, 149), (7, 0), (u64::MAX, u64::MAX)];
-        assert_eq!(cases.map(|(used, available)| percent(used, available)), [0, 0, 85, 86, 100, 50]);
+    fn a_disk_exceeds_a_threshold_by_its_bytes_or_its_inodes() {
+        let count = |used, available| Count { used, available };
+        // btrfs has no count of inodes.
+        let disk = |bytes| DiskUse { bytes, inodes: count(0, 0) };
+        assert!(!disk(count(850, 150)).exceeds(85) && disk(count(851, 149)).exceeds(85));
+        assert!(!disk(count(u64::MAX, 0)).exceeds(100));
+        assert!(DiskUse { bytes: count(1, 9), inodes: count(9, 1) }.exceeds(85));
+        assert_eq!([149, 150].map(|freed| disk(count(900, 100).after_freeing(freed)).exceeds(75)), [true, false]);
     }
 }
