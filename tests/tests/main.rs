@@ -32,6 +32,7 @@ mod history;
 mod host_networks;
 mod https;
 mod image_archives;
+mod image_copies;
 mod images;
 mod install;
 mod intruders;

@@ -134,3 +134,42 @@ fn zeros_of_a_large_file_become_holes_and_do_not_count_towards_the_ratio() {
     assert_eq!((&found, file.metadata().unwrap().len()), (b"\0entry\0", before + 5 + after));
     assert!(file.metadata().unwrap().blocks() < 2048);
 }
+
+#[test]
+fn a_load_uses_the_stored_blob_of_a_layer_and_a_second_load_keeps_the_digest() {
+    let Some((store, _directory)) = store() else { return };
+    let (base, top) = (tar_of(&[("f", b"base")]), tar_of(&[("f", b"top")]));
+    let [packed_base, packed_top] = [&base, &top].map(|layer| zstd::encode_all(&layer[..], 0).unwrap());
+    load(&store, &docker_archive("base:1", &[&base], &[("0", &packed_base)])).unwrap();
+    load(&store, &docker_archive("app:1", &[&base, &top], &[("0", &base), ("1", &top)])).unwrap();
+    assert!(!store.content().contains(&Digest::of(&base)));
+    let first = store.resolve("app:1").unwrap().manifest;
+    load(&store, &docker_archive("app:1", &[&base, &top], &[("0", &packed_base), ("1", &packed_top)])).unwrap();
+    assert_eq!(store.resolve("app:1").unwrap().manifest, first);
+    assert_eq!(files_elsewhere(&store, "app:1"), ["base", "top"]);
+}
+
+#[test]
+fn a_pinned_name_outlives_a_load_of_the_same_image_with_another_manifest() {
+    let Some((store, directory)) = store() else { return };
+    let layer = tar_of(&[("f", b"base")]);
+    let mut pins = Vec::new();
+    for file in [layer.clone(), zstd::encode_all(&layer[..], 0).unwrap()] {
+        let (other, _directory) = store_with(UnpackLimits::default()).unwrap();
+        load(&other, &docker_archive("app:1", &[&layer], &[("0", &file)])).unwrap();
+        let mut layout = Vec::new();
+        other.save(&["app:1".to_owned()], &mut layout).unwrap();
+        load(&store, &layout).unwrap();
+        pins.push(store.resolve("app:1").unwrap().manifest);
+    }
+    assert_ne!(pins[0], pins[1]);
+    store.collect_garbage(&[]).unwrap();
+    drop(store);
+    let options = ImageStoreOptions { data_dir: directory.path().to_owned(), unpacker: Unpacker::Thread, limits: UnpackLimits::default() };
+    let store = ImageStore::open(options).unwrap();
+    for pin in &pins {
+        assert_eq!(store.resolve(&format!("app@{pin}")).unwrap().pinned_manifest(), pins[0]);
+        assert!(store.content().contains(pin), "other nodes verify the name with it");
+    }
+    assert!(rcon_image::unindexed_images(directory.path()).unwrap().is_empty());
+}

@@ -7,7 +7,7 @@ use rcon_lab::Binaries;
 use super::facts::Facts;
 
 /// Types with a value of each. A setting has the first type whose value it accepts.
-const TYPES: [(&str, &str); 11] = [
+const TYPES: [(&str, &str); 12] = [
     ("string", r#""/srv/example""#),
     ("integer", "500"),
     ("boolean", "true"),
@@ -16,6 +16,7 @@ const TYPES: [(&str, &str); 11] = [
     ("list of URLs", r#"["https://registry.example"]"#),
     ("list of hosts", r#"["registry.example:5000"]"#),
     ("MTU", "1400"),
+    ("percentage", "80"),
     ("list of KEY=VALUE", r#"["zone=east"]"#),
     ("list of NAME=COUNT", r#"["gpu=2"]"#),
     ("list of paths", r#"["/srv/example"]"#),
