@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args as ClapArgs;
 use futures::{StreamExt, TryStreamExt, stream};
-use rcon_compose::{Cluster, Diagnostics, Plan, Stack};
+use rcon_compose::{Cluster, Diagnostics, Plan, Service, Stack};
 use rcon_proto::v1::{self, SecretKind};
 use rcon_types::FailureKind;
 
@@ -12,7 +12,7 @@ use super::{
     apply,
     builds::{BuildFlags, Builds},
     files::{FileFlags, ThisMachine, report},
-    images::{ImageOptions, pin_built},
+    images::{ImageOptions, pin_built, replicate},
     label_filter, stack_name,
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
     verb::{
         each::MANY,
         secret,
-        service::{client, wait::WaitFlags},
+        service::{client, image::Image, wait::WaitFlags},
     },
 };
 
@@ -73,12 +73,13 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Box::pin(builds.run(agent, &args.builds, args.quiet)).await?;
     }
     let planner = Planner { agent, args: &args, builds: &builds, is_trial: false };
-    let plan = Box::pin(planner.plan(&mut stack, secrets)).await?;
+    let (plan, images) = Box::pin(planner.plan(&mut stack, secrets)).await?;
     let logins = Box::pin(args.images.logins(&stack, &builds)).await?;
     if args.dry_run {
         return print(&format!("{}{plan}", builds.describe()));
     }
 
+    Box::pin(replicate(agent, &images)).await;
     let again = |report: Report| match report.kind() {
         FailureKind::Unavailable | FailureKind::DeadlineExceeded | FailureKind::Conflict => {
             report.with_hint("the stack may be partly deployed; run the same command again to finish it".to_owned())
@@ -99,15 +100,18 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     /// Compares the stack with the cluster, pins its images, and has the managers check it. `secrets` has an entry for each of the stack's.
-    async fn plan(&self, stack: &mut Stack, secrets: Vec<Option<v1::PutSecretRequest>>) -> Result<Plan, Report> {
+    /// Returns the services' images with the plan.
+    async fn plan(&self, stack: &mut Stack, secrets: Vec<Option<v1::PutSecretRequest>>) -> Result<(Plan, Vec<Image>), Report> {
         let (agent, mut diagnostics) = (self.agent, Diagnostics::default());
         let cluster = Box::pin(observe(agent, &self.args.stack)).await?;
         let mut plan = Plan::new(stack, &cluster, self.args.prune, &mut diagnostics);
         Box::pin(plan_secrets(agent, stack, secrets, &mut plan, &mut diagnostics)).await?;
-        let (built, pulled): (Vec<_>, Vec<_>) = stack.services.iter_mut().partition(|service| self.builds.makes(service.image()));
+        let (built, pulled): (Vec<&mut Service>, Vec<_>) =
+            stack.services.iter_mut().partition(|service| self.builds.makes(service.image()));
+        let mut images: Vec<Image> = built.iter().filter_map(|service| self.builds.result(service.image())).collect();
         built.into_iter().for_each(|service| pin_built(service, self.builds, &cluster));
         if !self.is_trial {
-            Box::pin(self.args.images.pin(agent, pulled, &cluster, &mut diagnostics)).await?;
+            images.extend(Box::pin(self.args.images.pin(agent, pulled, &cluster, &mut diagnostics)).await?);
         }
         self.report(&mut diagnostics)?;
 
@@ -116,7 +120,7 @@ impl Planner<'_> {
             plan.add_service(service, validated, &mut diagnostics);
         }
         self.report(&mut diagnostics)?;
-        Ok(plan)
+        Ok((plan, images))
     }
 
     fn report(&self, diagnostics: &mut Diagnostics) -> Result<(), Report> {

@@ -41,13 +41,14 @@ enum Resolve {
 
 impl ImageOptions {
     /// Gives each service its image. One that gets no new digest keeps the one it has, so a registry that is down replaces no task.
+    /// Returns the images that were given.
     pub async fn pin(
         &self,
         agent: &Agent,
         services: Vec<&mut Service>,
         cluster: &Cluster,
         diagnostics: &mut Diagnostics,
-    ) -> Result<(), Report> {
+    ) -> Result<Vec<Image>, Report> {
         let flags = &ImageFlags { no_resolve_image: self.resolve_image == Resolve::Never, with_registry_auth: false };
         let is_looked_up = |service: &&Service| self.resolve_image == Resolve::Always || current_image(cluster, service).is_none();
         let names: BTreeSet<String> =
@@ -59,7 +60,7 @@ impl ImageOptions {
             }
         });
         let found: BTreeMap<&str, Result<Image, Report>> = concurrently(lookups).await?.into_iter().collect();
-        let mut notes = BTreeSet::new();
+        let (mut notes, mut images) = (BTreeSet::new(), Vec::new());
         for service in services {
             let current = current_image(cluster, service);
             let looked_up = found.get(service.image()).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
@@ -80,9 +81,10 @@ impl ImageOptions {
             };
             notes.extend(image.warning.clone());
             apply(&image, &mut service.spec);
+            images.push(image);
         }
         warnings(&Vec::from_iter(notes));
-        Ok(())
+        Ok(images)
     }
 
     /// Credential helpers are asked once for each registry, and one at a time, since they may prompt.
@@ -95,6 +97,14 @@ impl ImageOptions {
             logins.extend(flags.login(image).await?.map(|login| (registry.to_owned(), login)));
         }
         Ok(logins)
+    }
+}
+
+/// Copies those of the images that no registry has to the managers, each once.
+pub async fn replicate(agent: &Agent, images: &[Image]) {
+    let distinct: BTreeMap<&str, &Image> = images.iter().map(|image| (image.reference.as_str(), image)).collect();
+    for image in distinct.into_values() {
+        image.replicate(agent).await;
     }
 }
 
