@@ -3,10 +3,11 @@
 # and prints their paths.
 #
 # The tarball holds the same files but for /etc, from the root of the file system: `tar -C / --no-same-owner -xzf rcon-….tar.gz` installs it.
+#
+# `rconctl swarm provision` runs this on hosts that may lack binutils (RCON_STRIP=true) and dpkg. It carries a copy of each file that is read here.
 set -eu
 programs=$(readlink -f "$1") version=$2 to=$3 only=${4:-}
 here=$(dirname "$(readlink -f "$0")")
-architecture=$(dpkg --print-architecture)
 : "${SOURCE_DATE_EPOCH:=$(date +%s)}"
 export SOURCE_DATE_EPOCH
 
@@ -20,7 +21,7 @@ put() { # MODE FROM TO
 }
 for program in rcond rconctl rcon-shim; do
     put 755 "$programs/$program" "usr/bin/$program"
-    strip --strip-unneeded "$root/usr/bin/$program"
+    "${RCON_STRIP:-strip}" --strip-unneeded "$root/usr/bin/$program"
 done
 put 644 "$here/systemd/rcond.service" usr/lib/systemd/system/rcond.service
 put 644 "$here/systemd/rcon-beside-docker.service" usr/lib/systemd/system/rcon-beside-docker.service
@@ -28,9 +29,12 @@ put 755 "$here/beside-docker.sh" usr/libexec/rcon/beside-docker
 put 755 "$here/docker-socket.sh" usr/libexec/rcon/docker-socket
 put 644 "$here/systemd/sysctl.conf" usr/lib/sysctl.d/60-rcon.conf
 put 644 "$here/systemd/modules.conf" usr/lib/modules-load.d/rcon.conf
+put 644 "$here/systemd/sysusers.conf" usr/lib/sysusers.d/rcon.conf
 put 644 "$here/rcond.toml" usr/share/doc/rcon/rcond.toml
 put 644 "$here/README.md" usr/share/doc/rcon/README.md
 put 644 "$here/../LICENSE" usr/share/doc/rcon/copyright
+mkdir -p "$root/usr/share/rcon"
+echo "$version" >"$root/usr/share/rcon/version"
 
 completion() { # SHELL TO
     mkdir -p "$root/${2%/*}"
@@ -47,7 +51,8 @@ find "$root/usr/share/man" -type f -exec gzip -9n {} +
 
 mkdir -p "$to"
 # The newest symbols of glibc that a program asks for say which one it needs.
-glibc=$(objdump -T "$root/usr/bin/rcond" "$root/usr/bin/rconctl" | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n1)
+set -- "$root/usr/bin/rcond" "$root/usr/bin/rconctl"
+glibc=$({ objdump -T "$@" 2>/dev/null || cat "$@"; } | LC_ALL=C grep -ao 'GLIBC_[0-9][0-9.]*' | sort -Vu | tail -n1)
 if [ "$(printf '%s\nGLIBC_2.34\n' "$glibc" | sort -V | tail -n1)" != GLIBC_2.34 ]; then
     echo "warning: these programs need glibc ${glibc#GLIBC_}; built on Debian 12, they run on distributions from 2021 on" >&2
 fi
@@ -63,6 +68,7 @@ put 644 "$here/rcond.toml" etc/rcond/rcond.toml
 mkdir "$root/DEBIAN"
 echo /etc/rcond/rcond.toml >"$root/DEBIAN/conffiles"
 install -m 755 "$here/debian/postinst" "$here/debian/prerm" "$here/debian/postrm" "$root/DEBIAN/"
+architecture=$(dpkg --print-architecture)
 size=$(du -sk --exclude=DEBIAN "$root" | cut -f1)
 sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/; s/@GLIBC@/${glibc#GLIBC_}/" "$here/debian/control" >"$root/DEBIAN/control"
 package=$to/rcon_${version}_$architecture.deb

@@ -104,7 +104,7 @@ impl ConnectError {
             Self::Refused { source, .. } => source.hint().to_owned(),
             Self::Local { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied => {
-                    "run it as root, or as a member of the group set as socket_group in rcond.toml".to_owned()
+                    "run it as root, or as a member of the group rcon-admin, or of that set as socket_group in rcond.toml".to_owned()
                 }
                 _ => "start rcond, or set RCON_HOST to its socket".to_owned(),
             },

@@ -19,6 +19,8 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use crate::{attributes, logging::LogFormat};
 
+/// Not `rcon`, which a host may have for a user of that name, who would become root.
+const DEFAULT_SOCKET_GROUP: &str = "rcon-admin";
 const DEFAULT_FILE: &str = "/etc/rcond/rcond.toml";
 const DEFAULT_CDI_SPEC_DIRS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 
@@ -35,7 +37,7 @@ pub struct Flags {
     /// Directory of sockets and other state that does not survive a reboot
     #[arg(long)]
     run_dir: Option<PathBuf>,
-    /// Unix group that may use the local socket besides root
+    /// Unix group that may use the local socket besides root; rcon-admin by default, if the host has that group
     #[arg(long)]
     socket_group: Option<String>,
     /// Serve the Docker Engine API on docker.sock in the run directory; on by default
@@ -215,7 +217,7 @@ impl Config {
         let config = Self {
             data_dir: path(&flags.data_dir, file.data_dir, "/var/lib/rcond"),
             run_dir: path(&flags.run_dir, file.run_dir, "/run/rcond"),
-            socket_group: flags.socket_group.clone().or(file.socket_group).filter(|group| !group.is_empty()),
+            socket_group: socket_group(flags.socket_group.clone().or(file.socket_group), group_exists),
             docker_api: flags.docker_api.or(file.docker_api).unwrap_or(true),
             docker_read_only_group: flags.docker_read_only_group.clone().or(file.docker_read_only_group).filter(|group| !group.is_empty()),
             cgroup_parent: path(&flags.cgroup_parent, file.cgroup_parent, "/rcon"),
@@ -273,6 +275,15 @@ impl Config {
     }
 }
 
+/// The configured group, where an empty one means root alone. The default is the group that the package creates, on a host that has it.
+fn socket_group(configured: Option<String>, exists: impl Fn(&str) -> bool) -> Option<String> {
+    configured.or_else(|| exists(DEFAULT_SOCKET_GROUP).then(|| DEFAULT_SOCKET_GROUP.to_owned())).filter(|group| !group.is_empty())
+}
+
+fn group_exists(name: &str) -> bool {
+    matches!(nix::unistd::Group::from_name(name), Ok(Some(_)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -301,6 +312,14 @@ mod tests {
         assert_eq!(thresholds("image_gc_high_percent = 60"), Some((60, 60)));
         assert_eq!(thresholds("image_gc_high_percent = 101"), None);
         assert_eq!(thresholds("image_gc_low_percent = 90"), None);
+    }
+
+    #[test]
+    fn the_socket_has_the_group_of_the_package_unless_the_settings_say_otherwise() {
+        let group = |configured: Option<&str>, exists: bool| socket_group(configured.map(String::from), |_| exists);
+        assert_eq!(group(None, true).as_deref(), Some("rcon-admin"));
+        assert_eq!(group(Some("docker"), true).as_deref(), Some("docker"));
+        assert_eq!((group(None, false), group(Some(""), true)), (None, None));
     }
 
     #[test]
