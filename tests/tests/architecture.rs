@@ -68,6 +68,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ),
     ("rcon-packet", &["rcon-types"]),
     ("rcon-path-choice", &["rcon-types"]),
+    ("rcon-provision", &["rcon-types"]),
     ("rcon-tunnel", &["rcon-types", "rcon-disk", "rcon-packet", "rcon-aead", "rcon-udp"]),
     ("rcon-udp", &[]),
     ("rcon-peer-relay", &["rcon-types", "rcon-identity", "rcon-helper", "rcon-udp"]),
@@ -109,6 +110,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-build",
             "rcon-compose",
             "rcon-dashboard",
+            "rcon-provision",
             "rcon-rpc",
             "rcon-identity",
             "rcon-version",
@@ -175,6 +177,7 @@ const PURE: &[&str] = &[
     "rcon-netplan",
     "rcon-packet",
     "rcon-path-choice",
+    "rcon-provision",
     "rcon-aead",
 ];
 

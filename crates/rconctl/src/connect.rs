@@ -36,10 +36,14 @@ pub struct Agent {
 impl Agent {
     /// The agent at `endpoint`; nothing is opened yet.
     pub fn new(endpoint: &Endpoint) -> Self {
-        let channel = match endpoint {
+        Self::over(match endpoint {
             Endpoint::Socket(path) => rcon_rpc::connect_unix(path),
             Endpoint::Ssh(destination) => ssh::connect(destination.clone()),
-        };
+        })
+    }
+
+    /// The agent at the other end of `channel`.
+    pub fn over(channel: Channel) -> Self {
         Self { channel, is_forwarded: false, can_forward: Arc::default() }
     }
 

@@ -147,6 +147,7 @@ async fn dispatch(cli: Cli) -> report::Outcome {
     match cli.command {
         Command::Context(verb) => verb.run(&cli.endpoint).await,
         Command::System(verb::system::System::DialStdio) => verb::system::dial_stdio::run(cli.endpoint.host()),
+        Command::Swarm(verb::swarm::Swarm::Provision(args)) => Box::pin(verb::swarm::provision::run(args, &cli.endpoint)).await,
         Command::Completion(args) => completion::run(&args),
         Command::Manual(args) => manual::run(&args),
         command => Box::pin(with_daemon(command, &cli.endpoint.endpoint()?)).await,

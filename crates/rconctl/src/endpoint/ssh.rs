@@ -15,7 +15,7 @@ use nix::sys::{
 use rcon_rpc::{ByteStream, Channel};
 use rcon_types::{Failure, FailureKind, ssh::SshDestination, text::escape_controls_multiline};
 use tokio::{
-    io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
+    io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, Command},
     time::timeout,
 };
@@ -33,48 +33,77 @@ const MAX_OUTPUT_BYTES: u64 = 64 * 1024;
 /// The last lines of those errors that are shown.
 const SHOWN_LINES: usize = 20;
 
+/// A remote command that prints [`READY`] and then carries a stream.
+#[derive(Clone)]
+pub struct Call {
+    /// From [`command_line`].
+    pub arguments: Vec<String>,
+    /// What is written to it first. It may be a password.
+    pub input: String,
+    /// Whether the messages of `ssh` are shown while it takes long, as the login may be waiting for the user.
+    pub shows_messages: bool,
+    /// The message of its failure.
+    pub during: String,
+}
+
 /// A channel to the daemon there. `ssh` starts with the first call.
 pub fn connect(destination: SshDestination) -> Channel {
     // A failed login is not tried again for the next call of the same command, which would ask for the password again.
     let refusal = Arc::new(OnceLock::<Failure>::new());
+    let during = format!("could not reach rcond on `{}` through ssh", destination.host);
+    let call = Call { arguments: arguments(&destination), input: String::new(), shows_messages: true, during };
     rcon_rpc::connect_stream(move || {
-        let (destination, refusal) = (destination.clone(), refusal.clone());
+        let (call, refusal) = (call.clone(), refusal.clone());
         async move {
             match refusal.get() {
                 Some(failure) => Err(failure.clone()),
-                None => Box::pin(open(&destination)).await.map_err(|failure| refusal.get_or_init(|| failure).clone()),
+                None => Box::pin(open(call)).await.map_err(|failure| refusal.get_or_init(|| failure).clone()),
             }
         }
     })
 }
 
 fn arguments(destination: &SshDestination) -> Vec<String> {
-    let SshDestination { host, user, port, socket } = destination;
+    let mut command = vec!["rconctl"];
+    command.extend(destination.socket.iter().flat_map(|socket| ["-H", socket.as_str()]));
+    command.extend(["system", "dial-stdio"]);
+    command_line(destination, &[], &command)
+}
+
+/// The arguments with which `ssh` has the user's login shell run `command`.
+pub fn command_line(destination: &SshDestination, options: &[&str], command: &[&str]) -> Vec<String> {
+    let SshDestination { host, user, port, .. } = destination;
     let mut words = vec!["-T".to_owned()];
     // Settings for interactive logins to the same host must not break this one.
-    for option in ["ConnectTimeout=30", "RemoteCommand=none", "ClearAllForwardings=yes"] {
-        words.extend(["-o".to_owned(), option.to_owned()]);
+    for option in ["ConnectTimeout=30", "RemoteCommand=none", "ClearAllForwardings=yes"].iter().chain(options) {
+        words.extend(["-o", *option].map(str::to_owned));
     }
     words.extend(user.iter().flat_map(|user| ["-l".to_owned(), user.clone()]));
     words.extend(port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]));
-    words.extend(["--", host, "rconctl"].map(str::to_owned));
-    words.extend(socket.iter().flat_map(|socket| ["-H".to_owned(), socket.clone()]));
-    words.extend(["system", "dial-stdio"].map(str::to_owned));
+    words.extend(["--", host.as_str()].iter().chain(command).map(|word| (*word).to_owned()));
     words
 }
 
-async fn open(destination: &SshDestination) -> Result<impl ByteStream + use<>, Failure> {
-    let during = format!("could not reach rcond on `{}` through ssh", destination.host);
+/// Starts the command, and returns its input and output once it is ready.
+pub async fn open(call: Call) -> Result<impl ByteStream + use<>, Failure> {
+    let Call { arguments, input: first_input, shows_messages, during } = call;
     let failed = |why: String| Failure::new(FailureKind::Unavailable, why).during(during.clone());
-    let mut ssh = spawn(destination).map_err(|error| failed(format!("could not run `ssh`: {error}")).hint("install OpenSSH's client"))?;
-    let (Some(input), Some(output), Some(errors)) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take()) else {
+    let mut ssh = spawn(&arguments).map_err(|error| failed(format!("could not run `ssh`: {error}")).hint("install OpenSSH's client"))?;
+    let (Some(mut input), Some(output), Some(errors)) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take()) else {
         return Err(failed("`ssh` has no pipes".to_owned()));
+    };
+    // If `ssh` has ended already, its messages say why.
+    let _ = input.write_all(first_input.as_bytes()).await;
+    let show = move |text: &str| {
+        if shows_messages {
+            eprint!("{}", escape_controls_multiline(text));
+        }
     };
     let mut errors = Messages { source: errors, text: Vec::new() };
     let mut output = BufReader::new(output);
     let login = tokio::select! {
         login = timeout(LOGIN, skip_to_ready(&mut output)) => login,
-        never = errors.show_after(QUIET_LOGIN, |text| eprint!("{}", escape_controls_multiline(text))) => match never {},
+        never = errors.show_after(QUIET_LOGIN, show) => match never {},
     };
     match login {
         Ok(Ok(())) => {
@@ -98,9 +127,9 @@ async fn open(destination: &SshDestination) -> Result<impl ByteStream + use<>, F
 
 /// Starts `ssh` in our process group, where it can ask for a password. Ctrl-C is meant for the container and must not end it.
 #[allow(unsafe_code)]
-fn spawn(destination: &SshDestination) -> io::Result<Child> {
+pub fn spawn(arguments: &[String]) -> io::Result<Child> {
     let mut command = Command::new("ssh");
-    command.args(arguments(destination)).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     // SAFETY: between fork and exec the closure makes three async-signal-safe system calls, and installs no handler.
     unsafe {
         command.pre_exec(|| {
@@ -156,7 +185,8 @@ impl<R: AsyncRead + Unpin> Messages<R> {
     }
 }
 
-fn last_lines(errors: &str) -> Vec<String> {
+/// The end of a remote command's errors, as the causes of a failure.
+pub fn last_lines(errors: &str) -> Vec<String> {
     let line = |line: &str| line.trim().trim_start_matches("error: ").trim_start_matches("caused by: ").to_owned();
     let lines: Vec<String> = errors.lines().map(line).filter(|line| !line.is_empty() && !line.starts_with("hint: ")).collect();
     lines[lines.len().saturating_sub(SHOWN_LINES)..].to_vec()
@@ -184,7 +214,6 @@ mod tests {
 
     #[tokio::test]
     async fn the_messages_of_a_login_that_waits_are_shown_while_it_waits() {
-        use tokio::io::AsyncWriteExt;
         let (mut ssh, source) = tokio::io::duplex(64);
         let mut messages = Messages { source, text: Vec::new() };
         let (sender, mut shown) = tokio::sync::mpsc::channel(8);

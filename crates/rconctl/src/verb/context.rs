@@ -139,14 +139,20 @@ impl Settings {
     }
 }
 
-fn create(saved: &mut Contexts, settings: Settings, from: Option<String>, flags: &EndpointFlags) -> Result<String, Report> {
-    let name = &settings.name;
+/// Refuses what cannot be the name of a context.
+pub fn check_name(name: &str) -> Result<(), Report> {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
     if name.len() > MAX_NAME_BYTES || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !is_plain {
         return Err(invalid(format!(
             "a context name has at most {MAX_NAME_BYTES} letters, digits and `_.+-`, and starts with a letter or digit"
         )));
     }
+    Ok(())
+}
+
+fn create(saved: &mut Contexts, settings: Settings, from: Option<String>, flags: &EndpointFlags) -> Result<String, Report> {
+    let name = &settings.name;
+    check_name(name)?;
     if find(saved, name, flags).is_ok() {
         let failure = Failure::new(FailureKind::AlreadyExists, format!("context `{name}` already exists"));
         return Err(failure.hint("choose another name, or change it with `rconctl context update`").into());
@@ -183,10 +189,15 @@ fn make_current(name: String, flags: &EndpointFlags) -> Outcome {
         flags.context_name(saved)
     })?;
     line(&name)?;
+    warn_if_overridden(&name, &in_effect);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Warns if the context that was just chosen is not the one in effect.
+pub fn warn_if_overridden(name: &str, in_effect: &str) {
     if in_effect != name {
         eprintln!("warning: RCON_HOST or RCON_CONTEXT overrides the current context; unset it to use `{name}`");
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 fn ls(format: &ListFormat, flags: &EndpointFlags) -> Outcome {

@@ -8,6 +8,7 @@ mod init;
 mod join;
 mod join_token;
 mod leave;
+pub mod provision;
 mod recover;
 mod restore;
 mod rotate_keys;
@@ -24,6 +25,8 @@ use crate::{connect::Agent, report::Outcome};
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Swarm {
+    /// Install rcon on hosts over ssh and make them a cluster, or upgrade them
+    Provision(provision::Args),
     /// Create a cluster with this host as its first manager
     Init(init::Args),
     /// Join this host to a cluster
@@ -54,6 +57,7 @@ impl Swarm {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
+            Self::Provision(_) => unreachable!("it needs no daemon, and `main` runs it"),
             Self::Init(args) => init::run(args, agent).await,
             Self::Join(args) => join::run(args, agent).await,
             Self::Leave(args) => leave::run(args, agent).await,

@@ -1,0 +1,164 @@
+//! The planner: refuses what must not be touched, and orders all other work.
+
+mod refusals;
+mod roles;
+mod software;
+
+use std::net::IpAddr;
+
+use rcon_types::{Failure, FailureKind, Role};
+
+use crate::{Action, Cluster, Host, OverlayPorts, Package, Plan, Privilege, Rank, why_not_ready};
+use roles::Roles;
+
+/// What the user has asked for.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// What the hosts are to run.
+    pub package: Package,
+    /// `--managers`.
+    pub managers: Option<usize>,
+    /// `--open-firewall`.
+    pub open_firewall: bool,
+    /// `--advertise-addr` for each host; empty where none was given.
+    pub advertise: Vec<String>,
+}
+
+/// The steps that make `hosts` one cluster. That is the cluster of the first host, or a new one.
+///
+/// `cluster` is the answer of a manager among the hosts, or why there is none. It is not looked at if the first host is in no cluster.
+///
+/// # Errors
+/// The reasons why nothing is done, at least one.
+pub fn plan(request: &Request, hosts: &[Host], cluster: Result<&Cluster, &Failure>) -> Result<Plan, Vec<Failure>> {
+    let exists = hosts.first().is_some_and(|host| host.member.is_some());
+    let known = cluster.ok().filter(|_| exists);
+    let refusals = refusals::of_hosts(&request.package, hosts, known);
+    if !refusals.is_empty() {
+        return Err(refusals);
+    }
+    if let (true, Err(failure)) = (exists, cluster) {
+        return revive(request, hosts, failure).map_err(|failure| vec![failure]);
+    }
+    let roles = Roles::choose(request.managers, hosts, known).map_err(|failure| vec![failure])?;
+    let mut plan = Plan { managers: roles.managers.clone(), ..Plan::default() };
+    plan.warnings.extend(hosts.iter().filter_map(|host| software::newer_than(&request.package, host)).chain(roles.warning.clone()));
+    if let Some(cluster) = known {
+        repair_members(&mut plan, request, hosts, cluster);
+        upgrade_members(&mut plan, request, hosts, cluster).map_err(|failure| vec![failure])?;
+    }
+    prepare(&mut plan, request, hosts, known.map_or(OverlayPorts::DEFAULT, |cluster| cluster.ports));
+    form(&mut plan, request, hosts, &roles);
+    let lacks_access = |host: &Host| host.login.privilege != Privilege::Root && !host.system.has_access;
+    let users = roles.managers.iter().filter(|at| lacks_access(&hosts[**at]));
+    plan.together(users.map(|at| (*at, vec![Action::GrantAccess(hosts[*at].login.user.clone())])));
+    Ok(plan)
+}
+
+fn members(hosts: &[Host]) -> impl Iterator<Item = (usize, &Host)> {
+    hosts.iter().enumerate().filter(|(_, host)| host.member.is_some())
+}
+
+/// No manager has a quorum. Starting the stopped ones may bring it back; they must not wait for each other.
+fn revive(request: &Request, hosts: &[Host], why: &Failure) -> Result<Plan, Failure> {
+    let mut plan = Plan { is_partial: true, ..Plan::default() };
+    let managers = || members(hosts).filter(|(_, host)| host.member.is_some_and(|member| member.role == Role::Manager));
+    let stopped = managers().filter(|(_, host)| host.daemon.is_none());
+    plan.together(stopped.map(|(at, host)| (at, software::actions(&request.package, host))));
+    if !plan.stages.is_empty() {
+        return Ok(plan);
+    }
+    let refused = |message: String| Failure::new(FailureKind::FailedPrecondition, message);
+    if let Some((_, locked)) = managers().find(|(_, host)| host.daemon.as_ref().is_some_and(|daemon| daemon.is_locked)) {
+        return Err(refused(format!("{} is a locked manager", locked.name)).hint("run `rconctl swarm unlock` there"));
+    }
+    Err(match managers().next() {
+        Some(_) => why.clone().during("could not read the state of the cluster"),
+        None => refused("none of the hosts is a manager of their cluster".to_owned()).hint("name at least one manager too"),
+    })
+}
+
+/// Members that an interruption or a failed upgrade has left behind come first, so that no healthy one is touched before they are back.
+fn repair_members(plan: &mut Plan, request: &Request, hosts: &[Host], cluster: &Cluster) {
+    let repair = |host: &Host| match (&host.daemon, host.member) {
+        (None, _) => [software::actions(&request.package, host), vec![Action::Wait]].concat(),
+        (Some(daemon), _) if daemon.is_locked => vec![Action::Unlock, Action::Wait],
+        // A newer package may be the remedy for a node that is not ready.
+        (Some(daemon), Some(member)) if why_not_ready(daemon, member, cluster).is_some() => {
+            [software::actions(&request.package, host), vec![Action::Wait]].concat()
+        }
+        _ => Vec::new(),
+    };
+    plan.together(members(hosts).map(|(at, host)| (at, repair(host))));
+}
+
+/// Workers go first, because the cluster cannot be downgraded once its last manager is upgraded. The leader goes last, for one election.
+fn upgrade_members(plan: &mut Plan, request: &Request, hosts: &[Host], cluster: &Cluster) -> Result<(), Failure> {
+    let repairs = plan.stages.concat();
+    let is_repaired = |node| repairs.iter().any(|(at, _)| hosts[*at].member.is_some_and(|member| member.node == node));
+    let mut upgrades = Vec::new();
+    for (at, host) in members(hosts) {
+        let Some(member) = host.member else { continue };
+        let was_locked = host.daemon.as_ref().is_some_and(|daemon| daemon.is_locked);
+        let mut actions = if is_repaired(member.node) && !was_locked { Vec::new() } else { software::actions(&request.package, host) };
+        if actions.iter().any(|action| *action != Action::Enable) {
+            if let Some(down) = cluster.missing_for_restart_of(member.node).into_iter().find(|voter| !is_repaired(voter.id)) {
+                let message = format!("restarting {} would cost the quorum, because the manager {} is down", host.name, down.hostname);
+                let hint = "bring that manager back, or remove it with `rconctl node rm --force`";
+                return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
+            }
+            actions.push(Action::Wait);
+        }
+        upgrades.push((cluster.node(member.node).map_or(Rank::None, |node| node.rank), at, actions));
+    }
+    upgrades.sort_by_key(|(rank, at, _)| (*rank, *at));
+    plan.one_by_one(upgrades.into_iter().map(|(_, at, actions)| (at, actions)));
+    Ok(())
+}
+
+/// Software for the hosts outside the cluster, and firewall rules for all.
+fn prepare(plan: &mut Plan, request: &Request, hosts: &[Host], ports: OverlayPorts) {
+    let mut stage = Vec::new();
+    for (at, host) in hosts.iter().enumerate() {
+        let is_new = host.member.is_none();
+        let mut actions = if is_new { software::actions(&request.package, host) } else { Vec::new() };
+        for missing in host.system.firewalls.iter().filter_map(|firewall| firewall.missing(ports)) {
+            if request.open_firewall {
+                actions.push(Action::OpenFirewall(missing));
+            } else if is_new {
+                let (name, kind, rules) = (&host.name, missing.kind, missing.rules.join(", "));
+                plan.warnings.push(format!("{name}: the rules of {kind} may block {rules}; --open-firewall allows them"));
+            }
+        }
+        actions.extend(is_new.then_some(Action::Check));
+        stage.push((at, actions));
+    }
+    plan.together(stage);
+}
+
+/// Promotions precede joins, so that a run after an interruption still has a host to join, and therefore chooses the same roles.
+fn form(plan: &mut Plan, request: &Request, hosts: &[Host], roles: &Roles) {
+    let enter = |at: usize, role: Role| {
+        let advertise = request.advertise.get(at).cloned().unwrap_or_default();
+        let action = match at {
+            0 if advertise.is_empty() => Action::Init { advertise: address_of_login(&hosts[0]) },
+            0 => Action::Init { advertise },
+            _ => Action::Join { role, advertise },
+        };
+        (at, vec![action, Action::Wait])
+    };
+    let (managers, workers): (Vec<usize>, Vec<usize>) =
+        (0..hosts.len()).filter(|at| hosts[*at].member.is_none()).partition(|at| roles.managers.contains(at));
+    plan.one_by_one(roles.promoted.iter().map(|at| (*at, vec![Action::Promote, Action::Wait])));
+    plan.one_by_one(managers.into_iter().map(|at| enter(at, Role::Manager)));
+    plan.together(workers.into_iter().map(|at| enter(at, Role::Worker)));
+}
+
+/// The address at which ssh has reached the host settles the choice among several. For the loopback of a tunnel, and for IPv6, which the other
+/// hosts may lack, the daemon chooses.
+fn address_of_login(host: &Host) -> String {
+    match host.login.address {
+        Some(IpAddr::V4(address)) if !address.is_loopback() && !address.is_link_local() => address.to_string(),
+        _ => String::new(),
+    }
+}

@@ -1,0 +1,50 @@
+//! The context that leads to the provisioned cluster.
+
+use rcon_proto::v1;
+use rcon_provision::{ContextPlan, Host, Plan, SavedContexts, plan_context};
+
+use crate::{
+    connect::{Agent, answer},
+    endpoint::{
+        Endpoint, EndpointFlags,
+        contexts::{Context, Contexts, DEFAULT_CONTEXT},
+    },
+    report::Report,
+    verb::context::warn_if_overridden,
+};
+
+/// The context for the managers of `plan`.
+pub fn choose(name: Option<&str>, plan: &Plan, hosts: &[Host], saved: &Contexts) -> Result<ContextPlan, Report> {
+    let mut known = SavedContexts { current: saved.current.clone(), ..SavedContexts::default() };
+    known.hosts.extend(saved.contexts.iter().map(|(name, context)| (name.clone(), context.host.clone())));
+    known.hosts.insert(DEFAULT_CONTEXT.to_owned(), crate::DEFAULT_HOST.to_owned());
+    let managers: Vec<&Host> = plan.managers.iter().map(|at| &hosts[*at]).collect();
+    Ok(plan_context(name, &managers, &known)?)
+}
+
+/// Creates the context if it is new, and makes it the current one.
+pub fn save(name: Option<&str>, plan: &Plan, hosts: &[Host], flags: &EndpointFlags) -> Result<ContextPlan, Report> {
+    let mut context = choose(name, plan, hosts, &Contexts::load()?)?;
+    if context.is_new || !context.is_current {
+        context = Contexts::edit(|saved| {
+            let context = choose(name, plan, hosts, saved)?;
+            saved
+                .contexts
+                .entry(context.name.clone())
+                .or_insert_with(|| Context { host: context.host.clone(), description: String::new() });
+            saved.current = Some(context.name.clone());
+            Ok(context)
+        })?;
+    }
+    warn_if_overridden(&context.name, &flags.context_name(&Contexts::load()?)?);
+    Ok(context)
+}
+
+/// Uses the context as the next command will: in a new login, which has the user's new group, and without sudo.
+pub async fn verify(context: &ContextPlan) -> Result<(), Report> {
+    let agent = Agent::new(&Endpoint::parse(&context.host)?);
+    answer(agent.system().info(v1::InfoRequest {})).await.map(drop).map_err(|report| {
+        let failure = report.failure().clone().during(format!("the cluster is ready, but the context `{}` does not work", context.name));
+        failure.hint("a shared ssh connection keeps the groups that the user had when it was opened: end it with `ssh -O exit HOST`").into()
+    })
+}

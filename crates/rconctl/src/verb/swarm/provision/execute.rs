@@ -1,0 +1,252 @@
+//! Carries out a plan. Join tokens and the unlock key pass from one daemon's socket to another's, and only through memory.
+
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures::{StreamExt, stream};
+use rcon_proto::v1;
+use rcon_provision::{Action, Format, Host, Installation, Plan, why_not_ready};
+use rcon_types::{Failure, FailureKind, Role};
+use serde::Deserialize;
+use tokio::{
+    fs::File,
+    io::{AsyncRead, BufReader, ReadBuf},
+};
+
+use super::{
+    all_or_failures, limits,
+    payload::Payload,
+    progress::Progress,
+    session::{Script, Session, no_report},
+    survey::{self, Managers, failure, retry},
+};
+use crate::connect::answer;
+
+const INSTALL: &str = include_str!("scripts/install.sh");
+const FIREWALL: &str = include_str!("scripts/firewall.sh");
+const ACCESS: &str = include_str!("scripts/access.sh");
+const READ_BYTES: usize = 256 * 1024;
+const AGAIN: &str = "correct that and run the command again; it continues from here";
+
+/// All that the actions of one plan need.
+pub struct Executor<'a> {
+    sessions: &'a [Session],
+    payload: &'a Payload,
+    progress: &'a Progress,
+    managers: Managers<'a>,
+    /// Empty unless the cluster has autolock.
+    unlock_key: String,
+}
+
+impl<'a> Executor<'a> {
+    /// An executor for `plan`.
+    pub fn new(sessions: &'a [Session], payload: &'a Payload, progress: &'a Progress, plan: &Plan) -> Self {
+        let managers = Managers(plan.managers.iter().map(|at| &sessions[*at].agent).collect());
+        Self { sessions, payload, progress, managers, unlock_key: String::new() }
+    }
+
+    /// Stops after the first stage in which a host has failed. The other hosts of that stage finish their work.
+    pub async fn run(mut self, plan: &Plan, hosts: &[Host]) -> Result<(), Vec<Failure>> {
+        let actions = || plan.stages.iter().flatten().flat_map(|(at, actions)| actions.iter().map(move |action| (&hosts[*at], action)));
+        if actions().any(|(_, action)| matches!(action, Action::Install { .. })) {
+            self.payload.prepare().map_err(|failure| vec![failure])?;
+        }
+        // Before the first restart, after which no manager may be left to ask.
+        if !plan.is_partial && actions().any(|(host, _)| host.member.is_some_and(|member| member.role == Role::Manager)) {
+            self.unlock_key = self.unlock_key().await.map_err(|failure| vec![failure.during("could not read the state of the cluster")])?;
+        }
+        for stage in &plan.stages {
+            let work = stream::iter(stage).map(|(at, actions)| Box::pin(self.on_host(*at, actions)));
+            all_or_failures(work.buffer_unordered(limits::AT_ONCE).collect().await)?;
+        }
+        if plan.is_partial { Ok(()) } else { self.wait_for_voters().await.map_err(|failure| vec![failure]) }
+    }
+
+    async fn on_host(&self, at: usize, actions: &[Action]) -> Result<(), Failure> {
+        for action in actions {
+            self.progress.set(at, &action.to_string());
+            if let Err(failure) = Box::pin(self.act(at, action)).await {
+                self.progress.set(at, "failed");
+                let hint = failure.hint.clone().unwrap_or_else(|| AGAIN.to_owned());
+                return Err(failure.during(format!("{}: could not {action}", self.sessions[at].name())).hint(hint));
+            }
+        }
+        self.progress.set_briefly(at, "waiting");
+        Ok(())
+    }
+
+    async fn act(&self, at: usize, action: &Action) -> Result<(), Failure> {
+        let session = &self.sessions[at];
+        let run = async |script: Script<'_>| session.run(script).await.map(drop);
+        match action {
+            Action::Install { kind, .. } => self.install(at, *kind, action).await,
+            Action::Enable => run(Script("systemctl --quiet enable rcond.service", &[])).await,
+            Action::Restart => run(Script("lock; restart_rcond", &[])).await,
+            Action::Unlock => self.unlock(session).await,
+            Action::OpenFirewall(firewall) => {
+                run(Script(FIREWALL, &[("kind", &firewall.kind.to_string()), ("rules", &firewall.rules.join(" "))])).await
+            }
+            Action::Check => self.check(at).await,
+            Action::Init { advertise } => self.init(at, advertise).await,
+            Action::Join { role, advertise } => self.join(at, *role, advertise).await,
+            Action::Promote => self.promote(session).await,
+            Action::Wait => self.wait(session).await,
+            Action::GrantAccess(user) => run(Script(ACCESS, &[("user", user)])).await,
+        }
+    }
+
+    async fn install(&self, at: usize, kind: Installation, action: &Action) -> Result<(), Failure> {
+        let Payload { package, path } = self.payload;
+        let unreadable = |error: io::Error| Failure::new(FailureKind::Internal, format!("could not read `{}`: {error}", path.display()));
+        let file = File::open(path).await.map_err(unreadable)?;
+        let size = file.metadata().await.map_err(unreadable)?.len();
+        let format = match package.format {
+            Format::Deb => "deb",
+            Format::Tarball => "tarball",
+            Format::Programs => "programs",
+        };
+        let kind = if kind == Installation::Deb { "deb" } else { "tarball" };
+        let (version, bytes) = (package.version.to_string(), size.to_string());
+        let variables = [("format", format), ("kind", kind), ("version", version.as_str()), ("size", bytes.as_str())];
+        let show = |sent: u64| {
+            let copied = if sent < size { format!(" ({}% copied)", sent * 100 / size) } else { String::new() };
+            self.progress.set_briefly(at, &format!("{action}{copied}"));
+        };
+        let upload = BufReader::with_capacity(READ_BYTES, Counted { file, read: 0, show: &show });
+        self.sessions[at].upload(Script(INSTALL, &variables), upload).await.map(drop)
+    }
+
+    async fn check(&self, at: usize) -> Result<(), Failure> {
+        // Its exit code only repeats the findings.
+        let output = self.sessions[at].run(Script("rcond doctor --format json || [ $? = 1 ]", &[])).await?;
+        let findings: Vec<Finding> = output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        if findings.is_empty() {
+            return Err(no_report());
+        }
+        let with_verdict = |verdict: &'static str| findings.iter().filter(move |finding| finding.verdict == verdict).map(Finding::text);
+        with_verdict("warning").for_each(|text| self.progress.warn(at, text));
+        let causes: Vec<String> = with_verdict("error").collect();
+        if causes.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure { causes, ..Failure::new(FailureKind::FailedPrecondition, "it has found errors") })
+        }
+    }
+
+    async fn init(&self, at: usize, advertise: &str) -> Result<(), Failure> {
+        let request = v1::SwarmInitRequest {
+            advertise_addr: advertise.to_owned(),
+            availability: v1::Availability::Active.into(),
+            ..Default::default()
+        };
+        let created = answer(self.sessions[at].agent.swarm().init(request)).await.map_err(failure)?;
+        created.warnings.into_iter().for_each(|text| self.progress.warn(at, text));
+        Ok(())
+    }
+
+    /// A join can be repeated: the cluster recognises the node's key, and the daemon finishes one whose answer was lost.
+    async fn join(&self, at: usize, role: Role, advertise: &str) -> Result<(), Failure> {
+        let agent = &self.sessions[at].agent;
+        let attempt = async || {
+            if survey::daemon(agent).await?.1.is_some() {
+                return Ok(Ok(Vec::new()));
+            }
+            let asked = v1::GetJoinTokenRequest { role: v1::Role::from(role).into(), ..Default::default() };
+            let given = self.managers.ask(async |manager| answer(manager.control().get_join_token(asked)).await).await?;
+            let request = v1::SwarmJoinRequest {
+                token: given.token,
+                manager_addresses: given.manager_addresses,
+                advertise_addr: advertise.to_owned(),
+                availability: v1::Availability::Active.into(),
+                ..Default::default()
+            };
+            match answer(agent.swarm().join(request)).await.map_err(failure) {
+                Err(failure) if matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded) => Err(failure),
+                outcome => Ok(outcome.map(|joined| joined.warnings)),
+            }
+        };
+        retry(limits::ELECTION, attempt).await??.into_iter().for_each(|text| self.progress.warn(at, text));
+        Ok(())
+    }
+
+    async fn promote(&self, session: &Session) -> Result<(), Failure> {
+        let node = survey::daemon(&session.agent).await?.1.ok_or_else(|| not_ready("this host is in no cluster"))?.node;
+        let request = v1::UpdateNodeRequest { node: node.to_string(), role: Some(v1::Role::Manager.into()), ..Default::default() };
+        let update = async || self.managers.ask(async |manager| answer(manager.control().update_node(request.clone())).await).await;
+        retry(limits::ELECTION, update).await.map(drop)
+    }
+
+    async fn unlock_key(&self) -> Result<String, Failure> {
+        let request = v1::GetUnlockKeyRequest { rotate: false };
+        let read = async || self.managers.ask(async |manager| answer(manager.control().get_unlock_key(request)).await).await;
+        Ok(retry(limits::ELECTION, read).await?.unlock_key)
+    }
+
+    async fn unlock(&self, session: &Session) -> Result<(), Failure> {
+        let request = v1::SwarmUnlockRequest { unlock_key: self.unlock_key.clone() };
+        answer(session.agent.swarm().unlock(request)).await.map(drop).map_err(failure)
+    }
+
+    async fn wait(&self, session: &Session) -> Result<(), Failure> {
+        let check = async || {
+            let (daemon, member) = survey::daemon(&session.agent).await?;
+            if daemon.is_locked && !self.unlock_key.is_empty() {
+                self.unlock(session).await?;
+            }
+            let outside = if daemon.cluster_error.is_empty() { "this host is in no cluster" } else { daemon.cluster_error.as_str() };
+            let member = member.ok_or_else(|| not_ready(outside))?;
+            why_not_ready(&daemon, member, &self.managers.cluster().await?).map_or(Ok(()), |reason| Err(not_ready(&reason)))
+        };
+        let hint = "`rconctl doctor` and `journalctl -u rcond` on that host show why; then run the command again";
+        retry(limits::READY, check)
+            .await
+            .map_err(|failure| failure.during(format!("not ready after {} s", limits::READY.as_secs())).hint(hint))
+    }
+
+    async fn wait_for_voters(&self) -> Result<(), Failure> {
+        let check = async || {
+            let failure = not_ready("not all new managers have become voters").hint("`rconctl node ls` shows the learners");
+            if self.managers.cluster().await?.awaits_voters() { Err(failure) } else { Ok(()) }
+        };
+        retry(limits::READY, check).await
+    }
+}
+
+fn not_ready(reason: &str) -> Failure {
+    Failure::new(FailureKind::Unavailable, reason)
+}
+
+/// A line of `rcond doctor --format json`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Finding {
+    verdict: String,
+    message: String,
+    fix: Option<String>,
+}
+
+impl Finding {
+    fn text(&self) -> String {
+        self.fix.as_ref().map_or_else(|| self.message.clone(), |fix| format!("{}; fix: {fix}", self.message))
+    }
+}
+
+/// A file that tells how much of it has been read.
+struct Counted<'a> {
+    file: File,
+    read: u64,
+    show: &'a dyn Fn(u64),
+}
+
+impl AsyncRead for Counted<'_> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        std::task::ready!(Pin::new(&mut self.file).poll_read(context, buffer))?;
+        self.read += (buffer.filled().len() - before) as u64;
+        (self.show)(self.read);
+        Poll::Ready(Ok(()))
+    }
+}

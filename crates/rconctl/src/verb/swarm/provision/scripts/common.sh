@@ -1,0 +1,37 @@
+# shellcheck shell=sh disable=SC2034
+# Precedes each script of this directory. rconctl sets the variables that a script names in its first comment.
+set -eu
+umask 022
+export LC_ALL=C PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
+socket=/run/rcond/rcond.sock
+lock_file=/run/rcon-provision.lock
+# Exists while the files of a tarball are incomplete.
+unpacking=/var/cache/rcon-provision.unpacking
+
+has() {
+    command -v "$1" >/dev/null 2>&1
+}
+
+fail() {
+    printf '%s\n' "$1" >&2
+    exit 1
+}
+
+# A script keeps running when its ssh connection ends. The next one waits for it here.
+lock() {
+    exec 9>>"$lock_file"
+    flock -w 900 9 || fail "another provisioning has held $lock_file for 15 minutes"
+}
+
+# flag KEY COMMAND…: a line of a report that says whether the command succeeds.
+flag() {
+    key=$1
+    shift
+    if "$@" >/dev/null 2>&1; then echo "$key=yes"; else echo "$key=no"; fi
+}
+
+restart_rcond() {
+    systemctl restart rcond.service && return
+    journalctl --unit rcond.service --lines 12 --output cat --no-pager >&2 || true
+    return 1
+}

@@ -1,0 +1,201 @@
+//! One ssh login to a host, which all of its scripts and daemon connections share.
+//!
+//! Scripts, their variables and sudo's password travel on standard input, so none of them is on a command line.
+
+use std::{io, path::PathBuf};
+
+use rcon_provision::{Login, Privilege, REPORT_BEGINS};
+use rcon_rpc::ByteStream;
+use rcon_types::{Failure, FailureKind, ssh::SshDestination};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    time::timeout,
+};
+
+use super::limits;
+use crate::{
+    connect::Agent,
+    endpoint::ssh::{self, Call},
+};
+
+const COMMON: &str = include_str!("scripts/common.sh");
+const LOGIN: &str = include_str!("scripts/login.sh");
+/// `-k` makes sudo read the password every time, so that it never reaches the command instead.
+const SUDO_WITH_PASSWORD: &str = "sudo -k -S -p '' ";
+
+/// A shell script with the values of its variables.
+#[derive(Clone, Copy)]
+pub struct Script<'a>(pub &'a str, pub &'a [(&'a str, &'a str)]);
+
+impl Script<'_> {
+    /// The braces make a truncated script a syntax error.
+    fn text(self) -> String {
+        let assign = |(name, value): &(&str, &str)| format!("{name}='{}'\n", value.replace('\'', r"'\''"));
+        format!("{{\n{}{COMMON}{}\n}}", self.1.iter().map(assign).collect::<String>(), self.0)
+    }
+}
+
+/// Where to log in, and the control socket of that login.
+#[derive(Clone)]
+pub struct Target {
+    /// As the user has written it, without `ssh://`.
+    pub name: String,
+    pub destination: SshDestination,
+    pub control_socket: PathBuf,
+}
+
+/// The `ssh` that owns the control socket. It ends when this is dropped.
+pub struct Master {
+    _stream: Box<dyn ByteStream>,
+}
+
+impl Target {
+    /// Logs in. Unless `may_ask`, ssh fails where it would ask for a password or about a host key.
+    pub async fn log_in(&self, may_ask: bool) -> Result<Master, Failure> {
+        let mut options = vec!["ControlMaster=yes", "ControlPersist=no", "ServerAliveInterval=15"];
+        options.extend((!may_ask).then_some("BatchMode=yes"));
+        let arguments = self.arguments(&options, &format!("echo {} && exec cat", ssh::READY.trim_end()));
+        let call = Call { arguments, input: String::new(), shows_messages: true, during: format!("could not log in to {}", self.name) };
+        Ok(Master { _stream: Box::new(Box::pin(ssh::open(call)).await?) })
+    }
+
+    fn arguments(&self, options: &[&str], command: &str) -> Vec<String> {
+        let path = format!("ControlPath={}", self.control_socket.display());
+        ssh::command_line(&self.destination, &[&[path.as_str()], options].concat(), &[command])
+    }
+}
+
+/// Runs commands through a login: as its user at first, then as root.
+#[derive(Clone)]
+struct Shell {
+    target: Target,
+    /// Precedes each command.
+    sudo: &'static str,
+    /// Precedes each input: empty, or a line.
+    password: String,
+}
+
+impl Shell {
+    fn arguments(&self, command: &str) -> Vec<String> {
+        self.target.arguments(&["ControlMaster=no", "BatchMode=yes"], &format!("{}{command}", self.sudo))
+    }
+
+    /// Returns the standard output. A failure has the last lines of the standard error as its causes.
+    async fn run(&self, command: &str, input: impl AsyncRead + Unpin) -> Result<String, Failure> {
+        let failed = |error: io::Error| Failure::new(FailureKind::Internal, error.to_string()).during("could not run `ssh`");
+        let mut ssh = ssh::spawn(&self.arguments(command)).map_err(failed)?;
+        let (Some(mut stdin), Some(stdout), Some(stderr)) = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take()) else {
+            return Err(failed(io::Error::other("it has no pipes")));
+        };
+        let mut input = AsyncReadExt::chain(self.password.as_bytes(), input);
+        let send = async move {
+            // A command that stops reading explains itself by its exit code, and an upload that ends early by its size.
+            let _ = tokio::io::copy(&mut input, &mut stdin).await;
+            let _ = stdin.shutdown().await;
+        };
+        let finished = timeout(limits::SCRIPT, Box::pin(async { tokio::join!(send, read_start(stdout), read_start(stderr), ssh.wait()) }));
+        let late =
+            |_| Failure::new(FailureKind::DeadlineExceeded, format!("the command has not ended within {} s", limits::SCRIPT.as_secs()));
+        let ((), output, errors, status) = finished.await.map_err(late)?;
+        let status = status.map_err(failed)?;
+        if status.success() {
+            return Ok(output);
+        }
+        let message =
+            if status.code() == Some(255) { "the ssh connection was lost".to_owned() } else { format!("the command failed ({status})") };
+        Err(Failure { causes: ssh::last_lines(&errors), ..Failure::new(FailureKind::FailedPrecondition, message) })
+    }
+
+    async fn script(&self, script: Script<'_>, upload: impl AsyncRead + Unpin) -> Result<String, Failure> {
+        let text = script.text();
+        // Every login shell reads this line alike, and dd leaves the rest of the input to the script.
+        let command = format!("sh -c 'eval \"$(dd bs=1 count={} 2>/dev/null)\"'", text.len());
+        self.run(&command, AsyncReadExt::chain(text.as_bytes(), upload)).await
+    }
+}
+
+/// Keeps the start of an output, and drains the rest.
+async fn read_start(mut source: impl AsyncRead + Unpin) -> String {
+    let mut start = Vec::new();
+    // A pipe that fails has ended; the exit code tells the rest.
+    let _ = (&mut source).take(limits::MAX_OUTPUT_BYTES).read_to_end(&mut start).await;
+    let _ = tokio::io::copy(&mut source, &mut tokio::io::sink()).await;
+    String::from_utf8_lossy(&start).into_owned()
+}
+
+/// A host on which commands run as root.
+pub struct Session {
+    pub login: Login,
+    /// Its daemon. The connection is opened again after a restart.
+    pub agent: Agent,
+    shell: Shell,
+    _master: Master,
+}
+
+impl Session {
+    /// Finds out how the user becomes root, and checks the password if sudo wants one.
+    pub async fn new(target: Target, master: Master, password: Option<&str>) -> Result<Self, Failure> {
+        let name = target.name.clone();
+        let mut shell = Shell { target, sudo: "", password: String::new() };
+        let output = shell.script(Script(LOGIN, &[("begins", REPORT_BEGINS)]), tokio::io::empty()).await;
+        let login = output.and_then(|output| Login::parse(&output).ok_or_else(no_report));
+        let login = login.map_err(|failure| failure.during(format!("could not run a shell script on {name}")))?;
+        let denied = |why: &str| Failure::new(FailureKind::PermissionDenied, format!("{name}: the user {} {why}", login.user));
+        match (login.privilege, password) {
+            (Privilege::Root, _) => {}
+            (Privilege::Sudo, _) => shell.sudo = "sudo -n ",
+            (Privilege::None, _) => return Err(denied("is not root, and the host has no sudo").hint("log in as root")),
+            (Privilege::SudoWithPassword, None) => {
+                return Err(denied("cannot use sudo without a password").hint("add --ask-sudo-password, or log in as root"));
+            }
+            (Privilege::SudoWithPassword, Some(password)) => {
+                (shell.sudo, shell.password) = (SUDO_WITH_PASSWORD, format!("{password}\n"));
+                // Alone on the input: after a wrong password sudo would try the lines of a script.
+                let checked = shell.run("true", tokio::io::empty()).await;
+                let hint = "check the password, and that sudo lets the user run all commands";
+                checked.map_err(|failure| Failure { causes: failure.causes, ..denied("was refused by sudo").hint(hint) })?;
+            }
+        }
+        let (arguments, input) = (shell.arguments("rconctl system dial-stdio"), shell.password.clone());
+        let call = Call { arguments, input, shows_messages: false, during: format!("could not reach rcond on {name}") };
+        let agent = Agent::over(rcon_rpc::connect_stream(move || Box::pin(ssh::open(call.clone()))));
+        Ok(Self { login, agent, shell, _master: master })
+    }
+
+    /// As the user has written it.
+    pub fn name(&self) -> &str {
+        &self.shell.target.name
+    }
+
+    /// Runs a script, and returns its standard output.
+    pub async fn run(&self, script: Script<'_>) -> Result<String, Failure> {
+        self.upload(script, tokio::io::empty()).await
+    }
+
+    /// Runs a script that reads `file` from its standard input.
+    pub async fn upload(&self, script: Script<'_>, file: impl AsyncRead + Unpin) -> Result<String, Failure> {
+        Box::pin(self.shell.script(script, file)).await
+    }
+}
+
+/// The failure of a script that has succeeded without printing its report.
+pub fn no_report() -> Failure {
+    Failure::new(FailureKind::Internal, "the script has printed no report")
+        .hint("check that the login has a POSIX shell, and no forced command")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn a_value_is_never_a_command_and_a_truncated_script_does_nothing() {
+        let value = "it's $(echo) `echo` \\ \"\n";
+        let text = Script("printf %s \"$value\"", &[("value", value)]).text();
+        let output = |text: &str| Command::new("sh").args(["-c", text]).output().unwrap().stdout;
+        assert_eq!(output(&text), value.as_bytes());
+        assert_eq!(output(&text[..text.len() - 1]), b"");
+    }
+}
