@@ -332,6 +332,8 @@ fn view(state: &State, node: NodeId) -> Vec<Vec<u8>> {
         view.push(state.network(network).unwrap().encode_to_vec());
         view.extend(state.endpoints_of_network(network).map(|(_, endpoint)| endpoint.encode_to_vec()));
     }
-    view.extend(state.neighbours(node).into_iter().filter_map(|id| state.node(id)).map(Message::encode_to_vec));
+    // Assignments have neither the role nor the version of a neighbour.
+    let as_peer = |node: &v1::Node| v1::Node { role: 0, version: 0, ..node.clone() }.encode_to_vec();
+    view.extend(state.neighbours(node).into_iter().filter_map(|id| state.node(id)).map(as_peer));
     view
 }
