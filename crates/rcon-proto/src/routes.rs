@@ -1,15 +1,34 @@
 //! Routes as managers, nodes and clients must agree on them: their normal form, their text form and their limits.
 
+mod parse;
+
 use std::fmt;
 
+pub use self::parse::{from_fields, normalise, parse, parse_key, take_label};
 use crate::v1;
 
 /// The feature level that brought routes.
 pub const ROUTES_LEVEL: u32 = 6;
 /// The TCP ports on which ingress nodes serve HTTP and HTTPS.
 pub const INGRESS_PORTS: [u16; 2] = [80, 443];
+/// The most routes of a service.
+pub const MAX_SERVICE_ROUTES: usize = 100;
+/// The service label that stands for routes in Docker's formats. It is never stored as a label.
+pub const ROUTES_LABEL: &str = "rcon.routes";
 /// Default of `IngressSettings.acme_directory`.
 pub const DEFAULT_ACME_DIRECTORY: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+/// The value of [`ROUTES_LABEL`].
+#[must_use]
+pub fn label(routes: &[v1::Route]) -> String {
+    routes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+/// The port of the proxy that a published port would take, in either mode.
+#[must_use]
+pub fn ingress_port(port: &v1::ServicePort) -> Option<u16> {
+    INGRESS_PORTS.into_iter().find(|own| port.published == u32::from(*own) && port.protocol == "tcp")
+}
 
 impl v1::Route {
     /// Its host and path, which no other route of the cluster has.

@@ -118,7 +118,7 @@ impl Transition {
 
 /// The first of the proxy's ports that is among `ports`, in either mode.
 fn ingress_port(ports: &[v1::ServicePort]) -> Option<u16> {
-    INGRESS_PORTS.into_iter().find(|own| ports.iter().any(|port| port.published == u32::from(*own) && port.protocol == "tcp"))
+    ports.iter().find_map(rcon_proto::routes::ingress_port)
 }
 
 /// The services that publish a number, with any protocol and in either mode.
