@@ -103,6 +103,9 @@ fn identity(item: &Node, path: &[&str]) -> String {
         }
         (["services", _, "devices"], false) => part(1).filter(|target| target.starts_with('/')).or(part(0)).unwrap_or_default().to_owned(),
         (["services", _, "tmpfs"], false) => part(0).unwrap_or_default().to_owned(),
+        (["services", _, "deploy", "x-rcon", "routes"], true) => {
+            format!("{} {}", item.text_of("host").trim_end_matches('.').to_ascii_lowercase(), item.text_of("path").trim_end_matches('/'))
+        }
         (["networks", _, "ipam", "config"], true) => or("subnet", ""),
         _ => yaml::write(item),
     }

@@ -196,3 +196,12 @@ fn a_log_buffer_size_of_0_means_the_default() {
         assert_eq!(files.container().log.unwrap().buffer_bytes, expected, "{size}");
     }
 }
+
+#[test]
+fn routes_come_from_their_key_and_from_the_label_and_a_later_file_replaces_them_by_host_and_path() {
+    let files = web("deploy: {labels: ['rcon.routes=c.org:82'], x-rcon: {routes: ['a.org:80', {host: b.lan, port: 81, tls: none}]}}")
+        .overridden("services: {web: {deploy: {x-rcon: {routes: [{host: A.org, port: 90}, 'a.org/api:91']}}}}");
+    let spec = files.spec("web");
+    assert_eq!(rcon_proto::routes::label(&spec.routes), "c.org:82 a.org:90 host=b.lan,port=81,tls=none a.org/api:91");
+    assert!(!spec.labels.contains_key("rcon.routes") && files.diagnostics().warnings.is_empty());
+}

@@ -128,6 +128,25 @@ fn a_port_is_given_up_before_it_is_taken() {
 }
 
 #[test]
+fn a_route_is_given_up_before_it_is_taken_and_so_is_port_80() {
+    let stack = |keys: [&str; 2]| {
+        let [a, b] = keys
+            .map(|key| if key.contains('.') { format!("deploy: {{x-rcon: {{routes: ['{key}:80']}}}}") } else { format!("ports: [{key}]") });
+        compose(format!("services: {{a: {{image: a, {a}}}, b: {{image: a, {b}}}}}"))
+    };
+    let steps = |before, after| {
+        let (plan, _) = plan(&stack(after), &deployed(&stack(before)));
+        let releases = plan.port_releases.iter().map(|spec| format!("-{}{}", &spec.name[5..], spec.routes.len()));
+        let groups = plan.service_groups().map(|group| group.iter().map(|step| &step.spec.name[5..]).collect::<String>());
+        releases.chain(groups).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(steps(["a.org", "b.org"], ["b.org", "c.org"]), "b a");
+    assert_eq!(steps(["a.org", "b.org"], ["b.org", "a.org"]), "-b0 a b");
+    assert_eq!(steps(["", "'80:80'"], ["a.org", "b.org"]), "b a");
+    assert_eq!(steps(["", "b.org"], ["'443:443'", ""]), "b a");
+}
+
+#[test]
 fn ports_on_the_hosts_network_are_left_out_for_older_managers() {
     let files = web("network_mode: host, ports: [{target: 9100, published: 9100, mode: host}]");
     for (feature_level, ports) in [(5, 0), (6, 1)] {

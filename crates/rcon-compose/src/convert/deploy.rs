@@ -1,7 +1,10 @@
 //! `deploy`, and the older keys `scale`, `restart` and `platform`.
 
 use rcon_compat::service::words;
-use rcon_proto::v1::{self, FailureAction, RestartCondition, ServiceMode, UpdateOrder};
+use rcon_proto::{
+    routes,
+    v1::{self, FailureAction, RestartCondition, ServiceMode, UpdateOrder},
+};
 
 use super::field::Field;
 
@@ -21,6 +24,7 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
     spec.max_concurrent = extensions.get("max_concurrent").count();
     spec.schedule = extensions.get("schedule").string();
     spec.reschedule_after_ms = extensions.get("reschedule_after").milliseconds();
+    add_routes(deploy, spec);
     if mode.is_job() {
         deploy.get("update_config").ignore("an update runs a job again as a whole");
         deploy.get("rollback_config").ignore("a rollback runs a job again as a whole");
@@ -34,6 +38,23 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
     task.restart = Some(restart_policy(deploy.get("restart_policy"), service.get("restart")));
     task.reservations = Some(reservations(deploy.get("resources").get("reservations"), service.get("gpus")));
     task.placement = Some(placement(deploy.get("placement"), service.get("platform"), mode));
+}
+
+/// Those of the label `rcon.routes`, with which a file works for `docker stack deploy` too, and those of `x-rcon`.
+fn add_routes(deploy: Field<'_>, spec: &mut v1::ServiceSpec) {
+    if let Err(failure) = routes::take_label(spec) {
+        deploy.get("labels").refuse(failure, "correct the label");
+    }
+    for item in deploy.get("x-rcon").get("routes").items() {
+        let fields = ["host", "path", "port", "protocol", "tls"].map(|key| Some((key, item.get(key).text()?)));
+        match routes::from_fields(fields.into_iter().flatten()) {
+            Ok(route) if spec.routes.iter().any(|earlier| earlier.key() == route.key()) => {
+                item.error(format!("{} is given twice", route.location()), "a host and path have one route: remove one of them");
+            }
+            Ok(route) => spec.routes.push(route),
+            Err(failure) => item.refuse(failure, "correct the route"),
+        }
+    }
 }
 
 fn update_config(config: Field<'_>, deadline: Field<'_>, actions: &[FailureAction]) -> v1::UpdateConfig {

@@ -27,6 +27,7 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("--replicas-max-per-node", &["deploy", "placement", "max_replicas_per_node"]),
     ("--replicas", &["deploy", "replicas"]),
     ("--schedule", &["deploy", "x-rcon", "schedule"]),
+    ("--route", &["deploy", "x-rcon", "routes"]),
     ("--max-concurrent", &["deploy", "x-rcon", "max_concurrent"]),
     ("--update", &["deploy", "update_config"]),
     ("--rollback", &["deploy", "rollback_config"]),

@@ -43,7 +43,7 @@ pub struct Plan {
     pub networks: Vec<v1::NetworkSpec>,
     /// The secrets and configs to create or change.
     pub secrets: Vec<SecretStep>,
-    /// Current specifications without the ports that other services take, where no order of the updates frees them in time.
+    /// Current specifications without the ports and routes that other services take, where no order of the updates frees them in time.
     pub port_releases: Vec<v1::ServiceSpec>,
     /// All services of the stack.
     pub services: Vec<ServiceStep>,
@@ -140,7 +140,7 @@ impl Plan {
     /// The services in groups. Those of a group can be stored at the same time, after the groups before it.
     pub fn service_groups(&self) -> impl Iterator<Item = &[ServiceStep]> {
         let group = |step: &ServiceStep| (step.level, step.current().is_none());
-        // A port may pass from one service to another.
+        // A port or a route may pass from one service to another.
         self.services.chunk_by(move |one, next| group(one) == group(next) && !one.changes_ports())
     }
 }
@@ -153,6 +153,8 @@ impl ServiceStep {
     }
 
     fn changes_ports(&self) -> bool {
-        self.current().zip(self.validated.spec.as_ref()).is_some_and(|(current, next)| current.endpoint != next.endpoint)
+        self.current()
+            .zip(self.validated.spec.as_ref())
+            .is_some_and(|(current, next)| current.endpoint != next.endpoint || current.routes != next.routes)
     }
 }

@@ -119,6 +119,7 @@ const DEPLOY: Kind = Object(&[
         Object(&[
             ("schedule", TEXT),
             ("max_concurrent", INTEGER),
+            ("routes", List(&Short(short::route, &Object(&[("host path protocol tls", TEXT), ("port", INTEGER)])))),
             ("stop_drain reschedule_after update_deadline rollback_deadline", DURATION),
         ]),
     ),

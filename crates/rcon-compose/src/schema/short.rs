@@ -61,6 +61,19 @@ pub fn port_entries(node: &Node, text: &str) -> Result<Vec<Node>, Problem> {
     Ok(entries.collect())
 }
 
+/// A route in either form of `--route`.
+pub fn route(node: &Node, text: &str) -> Checked {
+    let route = rcon_proto::routes::parse(text)
+        .map_err(|failure| node.position.problem(failure.message, failure.hint.unwrap_or_else(|| "correct the route".to_owned())))?;
+    Ok(Value::Map(node.derive_map(&[
+        ("host", &route.host),
+        ("path", &route.path),
+        ("port", &route.port.to_string()),
+        ("protocol", route.protocol().name()),
+        ("tls", route.tls().name()),
+    ])))
+}
+
 /// `[SOURCE:]TARGET[:OPTIONS]`
 pub fn volume(node: &Node, text: &str, diagnostics: &mut Diagnostics) -> Checked {
     let hint = "write [SOURCE:]TARGET[:OPTIONS], such as data:/var/lib/data or ./site:/srv:ro";
