@@ -15,6 +15,7 @@ pub mod log_driver;
 pub mod network;
 pub mod node;
 pub mod prune;
+pub mod route;
 pub mod schema;
 pub mod secret;
 pub mod service;

@@ -62,6 +62,9 @@ enum Command {
     /// Manage stacks deployed from Compose files
     #[command(subcommand)]
     Stack(Box<verb::stack::Stack>),
+    /// Show the HTTP and HTTPS routes of services
+    #[command(subcommand)]
+    Route(verb::route::Route),
     /// Manage secrets
     #[command(subcommand)]
     Secret(Box<verb::secret::Secret>),
@@ -164,6 +167,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Node(verb) => verb.run(&agent).await,
         Command::Service(verb) => Box::pin(verb.run(&agent)).await,
         Command::Stack(verb) => Box::pin(verb.run(&agent)).await,
+        Command::Route(verb) => verb.run(&agent).await,
         Command::Secret(verb) => verb.run(rcon_proto::v1::SecretKind::Secret, &agent).await,
         Command::Config(verb) => verb.run(rcon_proto::v1::SecretKind::Config, &agent).await,
         Command::Network(verb) => verb.run(&agent).await,

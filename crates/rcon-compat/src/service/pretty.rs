@@ -42,6 +42,8 @@ pub fn pretty(view: &v1::ServiceView, now_ms: u64) -> String {
     page.optional("Networks: ", &items(&task["Networks"]).map(network_name).collect());
     page.line("Endpoint Mode:\t", &spec["EndpointSpec"]["Mode"]);
     page.section("Ports:", |page| items(&object["Endpoint"]["Ports"]).for_each(|port| page.port(port)));
+    let routes = view.service.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.routes);
+    page.section("Routes:", |page| routes.for_each(|route| page.line(" ", &route.to_string().into())));
     page.section(" Healthcheck:", |page| page.health_check(&task["ContainerSpec"]["Healthcheck"]));
     page.0.join("\n")
 }

@@ -14,19 +14,18 @@ pub(super) fn keep_own_fields(new: &mut v1::ServiceSpec, shown: v1::ServiceSpec,
         labels: _,
         mode: _,
         docker_spec: _,
+        routes: _,
         replicas,
         max_concurrent,
         schedule,
         reschedule_after_ms,
         depends_on,
-        routes,
         update,
         rollback,
         endpoint,
         task,
     } = stored;
     (new.schedule, new.reschedule_after_ms, new.depends_on) = (schedule, reschedule_after_ms, depends_on);
-    new.routes = routes;
     // The format does not tell a limit that equals the completions from none.
     if new.replicas == replicas {
         keep(&mut new.max_concurrent, &shown.max_concurrent, max_concurrent);

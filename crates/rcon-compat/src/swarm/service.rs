@@ -77,6 +77,7 @@ impl ServiceSpec {
             ..Default::default()
         };
         set_mode(&mut spec, &mut self.mode)?;
+        rcon_proto::routes::take_label(&mut spec)?;
         Ok(Converted { spec, warnings })
     }
 }

@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcon_proto::{
+    routes::{self, ROUTES_LABEL},
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESTART_DELAY_MS},
     v1,
 };
@@ -28,6 +29,9 @@ impl ServiceSpec {
     /// The stored fields, with all defaults.
     pub(super) fn of_fields(spec: &v1::ServiceSpec) -> Self {
         let mut shown: Self = go_json::from_value(service_spec(spec)).unwrap_or_default();
+        if !spec.routes.is_empty() {
+            shown.labels.insert(ROUTES_LABEL.to_owned(), routes::label(&spec.routes));
+        }
         let security = spec.task.as_ref().and_then(|task| task.container.as_ref()?.security.as_ref());
         if let (Some(container), Some(security)) = (&mut shown.task_template.container_spec, security) {
             container.privileges = privileges(security);

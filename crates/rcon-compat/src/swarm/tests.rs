@@ -169,3 +169,18 @@ fn a_swarm_stores_no_key_and_rotates_its_root_once_for_each_request() {
     assert!(spec(json!({"ForceRotate": 2})).rotation(&cluster).is_some());
     assert_eq!(spec(json!({"ExternalCAs": [{"URL": "https://ca"}]})).to_wire().unwrap_err().kind, FailureKind::Unimplemented);
 }
+
+#[test]
+fn routes_are_shown_and_accepted_as_a_label() {
+    let routes = ["a.org:80", "host=a.org,path=/api,port=9000,protocol=h2c"].map(|text| rcon_proto::routes::parse(text).unwrap());
+    let stored = v1::ServiceSpec { routes: routes.to_vec(), ..own() };
+    let mut shown = inspect(&stored, false);
+    assert_eq!(shown["Labels"], json!({"rcon.routes": "a.org:80 host=a.org,path=/api,port=9000,protocol=h2c"}));
+    let updated = |shown: &Value| request(shown.clone()).update(&stored, &networks(), 47).map(|converted| converted.spec);
+    let kept = updated(&shown).unwrap();
+    assert_eq!((&kept.routes[..], kept.labels.len(), &inspect(&kept, false)["Labels"]), (&routes[..], 0, &shown["Labels"]));
+    shown["Labels"] = json!({"rcon.routes": "a.org"});
+    assert_eq!(updated(&shown).unwrap_err().message, "label rcon.routes: `a.org` lacks the port of the tasks");
+    shown["Labels"] = json!({});
+    assert_eq!(updated(&shown).unwrap().routes, []);
+}

@@ -103,6 +103,7 @@ pub async fn update(
         service: id,
         spec_version: based_on,
         login: login(&headers, &spec),
+        may_remove_all_routes: true,
         spec: Some(spec),
         ..Default::default()
     };

@@ -127,6 +127,8 @@ pub const PREDICT_PATHS: Rule = rule("Services", "PredictPaths", ADMINISTRATORS)
 pub const LIST_SERVICES: Rule = rule("Services", "List", ADMINISTRATORS);
 /// Lists tasks in batches.
 pub const LIST_TASKS: Rule = rule("Services", "ListTasks", ADMINISTRATORS);
+/// Lists routes in batches.
+pub const LIST_ROUTES: Rule = rule("Services", "ListRoutes", ADMINISTRATORS);
 /// Has pinned slots follow a volume.
 pub const VOLUME_MOVED: Rule = rule("Services", "VolumeMoved", ADMINISTRATORS);
 /// Lists the recorded copies of volumes in batches.
@@ -223,6 +225,7 @@ pub const TABLE: &[Rule] = &[
     PREDICT_PATHS,
     LIST_SERVICES,
     LIST_TASKS,
+    LIST_ROUTES,
     VOLUME_MOVED,
     LIST_VOLUMES,
     ADOPT_VOLUME,

@@ -43,6 +43,7 @@ const EXPECTED: &str = "
     Services.PredictPaths           x x - - - - - - - -
     Services.List                   x x - - - - - - - -
     Services.ListTasks              x x - - - - - - - -
+    Services.ListRoutes             x x - - - - - - - -
     Services.VolumeMoved            x x - - - - - - - -
     Services.ListVolumes            x x - - - - - - - -
     Services.AdoptVolume            x x - - - - - - - -

@@ -5,6 +5,7 @@
 
 mod authority;
 mod cluster;
+mod ingress_settings;
 pub(crate) mod networks;
 mod node_changes;
 pub(crate) mod nodes;

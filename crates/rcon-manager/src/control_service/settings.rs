@@ -3,7 +3,7 @@
 
 use ipnet::IpNet;
 use rcon_identity::{MINIMUM_CERTIFICATE_LIFE, UnlockKey};
-use rcon_proto::{convert, services::SERVICES_LEVEL, v1};
+use rcon_proto::{convert, routes::ROUTES_LEVEL, services::SERVICES_LEVEL, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
@@ -30,6 +30,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         crate::services::cluster_ports::check_cluster(state, old, &new)?;
         if asked.task_history_limit.is_some() {
             require_level(state, SERVICES_LEVEL, "keep a task history")?;
+        }
+        if new.ingress != old.ingress {
+            require_level(state, ROUTES_LEVEL, "have settings for routes")?;
         }
         shown = None;
         match asked.autolock {
@@ -78,6 +81,9 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
     }
     if let Some(limit) = asked.task_history_limit {
         new.task_history_limit = Some(task_history_limit(limit)?);
+    }
+    if let Some(update) = &asked.ingress {
+        new.ingress = super::ingress_settings::changed(old.ingress.as_ref(), update)?;
     }
     if let Some(spec) = &asked.docker_spec {
         if spec.len() > DOCKER_SPEC_BYTES {

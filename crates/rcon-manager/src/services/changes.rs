@@ -44,7 +44,11 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
     let options = Options { login: request.login, keep_previous_spec: request.keep_previous_spec };
     change(shared, &request.service, ServiceChange::Update, options, |state, service| {
         version::require("service", request.spec_version, service.spec_version)?;
-        let mut spec = normalise(state, request.spec.clone().unwrap_or_default())?;
+        let mut asked = request.spec.clone().unwrap_or_default();
+        if asked.routes.is_empty() && !request.may_remove_all_routes {
+            asked.routes = service.spec.as_ref().map(|current| current.routes.clone()).unwrap_or_default();
+        }
+        let mut spec = normalise(state, asked)?;
         // A client that passes the stored JSON through while it changes other fields has made it outdated.
         if service.spec.as_ref().is_some_and(|current| current.docker_spec == spec.docker_spec && *current != spec) {
             spec.docker_spec.clear();
@@ -128,6 +132,7 @@ fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId)
     let spec = state.service(id).and_then(|service| service.spec.as_ref());
     let mut warnings = spec.map(|spec| rcon_planner::volumes::warnings(state, before, spec)).unwrap_or_default();
     warnings.extend(spec.into_iter().flat_map(|spec| super::cluster_ports::warnings(state, spec)));
+    warnings.extend(super::routes::warnings(state, id));
     Ok(v1::ServiceView { warnings, ..views::of(state, &id.to_string())? })
 }
 

@@ -1,12 +1,16 @@
 //! Keeps the ports of services and those of the cluster apart, whichever changes. Pure.
 
-use rcon_proto::{cluster_ports::ClusterPort, v1};
+use rcon_proto::{cluster_ports::ClusterPort, routes::INGRESS_PORTS, v1};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
 /// Refuses a specification that publishes a port which the cluster uses on every node. A node refuses a control port of its own itself.
 pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     let Some(cluster) = state.cluster() else { return Ok(()) };
+    if !spec.routes.is_empty() && is_ingress_port(cluster.relay_port) {
+        let message = format!("--route: routes need port {}/tcp, which the relays use", cluster.relay_port);
+        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("move them with `rconctl swarm update --relay-port PORT`"));
+    }
     let mut of_nodes = state.nodes().map(|(_, node)| ClusterPort::of_node(node, cluster.data_path_port, cluster.encrypted_port));
     let mut taken = of_nodes.next().unwrap_or_default();
     taken.retain(|own| spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| own.is_published_by(port)));
@@ -37,6 +41,10 @@ pub(super) fn warnings(state: &State, spec: &v1::ServiceSpec) -> Vec<String> {
 pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Result<(), Failure> {
     if new.relay_port != old.relay_port {
         crate::relays::check_port(state, new)?;
+        if let Some((_, route)) = state.routes().next().filter(|_| is_ingress_port(new.relay_port)) {
+            let message = format!("port {}/tcp is in use by routes, such as {}", new.relay_port, route.location());
+            return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("choose another port"));
+        }
     } else {
         crate::relays::check_port_stays(state, old, new)?;
     }
@@ -49,6 +57,10 @@ pub fn check_cluster(state: &State, old: &v1::Cluster, new: &v1::Cluster) -> Res
         }
     }
     Ok(())
+}
+
+fn is_ingress_port(port: u32) -> bool {
+    INGRESS_PORTS.map(u32::from).contains(&port)
 }
 
 #[cfg(test)]
@@ -84,6 +96,16 @@ mod tests {
         assert!(warnings(&fixture.state, &publishing(51820, "tcp", v1::PublishMode::Host)).is_empty());
         assert_eq!(check_service(&fixture.state, &v1::ServiceSpec { replicas: Some(0), ..stored }), Ok(()));
         assert!(check_service(&fixture.state, &publishing(4789, "udp", v1::PublishMode::Host)).is_err());
+    }
+
+    #[test]
+    fn the_relays_cannot_move_to_a_port_of_routes() {
+        let mut fixture = Fixture::new();
+        let routes = vec![rcon_proto::routes::parse("a.org:80").unwrap()];
+        fixture.create_service(v1::ServiceSpec { routes, ..service_spec("web", &[], None) });
+        let old = fixture.state.cluster().unwrap();
+        let message = check_cluster(&fixture.state, old, &v1::Cluster { relay_port: 443, ..old.clone() }).unwrap_err().message;
+        assert_eq!(message, "port 443/tcp is in use by routes, such as a.org");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod changes;
 pub(crate) mod cluster_ports;
 mod preview;
+pub(crate) mod routes;
 mod spec;
 pub(crate) mod tasks;
 mod validate;
@@ -89,6 +90,14 @@ impl Services for ServicesApi {
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Result<Response<Self::ListTasksStream>, Status> {
         let at = self.gate.admit(&table::LIST_TASKS, &request).await?;
         batches::respond(tasks::list(&at.shared, &request.into_inner()).await)
+    }
+
+    type ListRoutesStream = Batches<v1::ListRoutesResponse>;
+
+    async fn list_routes(&self, request: Request<v1::ListRoutesRequest>) -> Result<Response<Self::ListRoutesStream>, Status> {
+        let at = self.gate.admit(&table::LIST_ROUTES, &request).await?;
+        let state = at.shared.replica.read().await.map_err(refused)?;
+        batches::respond(views::off_runtime(move || v1::ListRoutesResponse { routes: routes::list(&state) }).await)
     }
 
     async fn volume_moved(&self, request: Request<v1::VolumeMovedRequest>) -> Result<Response<v1::VolumeMovedResponse>, Status> {

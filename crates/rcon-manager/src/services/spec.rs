@@ -3,6 +3,7 @@
 //! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
 
 mod process;
+mod routes;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     if spec.endpoint.iter().any(|endpoint| !endpoint.ports.is_empty()) && container.networks.iter().any(|on| on.network == "host") {
         crate::feature_level::require_level(state, HOST_NETWORK_PORTS_LEVEL, "publish ports of tasks on network `host`")?;
     }
+    routes::normalise(state, &mut spec)?;
     super::cluster_ports::check_service(state, &spec)?;
     process::validate(state, &spec)?;
     rcon_planner::validate(&spec)?;

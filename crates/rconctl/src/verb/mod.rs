@@ -12,6 +12,7 @@ pub mod login;
 pub mod network;
 pub mod node;
 pub mod port_forward;
+pub mod route;
 pub mod secret;
 pub mod service;
 pub mod stack;

@@ -1,7 +1,7 @@
 //! Calls of the gRPC service `Services`.
 
 use rcon_compat::text::id_text;
-use rcon_proto::v1;
+use rcon_proto::{routes::ROUTES_LABEL, v1};
 use rcon_rpc::{
     batches::collect,
     status::is_unknown_method,
@@ -36,7 +36,7 @@ pub async fn tasks(agent: &Agent, request: v1::ListTasksRequest) -> Result<Vec<v
 
 /// Checks specifications without storing them. The answers are in their order.
 pub async fn validate(agent: &Agent, request: v1::ValidateServicesRequest) -> Result<Vec<v1::ValidatedService>, Report> {
-    require_devices(agent, &request.specs).await?;
+    require_features(agent, &request.specs).await?;
     Ok(Box::pin(collect(agent.services().validate(request))).await.map_err(explain)?.services)
 }
 
@@ -56,9 +56,10 @@ pub async fn update(
             spec_version,
             spec: Some(edit(&current)?),
             login: login.clone(),
+            may_remove_all_routes: true,
             ..Default::default()
         };
-        require_devices(agent, request.spec.as_slice()).await?;
+        require_features(agent, request.spec.as_slice()).await?;
         match call(agent.services().update(request)).await {
             Err(report) if report.kind() == FailureKind::Conflict && attempts < UPDATE_ATTEMPTS => attempts += 1,
             outcome => return outcome,
@@ -75,10 +76,13 @@ pub async fn require_support(agent: &Agent) -> Result<(), Report> {
     }
 }
 
-/// Fails if the specifications request CDI devices, and the daemon would ignore that.
-pub async fn require_devices(agent: &Agent, specs: &[v1::ServiceSpec]) -> Result<(), Report> {
+/// Fails if the specifications have CDI devices or routes, and the daemon would ignore that.
+pub async fn require_features(agent: &Agent, specs: &[v1::ServiceSpec]) -> Result<(), Report> {
     if specs.iter().filter_map(|spec| spec.task.as_ref()).any(v1::TaskSpec::requests_devices) {
         crate::older_daemon::require_cdi(agent).await?;
+    }
+    if specs.iter().any(|spec| !spec.routes.is_empty() || spec.labels.contains_key(ROUTES_LABEL)) {
+        crate::verb::route::require_support(agent).await?;
     }
     Ok(())
 }

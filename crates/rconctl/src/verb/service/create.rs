@@ -46,7 +46,7 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut spec = args.spec()?;
     client::require_support(agent).await?;
-    client::require_devices(agent, std::slice::from_ref(&spec)).await?;
+    client::require_features(agent, std::slice::from_ref(&spec)).await?;
     secret::client::require_support(agent, &spec).await?;
     args.resolution.resolve(agent, &args.image).await?.apply(&mut spec);
     let request = v1::CreateServiceRequest { spec: Some(spec), login: args.resolution.login(&args.image).await? };

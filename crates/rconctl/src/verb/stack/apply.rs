@@ -46,7 +46,12 @@ pub async fn remove_service(agent: &Agent, name: &str) -> Result<(), Report> {
 
 async fn release_ports(agent: &Agent, spec: &v1::ServiceSpec) -> Result<(), Report> {
     line(format!("Updating service {}, whose ports pass to another service", spec.name))?;
-    let request = v1::UpdateServiceRequest { service: spec.name.clone(), spec: Some(spec.clone()), ..Default::default() };
+    let request = v1::UpdateServiceRequest {
+        service: spec.name.clone(),
+        spec: Some(spec.clone()),
+        may_remove_all_routes: true,
+        ..Default::default()
+    };
     client::call(agent.services().update(request)).await.map(drop)
 }
 
@@ -79,7 +84,15 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
     line(if is_changed { format!("Updating service {name} (id: {id})") } else { format!("Service {name} is up to date") })?;
     let view = if is_changed || login.is_some() {
         let keep_previous_spec = step.follows_port_release;
-        let request = v1::UpdateServiceRequest { service: id, spec_version: 0, spec, login, skip_unchanged: true, keep_previous_spec };
+        let request = v1::UpdateServiceRequest {
+            service: id,
+            spec_version: 0,
+            spec,
+            login,
+            skip_unchanged: true,
+            keep_previous_spec,
+            may_remove_all_routes: true,
+        };
         client::call(agent.services().update(request)).await?
     } else {
         current.clone()

@@ -1,16 +1,21 @@
 //! `rconctl swarm update`
 
+use std::{fs::File, io::Read, path::Path};
+
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
+use rcon_proto::{Bytes, v1};
 
 use super::{certificate_life, fixed_settings, unlock_key::explained};
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
     reference::parse_prefix,
-    report::Outcome,
-    verb::service,
+    report::{Outcome, Report, invalid},
+    verb::{route, service},
 };
+
+/// More of `--acme-ca` than the managers accept, so that they state the limit.
+const MAX_READ_BYTES: u64 = 1 << 20;
 
 /// Example: rconctl swarm update --data-path-port 8472
 #[derive(Debug, ClapArgs)]
@@ -37,6 +42,21 @@ pub struct Args {
     /// Add an address pool for the subnets of overlay networks (repeatable)
     #[arg(long, value_name = "SUBNET")]
     add_addr_pool: Vec<String>,
+    /// Contact address for the ACME CA; accepts the CA's terms, and lets the cluster order certificates ('' stops that)
+    #[arg(long, value_name = "ADDRESS")]
+    acme_email: Option<String>,
+    /// Directory of the ACME CA (default: Let's Encrypt)
+    #[arg(long, value_name = "URL")]
+    acme_directory: Option<String>,
+    /// PEM file with the roots that the ACME directory's server is trusted by (default: the host's)
+    #[arg(long, value_name = "FILE")]
+    acme_ca: Option<String>,
+    /// Serve routes only on nodes that satisfy a constraint, e.g. node.labels.edge==true (repeatable; replaces all; '' for every node)
+    #[arg(long, value_name = "EXPRESSION")]
+    ingress_constraint: Vec<String>,
+    /// Keep the X-Forwarded-* headers of a load balancer or CDN at this address or subnet (repeatable; replaces all; '' for none)
+    #[arg(long, value_name = "SUBNET")]
+    trusted_proxy: Vec<String>,
     /// Fixed at 1s
     #[arg(long, hide = true, value_name = "DURATION", value_parser = fixed_settings::heartbeat)]
     dispatcher_heartbeat: Option<()>,
@@ -59,6 +79,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     if args.relay_port.is_some() {
         crate::older_daemon::require_relays(agent).await?;
     }
+    let ingress = args.ingress()?;
+    if ingress.is_some() {
+        route::require_support(agent).await?;
+    }
     let pools = args.add_addr_pool.iter().map(|pool| parse_prefix("--add-addr-pool", pool)).collect::<Result<_, _>>()?;
     let asked = v1::UpdateClusterRequest {
         data_path_port: args.data_path_port.map(u32::from),
@@ -68,6 +92,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         autolock: args.autolock,
         certificate_life_s: args.cert_expiry,
         task_history_limit: args.task_history_limit,
+        ingress,
         ..Default::default()
     };
     let updated = answer(agent.control().update_cluster(asked)).await?;
@@ -79,4 +104,34 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return line("Swarm updated.");
     }
     line(format_args!("Swarm updated.\n{}", explained(&updated.unlock_key)))
+}
+
+impl Args {
+    /// The change of the settings for routes, if any. An empty value restores a default; the managers check the others.
+    fn ingress(&self) -> Result<Option<v1::IngressUpdate>, Report> {
+        let list = |flags: &[String]| {
+            (!flags.is_empty()).then(|| v1::StringList { values: flags.iter().filter(|value| !value.is_empty()).cloned().collect() })
+        };
+        let update = v1::IngressUpdate {
+            acme_email: self.acme_email.clone(),
+            acme_directory: self.acme_directory.clone(),
+            acme_ca_pem: self
+                .acme_ca
+                .as_deref()
+                .map(|path| if path.is_empty() { Ok(Bytes::new()) } else { read_roots(path.as_ref()) })
+                .transpose()?,
+            constraints: list(&self.ingress_constraint),
+            trusted_proxies: list(&self.trusted_proxy),
+        };
+        Ok(Some(update).filter(|update| *update != v1::IngressUpdate::default()))
+    }
+}
+
+fn read_roots(path: &Path) -> Result<Bytes, Report> {
+    let mut pem = Vec::new();
+    match File::open(path).and_then(|file| file.take(MAX_READ_BYTES).read_to_end(&mut pem)) {
+        Ok(0) => Err(invalid(format!("--acme-ca: {} is empty", path.display()))),
+        Ok(_) => Ok(pem.into()),
+        Err(error) => Err(invalid(format!("--acme-ca: could not read {}: {error}", path.display()))),
+    }
 }

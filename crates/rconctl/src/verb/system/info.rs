@@ -6,6 +6,7 @@ use clap::Args as ClapArgs;
 use rcon_compat::{
     cluster_summary::ClusterSummary,
     info::{object, text},
+    route,
 };
 use rcon_proto::{convert, v1};
 use rcon_types::Role;
@@ -38,12 +39,16 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     // A template that does not show the summary does not wait for it.
     let shows_summary = args.format.given().is_none_or(|format| format == "json" || format.contains("Summary"));
     let summary = if is_manager && shows_summary { Box::pin(summary(agent)).await } else { None };
+    let ingress = known.cluster.as_ref().and_then(|cluster| cluster.ingress.as_ref());
     let Some(format) = args.format.given() else {
-        let summary = summary.map(|summary| summary.text()).unwrap_or_default();
+        let summary = [summary.map(|summary| summary.text()), ingress.map(route::settings_text)].map(Option::unwrap_or_default).concat();
         return line(text(&info).replacen("\nKernel Version: ", &format!("\n{summary}Kernel Version: "), 1).trim_end());
     };
     let mut object = object(&info, &known);
     object["Swarm"]["Summary"] = summary.map(|summary| summary.object()).into();
+    if let Some(settings) = ingress {
+        object["Swarm"]["Ingress"] = route::settings_object(settings);
+    }
     if format == "json" { line(object) } else { inspect(&args.format, vec![object]) }
 }
 

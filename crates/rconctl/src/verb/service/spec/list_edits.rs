@@ -47,6 +47,12 @@ pub struct ListEdits {
     /// Stop publishing a target port: 80, 53/udp
     #[arg(long, value_name = "TARGET", value_parser = values::publish)]
     publish_rm: Vec<values::Ports>,
+    /// Add or update a route: HOST[/PATH]:PORT, or host=…,path=…,port=…,protocol=http|h2c,tls=auto|none
+    #[arg(long, value_name = "ROUTE", value_parser = values::route)]
+    route_add: Vec<v1::Route>,
+    /// Remove a route
+    #[arg(long, value_name = "HOST[/PATH]", value_parser = values::route_key)]
+    route_rm: Vec<(String, String)>,
     /// Add a mount: type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
     #[arg(long, value_name = "FIELDS", value_parser = values::mount)]
     mount_add: Vec<v1::Mount>,
@@ -154,6 +160,7 @@ impl ListEdits {
             env: self.env_add.clone(),
             network: self.network_add.clone(),
             publish: self.publish_add.clone(),
+            route: self.route_add.clone(),
             mount: self.mount_add.clone(),
             secret: self.secret_add.clone(),
             config: self.config_add.clone(),
@@ -176,7 +183,7 @@ impl ListEdits {
         additions.add_to(spec, network_names)
     }
 
-    /// Warnings for each `--publish-rm` that removes no port of `spec`, or another published port than it names.
+    /// Warnings for each `--publish-rm` or `--route-rm` that removes nothing from `spec`, or another published port than it names.
     pub fn warnings(&self, spec: &v1::ServiceSpec) -> Vec<String> {
         let ports = || spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
         let flags = || self.publish_rm.iter().flatten();
@@ -193,11 +200,15 @@ impl ListEdits {
                 "--publish-rm selects ports by their target, so it also removes {published}:{target}/{protocol}; --publish-add restores it"
             )
         });
-        unmatched.chain(unnamed).collect()
+        let routes = self.route_rm.iter().filter(|flag| !spec.routes.iter().any(|route| removes_route(flag, route)));
+        let routes =
+            routes.map(|(host, path)| format!("--route-rm: the service has no route for {host}{path}; `rconctl route ls` lists them"));
+        unmatched.chain(unnamed).chain(routes).collect()
     }
 
     fn remove(&self, spec: &mut v1::ServiceSpec, network_names: &BTreeMap<String, String>) -> Result<(), Report> {
         spec.labels.retain(|key, _| !has_key(&self.label_rm, key));
+        spec.routes.retain(|route| !self.route_rm.iter().any(|flag| removes_route(flag, route)));
         edit(&mut spec.endpoint, |endpoint| {
             endpoint.ports.retain(|port| !self.publish_rm.iter().flatten().any(|removed| removes_port(removed, port)));
         });
@@ -265,6 +276,10 @@ fn has_key(flags: &[String], key: &str) -> bool {
 /// Ports are removed by target and protocol; `mode=host` spares those of the routing mesh.
 fn removes_port(flag: &v1::ServicePort, port: &v1::ServicePort) -> bool {
     (flag.target, &flag.protocol) == (port.target, &port.protocol) && (flag.mode() == v1::PublishMode::Ingress || flag.mode == port.mode)
+}
+
+fn removes_route((host, path): &(String, String), route: &v1::Route) -> bool {
+    route.host == *host && route.path == *path
 }
 
 /// A name alone removes all its addresses.

@@ -42,6 +42,9 @@ pub struct Lists {
     /// Publish a port: [[ADDRESS:]PUBLISHED:]TARGET[/udp], or published=…,target=…,protocol=…,mode=ingress|host
     #[arg(short, long, value_name = "PORTS", value_parser = values::publish)]
     pub(super) publish: Vec<values::Ports>,
+    /// Serve a host name over HTTPS: HOST[/PATH]:PORT, or host=…,path=…,port=…,protocol=http|h2c,tls=auto|none
+    #[arg(long, value_name = "ROUTE", value_parser = values::route)]
+    pub(super) route: Vec<v1::Route>,
     /// Attach a mount: type=volume|bind|tmpfs,source=…,target=/PATH[,readonly…]
     #[arg(long, value_name = "FIELDS", value_parser = values::mount)]
     pub(super) mount: Vec<v1::Mount>,
@@ -106,6 +109,7 @@ impl Lists {
             };
             upsert(&mut endpoint.ports, self.publish.concat(), key);
         });
+        upsert(&mut spec.routes, self.route.clone(), v1::Route::location);
         let task = spec.task.get_or_insert_default();
         upsert(&mut task.secrets, [&self.secret[..], &self.config[..]].concat(), v1::SecretReference::path);
         edit(&mut task.reservations, |reservations| reservations.generic.extend(self.generic_resource.clone()));
@@ -141,6 +145,10 @@ impl Lists {
         let mut seen = BTreeSet::new();
         if let Some(used) = self.secret.iter().chain(&self.config).find(|used| !seen.insert(used.path())) {
             return Err(invalid(format!("--{}: two files have the target `{}`", used.kind().noun(), used.path())));
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(route) = self.route.iter().find(|route| !seen.insert(route.key())) {
+            return Err(invalid(format!("--route: {} is given twice", route.location())));
         }
         let mut seen = BTreeSet::new();
         let mut fixed = self.publish.iter().flatten().filter(|port| port.published != 0);

@@ -257,3 +257,18 @@ fn a_stored_template_that_fails_blocks_only_changes_of_its_container() {
     assert!(update(spec.clone(), "--user nobody").unwrap_err().contains("--hostname"));
     assert!(update(spec, "--hostname web").is_ok());
 }
+
+#[test]
+fn routes_are_added_replaced_and_removed_by_host_and_path() {
+    let spec = create("--route a.org:80 --route A.org/api/:81 img").unwrap();
+    let after = |flags: &str| rcon_proto::routes::label(&update(spec.clone(), flags).unwrap().routes);
+    assert_eq!(after("--route-add host=a.org,port=82,tls=none"), "host=a.org,port=82,tls=none a.org/api:81");
+    assert_eq!(after("--route-rm a.org"), "a.org/api:81");
+    assert_eq!(after("--route-rm a.org/api:81 --route-add b.org:80"), "a.org:80 b.org:80");
+    let Service::Update(args) = verb("update --route-rm a.org/ap web").unwrap() else { panic!("not update") };
+    assert!(args.warnings(&spec).concat().starts_with("--route-rm: the service has no route for a.org/ap;"));
+    assert!(create("--route a.org:80 --route a.org/:81 img").unwrap_err().contains("a.org is given twice"));
+    assert!(create("--route a.org img").unwrap_err().contains("write HOST[/PATH]:PORT"));
+    let shown = json!({"Host": "a.org", "Path": "/api", "Port": 81, "Protocol": "http", "TLS": "auto"});
+    assert_eq!(service_object(&view(spec), &[])["Spec"]["Routes"][1], shown);
+}

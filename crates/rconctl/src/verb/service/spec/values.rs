@@ -6,8 +6,11 @@ use rcon_compat::{
     service::{mounts, ports, words},
     when,
 };
-use rcon_proto::v1::{self, EndpointMode, FailureAction, RestartCondition, ServiceMode, UpdateOrder, mount::Source};
-use rcon_types::ContainerName;
+use rcon_proto::{
+    routes,
+    v1::{self, EndpointMode, FailureAction, RestartCondition, ServiceMode, UpdateOrder, mount::Source},
+};
+use rcon_types::{ContainerName, Failure};
 
 /// The value of one flag. The alias keeps clap from taking the flag for a repeatable one.
 pub type Words = Vec<String>;
@@ -110,6 +113,20 @@ pub fn capability(text: &str) -> Result<String, &'static str> {
 /// `--publish`
 pub fn publish(text: &str) -> Result<Ports, String> {
     ports::parse(text).map_err(|failure| failure.message)
+}
+
+/// `--route`
+pub fn route(text: &str) -> Result<v1::Route, String> {
+    routes::parse(text).map_err(with_hint)
+}
+
+/// The host and the path of `--route-rm`.
+pub fn route_key(text: &str) -> Result<(String, String), String> {
+    routes::parse_key(text).map_err(with_hint)
+}
+
+fn with_hint(failure: Failure) -> String {
+    [failure.message].into_iter().chain(failure.hint).collect::<Vec<_>>().join("; ")
 }
 
 /// `--mount`. As in Docker, the source of a bind that starts with a dot is relative to the working directory.

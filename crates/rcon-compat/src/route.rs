@@ -1,0 +1,81 @@
+//! Routes for people and scripts: the rows of `route ls`, their entries in `service inspect`, and the cluster's settings in `info`.
+
+use rcon_proto::v1;
+use rcon_types::{Failure, id::ServiceKind};
+use serde_json::{Value, json};
+
+use crate::{
+    filters::Filters,
+    text::{id_text, printable, shorten, time_text},
+};
+
+/// The length of `2026-01-31`.
+const DATE_CHARACTERS: usize = 10;
+
+/// The entry of a route in an inspect document.
+#[must_use]
+pub fn object(route: &v1::Route) -> Value {
+    json!({"Host": route.host, "Path": route.path, "Port": route.port, "Protocol": route.protocol().name(), "TLS": route.tls().name()})
+}
+
+/// The row of a route.
+#[must_use]
+pub fn row(view: &v1::RouteView, no_trunc: bool) -> Value {
+    let route = view.route.clone().unwrap_or_default();
+    let expires = if view.certificate_expires_ms == 0 { String::new() } else { time_text(view.certificate_expires_ms) };
+    let certificate = match expires.get(..DATE_CHARACTERS) {
+        _ if route.tls() == v1::RouteTls::None => "none (HTTP only)".to_owned(),
+        Some(date) => format!("until {date}"),
+        None => "not issued".to_owned(),
+    };
+    let mut row = object(&route);
+    row["Name"] = route.location().into();
+    row["Service"] = printable(&view.service_name).into();
+    row["ServiceID"] = shorten(id_text::<ServiceKind>(&view.service_id), no_trunc).into();
+    row["Tasks"] = view.serving_tasks.into();
+    row["Certificate"] = certificate.into();
+    row["CertificateName"] = printable(&view.certificate).into();
+    row["ExpiresAt"] = expires.into();
+    row["Error"] = printable(&view.problem).into();
+    row["Hint"] = printable(&view.hint).into();
+    row
+}
+
+/// The routes that match the filters `host` and `service`, each a whole name.
+///
+/// # Errors
+/// When a filter is unknown or malformed.
+pub fn select(mut views: Vec<v1::RouteView>, filters: &[String]) -> Result<Vec<v1::RouteView>, Failure> {
+    let filters = Filters::parse(filters, &["host", "service"])?;
+    views.retain(|view| {
+        let host = view.route.as_ref().map_or("", |route| &route.host);
+        filters.any("host", |name| name.eq_ignore_ascii_case(host)) && filters.any("service", |name| name == view.service_name)
+    });
+    Ok(views)
+}
+
+/// `Swarm.Ingress` of `info`.
+#[must_use]
+pub fn settings_object(settings: &v1::IngressSettings) -> Value {
+    json!({
+        "ACMEEmail": settings.acme_email,
+        "ACMEDirectory": settings.directory(),
+        "ACMECA": String::from_utf8_lossy(&settings.acme_ca_pem),
+        "Constraints": settings.constraints,
+        "TrustedProxies": settings.trusted_proxies,
+    })
+}
+
+/// Lines for the section `Swarm` of `info`.
+#[must_use]
+pub fn settings_text(settings: &v1::IngressSettings) -> String {
+    let directory = if settings.acme_email.is_empty() { settings.acme_directory.as_str() } else { settings.directory() };
+    let lines = [
+        ("ACME Email", settings.acme_email.clone()),
+        ("ACME Directory", directory.to_owned()),
+        ("Ingress Constraints", settings.constraints.join(", ")),
+        ("Trusted Proxies", settings.trusted_proxies.join(", ")),
+    ];
+    let set = lines.into_iter().filter(|(_, value)| !value.is_empty());
+    set.map(|(label, value)| format!(" {label}: {}\n", printable(&value))).collect::<Vec<_>>().concat()
+}

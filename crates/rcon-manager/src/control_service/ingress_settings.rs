@@ -1,0 +1,133 @@
+//! Checks a change of the cluster's settings for routes, and applies it. Pure. A refusal names the flag of `rconctl swarm update`.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use rcon_proto::v1;
+use rcon_types::{Failure, FailureKind};
+
+/// RFC 5321, section 4.5.3.1.3.
+const MAX_EMAIL_BYTES: usize = 254;
+const MAX_URL_BYTES: usize = 2048;
+const MAX_CA_BYTES: usize = 64 << 10;
+/// The most constraints, and the most trusted proxies.
+const MAX_LIST_ENTRIES: usize = 256;
+const MAX_ENTRY_BYTES: usize = 512;
+
+/// The settings after a change; `None` for the defaults.
+pub(super) fn changed(old: Option<&v1::IngressSettings>, asked: &v1::IngressUpdate) -> Result<Option<v1::IngressSettings>, Failure> {
+    let mut new = old.cloned().unwrap_or_default();
+    if let Some(email) = &asked.acme_email {
+        check_email(email)?;
+        new.acme_email.clone_from(email);
+    }
+    if let Some(url) = &asked.acme_directory {
+        check_directory(url)?;
+        new.acme_directory.clone_from(url);
+    }
+    if let Some(pem) = &asked.acme_ca_pem {
+        check_roots(pem)?;
+        new.acme_ca_pem = pem.clone();
+    }
+    if let Some(list) = &asked.constraints {
+        new.constraints = entries("--ingress-constraint", list, |text| rcon_planner::check_constraint(text).map(|()| text.to_owned()))?;
+    }
+    if let Some(list) = &asked.trusted_proxies {
+        new.trusted_proxies = entries("--trusted-proxy", list, subnet)?;
+    }
+    Ok(Some(new).filter(|new| *new != v1::IngressSettings::default()))
+}
+
+/// One address that can follow `mailto:` as it is (RFC 8555, section 7.3).
+fn check_email(email: &str) -> Result<(), Failure> {
+    let is_plain = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "+-._'=".contains(c));
+    let is_address = email.split_once('@').is_some_and(|(user, domain)| is_plain(user) && is_plain(domain) && domain.contains('.'));
+    if email.is_empty() || (is_address && email.len() <= MAX_EMAIL_BYTES) {
+        return Ok(());
+    }
+    Err(invalid("--acme-email: this is not one email address").hint("give an address such as ops@example.org, or '' to stop all orders"))
+}
+
+fn check_directory(url: &str) -> Result<(), Failure> {
+    let authority = url.strip_prefix("https://").and_then(|rest| rest.split(['/', '?', '#']).next());
+    let has_host = authority.is_some_and(|authority| !authority.is_empty() && !authority.contains('@'));
+    if url.is_empty() || (has_host && url.len() <= MAX_URL_BYTES && url.chars().all(|c| c.is_ascii_graphic())) {
+        return Ok(());
+    }
+    let hint = "give the CA's directory, such as https://ca.example.org/acme/directory, or '' for Let's Encrypt";
+    Err(invalid(format!("--acme-directory: this is not an https URL of at most {MAX_URL_BYTES} characters without a login")).hint(hint))
+}
+
+fn check_roots(pem: &[u8]) -> Result<(), Failure> {
+    let hint = "give a PEM file with the root certificates of the directory's server, and nothing else";
+    if pem.len() > MAX_CA_BYTES {
+        return Err(invalid(format!("--acme-ca: the file has more than {MAX_CA_BYTES} bytes")).hint(hint));
+    }
+    let text = String::from_utf8_lossy(pem);
+    // Settings are no secret.
+    if text.contains("PRIVATE KEY-----") {
+        return Err(invalid("--acme-ca: the file has a private key").hint(hint));
+    }
+    if !pem.is_empty() && !text.contains("-----BEGIN CERTIFICATE-----") {
+        return Err(invalid("--acme-ca: the file has no certificate").hint(hint));
+    }
+    Ok(())
+}
+
+fn subnet(text: &str) -> Result<String, &'static str> {
+    let subnet = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    subnet.map(|subnet| subnet.trunc().to_string()).map_err(|_| "it is neither an IP address nor a subnet")
+}
+
+/// The normal forms of a list's entries, sorted and without repetitions.
+fn entries(flag: &str, list: &v1::StringList, normal: impl Fn(&str) -> Result<String, &'static str>) -> Result<Vec<String>, Failure> {
+    if list.values.len() > MAX_LIST_ENTRIES || list.values.iter().any(|text| text.len() > MAX_ENTRY_BYTES) {
+        return Err(invalid(format!("{flag}: there can be {MAX_LIST_ENTRIES} values of at most {MAX_ENTRY_BYTES} bytes")));
+    }
+    let entry = |text: &String| normal(text).map_err(|why| invalid(format!("{flag}: `{}`: {why}", text.escape_debug())));
+    let mut entries = list.values.iter().map(entry).collect::<Result<Vec<_>, _>>()?;
+    entries.sort();
+    entries.dedup();
+    Ok(entries)
+}
+
+fn invalid(message: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::InvalidArgument, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(values: &[&str]) -> Option<v1::StringList> {
+        Some(v1::StringList { values: values.iter().map(|text| (*text).to_owned()).collect() })
+    }
+
+    #[test]
+    fn an_absent_field_stays_and_an_empty_one_restores_the_default() {
+        let trusted_proxies = list(&["192.0.2.7/24", "2001:db8::1", "192.0.2.0/24"]);
+        let asked = v1::IngressUpdate { acme_email: Some("ops@example.org".into()), trusted_proxies, ..Default::default() };
+        let set = changed(None, &asked).unwrap().unwrap();
+        assert_eq!(set.trusted_proxies, ["192.0.2.0/24", "2001:db8::1/128"]);
+        let cleared = changed(Some(&set), &v1::IngressUpdate { trusted_proxies: list(&[]), ..Default::default() }).unwrap().unwrap();
+        assert_eq!((cleared.acme_email.as_str(), cleared.trusted_proxies.len()), ("ops@example.org", 0));
+        assert_eq!(changed(Some(&cleared), &v1::IngressUpdate { acme_email: Some(String::new()), ..Default::default() }), Ok(None));
+    }
+
+    #[test]
+    fn a_refusal_names_its_flag() {
+        let none = v1::IngressUpdate::default;
+        for (asked, flag) in [
+            (v1::IngressUpdate { acme_email: Some("ops".into()), ..none() }, "--acme-email"),
+            (v1::IngressUpdate { acme_email: Some("a@example.org,b@example.org".into()), ..none() }, "--acme-email"),
+            (v1::IngressUpdate { acme_directory: Some("http://ca.example.org/dir".into()), ..none() }, "--acme-directory"),
+            (v1::IngressUpdate { acme_directory: Some("https:///dir".into()), ..none() }, "--acme-directory"),
+            (v1::IngressUpdate { acme_ca_pem: Some("text".into()), ..none() }, "--acme-ca"),
+            (v1::IngressUpdate { constraints: list(&["edge"]), ..none() }, "--ingress-constraint"),
+            (v1::IngressUpdate { trusted_proxies: list(&["proxy.example.org"]), ..none() }, "--trusted-proxy"),
+        ] {
+            let message = changed(None, &asked).unwrap_err().message;
+            assert!(message.starts_with(&format!("{flag}: ")), "{message}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Routes as users see them, each with what keeps it from working. Pure.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use rcon_proto::{convert, v1};
+use rcon_state::State;
+use rcon_types::ServiceId;
+
+/// A message and its remedy.
+type Problem = (String, String);
+
+/// All routes, in order of their hosts and paths.
+pub(crate) fn list(state: &State) -> Vec<v1::RouteView> {
+    let of_cluster = state.routes().next().and_then(|_| ingress_problem(state));
+    let mut services: BTreeMap<ServiceId, Backends<'_>> = BTreeMap::new();
+    let view = |(id, route): (ServiceId, &v1::Route)| {
+        let backends = services.entry(id).or_insert_with(|| Backends::of(state, id));
+        let (problem, hint) = of_cluster.clone().or_else(|| backends.problem()).unwrap_or_default();
+        v1::RouteView {
+            route: Some(route.clone()),
+            service_id: convert::id_bytes(id),
+            service_name: backends.service.to_owned(),
+            serving_tasks: backends.serving,
+            problem,
+            hint,
+            ..Default::default()
+        }
+    };
+    state.routes().map(view).collect()
+}
+
+/// Warnings for a service that was just stored.
+pub(super) fn warnings(state: &State, id: ServiceId) -> Vec<String> {
+    if state.service(id).is_none_or(|service| service.mesh_routes.is_empty()) {
+        return Vec::new();
+    }
+    let problems = [ingress_problem(state), Backends::of(state, id).on_older_node()];
+    problems.into_iter().flatten().map(|(message, hint)| format!("--route: {message}; {hint}")).collect()
+}
+
+fn ingress_problem(state: &State) -> Option<Problem> {
+    let mut nodes = rcon_planner::ingress_nodes(state).peekable();
+    if nodes.peek().is_none() {
+        let hint = "label a node so that it does, or remove them with `rconctl swarm update --ingress-constraint ''`";
+        return Some(("no node that can run the proxy satisfies the ingress constraints".to_owned(), hint.to_owned()));
+    }
+    let hint = "start one of them, or choose others with `rconctl swarm update --ingress-constraint`";
+    nodes.all(|(_, node)| node.state() == v1::NodeState::Down).then(|| ("all ingress nodes are down".to_owned(), hint.to_owned()))
+}
+
+/// The serving tasks of one service on nodes that are not down.
+struct Backends<'a> {
+    service: &'a str,
+    /// Those that the proxies reach.
+    serving: u64,
+    /// A node that has others, because its release has no routes.
+    older_node: Option<&'a str>,
+}
+
+impl<'a> Backends<'a> {
+    fn of(state: &'a State, id: ServiceId) -> Self {
+        let service = state.service(id).and_then(|service| service.spec.as_ref()).map_or("", |spec| &spec.name);
+        let mut backends = Self { service, serving: 0, older_node: None };
+        for (node, counts) in state.nodes_of_service(id).filter(|(_, counts)| counts.serving > 0) {
+            match state.node(node).filter(|node| node.state() != v1::NodeState::Down) {
+                Some(node) if node.supports_routes() => backends.serving += u64::from(counts.serving),
+                Some(node) => backends.older_node = node.description.as_ref().map(|described| described.hostname.as_str()),
+                None => {}
+            }
+        }
+        backends
+    }
+
+    fn problem(&self) -> Option<Problem> {
+        let without_tasks = || ("no task is serving".to_owned(), format!("`rconctl service ps {}` shows why", self.service));
+        self.on_older_node().or_else(|| (self.serving == 0).then(without_tasks))
+    }
+
+    fn on_older_node(&self) -> Option<Problem> {
+        let node = self.older_node?;
+        let hint = format!("upgrade rcond there, or move them with `rconctl service update --force {}`", self.service);
+        Some((format!("the tasks on node {node} get no requests, as its release has no routes"), hint))
+    }
+}

@@ -1,0 +1,208 @@
+//! Routes from a specification through the state to the nodes' assignments.
+
+use std::collections::BTreeSet;
+
+use rcon_proto::{
+    assignments::delta,
+    routes::parse,
+    services::INGRESS_NETWORK,
+    v1::{ServiceChange, op::Op},
+};
+use rcon_types::{NodeId, Role, TaskId};
+
+use super::*;
+use crate::{
+    assignments::assignments,
+    change::change,
+    fixture::{Fixture, description, service_spec},
+    services::{Preview, spec::normalise},
+};
+
+fn routed(spec: v1::ServiceSpec, routes: &[&str]) -> v1::ServiceSpec {
+    v1::ServiceSpec { routes: routes.iter().map(|text| parse(text).unwrap()).collect(), ..spec }
+}
+
+fn plain(name: &str, routes: &[&str]) -> v1::ServiceSpec {
+    routed(service_spec(name, &[], None), routes)
+}
+
+fn service(fixture: &Fixture, id: ServiceId) -> &v1::Service {
+    fixture.state.service(id).unwrap()
+}
+
+/// Without a specification, a rollback.
+fn update(fixture: &mut Fixture, id: ServiceId, spec: Option<v1::ServiceSpec>) {
+    let change = if spec.is_some() { ServiceChange::Update } else { ServiceChange::Rollback }.into();
+    let (service_id, spec_version) = (convert::id_bytes(id), service(fixture, id).spec_version);
+    fixture.apply(vec![Op::UpdateService(v1::UpdateService { service_id, spec_version, change, spec, ..Default::default() })]);
+}
+
+fn refusal(fixture: &Fixture, spec: v1::ServiceSpec) -> String {
+    let create = |spec| Op::CreateService(v1::Service { id: vec![9; 16].into(), spec: Some(spec), ..Default::default() });
+    normalise(&fixture.state, spec).and_then(|spec| Preview::of(&fixture.state).apply(create(spec))).unwrap_err().message
+}
+
+fn is_current(fixture: &Fixture, id: ServiceId, task: TaskId) -> bool {
+    rcon_planner::is_current(&fixture.state, service(fixture, id), fixture.state.task(task).unwrap())
+}
+
+/// The port that a task has for its first route.
+fn target(fixture: &Fixture, task: TaskId) -> u32 {
+    fixture.state.template_of(fixture.state.task(task).unwrap()).unwrap().routes[0].port
+}
+
+fn set_constraints(fixture: &mut Fixture, constraints: &[&str]) {
+    let ingress =
+        Some(v1::IngressSettings { constraints: constraints.iter().map(|text| (*text).to_owned()).collect(), ..Default::default() });
+    fixture.apply(vec![Op::PutCluster(v1::Cluster { ingress, ..fixture.state.cluster().unwrap().clone() })]);
+}
+
+fn downgrade(fixture: &mut Fixture, number: u8) {
+    let description = Some(v1::NodeDescription { feature_level: 5, ..description(number) });
+    fixture.apply(vec![Op::DescribeNode(v1::DescribeNode { node_id: vec![number; 16].into(), description })]);
+}
+
+#[test]
+fn a_host_and_path_belong_to_one_service_and_routes_exclude_ports_80_and_443() {
+    let mut fixture = Fixture::new();
+    let web = fixture.create_service(plain("web", &["a.org:80"]));
+    fixture.create_service(plain("api", &["a.org/api:80"]));
+    assert_eq!(refusal(&fixture, plain("other", &["A.org/:81"])), "--route: a.org is in use by service `web`");
+    assert_eq!(refusal(&fixture, plain("other", &["b.org:1", "b.org:2"])), "--route: b.org is given twice");
+    let mut on_host = service_spec("other", &[], Some(443));
+    on_host.endpoint.as_mut().unwrap().ports[0].set_mode(v1::PublishMode::Host);
+    assert_eq!(refusal(&fixture, on_host), "--publish: port 443/tcp is in use by the routes of service `web`");
+    fixture.apply(vec![Op::RemoveService(convert::id_bytes(web))]);
+    fixture.create_service(plain("next", &["a.org:80"]));
+
+    let mut fixture = Fixture::new();
+    let both = routed(service_spec("web", &[], Some(80)), &["a.org:80"]);
+    assert_eq!(refusal(&fixture, both), "--publish: port 80/tcp is in use by the routes of service `web`");
+    let old = fixture.add_service("old", &[], Some(80));
+    assert_eq!(refusal(&fixture, plain("web", &["a.org:80"])), "--route: routes need port 80/tcp, which service `old` publishes");
+    update(&mut fixture, old, Some(plain("old", &["a.org:80"])));
+}
+
+#[test]
+fn what_the_proxy_cannot_serve_is_refused() {
+    let mut fixture = Fixture::new();
+    let job = v1::ServiceSpec { mode: v1::ServiceMode::ReplicatedJob.into(), ..plain("job", &["a.org:80"]) };
+    assert_eq!(refusal(&fixture, job), "--route: a job cannot have routes");
+    let mut on_host = plain("web", &["a.org:80"]);
+    on_host.task.as_mut().unwrap().container.as_mut().unwrap().networks =
+        vec![v1::NetworkAttachment { network: "host".to_owned(), ..Default::default() }];
+    assert!(refusal(&fixture, on_host).contains("network `host`"));
+    let malformed = v1::ServiceSpec { routes: vec![v1::Route::default()], ..plain("web", &[]) };
+    assert_eq!(refusal(&fixture, malformed), "--route: `` is not a host name");
+    fixture.apply(vec![Op::PutCluster(v1::Cluster { relay_port: 443, ..fixture.state.cluster().unwrap().clone() })]);
+    assert_eq!(refusal(&fixture, plain("web", &["a.org:80"])), "--route: routes need port 443/tcp, which the relays use");
+}
+
+#[test]
+fn a_changed_route_keeps_the_tasks_and_rolls_back_with_the_specification() {
+    let mut fixture = Fixture::new();
+    let (node, network) = (fixture.add_node(2, Role::Worker), fixture.add_network("front", false));
+    let spec = |routes: &[&str]| Some(routed(service_spec("web", &[network], None), routes));
+    let web = fixture.add_service("web", &[network], None);
+    let task = fixture.run_task(web, 1, node);
+    update(&mut fixture, web, spec(&["a.org:80"]));
+    let first = service(&fixture, web).mesh_routes[0].mesh_port;
+    update(&mut fixture, web, spec(&["a.org:80", "b.org:80"]));
+    assert_eq!(service(&fixture, web).mesh_routes[0].mesh_port, first);
+    update(&mut fixture, web, spec(&["a.org:81"]));
+    assert_ne!(service(&fixture, web).mesh_routes[0].mesh_port, first, "open connections lead to the old port");
+    assert_eq!(target(&fixture, task), 81);
+    update(&mut fixture, web, None);
+    assert_eq!((fixture.state.routes().count(), target(&fixture, task)), (2, 80));
+    assert!(is_current(&fixture, web, task));
+
+    let (before, mut next) = (service(&fixture, web).mesh_routes[0].mesh_port, spec(&["a.org:8080"]));
+    next.as_mut().unwrap().task.as_mut().unwrap().force_update = 1;
+    update(&mut fixture, web, next);
+    let new = fixture.run_task(web, 2, node);
+    assert_eq!([target(&fixture, task), target(&fixture, new), service(&fixture, web).mesh_routes[0].mesh_port], [80, 8080, before]);
+}
+
+#[test]
+fn only_the_first_route_of_a_service_without_a_gateway_replaces_its_tasks() {
+    let mut fixture = Fixture::new();
+    let (node, web) = (fixture.add_node(2, Role::Worker), fixture.add_service("web", &[], None));
+    let old = fixture.run_task(web, 1, node);
+    let status = rcon_planner::status_after(Some(service(&fixture, web)), &plain("web", &["a.org:80"]), ServiceChange::Update, 1);
+    assert_eq!(status.update.unwrap().state(), v1::UpdateState::Updating);
+    update(&mut fixture, web, Some(plain("web", &["a.org:80"])));
+    let new = fixture.run_task(web, 2, node);
+    assert!(!is_current(&fixture, web, old) && fixture.state.is_on_network(node, INGRESS_NETWORK));
+    for routes in [&["b.org:80"][..], &[], &["c.org:80"]] {
+        update(&mut fixture, web, Some(plain("web", routes)));
+        assert!(is_current(&fixture, web, new), "{routes:?}");
+    }
+}
+
+#[test]
+fn a_route_gives_way_to_a_service_that_publishes_the_number_of_its_mesh_port() {
+    let mut fixture = Fixture::new();
+    let web = fixture.create_service(plain("web", &["a.org:80"]));
+    let (number, spec_version) = (service(&fixture, web).mesh_routes[0].mesh_port, service(&fixture, web).spec_version);
+    fixture.add_service("broker", &[], Some(number));
+    assert_ne!(service(&fixture, web).mesh_routes[0].mesh_port, number);
+    assert_eq!(service(&fixture, web).spec_version, spec_version);
+}
+
+/// Runs `step`, and compares the delta that a node gets with the difference of its whole assignments, which it returns.
+fn step(fixture: &mut Fixture, node: NodeId, step: impl FnOnce(&mut Fixture)) -> v1::Assignments {
+    let (before, told) = (fixture.state.clone(), fixture.told.len());
+    step(fixture);
+    let heard = fixture.told[told..].iter().filter(|dirty| dirty.interests(node));
+    let keys: BTreeSet<_> = heard.flat_map(|dirty| dirty.keys.iter().copied()).collect();
+    let new = assignments(&fixture.state, node).unwrap();
+    assert_eq!(change(node, &before, &fixture.state, &keys), delta(&assignments(&before, node).unwrap(), &new));
+    new
+}
+
+#[test]
+fn an_ingress_node_learns_of_each_change_of_the_tasks_behind_another_node() {
+    let mut fixture = Fixture::new();
+    let [entry, holder] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
+    assert!(step(&mut fixture, entry, |fixture| _ = fixture.create_service(plain("web", &["a.org:80"]))).ingress.is_some());
+    let web = fixture.state.service_by_name("web").unwrap();
+    let old = fixture.run_task(web, 1, holder);
+    let backend = |set: v1::Assignments| set.mesh_services[0].backends[0].clone();
+    let first = backend(assignments(&fixture.state, entry).unwrap());
+    let replaced = backend(step(&mut fixture, entry, |fixture| {
+        fixture.run_task(web, 2, holder);
+        fixture.stop_task(old);
+    }));
+    let released = backend(step(&mut fixture, entry, |fixture| _ = fixture.apply(vec![Op::ReleaseTask(convert::id_bytes(old))])));
+    let seen = [first, replaced, released];
+    assert_eq!(seen.each_ref().map(|backend| (backend.serving, backend.withdrawing)), [(1, false), (1, true), (1, false)]);
+    assert_eq!(seen.iter().map(|backend| backend.generation).collect::<BTreeSet<_>>().len(), 3);
+
+    step(&mut fixture, holder, |fixture| update(fixture, web, Some(plain("web", &["a.org:81"]))));
+    assert!(step(&mut fixture, entry, |fixture| set_constraints(fixture, &["node.hostname==h3"])).ingress.is_none());
+    assert!(step(&mut fixture, holder, |fixture| downgrade(fixture, 3)).ingress.is_none());
+    assert!(step(&mut fixture, entry, |fixture| set_constraints(fixture, &[])).ingress.is_some());
+    let last = step(&mut fixture, entry, |fixture| update(fixture, web, Some(plain("web", &[]))));
+    assert!(last.ingress.is_none() && last.mesh_services.is_empty());
+}
+
+#[test]
+fn a_route_shows_why_no_request_reaches_a_task() {
+    let mut fixture = Fixture::new();
+    let nodes = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
+    let web = fixture.create_service(plain("web", &["host=a.org,port=80,tls=none"]));
+    let shown = |fixture: &Fixture| {
+        list(&fixture.state).into_iter().map(|view| format!("{} {}", view.serving_tasks, view.problem)).collect::<String>()
+    };
+    assert_eq!(shown(&fixture), "0 no task is serving");
+    (1..).zip(nodes).for_each(|(slot, node)| _ = fixture.run_task(web, slot, node));
+    assert_eq!((shown(&fixture).as_str(), warnings(&fixture.state, web).len()), ("2 ", 0));
+    downgrade(&mut fixture, 3);
+    assert_eq!(shown(&fixture), "1 the tasks on node h3 get no requests, as its release has no routes");
+    set_constraints(&mut fixture, &["node.hostname==h3"]);
+    assert_eq!(shown(&fixture), "1 no node that can run the proxy satisfies the ingress constraints");
+    assert_eq!(warnings(&fixture.state, web).len(), 2);
+    set_constraints(&mut fixture, &["node.hostname==h2"]);
+    fixture.set_state(nodes[0], v1::NodeState::Down);
+    assert_eq!(shown(&fixture), "0 all ingress nodes are down");
+}

@@ -1,0 +1,89 @@
+//! `rconctl route`
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use rcon_compat::route::{row, select};
+use rcon_proto::v1;
+use rcon_rpc::{batches::collect, status::is_unknown_method, tonic::Status};
+use rcon_types::{Failure, FailureKind};
+
+use crate::{
+    connect::Agent,
+    output::{Column, ListFormat, list, warnings},
+    report::{Outcome, Report},
+};
+
+/// The most routes that one warning names.
+const NAMED: usize = 3;
+
+/// The verbs of `rconctl route`.
+#[derive(Debug, Subcommand)]
+#[command(defer = true)]
+pub enum Route {
+    /// List the routes of all services, with their serving tasks, certificates and problems
+    #[command(alias = "list")]
+    Ls(ListArgs),
+}
+
+/// Examples: rconctl route ls --filter service=web; rconctl route ls --format '{{.Host}} {{.ExpiresAt}}'
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Filter KEY=VALUE (repeatable): host, service
+    #[arg(short, long, value_name = "KEY=VALUE")]
+    filter: Vec<String>,
+    #[command(flatten)]
+    format: ListFormat,
+}
+
+impl Route {
+    /// Runs the verb.
+    pub async fn run(self, agent: &Agent) -> Outcome {
+        let Self::Ls(args) = self;
+        let listed = Box::pin(collect(agent.services().list_routes(v1::ListRoutesRequest {}))).await.map_err(explain)?;
+        let views = select(listed.routes, &args.filter)?;
+        let columns = [
+            Column("HOST", "Host"),
+            Column("PATH", "Path"),
+            Column("SERVICE", "Service"),
+            Column("PORT", "Port"),
+            Column("TASKS", "Tasks"),
+            Column("CERTIFICATE", "Certificate"),
+            Column("ERROR", "Error"),
+        ];
+        let code = list(&args.format, &columns, &views.iter().map(|view| row(view, args.format.no_trunc)).collect::<Vec<_>>())?;
+        if !args.format.quiet && args.format.format.as_deref().is_none_or(|format| format == "table") {
+            warnings(&remedies(&views));
+        }
+        Ok(code)
+    }
+}
+
+/// Fails if the daemon predates routes, and would therefore ignore them and their settings.
+pub async fn require_support(agent: &Agent) -> Result<(), Report> {
+    match Box::pin(agent.services().list_routes(v1::ListRoutesRequest {})).await {
+        Err(status) if is_unknown_method(&status) => Err(explain(status)),
+        _ => Ok(()),
+    }
+}
+
+/// Each remedy once, after the routes that need it.
+fn remedies(views: &[v1::RouteView]) -> Vec<String> {
+    let mut routes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for view in views.iter().filter(|view| !view.hint.is_empty()) {
+        routes.entry(&view.hint).or_default().extend(view.route.as_ref().map(v1::Route::location));
+    }
+    let line = |(hint, routes): (&str, Vec<String>)| match routes.split_at_checked(NAMED) {
+        Some((named, others)) if !others.is_empty() => format!("{} and {} more: {hint}", named.join(", "), others.len()),
+        _ => format!("{}: {hint}", routes.join(", ")),
+    };
+    routes.into_iter().map(line).collect()
+}
+
+fn explain(status: Status) -> Report {
+    if is_unknown_method(&status) {
+        let failure = Failure::new(FailureKind::Unimplemented, "the running daemon is too old for routes");
+        return failure.hint("upgrade rcond on this host and restart it").into();
+    }
+    status.into()
+}
