@@ -26,7 +26,10 @@ services:
     networks: [front]
     healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1/health"}
     depends_on: {app: {condition: service_healthy}}
-    deploy: *rolling
+    deploy:
+      <<: *rolling
+      # Served on HTTPS once the cluster has an --acme-email, and the name points to its nodes.
+      x-rcon: {stop_drain: 5s, routes: ["${SHOP_HOST:-shop.example.org}:80"]}
 
   app:
     build: ./app

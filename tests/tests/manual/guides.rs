@@ -33,6 +33,10 @@ fn getting_started_leads_to_a_stack_on_three_hosts_and_through_a_lost_manager() 
     let create = || Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }; 4]);
     let Some(cluster) = lab_with_images(&["h1", "h2", "h3", "h4"], create) else { return };
     let page = read(GETTING_STARTED);
+    // What the page's first command makes; `package::provision` runs that.
+    cluster.init();
+    ["h2", "h3"].into_iter().for_each(|host| cluster.join(host, "manager"));
+    cluster.wait_until_whole(3);
     let (guide, clean_up) = page.split_once("## Clean up").unwrap();
     script::run(&cluster, guide);
     assert_metrics_are_documented(&script::shell(&cluster, "h2", "busybox wget -qO- http://127.0.0.1:9324/metrics").unwrap());
