@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -16,6 +17,9 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(120);
 /// systemd-nspawn takes control groups for its own affair, which on a machine they are not.
 const WRITABLE_CGROUPS: &str =
     r#"awk '$5 ~ "^/sys/fs/cgroup" {print $5}' /proc/self/mountinfo | while read -r point; do mount -o remount,bind,rw "$point"; done"#;
+
+/// Tells the labs of one test program apart.
+static LABS: AtomicU32 = AtomicU32::new(0);
 
 /// Hosts with nothing of rcon on them; gone when dropped.
 #[derive(Debug)]
@@ -37,7 +41,7 @@ impl Debian {
                 return None;
             }
         };
-        let name = LabName::new(&format!("debian-{}-{count}", std::process::id())).unwrap();
+        let name = LabName::new(&format!("debian-{}-{}", std::process::id(), LABS.fetch_add(1, Ordering::Relaxed))).unwrap();
         let hosts = vec![HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }; count];
         let mut debian =
             Self { running: Vec::new(), lab: Lab::up(&LabOptions { hosts, temporary: true, ..LabOptions::new(name, 0) }).unwrap() };

@@ -16,26 +16,40 @@ use crate::{Terminal, eventually};
 pub struct Laptop<'a> {
     lab: &'a Lab,
     home: PathBuf,
+    sshd: PathBuf,
 }
 
 impl<'a> Laptop<'a> {
     /// Starts sshd on `host`, which the laptop's configuration of ssh also calls `gateway`. `None`, said aloud, without OpenSSH.
     pub fn with_access_to(lab: &'a Lab, host: &str) -> Option<Self> {
+        Self::without_server(lab, host).inspect(|laptop| laptop.start_server(host))
+    }
+
+    /// The same for hosts that run their own sshd. The public key is `key.pub` in [`Laptop::home`].
+    pub fn without_server(lab: &'a Lab, gateway: &str) -> Option<Self> {
         let programs = Binaries::find().unwrap().directory().to_owned();
         let packages = [programs.with_file_name("sshd"), PathBuf::from("/")];
         let Some(package) = packages.iter().find(|root| root.join("usr/sbin/sshd").is_file() && Path::new("/usr/bin/ssh").is_file()) else {
             eprintln!("SKIPPED: there is no OpenSSH; `./dev test` downloads Debian's");
             return None;
         };
-        let laptop = Self { lab, home: lab.directory().join("laptop") };
-        let address = lab.status().unwrap().hosts.into_iter().find(|known| known.name == host).unwrap().address.to_string();
-        laptop.configure(package, &programs, &address);
-        // The machine has no user for sshd's privilege separation, and its root has login scripts of its own.
-        let script = r#"mkdir -p /run/sshd && mount --bind "$1/passwd" /etc/passwd && exec "$2" -f "$1/sshd_config" -E "$1/sshd.log""#;
-        let (home, sshd) = (laptop.home.display().to_string(), package.join("usr/sbin/sshd").display().to_string());
-        lab.run(host, &["unshare", "--mount", "sh", "-c", script, "sh", &home, &sshd]).unwrap().success().unwrap();
-        eventually("ssh logs in", || laptop.run("ssh gateway true"));
+        let laptop = Self { lab, home: lab.directory().join("laptop"), sshd: package.join("usr/sbin/sshd") };
+        laptop.configure(package, &programs, &laptop.address(gateway));
         Some(laptop)
+    }
+
+    /// Starts sshd on a further host. The host sees the machine's files, so its logins cannot write to the machine's system.
+    pub fn start_server(&self, host: &str) {
+        // The machine has no user for sshd's privilege separation, and its root has login scripts of its own.
+        let script = r#"for system in /usr /etc /var/lib /var/cache; do mount --rbind $system $system; mount -o remount,bind,ro $system; done
+            mkdir -p /run/sshd; mount --bind "$1/passwd" /etc/passwd; exec "$2" -f "$1/sshd_config" -E "$1/sshd.log""#;
+        let (home, sshd) = (self.home.display().to_string(), self.sshd.display().to_string());
+        self.lab.run(host, &["unshare", "--mount", "sh", "-ec", script, "sh", &home, &sshd]).unwrap().success().unwrap();
+        eventually("ssh logs in", || self.run(&format!("ssh {} true", self.address(host))));
+    }
+
+    fn address(&self, host: &str) -> String {
+        self.lab.status().unwrap().hosts.into_iter().find(|known| known.name == host).unwrap().address.to_string()
     }
 
     fn configure(&self, package: &Path, programs: &Path, address: &str) {

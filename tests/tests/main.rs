@@ -59,6 +59,7 @@ mod overlays;
 mod package;
 mod plugins;
 mod ports;
+mod provision;
 mod readme;
 mod registries;
 mod remote_containers;

@@ -1,5 +1,7 @@
 //! The Debian package on hosts that systemd has booted: installed, upgraded below a running container, and gone again.
 
+mod provision;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

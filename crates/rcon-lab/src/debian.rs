@@ -10,8 +10,8 @@ use crate::binaries::Binaries;
 use crate::command;
 use crate::error::LabError;
 
-/// What is installed beside the essential packages: init, what the package of rcon depends on, and what people look around with.
-const PACKAGES: &str = "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2,procps,wget,busybox-static,ca-certificates,bash-completion,wireguard-tools,apparmor";
+/// What is installed beside the essential packages: init, what the package of rcon depends on, what people look around with, and what provisioning meets.
+const PACKAGES: &str = "systemd,systemd-sysv,dbus,nftables,netbase,kmod,iproute2,procps,wget,busybox-static,ca-certificates,bash-completion,wireguard-tools,apparmor,openssh-server,sudo,ufw,buildah,netavark";
 const PACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/package.sh");
 
 /// The directory with that Debian, nothing of rcon in it. Made once, and kept beside the programs of the build.
@@ -40,6 +40,8 @@ pub fn tree(binaries: &Binaries) -> Result<PathBuf, LabError> {
         command::run(
             Command::new("/usr/sbin/debootstrap").args(["--variant=minbase", &format!("--include={PACKAGES}"), suite]).arg(&draft),
         )?;
+        // The tests that need them start them.
+        command::run(Command::new("chroot").arg(&draft).args(["systemctl", "disable", "ssh", "ufw"]))?;
         fs::rename(&draft, &place).map_err(|error| LabError::file("rename", &draft, error))?;
         fs::write(&list, PACKAGES).map_err(|error| LabError::file("write", &list, error))?;
     }

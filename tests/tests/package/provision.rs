@@ -1,0 +1,224 @@
+//! `swarm provision` from a laptop, on empty hosts that systemd has booted and that run their own sshd.
+
+use std::{fs, path::Path, process::Command, time::Duration};
+
+use anyhow::ensure;
+use rcon_lab::{Binaries, Load, Pebble, Workload, debian};
+use rcon_tests::{Debian, Laptop, commands, eventually_within, machine_can, older_build};
+
+use super::{REPOSITORY, import_image, package};
+
+/// A command copies and installs packages on all hosts.
+const DEADLINE: Duration = Duration::from_secs(600);
+const ALL: &str = "root@10.99.0.11 root@10.99.0.12 root@10.99.0.13";
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+const PASSWORD: &str = "it is $ecret";
+
+/// Opens `root` on the hosts to a laptop whose `rconctl` is that of the package.
+fn laptop(debian: &Debian) -> Option<Laptop<'_>> {
+    let laptop = Laptop::without_server(&debian.lab, "h1")?;
+    let key = fs::read_to_string(laptop.home().join("key.pub")).unwrap();
+    // The lab has no archive and no DNS, and its managers share few processors. The changed settings must survive every installation.
+    let setup = format!(
+        "mkdir -p /root/.ssh /etc/skel/.ssh /etc/rcond
+         echo '{key}' | tee /root/.ssh/authorized_keys >/etc/skel/.ssh/authorized_keys
+         : >/etc/apt/sources.list
+         echo nameserver 127.0.0.1 >/etc/resolv.conf
+         printf 'election_min_ms = 1500\\nelection_max_ms = 3000\\n' >/etc/rcond/rcond.toml
+         systemctl start ssh"
+    );
+    for host in debian.lab.status().unwrap().hosts {
+        debian.run(&host.name, &setup).unwrap();
+    }
+    let made = package("0.2.0", laptop.home());
+    laptop.run_within(&format!("dpkg -x {} package && ln -s ../package/usr/bin/rconctl bin/", made.display()), DEADLINE).unwrap();
+    Some(laptop)
+}
+
+fn provision(laptop: &Laptop<'_>, words: &str) -> anyhow::Result<String> {
+    let output = laptop.run_within(
+        &format!("echo '{PASSWORD}' | rconctl swarm provision {words} >out 2>&1 || {{ cat out >&2; exit 1; }}; cat out"),
+        DEADLINE,
+    );
+    eprintln!("$ provision {words}\n{}", output.as_ref().map_or_else(ToString::to_string, Clone::clone));
+    output
+}
+
+#[track_caller]
+fn assert_fails(laptop: &Laptop<'_>, words: &str, reason: &str) {
+    let error = provision(laptop, words).unwrap_err().to_string();
+    assert!(error.contains(reason), "{error}");
+}
+
+/// Starts the command, and kills it as soon as `moment` has come.
+fn interrupt(laptop: &Laptop<'_>, words: &str, moment: impl Fn() -> anyhow::Result<String>) {
+    let pid = laptop.run(&format!("echo '{PASSWORD}' >password; rconctl swarm provision {words} <password >out 2>&1 & echo $!")).unwrap();
+    eventually_within(DEADLINE, "the moment to interrupt has come", || moment().or_else(|_| laptop.run("grep ^error: out")));
+    let output = laptop.run(&format!("kill -KILL {pid}; cat out")).unwrap();
+    assert!(!output.contains("error:"), "{output}");
+}
+
+fn on_all(debian: &Debian, line: &str) -> [String; 3] {
+    HOSTS.map(|host| debian.run(host, line).unwrap())
+}
+
+#[test]
+#[ignore = "boots three Debians; `./dev test --only package` runs it"]
+fn users_with_sudo_get_a_cluster_and_a_context_through_two_interruptions() {
+    let Some(debian) = machine_can().then(|| Debian::boot(3)).flatten() else { return };
+    let Some(laptop) = laptop(&debian) else { return };
+    debian.run("h1", &format!("useradd -m -s /bin/bash -G sudo admin && echo 'admin:{PASSWORD}' | chpasswd")).unwrap();
+    debian.run("h2", "useradd -m -p '*' ops && echo 'ops ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ops").unwrap();
+    let hosts = "-K --name prod admin@10.99.0.11 ops@10.99.0.12 root@10.99.0.13";
+
+    assert_fails(&laptop, "admin@10.99.0.11", "add --ask-sudo-password");
+    assert!(laptop.finish("echo wrong | rconctl swarm provision -K admin@10.99.0.11").stderr.contains("was refused by sudo"));
+    assert_eq!(provision(&laptop, &format!("--dry-run {hosts}")).unwrap().matches("install rcon").count(), 3);
+    assert_eq!(on_all(&debian, "find /usr/bin /run /var/cache -maxdepth 1 -name 'rcon*'"), ["", "", ""]);
+
+    interrupt(&laptop, hosts, || debian.run("h1", "grep -q 'install rcon' /var/log/dpkg.log"));
+    interrupt(&laptop, hosts, || laptop.run("grep 'join as' out"));
+    provision(&laptop, hosts).unwrap();
+    let nodes = laptop.run("rconctl --context prod node ls --format '{{.Hostname}} {{.Status}} {{.ManagerStatus}}'").unwrap();
+    assert_eq!(nodes.replace("Leader", "Reachable"), "h1 Ready Reachable\nh2 Ready Reachable\nh3 Ready Reachable");
+    assert_eq!(on_all(&debian, "getent group rcon-admin | cut -d: -f4"), ["admin", "ops", ""]);
+    assert_eq!(on_all(&debian, "dpkg-query -W -f '${db:Status-Status}' rcon; grep -c ^election /etc/rcond/rcond.toml"), ["installed2"; 3]);
+    // sudo logs every command line.
+    let journal = debian.run("h1", "journalctl --no-pager").unwrap();
+    assert!(journal.contains("dial-stdio") && !journal.contains("RCTKN") && !journal.contains(PASSWORD));
+
+    let state = || on_all(&debian, "systemctl show --property=MainPID rcond; cat /var/log/dpkg.log /etc/group | cksum; ls /var/cache");
+    let before = state();
+    assert!(provision(&laptop, hosts).unwrap().contains("The cluster is up to date."));
+    assert_eq!(state(), before);
+    assert!(!before.concat().contains("rcon-provision"), "{before:?}");
+}
+
+#[test]
+#[ignore = "boots two Debians; `./dev test --only package` runs it"]
+fn a_further_host_gets_the_tarball_and_its_firewall_is_opened_only_on_request() {
+    let Some(debian) = machine_can().then(|| Debian::boot(2)).flatten() else { return };
+    let Some(laptop) = laptop(&debian) else { return };
+    let binaries = Binaries::find().unwrap();
+    let tarball = debian::tarball(&binaries, "0.2.0", laptop.home()).unwrap();
+    let (tarball, both) = (format!("--package {}", tarball.display()), "root@10.99.0.11 root@10.99.0.12");
+    let has_ufw = debian.run("h2", "sed -i s/IPV6=yes/IPV6=no/ /etc/default/ufw; ufw logging off; ufw allow 22/tcp; ufw --force enable");
+    if let Err(error) = &has_ufw {
+        eprintln!("SKIPPED: the firewall: ufw does not start on this kernel: {error}");
+        debian.run("h2", "ufw --force disable; nft flush ruleset").unwrap();
+    }
+    let rules = || debian.run("h2", "ufw show added").unwrap();
+    let before = rules();
+
+    provision(&laptop, &format!("{tarball} root@10.99.0.11")).unwrap();
+    let alone = provision(&laptop, &format!("{tarball} root@10.99.0.12")).unwrap();
+    assert_eq!((alone.contains("--open-firewall allows them"), rules()), (has_ufw.is_ok(), before));
+    assert_eq!(debian.run("h2", "stat -c %G /run/rcond/rcond.sock; systemctl is-enabled rcond").unwrap(), "rcon-admin\nenabled");
+    // The certificate of a stopped node names its cluster too.
+    debian.run("h2", "systemctl stop rcond").unwrap();
+    assert_fails(&laptop, both, "root@10.99.0.12 is in another cluster");
+    assert!(provision(&laptop, &format!("{tarball} root@10.99.0.12")).unwrap().contains("restart rcond"));
+    debian.run("h2", "rconctl swarm leave --force").unwrap();
+    laptop.run("cp rcon-0.2.0-*.tar.gz rcon-9.0-riscv64.tar.gz").unwrap();
+    assert_fails(&laptop, &format!("--package rcon-9.0-riscv64.tar.gz {both}"), "the package is for riscv64");
+
+    provision(&laptop, &format!("--open-firewall {both}")).unwrap();
+    assert_eq!(laptop.run("rconctl context show; rconctl node ls --format '{{.Hostname}} {{.Status}}'").unwrap(), "h1\nh1 Ready\nh2 Ready");
+    assert_eq!(rules().contains("2377/tcp"), has_ufw.is_ok());
+    assert_eq!(provision(&laptop, &format!("--dry-run --open-firewall {both}")).unwrap(), "Nothing to do.");
+    import_image(&debian, "h1");
+    let service = "--no-resolve-image --name web -p 8080:80 --constraint node.hostname==h2 busybox httpd -f -h /www";
+    laptop.run_within(&format!("rconctl service create --quiet {service}"), DEADLINE).unwrap();
+    assert_eq!(
+        eventually_within(DEADLINE, "the mesh passes the firewall", || laptop.run("curl -fsS -m 5 http://10.99.0.11:8080")),
+        "a page"
+    );
+}
+
+#[test]
+#[ignore = "boots three Debians and builds an older release; `./dev test --only package` runs it"]
+fn a_locked_cluster_of_the_last_release_is_upgraded_under_load_and_a_failure_stops_at_one_host() {
+    let Ok(()) = Load::check_installed().inspect_err(|error| eprintln!("SKIPPED: {error}")) else { return };
+    let Some(release) = machine_can().then(|| older_build("cfc7348")).flatten() else { return };
+    let Some(debian) = Debian::boot(3) else { return };
+    let Some(laptop) = laptop(&debian) else { return };
+    let pack =
+        r#"git archive cfc7348 deploy LICENSE | tar -xC "$1" && DPKG_DEB_COMPRESSOR_TYPE=none "$1/deploy/package.sh" "$0" 0.1.0 "$1" deb"#;
+    assert!(Command::new("sh").args(["-c", pack]).arg(release).arg(laptop.home()).current_dir(REPOSITORY).status().unwrap().success());
+    provision(&laptop, &format!("--package rcon_0.1.0_*.deb {ALL}")).unwrap();
+    import_image(&debian, "h1");
+    let service = "--no-resolve-image --name web --replicas 3 -p 8080:80 busybox httpd -f -h /www";
+    laptop.run_within(&format!("rconctl service create --quiet {service} && rconctl swarm update --autolock"), DEADLINE).unwrap();
+    let urls = [11, 12, 13].map(|host| format!("http://10.99.0.{host}:8080"));
+    for url in &urls {
+        eventually_within(DEADLINE, "the service answers", || laptop.run(&format!("curl -fsS -m 5 {url}")));
+    }
+    let tasks = || laptop.run("rconctl service ps --quiet web").unwrap();
+    let before = tasks();
+
+    let load = Load::start(&debian.lab, &urls).unwrap();
+    let output = provision(&laptop, &format!("--package rcon_0.2.0_*.deb {ALL}")).unwrap();
+    let report = load.stop().unwrap();
+    assert!(report.failed == 0 && report.succeeded > 0, "{report:#?}");
+    let steps: Vec<&str> = output.lines().filter_map(|line| line.split(' ').nth(1)).take(6).collect();
+    assert_eq!(steps, ["upgrade", "wait"].repeat(3), "{output}");
+    assert_eq!(tasks(), before);
+    assert_eq!(on_all(&debian, "rconctl info --format '{{.Swarm.LocalNodeState}}'"), ["active"; 3]);
+
+    package("0.3.0", laptop.home());
+    let newest = format!("--package rcon_0.3.0_*.deb {ALL}");
+    let upgraded = || on_all(&debian, "cat /usr/share/rcon/version").iter().filter(|version| *version == "0.3.0").count();
+    on_all(&debian, "echo 'misspelt = 1' >>/etc/rcond/rcond.toml");
+    for _ in 0..2 {
+        assert_fails(&laptop, &newest, "misspelt");
+        assert_eq!(upgraded(), 1);
+    }
+    on_all(&debian, "sed -i /misspelt/d /etc/rcond/rcond.toml");
+    provision(&laptop, &newest).unwrap();
+    assert_eq!(upgraded(), 3);
+}
+
+#[test]
+#[ignore = "boots three Debians; `./dev test --only package` runs it"]
+fn the_three_commands_of_the_readme_lead_from_empty_hosts_and_source_code_to_the_shop_on_https() {
+    let block = |page: &str, mark: &str| -> Vec<String> {
+        let all = commands(&fs::read_to_string(Path::new(REPOSITORY).join(page)).unwrap());
+        all.into_iter().filter(|(found, _)| found == mark).map(|(_, line)| line.replace("192.0.2.", "10.99.0.")).collect()
+    };
+    let three = block("README.md", "laptop");
+    assert_eq!(three, block("docs/getting-started.md", "laptop"));
+    let [cluster, acme, deploy] = &three[..] else { panic!("{three:?}") };
+    let servers = [(Workload::Nginx, "1.27-alpine"), (Workload::Redis, "7-alpine"), (Workload::Postgres, "17-alpine")];
+    let Some(images) = servers.iter().map(|(server, _)| server.find_or_skip()).collect::<Option<Vec<_>>>() else { return };
+    let Ok(_) = Pebble::find().inspect_err(|error| eprintln!("SKIPPED: {error}")) else { return };
+    let Some(debian) = machine_can().then(|| Debian::boot(3)).flatten() else { return };
+    let Some(laptop) = laptop(&debian) else { return };
+    let pebble = Pebble::start(&debian.lab, Pebble::NINETY_DAYS).unwrap();
+    let addresses: Vec<_> = debian.lab.status().unwrap().hosts.iter().map(|host| host.address).collect();
+    pebble.set_addresses("shop.example.org", &addresses).unwrap();
+    on_all(&debian, &format!("echo '{}' >/etc/resolv.conf", laptop.run("cat /etc/resolv.conf").unwrap()));
+    laptop.run(&format!("cp -r {REPOSITORY}/deploy . && {}", block("docs/getting-started.md", "prepare").join(" && "))).unwrap();
+    let run = |line: &str| eprintln!("$ {line}\n{}", laptop.run_within(&format!("cd deploy/shop && {line}"), DEADLINE).unwrap());
+
+    run(cluster);
+    // The lab has no Docker Hub, so h1 gets the base images. The lab's own commands reach its daemon through this link.
+    debian.lab.run("h1", &["sh", "-c", "ln -s /proc/$(pgrep -o -x systemd)/root/run/rcond /run/rcond"]).unwrap().success().unwrap();
+    for (image, (server, tag)) in images.iter().zip(servers) {
+        image.import(&debian.lab, "h1").unwrap();
+        debian.run("h1", &format!("rconctl tag {0} {0}:{tag}", server.name())).unwrap();
+    }
+    import_image(&debian, "h1");
+    debian.run("h1", "rconctl tag busybox busybox:1.37").unwrap();
+    run(&acme.replace("--acme-email ops@example.org", &pebble.flags()));
+    run(deploy);
+
+    for address in addresses {
+        let curl = format!("curl -fsS -m 20 --cacert {} --connect-to ::{address}: https://shop.example.org/", pebble.root_file().display());
+        eventually_within(DEADLINE, &format!("the shop answers at {address}"), || {
+            let page = laptop.run(&format!("{curl} || {{ rconctl route ls; rconctl stack ps --no-trunc shop; }}"))?;
+            ensure!(page == "Welcome to the shop. Orders so far: 0", "{page}");
+            Ok(())
+        });
+    }
+    assert_eq!(pebble.orders(), 1);
+}
