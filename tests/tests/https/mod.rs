@@ -3,6 +3,7 @@
 mod changes;
 mod clients;
 mod outages;
+mod routes;
 
 use std::net::Ipv4Addr;
 

@@ -1,0 +1,114 @@
+//! Routes without certificates: how they change with their service, and their paths to nodes behind NAT and of an older release.
+
+use anyhow::ensure;
+use rcon_lab::{HostOptions, Nat, Site};
+use rcon_tests::{Cluster, Docker, IMAGE, Programs, eventually, machine_can, older_build};
+use serde_json::json;
+
+use crate::nat::cluster_of;
+
+const SERVER: &str = "httpd -f -h /www";
+
+fn route(host: &str, port: u16) -> String {
+    format!("host={host},port={port},tls=none")
+}
+
+/// Waits until the proxy on `node` answers a request for `host` from its own loopback with a status.
+#[track_caller]
+fn wait_for_status(cluster: &Cluster, node: &str, host: &str, status: &str) {
+    let header = format!("Host: {host}");
+    let curl = ["curl", "-s", "--noproxy", "*", "--max-time", "10", "-o", "/dev/null", "-w", "%{http_code}", "-H", &header, "127.0.0.1"];
+    eventually(&format!("{node} answers {host} with {status}"), || {
+        let seen = cluster.lab.run(node, &curl)?.stdout;
+        ensure!(seen == status, "it answers {seen}");
+        Ok(())
+    });
+}
+
+fn listed(cluster: &Cluster) -> anyhow::Result<String> {
+    cluster.rconctl("h1").run(&["route", "ls", "--format", "{{.Name}} {{.Service}} {{.Tasks}} {{.Error}}"])
+}
+
+#[test]
+fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_of(vec![HostOptions::default(); 2]);
+    let h1 = cluster.rconctl("h1");
+    let flags = format!("--name web --constraint node.hostname==h2 --route {}", route("a.test", 80));
+    h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} {SERVER}")).unwrap();
+    let task = h1.wait_for_tasks("web", 1).remove(0).id;
+    let serves = |host: &str, status: &str| ["h1", "h2"].into_iter().for_each(|node| wait_for_status(&cluster, node, host, status));
+    serves("a.test", "200");
+    assert_eq!(listed(&cluster).unwrap(), "a.test web 1");
+
+    for (flags, refusal) in
+        [("--route=a.test:81", "a.test is in use by service `web`"), ("-p80:80", "in use by the routes of service `web`")]
+    {
+        let message = h1.fail(&["service", "create", "-d", "--no-resolve-image", flags, IMAGE]).unwrap();
+        assert!(message.contains(refusal), "{message}");
+    }
+
+    h1.line(&format!("service update -d --route-add {} web", route("a.test", 81))).unwrap();
+    serves("a.test", "502");
+    h1.line("service rollback -d web").unwrap();
+    serves("a.test", "200");
+
+    let docker = Docker::rcon(&cluster.lab, "h1");
+    let mut service = docker.get("/services/web").unwrap();
+    assert_eq!(service["Spec"]["Labels"], json!({"rcon.routes": route("a.test", 80)}));
+    service["Spec"]["Labels"]["rcon.routes"] = route("b.test", 80).into();
+    let target = format!("/services/web/update?version={}", service["Version"]["Index"]);
+    assert_eq!(docker.request("POST", &target, &service["Spec"]).unwrap().status, 200);
+    serves("b.test", "200");
+    serves("a.test", "404");
+
+    h1.line("swarm update --ingress-constraint node.hostname==h1").unwrap();
+    assert!(h1.line("info").unwrap().contains("\n Ingress Constraints: node.hostname==h1\n"));
+    wait_for_status(&cluster, "h2", "b.test", "000");
+    wait_for_status(&cluster, "h1", "b.test", "200");
+
+    h1.line("service update -d --route-rm b.test web").unwrap();
+    wait_for_status(&cluster, "h1", "b.test", "000");
+    assert_eq!(listed(&cluster).unwrap(), "");
+    assert_eq!(h1.tasks("web").unwrap().into_iter().map(|task| task.id).collect::<Vec<_>>(), [task]);
+}
+
+#[test]
+fn routes_cross_nat_and_leave_a_node_of_an_older_release_out_until_its_upgrade() {
+    if !machine_can() {
+        return;
+    }
+    let Some(release) = older_build("cfc7348") else { return };
+    let older = Programs::of(&release);
+    let [h2, h3] = [1, 2].map(|number| Site::new(number, Nat::FullyRandom).host());
+    let cluster = cluster_of(vec![HostOptions::default(), h2, h3, older.host()]);
+    let h1 = cluster.rconctl("h1");
+    let create = |name: &str, node: &str, flags: &str| {
+        let flags = format!("--name {name} --constraint node.hostname=={node} {flags}");
+        h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} {SERVER}")).unwrap();
+    };
+    create("private", "h2", &format!("--route {}", route("private.test", 80)));
+    create("held", "h4", &format!("--route {}", route("held.test", 80)));
+    create("old", "h4", &format!("--network {}", crate::nat::NETWORK));
+    for node in ["h1", "h2", "h3"] {
+        wait_for_status(&cluster, node, "private.test", "200");
+    }
+    h1.wait_for_task_error("held", "too old for routes");
+    let task = h1.wait_for_tasks("old", 1).remove(0).id;
+    let warned = h1.finish(&["service", "update", "-d", "--route-add", &route("old.test", 80), "old"]).unwrap().stderr;
+    assert!(warned.contains("the tasks on node h4 get no requests"), "{warned}");
+    wait_for_status(&cluster, "h1", "old.test", "503");
+
+    // That client drops the fields that it does not know.
+    let rconctl = release.join("rconctl").display().to_string();
+    cluster.lab.run("h1", &[&rconctl, "service", "update", "-d", "--label-add", "by=older", "private"]).unwrap().success().unwrap();
+    assert!(listed(&cluster).unwrap().ends_with("private.test private 1"));
+
+    older.upgrade(&cluster, "h4");
+    for (node, host) in [("h1", "old.test"), ("h3", "held.test"), ("h4", "private.test")] {
+        wait_for_status(&cluster, node, host, "200");
+    }
+    assert_eq!(h1.wait_for_tasks("old", 1)[0].id, task);
+}
