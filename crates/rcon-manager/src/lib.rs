@@ -10,6 +10,7 @@ pub mod assignments;
 pub mod authorise;
 mod authority;
 mod ca_service;
+mod certificates;
 pub mod change;
 mod cluster_read;
 mod control_service;

@@ -125,3 +125,14 @@ pub const MAX_TASK_HISTORY: u32 = 1_000;
 pub const SERVICE_SECRETS: usize = 256;
 /// The most specifications in one validation, and the most planned objects of each kind.
 pub const VALIDATED_OBJECTS: usize = 1_000;
+
+/// The most orders and other jobs for certificates that the leader runs at one time.
+pub const CERTIFICATE_JOBS: usize = 32;
+/// The least time between two plans of those jobs.
+pub const CERTIFICATE_PLAN_PAUSE: Duration = Duration::from_millis(50);
+/// The first pause after an attempt at a certificate that cost the CA nothing; it doubles up to the second.
+pub const CERTIFICATE_PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(60));
+/// How many failed self-checks of a name are not reported, because the proxies may still be starting.
+pub const QUIET_SELF_CHECKS: u32 = 3;
+/// The longest that an order waits for the ingress nodes to apply its challenge.
+pub const CHALLENGE_APPLIED: Duration = Duration::from_secs(5);

@@ -8,8 +8,9 @@ use rcon_raft::{Consensus, RaftGate};
 use rcon_rpc::{
     Routes,
     v1::{
-        certificate_authority_server::CertificateAuthorityServer, control_server::ControlServer, node_session_server::NodeSessionServer,
-        secrets_server::SecretsServer, services_server::ServicesServer, session_reports_server::SessionReportsServer,
+        certificate_authority_server::CertificateAuthorityServer, certificates_server::CertificatesServer, control_server::ControlServer,
+        node_session_server::NodeSessionServer, secrets_server::SecretsServer, services_server::ServicesServer,
+        session_reports_server::SessionReportsServer,
     },
 };
 use rcon_state::State;
@@ -17,6 +18,7 @@ use tokio::{sync::broadcast, task::JoinSet};
 
 use crate::{
     ca_service::AuthorityService,
+    certificates::CertificatesApi,
     control_service::ControlService,
     leader::lead_loop,
     observe::{self, Counters},
@@ -41,12 +43,13 @@ impl ManagerGate {
             .add_service(raft.service())
     }
 
-    /// What managers serve on the unix socket: `Control`, `Services` and `Secrets`.
+    /// What managers serve on the unix socket: `Control`, `Services`, `Secrets` and `Certificates`.
     #[must_use]
     pub fn local_routes(&self) -> Routes {
         Routes::new(ControlServer::new(ControlService::new(self.clone())))
             .add_service(ServicesServer::new(ServicesApi { gate: self.clone() }))
             .add_service(SecretsServer::new(SecretsApi { gate: self.clone() }))
+            .add_service(CertificatesServer::new(CertificatesApi { gate: self.clone() }))
     }
 }
 
@@ -76,11 +79,12 @@ impl Manager {
         self.work.spawn(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters)));
     }
 
-    /// The metrics of services as this manager has applied them, in Prometheus' text format.
+    /// The metrics of services, routes and certificates as this manager has applied them, in Prometheus' text format.
     #[must_use]
     pub fn metrics(&self) -> String {
         let counters = lock(&self.counters).clone();
-        counters.text(&self.state())
+        let state = self.state();
+        counters.text(&state) + &observe::route_metrics(&state, rcon_clock::now_ms())
     }
 
     /// The state as it is applied here.

@@ -65,6 +65,9 @@ enum Command {
     /// Show the HTTP and HTTPS routes of services
     #[command(subcommand)]
     Route(verb::route::Route),
+    /// Manage the TLS certificates of routes
+    #[command(subcommand)]
+    Certificate(Box<verb::certificate::Certificate>),
     /// Manage secrets
     #[command(subcommand)]
     Secret(Box<verb::secret::Secret>),
@@ -168,6 +171,7 @@ async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report:
         Command::Service(verb) => Box::pin(verb.run(&agent)).await,
         Command::Stack(verb) => Box::pin(verb.run(&agent)).await,
         Command::Route(verb) => verb.run(&agent).await,
+        Command::Certificate(verb) => verb.run(&agent).await,
         Command::Secret(verb) => verb.run(rcon_proto::v1::SecretKind::Secret, &agent).await,
         Command::Config(verb) => verb.run(rcon_proto::v1::SecretKind::Config, &agent).await,
         Command::Network(verb) => verb.run(&agent).await,

@@ -20,7 +20,7 @@ use crate::{
     control::LocalControl,
     docker_sockets::DockerSockets,
     host_details,
-    local_services::{LocalSecrets, LocalServices},
+    local_services::{LocalCertificates, LocalSecrets, LocalServices},
     node::{ForMembers, Node},
     remap,
     shutdown::{self, Ending},
@@ -104,7 +104,12 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     .await?;
     let control = LocalControl { node: node.clone(), refusal: agent.no_manager_here() };
     let services = LocalServices { node: node.clone(), refusal: agent.no_manager_here().into() };
-    let routes = agent.routes().add_service(ControlServer::new(control)).add_service(LocalSecrets(services.clone())).add_service(services);
+    let routes = agent
+        .routes()
+        .add_service(ControlServer::new(control))
+        .add_service(LocalSecrets(services.clone()))
+        .add_service(LocalCertificates(services.clone()))
+        .add_service(services);
     let stop = CancellationToken::new();
     let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group };
     let listener = socket.listen()?;

@@ -1,5 +1,5 @@
-//! The gRPC services `Services` and `Secrets` on the local socket. Calls are passed on by path, without decoding them, to the manager in
-//! this process.
+//! The gRPC services `Services`, `Secrets` and `Certificates` on the local socket. Calls are passed on by path, without decoding them, to
+//! the manager in this process.
 
 use std::{
     convert::Infallible,
@@ -20,7 +20,7 @@ use rcon_rpc::{
         },
         server::NamedService,
     },
-    v1::{secrets_server, services_server},
+    v1::{certificates_server, secrets_server, services_server},
 };
 use rcon_types::Failure;
 
@@ -74,6 +74,28 @@ impl NamedService for LocalSecrets {
 }
 
 impl Service<Request<Body>> for LocalSecrets {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        self.0.call(request)
+    }
+}
+
+/// The certificates of routes from this host.
+#[derive(Clone)]
+pub struct LocalCertificates(pub LocalServices);
+
+impl NamedService for LocalCertificates {
+    const NAME: &'static str = certificates_server::SERVICE_NAME;
+}
+
+impl Service<Request<Body>> for LocalCertificates {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<Self::Response, Infallible>;

@@ -151,6 +151,16 @@ pub const INSPECT_SECRET: Rule = rule("Secrets", "Inspect", ADMINISTRATORS);
 pub const LIST_SECRETS: Rule = rule("Secrets", "List", ADMINISTRATORS);
 /// Removes a secret or config that no service uses.
 pub const REMOVE_SECRET: Rule = rule("Secrets", "Remove", ADMINISTRATORS);
+/// Stores a user's certificate.
+pub const CREATE_CERTIFICATE: Rule = rule("Certificates", "Create", ADMINISTRATORS);
+/// Shows a certificate without its key.
+pub const INSPECT_CERTIFICATE: Rule = rule("Certificates", "Inspect", ADMINISTRATORS);
+/// Lists certificates in batches.
+pub const LIST_CERTIFICATES: Rule = rule("Certificates", "List", ADMINISTRATORS);
+/// Has the leader order a certificate.
+pub const RENEW_CERTIFICATE: Rule = rule("Certificates", "Renew", ADMINISTRATORS);
+/// Removes a certificate.
+pub const REMOVE_CERTIFICATE: Rule = rule("Certificates", "Remove", ADMINISTRATORS);
 /// A node's beats and assignments.
 pub const SESSION: Rule = rule("NodeSession", "Session", MEMBERS);
 /// Leases an endpoint for the calling node.
@@ -237,6 +247,11 @@ pub const TABLE: &[Rule] = &[
     INSPECT_SECRET,
     LIST_SECRETS,
     REMOVE_SECRET,
+    CREATE_CERTIFICATE,
+    INSPECT_CERTIFICATE,
+    LIST_CERTIFICATES,
+    RENEW_CERTIFICATE,
+    REMOVE_CERTIFICATE,
     SESSION,
     ATTACH,
     DETACH,

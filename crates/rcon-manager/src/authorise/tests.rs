@@ -55,6 +55,11 @@ const EXPECTED: &str = "
     Secrets.Inspect                 x x - - - - - - - -
     Secrets.List                    x x - - - - - - - -
     Secrets.Remove                  x x - - - - - - - -
+    Certificates.Create             x x - - - - - - - -
+    Certificates.Inspect            x x - - - - - - - -
+    Certificates.List               x x - - - - - - - -
+    Certificates.Renew              x x - - - - - - - -
+    Certificates.Remove             x x - - - - - - - -
     NodeSession.Session             - x x x - - - - - -
     NodeSession.Attach              - x x x - - - - - -
     NodeSession.Detach              - x x x - - - - - -
@@ -161,7 +166,7 @@ fn each_cell_of_the_table_is_as_it_must_be() {
 fn every_procedure_of_the_protos_is_in_the_table_and_none_else() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/rcon/v1");
     let mut declared = BTreeSet::new();
-    for file in ["control", "services", "secrets", "session", "ca", "raft"] {
+    for file in ["control", "services", "secrets", "certificates", "session", "ca", "raft"] {
         let text = std::fs::read_to_string(directory.join(format!("{file}.proto"))).unwrap();
         let mut service = "";
         for line in text.lines().map(str::trim) {

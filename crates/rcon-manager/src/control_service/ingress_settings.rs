@@ -68,8 +68,8 @@ fn check_roots(pem: &[u8]) -> Result<(), Failure> {
     if text.contains("PRIVATE KEY-----") {
         return Err(invalid("--acme-ca: the file has a private key").hint(hint));
     }
-    if !pem.is_empty() && !text.contains("-----BEGIN CERTIFICATE-----") {
-        return Err(invalid("--acme-ca: the file has no certificate").hint(hint));
+    if !pem.is_empty() {
+        rcon_acme::read_roots(pem).map_err(|failure| Failure { message: format!("--acme-ca: {}", failure.message), ..failure })?;
     }
     Ok(())
 }

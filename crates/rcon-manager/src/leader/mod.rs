@@ -4,6 +4,7 @@
 //! Begun and ended with the leadership. Each loop looks at the state as it is, takes the next step, and looks again: nothing is remembered
 //! between leaders but what is in the log, and a step that failed is decided anew.
 
+mod certificates;
 pub mod level;
 mod loops;
 pub mod membership;
@@ -35,6 +36,7 @@ pub async fn lead_loop(shared: Arc<Shared>) {
         work.spawn(loops::cluster(Arc::clone(&shared)));
         work.spawn(orchestration::run(Arc::clone(&shared)));
         work.spawn(withdrawal::run(Arc::clone(&shared)));
+        work.spawn(certificates::run(Arc::clone(&shared)));
         let ended = leads.wait_for(|leads| !*leads).await.is_err();
         work.shutdown().await;
         *lock(&shared.liveness) = None;

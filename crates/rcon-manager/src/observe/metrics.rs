@@ -89,11 +89,17 @@ impl Counters {
 /// A page on which every metric appears, with zero values. The reference of metrics is generated from it.
 #[must_use]
 pub fn sample_metrics() -> String {
-    Counters::default().render(&[("", v1::ServiceView::default(), ServiceCounters::default())], 0)
+    Counters::default().render(&[("", v1::ServiceView::default(), ServiceCounters::default())], 0) + &super::routes::sample()
 }
 
 /// Each sample is what follows the name, and a value.
-fn metric<'a>(text: &mut String, kind: &str, name: &str, help: &str, samples: impl IntoIterator<Item = (&'a str, impl Display)>) {
+pub(super) fn metric<'a>(
+    text: &mut String,
+    kind: &str,
+    name: &str,
+    help: &str,
+    samples: impl IntoIterator<Item = (&'a str, impl Display)>,
+) {
     // Writing to a String cannot fail.
     let _ = writeln!(text, "# HELP rcon_{name} {help}\n# TYPE rcon_{name} {kind}");
     for (suffix, value) in samples {

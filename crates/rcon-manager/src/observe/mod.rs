@@ -2,6 +2,7 @@
 
 mod events;
 mod metrics;
+mod routes;
 
 use std::{
     collections::BTreeSet,
@@ -36,6 +37,12 @@ pub async fn run(replica: Replica, events: broadcast::Sender<v1::HostEvent>, cou
         }
         before = changes.state;
     }
+}
+
+/// The metrics of routes and certificates.
+pub fn route_metrics(state: &State, now_ms: u64) -> String {
+    let views = crate::certificates::views::Views::of(state, now_ms);
+    routes::text(&views.routes(), &views.list())
 }
 
 fn all_keys(state: &State) -> impl Iterator<Item = ObjectKey> {

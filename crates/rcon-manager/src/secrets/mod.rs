@@ -1,7 +1,7 @@
 //! The gRPC service `Secrets`, for secrets and configs. Thin: each call is authorised by the table and handed on. All reads are
 //! linearizable.
 
-mod put;
+pub(crate) mod put;
 #[cfg(test)]
 mod tests;
 mod views;
@@ -19,6 +19,7 @@ use rcon_types::{Failure, FailureKind};
 
 use crate::{
     authorise::table,
+    certificates::changes::require_ordinary,
     random::{self, RandomError},
     replica::Change,
     services::Preview,
@@ -62,6 +63,7 @@ async fn store(shared: &Shared, request: &v1::PutSecretRequest) -> Result<v1::Pu
     let mut response = v1::PutSecretResponse::default();
     let decide = |state: &State| {
         let decision = put::decide(state, request, new_id, milliseconds(SystemTime::now()))?;
+        require_ordinary(state, decision.id)?;
         response = decision.response;
         let Some(op) = decision.op.map(Op::PutSecret) else { return Ok(None) };
         // Also for a real write: what the state machine would refuse stays out of the log.
@@ -83,8 +85,11 @@ async fn store(shared: &Shared, request: &v1::PutSecretRequest) -> Result<v1::Pu
 
 async fn remove(shared: &Shared, request: &v1::SecretName) -> Result<v1::RemoveSecretResponse, Failure> {
     let kind = known_kind(request.kind)?;
-    let decide =
-        |state: &State| Ok(Some(Change::new(vec![Op::RemoveSecret(state.secret_by_reference(kind, &request.name)?.1.id.clone())])));
+    let decide = |state: &State| {
+        let (id, secret) = state.secret_by_reference(kind, &request.name)?;
+        require_ordinary(state, id)?;
+        Ok(Some(Change::new(vec![Op::RemoveSecret(secret.id.clone())])))
+    };
     shared.replica.change(decide).await?;
     tracing::info!(name = request.name, "a {} was removed", kind.noun());
     Ok(v1::RemoveSecretResponse {})

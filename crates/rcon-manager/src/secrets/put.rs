@@ -14,7 +14,7 @@ use rcon_types::{Failure, FailureKind};
 use super::known_kind;
 use crate::{feature_level::require_level, version};
 
-pub(super) struct Decision {
+pub(crate) struct Decision {
     pub id: SecretId,
     /// None where nothing changes.
     pub op: Option<v1::PutSecret>,
@@ -23,7 +23,7 @@ pub(super) struct Decision {
 }
 
 /// `new_id` is for a secret that does not exist yet.
-pub(super) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: SecretId, now_ms: u64) -> Result<Decision, Failure> {
+pub(crate) fn decide(state: &State, request: &v1::PutSecretRequest, new_id: SecretId, now_ms: u64) -> Result<Decision, Failure> {
     require_level(state, SECRETS_LEVEL, "store secrets and configs")?;
     let kind = known_kind(request.kind)?;
     let mode = PutMode::try_from(request.mode).map_err(|_| invalid("this version does not know that mode"))?;

@@ -20,6 +20,7 @@ use rcon_rpc::{
 pub use self::preview::Preview;
 use crate::{
     authorise::table,
+    certificates::views::Views,
     reachability::Reachability,
     reports::heard_everywhere,
     shared::{ManagerGate, refused, reply},
@@ -97,7 +98,9 @@ impl Services for ServicesApi {
     async fn list_routes(&self, request: Request<v1::ListRoutesRequest>) -> Result<Response<Self::ListRoutesStream>, Status> {
         let at = self.gate.admit(&table::LIST_ROUTES, &request).await?;
         let state = at.shared.replica.read().await.map_err(refused)?;
-        batches::respond(views::off_runtime(move || v1::ListRoutesResponse { routes: routes::list(&state) }).await)
+        batches::respond(
+            views::off_runtime(move || v1::ListRoutesResponse { routes: Views::of(&state, rcon_clock::now_ms()).routes() }).await,
+        )
     }
 
     async fn volume_moved(&self, request: Request<v1::VolumeMovedRequest>) -> Result<Response<v1::VolumeMovedResponse>, Status> {

@@ -1,6 +1,7 @@
 //! The verbs, one file each, grouped by what they act on.
 
 pub mod build;
+pub mod certificate;
 pub mod container;
 pub mod context;
 pub mod dashboard;

@@ -1,0 +1,142 @@
+//! What requests to create, renew and remove certificates write, and how a chain gets into its secret. Pure.
+
+use std::collections::BTreeMap;
+
+use rcon_acme::{Bundle, schedule};
+use rcon_compat::text::time_text;
+use rcon_proto::{
+    certificates::{CERTIFICATES_LEVEL, check_name},
+    convert,
+    secrets::{self, SecretId},
+    v1::{self, CertificateProblemKind as Kind, CertificateSource, SecretKind, op::Op},
+};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind};
+
+use super::views::{Views, acme_settings, no_email};
+use crate::{feature_level::require_level, replica::Change, secrets::put};
+
+/// The label of a certificate's secret; its value is the certificate's name.
+const SECRET_LABEL: &str = "rcon.certificate";
+/// What is kept of a name that is too long for a secret, or taken.
+const SHORT_NAME: usize = 48;
+
+/// `secret_id` is for a certificate that has no secret yet.
+pub(super) fn create(
+    state: &State,
+    request: &v1::CreateCertificateRequest,
+    bundle: &Bundle,
+    secret_id: SecretId,
+    now_ms: u64,
+) -> Result<Option<Change>, Failure> {
+    require_level(state, CERTIFICATES_LEVEL, "store certificates")?;
+    let name = &request.name;
+    check_name(name).map_err(|rule| Failure::new(FailureKind::InvalidArgument, rule))?;
+    let old = state.certificate(name).cloned().unwrap_or_default();
+    if let Some(issued) = &old.issued {
+        if !request.replace {
+            let failure = Failure::new(FailureKind::AlreadyExists, format!("certificate `{name}` already exists"));
+            return Err(failure.hint("replace it with --replace, or choose another name"));
+        }
+        if old.source() == CertificateSource::User && state.certificate_pem(issued).is_some_and(|pem| pem[..] == *bundle.pem.as_bytes()) {
+            return Ok(None);
+        }
+    }
+    let certificate = v1::Certificate {
+        name: name.clone(),
+        version: old.version,
+        source: CertificateSource::User.into(),
+        issued: Some(bundle.issued.clone()),
+        attempts: old.attempts,
+        ..v1::Certificate::default()
+    };
+    store(state, certificate, &bundle.pem, secret_id, now_ms).map(Some)
+}
+
+/// Writes a certificate with a new chain. Its secret gets a new version, which updates the services that mount it.
+pub(crate) fn store(state: &State, mut certificate: v1::Certificate, pem: &str, new_id: SecretId, now_ms: u64) -> Result<Change, Failure> {
+    let old = state.certificate(&certificate.name).and_then(secret_id).and_then(|id| state.secret(id));
+    let request = v1::PutSecretRequest {
+        name: old.map_or_else(|| secret_name(state, &certificate.name, new_id), |old| old.name.clone()),
+        data: Some(pem.to_owned().into()),
+        labels: BTreeMap::from([(SECRET_LABEL.to_owned(), certificate.name.clone())]),
+        ..v1::PutSecretRequest::default()
+    };
+    let decision = put::decide(state, &request, new_id, now_ms)?;
+    certificate.issued.get_or_insert_default().secret_id = convert::id_bytes(decision.id);
+    Ok(Change::new(decision.op.map(Op::PutSecret).into_iter().chain([Op::PutCertificate(certificate)]).collect()))
+}
+
+pub(super) fn renew(state: &State, name: &str, now_ms: u64) -> Result<Option<Change>, Failure> {
+    require_level(state, CERTIFICATES_LEVEL, "order certificates")?;
+    let views = Views::of(state, now_ms);
+    let view = views.inspect(name)?;
+    let refusal = |why: &str| Failure::new(FailureKind::FailedPrecondition, format!("certificate `{name}` cannot be renewed: {why}"));
+    if view.source() == CertificateSource::User {
+        return Err(refusal("it was uploaded").hint("upload its successor with `rconctl certificate create --replace`"));
+    }
+    if view.route_hosts.is_empty() {
+        return Err(refusal("no route uses it").hint("only a name with a route can be validated"));
+    }
+    let Some(settings) = acme_settings(state) else { return Err(refusal(&no_email().message).hint(no_email().hint)) };
+    let stored = state.certificate(name).cloned().unwrap_or_else(|| v1::Certificate { name: name.to_owned(), ..Default::default() });
+    // The user may have repaired the cause of a failure, but cannot lift a rate limit.
+    let limit = stored.problem.clone().filter(|problem| problem.kind() == Kind::RateLimited);
+    let limit = limit.zip(schedule::hold(&stored, settings, now_ms)).map(|(problem, hold)| (problem, hold.until_ms));
+    let budget = schedule::spent_budget(&stored, settings.directory(), now_ms).or_else(|| views.account_budget.clone());
+    if let Some((problem, until_ms)) = limit.or(budget.and_then(|hold| Some((hold.budget?, hold.until_ms)))) {
+        return Err(refusal(&problem.message).hint(format!("try again after {}", time_text(until_ms))));
+    }
+    let mut ops = Vec::new();
+    let account =
+        state.acme_account().filter(|account| account.problem.as_ref().is_some_and(|problem| problem.kind() != Kind::RateLimited));
+    ops.extend(account.map(|account| Op::PutAcmeAccount(v1::AcmeAccount { problem: None, retry_at_ms: 0, ..account.clone() })));
+    // A write would interrupt an order that is going well.
+    if !view.ordering || stored.problem.is_some() {
+        ops.push(Op::PutCertificate(v1::Certificate { renewal_requested: true, problem: None, retry_at_ms: 0, ..stored }));
+    }
+    Ok((!ops.is_empty()).then(|| Change::new(ops)))
+}
+
+pub(super) fn remove(state: &State, name: &str, now_ms: u64) -> Result<Change, Failure> {
+    let view = Views::of(state, now_ms).inspect(name)?;
+    let in_use = |by: String| Failure::new(FailureKind::FailedPrecondition, format!("certificate `{name}` is in use by {by}"));
+    if let Some(service) = view.services.first() {
+        let hint = format!("remove the service first, or run `rconctl service update --secret-rm {} {service}`", view.secret_name);
+        return Err(in_use(format!("service `{service}`")).hint(hint));
+    }
+    match state.certificate(name) {
+        Some(stored) if view.route_hosts.is_empty() || stored.source() == CertificateSource::User => Ok(discard(stored, now_ms)),
+        _ => {
+            Err(in_use(format!("a route for {name}")).hint("remove the route first; `rconctl certificate renew` gets a new key and chain"))
+        }
+    }
+}
+
+/// Removes a certificate and its secret. What counts against the CA's limits stays, and is not shown.
+pub(crate) fn discard(stored: &v1::Certificate, now_ms: u64) -> Change {
+    let bare = v1::Certificate { name: stored.name.clone(), version: stored.version, ..v1::Certificate::default() };
+    let history = v1::Certificate { attempts: stored.attempts.clone(), ..bare.clone() };
+    let op = if schedule::has_history(&history, now_ms) { Op::PutCertificate(history) } else { Op::RemoveCertificate(bare) };
+    Change::new([op].into_iter().chain(secret_id(stored).map(|id| Op::RemoveSecret(convert::id_bytes(id)))).collect())
+}
+
+/// Refuses to change or remove a certificate's secret as a secret.
+pub(crate) fn require_ordinary(state: &State, id: SecretId) -> Result<(), Failure> {
+    let Some((secret, certificate)) = state.secret(id).zip(state.certificate_of_secret(id)) else { return Ok(()) };
+    let failure =
+        Failure::new(FailureKind::FailedPrecondition, format!("secret `{}` holds certificate `{}`", secret.name, certificate.name));
+    Err(failure.hint("change or remove it with `rconctl certificate`"))
+}
+
+pub(crate) fn secret_id(certificate: &v1::Certificate) -> Option<SecretId> {
+    SecretId::from_slice(&certificate.issued.as_ref()?.secret_id).ok()
+}
+
+fn secret_name(state: &State, name: &str, id: SecretId) -> String {
+    let usual = format!("{name}.pem");
+    if secrets::check_name(SecretKind::Secret, &usual).is_ok() && state.secret_by_name(SecretKind::Secret, &usual).is_none() {
+        return usual;
+    }
+    format!("{name:.SHORT_NAME$}-{:.10}.pem", id.to_string())
+}

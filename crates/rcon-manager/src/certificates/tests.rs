@@ -1,0 +1,131 @@
+use rcon_acme::{Bundle, limits::DAY_MS, schedule};
+use rcon_proto::{
+    Message,
+    routes::DEFAULT_ACME_DIRECTORY,
+    v1::{self, CertificateProblemKind as Kind, CertificateState, op::Op},
+};
+use rcon_state::State;
+use rcon_types::{FailureKind, ServiceId};
+
+use super::{changes, views::Views};
+use crate::{
+    fixture::{Fixture, service_spec},
+    random,
+};
+
+pub const NOW_MS: u64 = 1_800_000_000_000;
+
+pub fn add_routes(fixture: &mut Fixture, hosts: &[&str]) -> ServiceId {
+    let route = |host: &&str| v1::Route { host: (*host).to_owned(), path: "/".to_owned(), port: 80, ..Default::default() };
+    fixture.create_service(v1::ServiceSpec { routes: hosts.iter().map(route).collect(), ..service_spec("web", &[], None) })
+}
+
+pub fn set_acme(fixture: &mut Fixture, directory: &str) {
+    let ingress =
+        v1::IngressSettings { acme_email: "ops@example.org".to_owned(), acme_directory: directory.to_owned(), ..Default::default() };
+    fixture.apply(vec![Op::PutCluster(v1::Cluster { ingress: Some(ingress), ..fixture.state.cluster().unwrap().clone() })]);
+}
+
+/// Nothing here reads the text, so it only has to differ.
+fn bundle(state: &State, hosts: &[&str], days: u64) -> Bundle {
+    let issued = v1::IssuedCertificate {
+        hosts: hosts.iter().map(|host| (*host).to_owned()).collect(),
+        not_before_ms: NOW_MS,
+        not_after_ms: NOW_MS + days * DAY_MS,
+        renewal_id: "a.b".to_owned(),
+        ..Default::default()
+    };
+    Bundle { pem: format!("5ecret {}", state.revision().0), issued, warnings: Vec::new() }
+}
+
+pub fn upload(fixture: &mut Fixture, name: &str, hosts: &[&str], days: u64) {
+    let request = v1::CreateCertificateRequest { name: name.to_owned(), replace: true, ..Default::default() };
+    let change = changes::create(&fixture.state, &request, &bundle(&fixture.state, hosts, days), random::id().unwrap(), NOW_MS);
+    fixture.apply(change.unwrap().unwrap().ops);
+}
+
+pub fn issue(fixture: &mut Fixture, host: &str, directory: &str) {
+    let mut certificate = v1::Certificate { name: host.to_owned(), ..fixture.state.certificate(host).cloned().unwrap_or_default() };
+    let Bundle { pem, issued, .. } = bundle(&fixture.state, &[host], 90);
+    schedule::record_issue(&mut certificate, issued, directory, NOW_MS);
+    fixture.apply(changes::store(&fixture.state, certificate, &pem, random::id().unwrap(), NOW_MS).unwrap().ops);
+}
+
+fn status(fixture: &Fixture, host: &str, days: u64) -> (String, CertificateState, Option<Kind>) {
+    let status = Views::of(&fixture.state, NOW_MS + days * DAY_MS).status_of_host(host);
+    (status.name.clone(), status.state(), status.problem.map(|problem| problem.kind()))
+}
+
+#[test]
+fn a_host_gets_a_users_certificate_before_the_cas_and_shows_what_is_wrong() {
+    let mut fixture = Fixture::new();
+    add_routes(&mut fixture, &["a.test", "deep.a.test", "taken.example"]);
+    assert_eq!(status(&fixture, "a.test", 0), ("a.test".to_owned(), CertificateState::Failed, Some(Kind::NoEmail)));
+    set_acme(&mut fixture, "https://ca.test");
+    assert_eq!(status(&fixture, "a.test", 0), ("a.test".to_owned(), CertificateState::Pending, None));
+    issue(&mut fixture, "a.test", "https://ca.test");
+    assert_eq!(status(&fixture, "a.test", 0), ("a.test".to_owned(), CertificateState::Valid, None));
+    upload(&mut fixture, "short", &["a.test"], 10);
+    upload(&mut fixture, "taken.example", &["*.test"], 60);
+    let states = [
+        (45, CertificateState::Valid, None),
+        (47, CertificateState::Valid, Some(Kind::Expiry)),
+        (60, CertificateState::Expired, Some(Kind::Expiry)),
+    ];
+    for (days, state, problem) in states {
+        assert_eq!(status(&fixture, "a.test", days), ("taken.example".to_owned(), state, problem));
+    }
+    assert_eq!(status(&fixture, "taken.example", 0).1, CertificateState::Failed);
+    let views = Views::of(&fixture.state, NOW_MS);
+    assert_eq!(Vec::from_iter(views.acme_hosts()), ["deep.a.test"]);
+    assert_eq!(views.list().len(), 4);
+    assert!(!format!("{:?}", views.inspect("a.test").unwrap()).contains("5ecret"));
+    let assigned = fixture.state.assigned_certificates().certificates;
+    assert_eq!(assigned.iter().map(|certificate| certificate.hosts.join(",")).collect::<Vec<_>>(), ["a.test"]);
+    let restored = State::from_snapshot(v1::StateSnapshot::decode(&fixture.state.snapshot().encode_to_vec()[..]).unwrap()).unwrap();
+    assert_eq!((restored.digest(), restored.assigned_certificates().certificates), (fixture.state.digest(), assigned));
+}
+
+#[test]
+fn a_renewal_updates_the_services_that_mount_it_and_nodes_hear_only_of_new_chains() {
+    let mut fixture = Fixture::new();
+    let long = format!("{0}.{0}.test", "x".repeat(60));
+    fixture.add_secret("b.test.pem", "the user's");
+    for host in ["a.test", "b.test", &long] {
+        issue(&mut fixture, host, "https://ca.test");
+    }
+    let names: Vec<String> = Views::of(&fixture.state, NOW_MS).list().into_iter().map(|view| view.secret_name).collect();
+    assert!(names[0] == "a.test.pem" && names[1].starts_with("b.test-") && names[2].len() <= 64, "{names:?}");
+    let stored = fixture.state.certificate("a.test").unwrap().clone();
+    let (id, mut spec) = (changes::secret_id(&stored).unwrap(), service_spec("mail", &[], None));
+    spec.task.as_mut().unwrap().secrets =
+        vec![v1::SecretReference { secret_id: id.to_bytes().to_vec().into(), data_version: 1, ..Default::default() }];
+    let service = fixture.create_service(spec);
+    fixture.apply(vec![Op::PutCertificate(v1::Certificate { failures: 1, ..stored })]);
+    assert!(!fixture.told.last().unwrap().interests(fixture.founded.node_id));
+    issue(&mut fixture, "a.test", "https://ca.test");
+    assert!(fixture.told.last().unwrap().interests(fixture.founded.node_id));
+    assert_eq!(fixture.state.service(service).unwrap().spec.as_ref().unwrap().secrets()[0].data_version, 2);
+    assert!(changes::remove(&fixture.state, "a.test", NOW_MS).unwrap_err().message.contains("service `mail`"));
+    assert_eq!(changes::require_ordinary(&fixture.state, id).unwrap_err().kind, FailureKind::FailedPrecondition);
+}
+
+#[test]
+fn neither_renew_nor_rm_gets_around_the_budget_of_duplicates() {
+    let mut fixture = Fixture::new();
+    set_acme(&mut fixture, "");
+    let service = add_routes(&mut fixture, &["a.test"]);
+    issue(&mut fixture, "a.test", DEFAULT_ACME_DIRECTORY);
+    for _ in 0..3 {
+        fixture.apply(changes::renew(&fixture.state, "a.test", NOW_MS).unwrap().unwrap().ops);
+        assert_eq!(changes::renew(&fixture.state, "a.test", NOW_MS).unwrap(), None);
+        issue(&mut fixture, "a.test", DEFAULT_ACME_DIRECTORY);
+    }
+    assert!(changes::renew(&fixture.state, "a.test", NOW_MS).unwrap_err().message.contains("rate limit"));
+    assert!(changes::remove(&fixture.state, "a.test", NOW_MS).unwrap_err().message.contains("a route"));
+    fixture.apply(vec![Op::RemoveService(service.to_bytes().to_vec().into())]);
+    fixture.apply(changes::remove(&fixture.state, "a.test", NOW_MS).unwrap().ops);
+    assert_eq!((Views::of(&fixture.state, NOW_MS).list().len(), fixture.state.secrets().count()), (0, 0));
+    add_routes(&mut fixture, &["a.test"]);
+    assert_eq!([6, 7].map(|days| status(&fixture, "a.test", days).2), [Some(Kind::RateLimited), None]);
+}

@@ -1,0 +1,181 @@
+//! Certificates as users see them, with their problems and remedies. Only the public part of a secret is ever shown. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rcon_acme::{limits::EXPIRY_WARNING_MS, schedule};
+use rcon_compat::text::time_text;
+use rcon_proto::v1::{self, CertificateProblem, CertificateProblemKind as Kind, CertificateSource, CertificateState};
+use rcon_state::State;
+use rcon_types::{Failure, FailureKind};
+
+use super::changes::secret_id;
+
+/// The certificates of one state at one time.
+pub(crate) struct Views<'a> {
+    state: &'a State,
+    now_ms: u64,
+    /// The hosts of routes, by the name of the certificate that they use or wait for.
+    routes: BTreeMap<&'a str, Vec<&'a str>>,
+    /// Set while no new order may start.
+    pub account_budget: Option<schedule::Hold>,
+}
+
+/// The cluster's settings, once `--acme-email` allows orders.
+pub(crate) fn acme_settings(state: &State) -> Option<&v1::IngressSettings> {
+    state.cluster()?.ingress.as_ref().filter(|settings| !settings.acme_email.is_empty())
+}
+
+pub(super) fn no_email() -> CertificateProblem {
+    let hint = "run `rconctl swarm update --acme-email ADDRESS`, which accepts the CA's terms, or `rconctl certificate create`";
+    CertificateProblem::new(Kind::NoEmail, "no certificate is ordered without --acme-email", hint)
+}
+
+impl<'a> Views<'a> {
+    pub(crate) fn of(state: &'a State, now_ms: u64) -> Self {
+        let mut routes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for host in state.tls_hosts() {
+            match state.certificate_for_host(host) {
+                Some(served) => routes.entry(&served.name).or_default().push(host),
+                None if state.certificate(host).is_some_and(is_users) => {}
+                None => routes.entry(host).or_default().push(host),
+            }
+        }
+        let budget = |settings: &v1::IngressSettings| schedule::spent_account_budget(state.certificates(), settings.directory(), now_ms);
+        Self { state, now_ms, routes, account_budget: acme_settings(state).and_then(budget) }
+    }
+
+    /// The hosts whose certificates come from the CA.
+    pub(crate) fn acme_hosts(&self) -> BTreeSet<&'a str> {
+        self.routes.keys().copied().filter(|name| !self.state.certificate(name).is_some_and(is_users)).collect()
+    }
+
+    /// Those that are issued or waited for, by name.
+    pub(crate) fn list(&self) -> Vec<v1::CertificateView> {
+        let issued = self.state.certificates().filter(|stored| stored.issued.is_some()).map(|stored| stored.name.as_str());
+        issued.chain(self.routes.keys().copied()).collect::<BTreeSet<_>>().into_iter().map(|name| self.view(name)).collect()
+    }
+
+    pub(crate) fn inspect(&self, name: &str) -> Result<v1::CertificateView, Failure> {
+        let issued = self.state.certificate(name).and_then(|stored| stored.issued.as_ref());
+        if issued.is_none() && !self.routes.contains_key(name) {
+            let failure = Failure::new(FailureKind::NotFound, format!("there is no certificate `{}`", name.escape_debug()));
+            return Err(failure.hint("`rconctl certificate ls` lists them"));
+        }
+        let chain_pem = issued.and_then(|issued| self.state.certificate_pem(issued)).map(|pem| rcon_acme::public_part(pem));
+        Ok(v1::CertificateView { chain_pem: chain_pem.unwrap_or_default(), ..self.view(name) })
+    }
+
+    /// All routes, with the certificates of their hosts. A route's own problem comes before its certificate's.
+    pub(crate) fn routes(&self) -> Vec<v1::RouteView> {
+        let mut views = crate::services::routes::list(self.state);
+        for view in &mut views {
+            let Some(route) = view.route.as_ref().filter(|route| route.tls() == v1::RouteTls::Auto) else { continue };
+            let status = self.status_of_host(&route.host);
+            if status.not_after_ms > 0 {
+                (view.certificate, view.certificate_expires_ms) = (status.name, status.not_after_ms);
+            }
+            if let Some(problem) = status.problem.filter(|_| view.problem.is_empty()) {
+                (view.problem, view.hint) = (problem.message, problem.hint);
+                if status.retry_at_ms > 0 {
+                    view.problem = format!("{}; next attempt at {}", view.problem, time_text(status.retry_at_ms / 1_000 * 1_000));
+                }
+            }
+        }
+        views
+    }
+
+    /// What a route with TLS shows for its host.
+    pub(super) fn status_of_host(&self, host: &str) -> v1::CertificateStatus {
+        match self.state.certificate_for_host(host) {
+            Some(served) => self.status(&served.name),
+            None if self.state.certificate(host).is_some_and(is_users) => {
+                let message = format!("the uploaded certificate `{host}` is not valid for that name, and keeps one from being ordered");
+                let problem =
+                    Some(CertificateProblem::new(Kind::Other, message, "replace it, or upload it under another name and remove it"));
+                v1::CertificateStatus { name: host.to_owned(), state: CertificateState::Failed.into(), problem, ..Default::default() }
+            }
+            None => self.status(host),
+        }
+    }
+
+    fn view(&self, name: &str) -> v1::CertificateView {
+        let absent = v1::Certificate::default();
+        let stored = self.state.certificate(name).unwrap_or(&absent);
+        let secret = secret_id(stored);
+        let users = secret.into_iter().flat_map(|id| self.state.services_of_secret(id));
+        let services: BTreeSet<String> = users.filter_map(|(_, service)| Some(service.spec.as_ref()?.name.clone())).collect();
+        let is_ordered = !is_users(stored) && self.routes.contains_key(name);
+        v1::CertificateView {
+            status: Some(self.status(name)),
+            source: stored.source,
+            issued: stored.issued.clone(),
+            created_ms: stored.created_ms,
+            updated_ms: stored.updated_ms,
+            ordering: is_ordered && acme_settings(self.state).is_some_and(|settings| schedule::is_due(stored, settings, self.now_ms)),
+            route_hosts: self.routes.get(name).into_iter().flatten().map(|host| (*host).to_owned()).collect(),
+            secret_name: secret.and_then(|id| self.state.secret(id)).map(|secret| secret.name.clone()).unwrap_or_default(),
+            services: services.into_iter().collect(),
+            chain_pem: String::new(),
+        }
+    }
+
+    fn status(&self, name: &str) -> v1::CertificateStatus {
+        let absent = v1::Certificate::default();
+        let stored = self.state.certificate(name).unwrap_or(&absent);
+        let (problem, retry_at_ms) = if !is_users(stored) && self.routes.contains_key(name) {
+            self.order_problem(stored).unzip()
+        } else {
+            (self.expiry_problem(stored), None)
+        };
+        let state = match &stored.issued {
+            Some(issued) if issued.not_after_ms > self.now_ms => CertificateState::Valid,
+            Some(_) => CertificateState::Expired,
+            None if problem.is_some() => CertificateState::Failed,
+            None => CertificateState::Pending,
+        };
+        v1::CertificateStatus {
+            name: name.to_owned(),
+            state: state.into(),
+            not_after_ms: stored.issued.as_ref().map_or(0, |issued| issued.not_after_ms),
+            problem,
+            retry_at_ms: retry_at_ms.filter(|time| *time > self.now_ms).unwrap_or(0),
+        }
+    }
+
+    /// What keeps the leader from getting or renewing it, and when that is tried again.
+    fn order_problem(&self, stored: &v1::Certificate) -> Option<(CertificateProblem, u64)> {
+        let Some(settings) = acme_settings(self.state) else { return Some((no_email(), 0)) };
+        let hash = schedule::settings_hash(settings);
+        let account = self.state.acme_account().filter(|account| account.settings == hash);
+        let of_account = account.and_then(|account| Some((account.problem.clone()?, account.retry_at_ms)));
+        if !schedule::is_due(stored, settings, self.now_ms) {
+            return of_account;
+        }
+        let hold = schedule::hold(stored, settings, self.now_ms).or_else(|| self.account_budget.clone().filter(|_| stored.order.is_none()));
+        let (budget, until_ms) = hold.map_or((None, 0), |hold| (hold.budget, hold.until_ms));
+        // The cause of the failures says more than the budget that they have spent.
+        let own = stored.problem.clone().filter(|_| stored.settings == hash).or(budget);
+        own.map(|problem| (problem, until_ms)).or(of_account)
+    }
+
+    /// For one that is in use and that nobody renews.
+    fn expiry_problem(&self, stored: &v1::Certificate) -> Option<CertificateProblem> {
+        let (issued, name) = (stored.issued.as_ref()?, &stored.name);
+        let is_used = self.routes.contains_key(name.as_str()) || self.state.services_of_secret(secret_id(stored)?).next().is_some();
+        let warning_ms = EXPIRY_WARNING_MS.min(issued.not_after_ms.saturating_sub(issued.not_before_ms) / 3);
+        if !is_used || self.now_ms + warning_ms < issued.not_after_ms {
+            return None;
+        }
+        let verb = if issued.not_after_ms > self.now_ms { "expires" } else { "expired" };
+        let hint = if is_users(stored) {
+            "upload its successor with `rconctl certificate create --replace`"
+        } else {
+            "it is renewed only while a route uses it; add one"
+        };
+        Some(CertificateProblem::new(Kind::Expiry, format!("certificate `{name}` {verb} at {}", time_text(issued.not_after_ms)), hint))
+    }
+}
+
+fn is_users(certificate: &v1::Certificate) -> bool {
+    certificate.source() == CertificateSource::User
+}
