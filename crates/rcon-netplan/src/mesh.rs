@@ -101,7 +101,8 @@ impl MeshAddress {
     }
 
     /// The node that has `address`, if that is an IPv4 address of the mesh.
-    pub(crate) fn from_v4(address: IpAddr) -> Option<Self> {
+    #[must_use]
+    pub fn from_v4(address: IpAddr) -> Option<Self> {
         match address {
             IpAddr::V4(address) if SUBNET_V4.contains(&address) => Some(Self(address)),
             _ => None,

@@ -52,6 +52,8 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
 
     h1.line(&format!("service update -d --route-add {} web", route("a.test", 81))).unwrap();
     serves("a.test", "502");
+    let verdict = h1.finish(&["network", "doctor", "h1", "web"]).unwrap().stdout;
+    assert!(verdict.contains("route a.test on node h1 does not reach") && verdict.contains("a task on node h2 accepts no"), "{verdict}");
     h1.line("service rollback -d web").unwrap();
     serves("a.test", "200");
 

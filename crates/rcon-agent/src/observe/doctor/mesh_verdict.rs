@@ -48,7 +48,10 @@ impl Checks {
 #[must_use]
 pub fn judge_mesh(path: &MeshPath<'_>) -> v1::ExaminedPair {
     let MeshPath { node, service, port, .. } = *path;
-    let from = format!("port {}/{} of node {node}", port.port, port.protocol);
+    let from = match port.route.as_str() {
+        "" => format!("port {}/{} of node {node}", port.port, port.protocol),
+        route => format!("route {route} on node {node}"),
+    };
     let mut checks = Checks::default();
     if !port.published {
         let hint = format!("`rconctl info` on {node} shows what is using the port");

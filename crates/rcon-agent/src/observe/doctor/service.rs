@@ -471,7 +471,7 @@ impl Diagnosis for DiagnosisService {
             return Ok(Response::new(v1::MeshFacts::default()));
         };
         let desired = parts.net.desired().await.map_err(|error| failure_to_status(error.failure()))?;
-        let (mut ports, report) = tokio::join!(probe_ports(&parts.net, &desired, service), parts.paths.explained());
+        let (mut ports, report) = tokio::join!(probe_ports(&parts.net, &desired, &set, service), parts.paths.explained());
         for backend in ports.iter_mut().flat_map(|port| &mut port.backends) {
             backend.missing_path = report.missing.iter().find(|missing| missing.mesh && missing.to == backend.node).cloned();
         }
