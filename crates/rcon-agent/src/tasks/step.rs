@@ -136,7 +136,9 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
 /// Whether a new task does not listen on any TCP port of its service yet: clients that were sent to it now would be refused.
 fn awaits_listener(assigned: &Assigned, observed: &Observed) -> bool {
     let ports = assigned.template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let mut targets = ports.filter(|port| port.protocol == "tcp").filter_map(|port| u16::try_from(port.target).ok()).peekable();
+    let published = ports.filter(|port| port.protocol == "tcp").map(|port| port.target);
+    let routed = assigned.template.routes.iter().map(|route| route.port);
+    let mut targets = published.chain(routed).filter_map(|port| u16::try_from(port).ok()).peekable();
     let is_open = |port| observed.sockets.as_ref().is_some_and(|sockets| sockets.listening.contains(&port));
     assigned.task.state() < TaskState::Running && observed.since_start < TASK_LISTEN && targets.peek().is_some() && !targets.any(is_open)
 }

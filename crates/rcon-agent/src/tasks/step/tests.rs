@@ -15,6 +15,7 @@ struct Case {
     task: v1::Task,
     confirmed: bool,
     ports: Vec<v1::ServicePort>,
+    routes: Vec<v1::Route>,
     network_ids: Vec<rcon_proto::Bytes>,
     observed: Observed,
 }
@@ -26,7 +27,7 @@ impl Case {
         let container = run.map(|run| TaskContainer { run, starts, health: None, ports: Vec::new() });
         let observed = Observed::new(container, started);
         let task = v1::Task { desired_state: desired.into(), status: Some(status::plain(logged)), ..Default::default() };
-        Self { task, confirmed: true, ports: Vec::new(), network_ids: Vec::new(), observed }
+        Self { task, confirmed: true, ports: Vec::new(), routes: Vec::new(), network_ids: Vec::new(), observed }
     }
 
     fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -47,7 +48,7 @@ impl Case {
         let template =
             v1::Template { task: Some(v1::TaskSpec { restart, stop_drain_ms: 1000, ..Default::default() }), ..Default::default() };
         let template = v1::Template { endpoint: Some(v1::EndpointSpec { ports: self.ports.clone(), ..Default::default() }), ..template };
-        let template = v1::Template { network_ids: self.network_ids.clone(), ..template };
+        let template = v1::Template { network_ids: self.network_ids.clone(), routes: self.routes.clone(), ..template };
         let assigned = Assigned { task: Arc::new(self.task.clone()), template: Arc::new(template), confirmed: self.confirmed };
         step(&Assignment::Assigned(assigned), &self.observed)
     }
@@ -104,6 +105,8 @@ fn without_a_health_check_a_task_is_starting_until_it_listens_or_its_time_is_ove
     assert_eq!(publish("tcp").with(|case| case.observed.since_start = TASK_LISTEN).next(), running);
     assert_eq!(publish("tcp").health(HealthStatus::Healthy).next(), running);
     assert_eq!(publish("udp").next(), running);
+    let routed = assigned(Some(RUNNING)).with(|case| case.routes = vec![v1::Route { port: 80, ..Default::default() }]);
+    assert_eq!((routed.next(), routed.sockets(80, 0).next()), (starting, running));
 }
 
 #[test]
