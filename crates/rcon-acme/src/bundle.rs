@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use instant_acme::CertificateIdentifier;
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{Failure, FailureKind};
 use rustls::{
     crypto::ring::sign::any_supported_type,
     pki_types::{CertificateDer, Der, PrivateKeyDer},
@@ -42,7 +42,7 @@ impl Bundle {
     /// Reads a chain in any order, and the key of one of its certificates. Both may be the same text.
     ///
     /// # Errors
-    /// When no client would accept it at `now_ms`, with the remedy.
+    /// When no client would accept it at `now_ms`, with the remedy. Only an expired one is a failed precondition.
     pub fn read(chain: &str, key: &str, now_ms: u64) -> Result<Self, Failure> {
         let all = pem_file::certificates(CHAIN_FILE, chain)?;
         if all.len() > CHAIN_LENGTH {
@@ -140,7 +140,7 @@ fn check(leaf: &X509Certificate<'_>, issued: &v1::IssuedCertificate, now_ms: u64
         return Err(failure.hint("clients ignore the common name; issue it with `subjectAltName=DNS:HOST`"));
     }
     if issued.not_after_ms <= now_ms {
-        let failure = invalid(format!("the certificate expired on {}", leaf.validity().not_after));
+        let failure = Failure::new(FailureKind::FailedPrecondition, format!("the certificate expired on {}", leaf.validity().not_after));
         return Err(failure.hint("get a new one, or correct the managers' clocks"));
     }
     if issued.not_before_ms > now_ms.saturating_add(CLOCK_SKEW_MS) {

@@ -2,6 +2,7 @@
 
 use instant_acme::{ChallengeStatus, ChallengeType, OrderStatus};
 use rcon_proto::v1;
+use rcon_types::FailureKind;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -115,8 +116,11 @@ impl Order {
                 Consequence::Retry,
             )
         };
-        let bundle =
-            Bundle::read(chain, &pem_file::encode("PRIVATE KEY", key_pkcs8), now_ms).map_err(|failure| unusable(&failure.message))?;
+        let bundle = Bundle::read(chain, &pem_file::encode("PRIVATE KEY", key_pkcs8), now_ms).map_err(|failure| match failure.kind {
+            // It has expired while there was no leader, so only a new order helps.
+            FailureKind::FailedPrecondition => AcmeError { consequence: Consequence::Failed, ..unusable(&failure.message) },
+            _ => unusable(&failure.message),
+        })?;
         if !bundle.issued.hosts.iter().any(|listed| listed == host) {
             return Err(unusable("it is for another name"));
         }

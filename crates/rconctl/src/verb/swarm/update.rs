@@ -1,9 +1,10 @@
 //! `rconctl swarm update`
 
-use std::{fs::File, io::Read, path::Path};
+use std::{fs::File, path::Path};
 
 use clap::Args as ClapArgs;
-use rcon_proto::{Bytes, v1};
+use rcon_proto::{Bytes, certificates::MAX_PEM_BYTES, v1};
+use rcon_types::text::{decode_lossy, read_bytes};
 
 use super::{certificate_life, fixed_settings, unlock_key::explained};
 use crate::{
@@ -13,9 +14,6 @@ use crate::{
     report::{Outcome, Report, invalid},
     verb::{route, service},
 };
-
-/// More of `--acme-ca` than the managers accept, so that they state the limit.
-const MAX_READ_BYTES: u64 = 1 << 20;
 
 /// Example: rconctl swarm update --data-path-port 8472
 #[derive(Debug, ClapArgs)]
@@ -128,10 +126,9 @@ impl Args {
 }
 
 fn read_roots(path: &Path) -> Result<Bytes, Report> {
-    let mut pem = Vec::new();
-    match File::open(path).and_then(|file| file.take(MAX_READ_BYTES).read_to_end(&mut pem)) {
-        Ok(0) => Err(invalid(format!("--acme-ca: {} is empty", path.display()))),
-        Ok(_) => Ok(pem.into()),
+    match File::open(path).and_then(|file| read_bytes(file, MAX_PEM_BYTES)).map(|bytes| decode_lossy(&bytes)) {
+        Ok(pem) if pem.is_empty() => Err(invalid(format!("--acme-ca: {} is empty", path.display()))),
+        Ok(pem) => Ok(pem.into()),
         Err(error) => Err(invalid(format!("--acme-ca: could not read {}: {error}", path.display()))),
     }
 }
