@@ -32,6 +32,7 @@ const FILES: &[(&str, &str)] = &[
     ("views/nodes.js", include_str!("../web/views/nodes.js")),
     ("views/notices.js", include_str!("../web/views/notices.js")),
     ("views/overview.js", include_str!("../web/views/overview.js")),
+    ("views/routes.js", include_str!("../web/views/routes.js")),
     ("views/services.js", include_str!("../web/views/services.js")),
 ];
 

@@ -9,11 +9,12 @@ use rcon_proto::v1;
 use rcon_rpc::{
     Channel,
     batches::collect,
+    status::is_unknown_method,
     status_to_failure,
     tonic::{Response, Status, Streaming},
     v1::{
-        containers_client::ContainersClient, control_client::ControlClient, doctor_client::DoctorClient,
-        monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient,
+        certificates_client::CertificatesClient, containers_client::ContainersClient, control_client::ControlClient,
+        doctor_client::DoctorClient, monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient,
     },
 };
 use rcon_types::{Failure, FailureKind};
@@ -70,6 +71,14 @@ impl Daemon {
         Ok(collect(ControlClient::new(self.channel()).stream_networks(request)).await.map_err(status_to_failure)?.networks)
     }
 
+    pub async fn routes(&self) -> Result<Vec<v1::RouteView>, Failure> {
+        Ok(unless_too_old(collect(ServicesClient::new(self.channel()).list_routes(v1::ListRoutesRequest {})).await)?.routes)
+    }
+
+    pub async fn certificates(&self) -> Result<Vec<v1::CertificateView>, Failure> {
+        Ok(unless_too_old(collect(CertificatesClient::new(self.channel()).list(v1::ListCertificatesRequest {})).await)?.certificates)
+    }
+
     pub async fn endpoints(&self, network: String) -> Result<Vec<v1::Endpoint>, Failure> {
         let request = v1::NetworkReference { network };
         Ok(collect(ControlClient::new(self.channel()).stream_network(request)).await.map_err(status_to_failure)?.endpoints)
@@ -106,6 +115,11 @@ impl Daemon {
     fn channel_to(&self, node: &str) -> Result<Channel, Failure> {
         self.channel().forwarded_to(node).ok_or_else(|| Failure::new(FailureKind::InvalidArgument, "malformed node id"))
     }
+}
+
+/// A daemon that predates a list has nothing in it.
+fn unless_too_old<T: Default>(listed: Result<T, Status>) -> Result<T, Failure> {
+    listed.or_else(|status| if is_unknown_method(&status) { Ok(T::default()) } else { Err(status_to_failure(status)) })
 }
 
 async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Failure> {

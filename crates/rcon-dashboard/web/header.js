@@ -4,12 +4,13 @@ import { icon, status } from "./components.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { h } from "./vendor/preact.js";
 
-/** Path and name. The keys 1 to 4 lead to them. */
+/** Path and name. The keys 1 to 5 lead to them. */
 const TABS = [
   ["", "Overview"],
   ["services", "Services"],
   ["network", "Network"],
   ["events", "Events"],
+  ["routes", "Routes"],
 ];
 
 /** Follows the system's theme until the returned function is called. */

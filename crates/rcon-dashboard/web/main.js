@@ -10,6 +10,7 @@ import { Fragment, h, render } from "./vendor/preact.js";
 import { Events } from "./views/events.js";
 import { banner, notice } from "./views/notices.js";
 import { Overview } from "./views/overview.js";
+import { Routes } from "./views/routes.js";
 import { Services } from "./views/services.js";
 
 /** As many as the server keeps. */
@@ -52,6 +53,8 @@ function view(tab, name, props) {
       return h(NetworkView, props);
     case "events":
       return h(Events, props);
+    case "routes":
+      return h(Routes, props);
     default:
       return h(Overview, props);
   }

@@ -13,6 +13,8 @@ interface Cluster {
   services: Service[];
   tasks: Task[];
   networks: Network[];
+  routes: Route[];
+  certificates: Certificate[];
 }
 
 interface ClusterNode {
@@ -70,6 +72,30 @@ interface Network {
   name: string;
   encrypted: boolean;
   subnets: string[];
+}
+
+interface Route {
+  location: string;
+  tls: boolean;
+  service: string;
+  port: number;
+  tasks: number;
+  certificate: string;
+  expiresMs: number;
+  problem: string;
+  hint: string;
+}
+
+interface Certificate {
+  name: string;
+  source: "acme" | "user";
+  state: "pending" | "valid" | "failed" | "expired";
+  hosts: string[];
+  issuer: string;
+  expiresMs: number;
+  routed: boolean;
+  problem: string;
+  hint: string;
 }
 
 interface Problem {

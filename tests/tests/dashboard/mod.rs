@@ -174,9 +174,14 @@ fn keyboard_and_narrow_window(browser: &Browser<'_>) {
     eventually("the theme changes", || (background()? != light).then_some(()).context("it has not"));
 
     browser.resize(360);
-    for (view, part) in
-        [("services", "tbody tr"), ("services/web", ".log time"), ("network", ".graph .shell"), ("events", "tbody tr"), ("", ".node")]
-    {
+    for (view, part) in [
+        ("services", "tbody tr"),
+        ("services/web", ".log time"),
+        ("network", ".graph .shell"),
+        ("events", "tbody tr"),
+        ("routes", "[aria-label=Routes]"),
+        ("", ".node"),
+    ] {
         browser.open(&format!("{SITE}/#/{view}"));
         browser.see(part, "");
         assert_eq!(browser.evaluate("document.documentElement.scrollWidth <= innerWidth").unwrap(), true, "{view} is too wide");

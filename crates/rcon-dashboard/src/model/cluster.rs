@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::{
     Message,
     network::Network,
+    route::{Certificate, Route},
     service::{Service, Task},
 };
 
@@ -26,6 +27,10 @@ pub struct Cluster {
     /// By service and slot, newest first within a slot.
     pub tasks: Vec<Task>,
     pub networks: Vec<Network>,
+    /// By host and path.
+    pub routes: Vec<Route>,
+    /// By name.
+    pub certificates: Vec<Certificate>,
 }
 
 impl Cluster {

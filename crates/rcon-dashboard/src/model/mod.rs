@@ -9,6 +9,7 @@ pub mod links;
 pub mod logs;
 pub mod network;
 pub mod problems;
+pub mod route;
 pub mod service;
 pub mod usage;
 

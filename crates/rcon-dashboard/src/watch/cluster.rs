@@ -14,6 +14,7 @@ use crate::{
         cluster::{Cluster, Host, Node, Status},
         events,
         network::Network,
+        route::{Certificate, Route},
         service::{Service, Task},
     },
 };
@@ -89,6 +90,10 @@ impl Poller<'_> {
             after.tasks = tasks.iter().map(Task::from).collect();
             after.networks = networks.iter().map(Network::from).collect();
         }
+        // These also change with the time.
+        let (routes, certificates) = tokio::try_join!(self.daemon.routes(), self.daemon.certificates())?;
+        after.routes = routes.iter().map(Route::from).collect();
+        after.certificates = certificates.iter().map(Certificate::from).collect();
         Ok(after)
     }
 

@@ -1,6 +1,7 @@
 //! What is wrong now, each with its remedy. Text between backticks is a command.
 
 mod nodes;
+mod routes;
 mod services;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
     }
     let mut problems = nodes::find(cluster, usage);
     problems.extend(services::find(cluster, now_ms));
+    problems.extend(routes::find(cluster, now_ms));
     problems.sort_by_key(|problem| problem.severity);
     problems
 }
