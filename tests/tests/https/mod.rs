@@ -1,5 +1,6 @@
 //! Routes and their certificates, with Pebble as the CA and with real clients outside the cluster. No lab has a path to a public CA.
 
+mod certificates;
 mod changes;
 mod clients;
 mod outages;
