@@ -103,7 +103,7 @@ pub fn start(arguments: &Arguments) -> Result<(), OciError> {
 /// Prints the state as the OCI runtime specification defines it (runtime.md, "State").
 pub fn state(arguments: &Arguments) -> Result<(), OciError> {
     let mut container = load(arguments, "stat")?;
-    container.refresh_status().map_err(failed(arguments, "stat"))?;
+    across_exit(|| container.refresh_status()).map_err(failed(arguments, "stat"))?;
     let state = &container.state;
     let private = PrivateBundle::of(&arguments.root, &arguments.id);
     let mut text = serde_json::json!({
@@ -242,13 +242,22 @@ fn report_pipe() -> Result<(OwnedFd, OwnedFd), OciError> {
 
 /// libcontainer trusts the process id it has written, and would signal whoever has it now: a process that is not the one it was is forgotten.
 fn load(arguments: &Arguments, action: &'static str) -> Result<Container, OciError> {
-    let mut container = Container::load(arguments.root.join(&arguments.id)).map_err(failed(arguments, action))?;
+    let mut container = across_exit(|| Container::load(arguments.root.join(&arguments.id))).map_err(failed(arguments, action))?;
     let private = PrivateBundle::of(&arguments.root, &arguments.id);
     if container.state.pid.is_some_and(|pid| !private.is_identity(pid)) {
         container.state.pid = None;
         container.save().map_err(failed(arguments, action))?;
     }
     Ok(container)
+}
+
+/// libcontainer fails if the first process is reaped while it reads its entry in `/proc`. That happens once, so a second look finds it
+/// stopped. Buildah asks for the state just when a step ends.
+fn across_exit<T>(mut look: impl FnMut() -> Result<T, LibcontainerError>) -> Result<T, LibcontainerError> {
+    match look() {
+        Err(LibcontainerError::Procfs(_)) => look(),
+        other => other,
+    }
 }
 
 fn failed<'a>(arguments: &'a Arguments, action: &'static str) -> impl Fn(LibcontainerError) -> OciError + 'a {
