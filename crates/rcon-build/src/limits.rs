@@ -11,3 +11,18 @@ pub const SECRET_BYTES: usize = 500 << 10;
 
 /// The most secrets of one build.
 pub const SECRETS: usize = 64;
+
+/// The default size that the build cache is reduced to. The daemon's setting `build_cache_limit` changes it.
+pub const CACHE_BYTES: u64 = 10 << 30;
+
+/// The most tags of one build.
+pub const TAGS: usize = 100;
+
+/// The most bytes of all build arguments, and of all labels. The kernel takes no longer argument of a program (`MAX_ARG_STRLEN`).
+pub const ARGUMENT_BYTES: usize = 120 << 10;
+
+/// The most stages of a Dockerfile, and the most base images.
+pub const STAGES: usize = 256;
+
+/// The most `ARG` variables of a Dockerfile.
+pub const VARIABLES: usize = 1000;

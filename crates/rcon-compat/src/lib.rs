@@ -3,6 +3,7 @@
 //! In: messages of `rcon-proto`, and the current time where it matters. Out: JSON with Docker's field names, selections, and
 //! [`Failure`]s. `rconctl` and the daemon share this code, so they cannot disagree.
 
+pub mod build_cache;
 pub mod certificate;
 pub mod cluster_summary;
 pub mod container;

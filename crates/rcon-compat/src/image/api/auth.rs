@@ -1,10 +1,10 @@
 //! Registry credentials as Docker's clients send them.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use rcon_proto::v1;
-use rcon_types::go_json;
+use rcon_types::{go_json, registry::DOCKER_HUB};
 use serde::Deserialize;
 
 /// The header `X-Registry-Auth`, and the body of `POST /auth`.
@@ -36,6 +36,18 @@ impl AuthConfig {
     #[must_use]
     pub fn from_header(header: &str) -> Self {
         decode(header).and_then(|bytes| go_json::from_slice(&bytes).ok()).unwrap_or_default()
+    }
+
+    /// Decodes the header `X-Registry-Config` of a build: the credentials by `HOST[:PORT]`, with `docker.io` for Docker Hub.
+    #[must_use]
+    pub fn by_host(header: &str) -> BTreeMap<String, v1::RegistryCredentials> {
+        let all: BTreeMap<String, Self> = decode(header).and_then(|bytes| go_json::from_slice(&bytes).ok()).unwrap_or_default();
+        let entry = |(server_address, config): (String, Self)| {
+            let config = Self { server_address, ..config };
+            let host = config.host();
+            Some((if host == "index.docker.io" { DOCKER_HUB.to_owned() } else { host }, config.credentials()?))
+        };
+        all.into_iter().filter_map(entry).collect()
     }
 
     /// The credentials, if there are any. Tokens take precedence over a password.
@@ -76,6 +88,14 @@ mod tests {
 
     fn account(header: &str) -> Option<String> {
         AuthConfig::from_header(header).credentials().map(|found| format!("{} {}", found.user, found.secret))
+    }
+
+    #[test]
+    fn the_logins_of_a_build_are_found_by_host() {
+        let header = r#"{"https://index.docker.io/v1/": {"username": "a", "password": "b"}, "r.test:5000": {"auth": "Yzpk"}, "x": {}}"#;
+        let users: Vec<_> =
+            AuthConfig::by_host(&URL_SAFE.encode(header)).into_iter().map(|(host, login)| host + " " + &login.user).collect();
+        assert_eq!(users, ["docker.io a", "r.test:5000 c"]);
     }
 
     #[test]

@@ -1,0 +1,70 @@
+//! The configuration of a built image: Buildah's, with the request's labels and without the traces of its working containers.
+
+use std::collections::BTreeMap;
+
+use rcon_types::{Failure, FailureKind};
+use serde_json::{Value, json};
+
+use crate::cache_key;
+
+/// The `ONBUILD` instructions in the configuration of a base image.
+#[must_use]
+pub fn triggers(configuration: &[u8]) -> Vec<String> {
+    let document: Value = serde_json::from_slice(configuration).unwrap_or_default();
+    document["config"]["OnBuild"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_ascii_uppercase).collect()
+}
+
+/// Completes a configuration. The same input gives the same bytes, and so the same image id.
+///
+/// Labels are set here, because some releases of Buildah expand variables in the values of `--label`.
+///
+/// # Errors
+/// When it is not a JSON object.
+pub fn complete(configuration: &[u8], labels: &BTreeMap<String, String>) -> Result<Vec<u8>, Failure> {
+    let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(configuration)
+        .map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("Buildah wrote a malformed image configuration"))?;
+    fields.retain(|key, _| !["parent", "container", "container_config"].contains(&key.as_str()));
+    let mut config = fields.get("config").and_then(Value::as_object).cloned().unwrap_or_default();
+    config.remove("Hostname");
+    let mut history = fields.get("history").and_then(Value::as_array).cloned().unwrap_or_default();
+    for step in history.iter_mut().filter_map(Value::as_object_mut) {
+        if let Some(Value::String(instruction)) = step.get_mut("created_by") {
+            *instruction = cache_key::remove(instruction);
+        }
+        step.retain(|key, value| key != "comment" || !value.as_str().is_some_and(|comment| comment.starts_with("FROM ")));
+    }
+    if !labels.is_empty() {
+        let mut all = config.get("Labels").and_then(Value::as_object).cloned().unwrap_or_default();
+        all.extend(labels.iter().map(|(name, value)| (name.clone(), value.as_str().into())));
+        config.insert("Labels".to_owned(), all.into());
+        let instruction = labels.iter().fold("LABEL".to_owned(), |text, (name, value)| format!("{text} {name}={value}"));
+        history.push(json!({"created": fields.get("created"), "created_by": instruction, "empty_layer": true}));
+    }
+    fields.extend([("config".to_owned(), Value::from(config)), ("history".to_owned(), Value::from(history))]);
+    let mut document = Value::Object(fields);
+    document.sort_all_objects();
+    Ok(document.to_string().into_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_literal_and_only_buildahs_own_fields_go() {
+        let instruction = format!("ENV {}B=$A", cache_key::variable(&cache_key::hash(["a"])));
+        let written = json!({
+            "created": "then", "parent": "sha256:1", "container": "2",
+            "config": {"Hostname": "3", "Healthcheck": {"Test": ["NONE"]}, "Labels": {"a": "1", "b": "1"}},
+            "history": [{"comment": "Imported"}, {"created_by": instruction, "comment": "FROM c2a1"}],
+        });
+        let completed = complete(written.to_string().as_bytes(), &[("b".to_owned(), "$apr1$x".to_owned())].into()).unwrap();
+        let expected = json!({
+            "created": "then",
+            "config": {"Healthcheck": {"Test": ["NONE"]}, "Labels": {"a": "1", "b": "$apr1$x"}},
+            "history": [{"comment": "Imported"}, {"created_by": "ENV B=$A"}, {"created": "then", "created_by": "LABEL b=$apr1$x", "empty_layer": true}],
+        });
+        assert_eq!(serde_json::from_slice::<Value>(&completed).unwrap(), expected);
+        assert_eq!(complete(&completed, &BTreeMap::new()).unwrap(), completed);
+    }
+}

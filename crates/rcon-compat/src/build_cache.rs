@@ -1,0 +1,22 @@
+//! The build cache in Docker's shapes.
+
+use rcon_proto::v1;
+use serde_json::{Value, json};
+
+use crate::text::time_text;
+
+/// An element of `BuildCache` in the answer of `GET /system/df`. Uses are not counted.
+#[must_use]
+pub fn document(record: &v1::BuildCacheRecord) -> Value {
+    json!({
+        "ID": record.id,
+        "Type": record.kind,
+        "Description": record.description,
+        "InUse": record.in_use,
+        "Shared": false,
+        "Size": record.size_bytes,
+        "CreatedAt": time_text(record.created_ms),
+        "LastUsedAt": time_text(record.last_used_ms),
+        "UsageCount": 1,
+    })
+}
