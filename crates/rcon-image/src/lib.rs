@@ -46,8 +46,8 @@ pub use platform::{ParsePlatformError, Platform};
 pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest, has_no_tag};
 pub use repository::Repository;
 pub use store::{
-    Collected, CommitRequest, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest, Imported, Loaded, Names, PruneFilter, Pruned,
-    Removed, Step, UnindexedImage, Usage, unindexed_images,
+    BuildContent, Collected, CommitRequest, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest, Imported, Loaded, Names,
+    PruneFilter, Pruned, Removed, Step, UnindexedImage, Usage, unindexed_images,
 };
 #[cfg(fuzzing)]
 pub use transfer::fuzzing;

@@ -4,6 +4,7 @@
 //! store on disk, and the shims.
 
 mod backup;
+mod builder;
 mod calm;
 mod commit;
 mod confine;
@@ -69,6 +70,7 @@ use crate::{
 
 pub use images::ArchiveStream;
 
+pub use builder::{OciRuntime, directory_bytes, remove_directory};
 pub use commit::CommitRequest;
 use container::Container;
 pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};

@@ -3,6 +3,7 @@
 //! Each way in or out has its file: [`import`] and [`load`](ImageStore::load) bring content, `publish` makes it an image, `remove` takes
 //! away what nobody needs. [`crate::Transfers`] brings content from registries and other nodes through the same doors.
 
+mod build;
 mod commit;
 mod compress;
 mod describe;
@@ -23,6 +24,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
 
+pub use build::BuildContent;
 pub use commit::CommitRequest;
 pub(crate) use compress::gzipped_layer;
 pub use describe::{ImageDetails, Step};
