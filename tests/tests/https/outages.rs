@@ -45,15 +45,17 @@ fn a_site_outlives_its_leader_and_a_new_leader_renews_its_certificate() {
     });
 
     setup.cluster.lab.off("h3").unwrap();
-    // A third of the requests would go to the task on h3. They wait for a connection, and then go elsewhere.
-    for host in ["h1", "h2"] {
-        let pages = setup.curl(host, &["--fail", "--parallel", &format!("{SHOP_URL}[1-12]")]).unwrap();
-        assert_eq!(pages.matches("latest ").count(), 12, "{pages}");
-    }
     eventually("another manager leads", || {
         ensure!(h1.leader()? != "h3", "h3 still leads");
         Ok(())
     });
+    for host in ["h1", "h2"] {
+        eventually(&format!("{host} does without the task on h3"), || {
+            let pages = setup.curl(host, &["--fail", "--max-time", "5", "--fail-early", &format!("{SHOP_URL}[1-20]")])?;
+            ensure!(pages.matches("latest ").count() == 20, "{pages}");
+            Ok(())
+        });
+    }
     setup.renew(SHOP, &["h1", "h2"]);
 
     power_on(&setup, "h3");

@@ -1,11 +1,12 @@
 //! Each guide runs in a lab that has what the guide assumes.
 
-use rcon_lab::{Daemon, HostOptions, Nat, Site, Workload};
-use rcon_tests::{Cluster, machine_can};
+use rcon_lab::{Daemon, HostOptions, Nat, Pebble, Site, Workload};
+use rcon_tests::{Cluster, eventually, machine_can};
 
 use super::{backups, files, read, reference::assert_metrics_are_documented, script};
 
 const GETTING_STARTED: &str = "docs/getting-started.md";
+const HTTPS: &str = "docs/https.md";
 const NAT: &str = "docs/nat.md";
 const SERVICES: &str = "docs/services.md";
 const SERVICE_VOLUMES: &str = "docs/service-volumes.md";
@@ -53,6 +54,30 @@ fn the_guide_to_nat_leads_from_a_cloud_host_and_two_home_machines_to_a_service()
 }
 
 #[test]
+fn the_guide_to_https_works() {
+    if Pebble::find().inspect_err(|error| eprintln!("SKIPPED: {error}")).is_err() {
+        return;
+    }
+    let Some(cluster) = lab_with_images(&["h1", "h2"], || Cluster::one_manager(2)) else { return };
+    let pebble = Pebble::start(&cluster.lab, Pebble::NINETY_DAYS).unwrap();
+    let h1 = cluster.lab.status().unwrap().hosts[0].address;
+    for name in ["shop.example.org", "www.example.org", "intranet.lan"] {
+        pebble.set_addresses(name, &[h1]).unwrap();
+    }
+    // The page sets only the address, so its orders go to the lab's CA.
+    let (directory, roots) = (pebble.directory_url(), pebble.ca_file());
+    cluster.rconctl("h1").line(&format!("swarm update --acme-directory {directory} --acme-ca {}", roots.display())).unwrap();
+    let wildcard = "openssl req -x509 -newkey rsa:2048 -nodes -days 90 -keyout key.pem -out chain.pem -subj /CN=wildcard \
+        -addext 'subjectAltName=DNS:*.example.net' -addext basicConstraints=CA:FALSE";
+    script::shell(&cluster, "h1", wildcard).unwrap();
+
+    script::run(&cluster, &read(HTTPS).replace("curl -", &format!("curl --noproxy '*' --cacert {} -", pebble.root_file().display())));
+    let wiki = format!("curl -fsS --noproxy '*' --cacert chain.pem --connect-to ::{h1}: https://wiki.example.net/");
+    eventually("the uploaded certificate is presented", || script::shell(&cluster, "h2", &wiki));
+    assert_eq!(pebble.orders(), 3, "two names and a renewal:\n{}", pebble.log());
+}
+
+#[test]
 fn the_guide_to_services_works() {
     let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], || Cluster::one_manager(3)) else { return };
     script::run(&cluster, &read(SERVICES));
@@ -81,7 +106,9 @@ fn every_page_with_marked_blocks_is_run() {
     let pages = files("docs", "md");
     let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps);
     let forgotten: Vec<&str> = marked
-        .filter(|page| !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, NAT, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page))
+        .filter(|page| {
+            !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, HTTPS, NAT, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page)
+        })
         .collect();
     assert!(forgotten.is_empty(), "no test runs the marked blocks of {forgotten:?}");
 }
