@@ -1,17 +1,47 @@
 //! The logins that a build gets for its base images.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use rcon_build::{Plan, Version};
 use rcon_proto::v1;
+use rcon_types::{registry::registry_host, text::decode_lossy};
 
 use crate::{credentials, report::Report};
 
-/// The user's logins, by registry.
-pub async fn for_build(_head: &v1::BuildHead) -> Result<BTreeMap<String, v1::RegistryCredentials>, Report> {
+/// The platform of the node is not known here, and a registry is not named after it.
+const ANY_PLATFORM: &str = "linux/amd64";
+/// Whether the node's Buildah is recent enough is for the daemon to say.
+const ANY_VERSION: Version = Version(u32::MAX, 0);
+
+/// The user's logins for the registries that the Dockerfile names. If that is inside an archive, all logins, as Docker's client sends them.
+pub async fn for_build(head: &v1::BuildHead) -> Result<BTreeMap<String, v1::RegistryCredentials>, Report> {
+    let registries = match &head.dockerfile_text {
+        Some(text) => named_registries(text, head),
+        None => credentials::registries()?,
+    };
     let mut logins = BTreeMap::new();
-    for registry in credentials::registries()? {
+    for registry in registries {
         let login = credentials::for_registry(&registry).await?;
         logins.extend(login.map(|login| (registry, login)));
     }
     Ok(logins)
+}
+
+/// None for a malformed Dockerfile, which the daemon refuses.
+fn named_registries(dockerfile: &[u8], head: &v1::BuildHead) -> BTreeSet<String> {
+    let plan = Plan::new(&decode_lossy(dockerfile), head, ANY_PLATFORM, ANY_VERSION);
+    plan.iter().flat_map(|plan| &plan.images).map(|image| registry_host(&image.name).to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_registries_of_the_stages_that_are_built_get_a_login() {
+        let dockerfile = b"ARG HOST=default.lan\nFROM unused.lan/a\nFROM $HOST/b AS tools\nFROM busybox\nCOPY --from=tools /a /a\n";
+        let head = v1::BuildHead { build_args: [("HOST".to_owned(), "given.lan:5000".to_owned())].into(), ..Default::default() };
+        assert_eq!(Vec::from_iter(named_registries(dockerfile, &head)), ["docker.io", "given.lan:5000"]);
+        assert!(named_registries(b"not a Dockerfile", &head).is_empty());
+    }
 }
