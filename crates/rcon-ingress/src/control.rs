@@ -30,6 +30,8 @@ pub struct Tables {
     pub certificates: Vec<Certificate>,
     /// The responses to ACME's HTTP-01 challenges, by token.
     pub challenges: BTreeMap<String, String>,
+    /// The thumbprint of the ACME account's key, or empty. With it, every token is answered for a host that has a route with TLS.
+    pub thumbprint: String,
     /// Clients whose forwarding headers are kept.
     pub trusted_proxies: Vec<IpNet>,
 }
@@ -38,9 +40,9 @@ pub struct Tables {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Route {
-    /// In lower case. `*.example.org` matches one label, where no route has the exact name.
+    /// In lower case, without a final dot.
     pub host: String,
-    /// A prefix of whole segments; empty or `/` for all paths.
+    /// `/`, or a prefix of whole segments without escapes.
     pub path: String,
     /// The service's name, for metrics and the access log.
     pub service: String,
@@ -61,7 +63,8 @@ pub struct Backend {
     pub weight: u32,
     /// Changes whenever those tasks do.
     pub generation: u64,
-    /// Whether a new connection may still reach a task that is about to stop. Each is then used for one request.
+    /// Whether a new connection may still reach a task that is about to stop. Each is then used for one request, and other backends
+    /// are preferred.
     pub draining: bool,
 }
 
@@ -77,14 +80,9 @@ pub struct Certificate {
     pub keys: Option<Keys>,
 }
 
-/// A certificate chain and its private key. `Debug` shows neither.
+/// PEM with a certificate chain, the leaf first, and its private key. `Debug` shows neither.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keys {
-    /// PEM, the leaf first.
-    pub chain: String,
-    /// PEM.
-    pub key: String,
-}
+pub struct Keys(pub String);
 
 impl fmt::Debug for Keys {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -141,7 +139,7 @@ pub struct Status {
     pub requests: u64,
     /// The counters of each route.
     pub routes: Vec<RouteStatus>,
-    /// Connections and requests that reached no route, by reason in snake case. A reason that never applied is absent.
+    /// Connections and requests that were refused, by reason in snake case. A reason that never applied is absent.
     pub refusals: BTreeMap<String, u64>,
     /// Lines that could not be written to the access log.
     pub access_log_drops: u64,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// How often a client's connection is checked against the time limits below.
 pub const TICK: Duration = Duration::from_secs(1);
-/// For the TLS handshake together with the first request's head, and for each later HTTP/1.1 head from its first byte.
+/// For the TLS handshake, for the first request's head, and for each later HTTP/1.1 head from its first byte.
 pub const HEAD: Duration = Duration::from_secs(10);
 /// A connection without a request is closed after this. Load balancers in front usually keep theirs for 60 s.
 pub const IDLE: Duration = Duration::from_secs(75);
@@ -24,7 +24,13 @@ pub const STREAM_WINDOW: u32 = 512 * 1024;
 pub const CLIENT_WINDOW: u32 = 1024 * 1024;
 /// What is buffered in each direction of an HTTP/1.1 connection, and for sending on an HTTP/2 stream.
 pub const BUFFER_BYTES: usize = 128 * 1024;
+/// What a client's socket holds that is not sent yet. A small amount keeps the streams of an HTTP/2 connection from delaying each other.
+pub const UNSENT_BYTES: u32 = 128 * 1024;
 
+/// Connections that wait to be accepted; `net.core.somaxconn` may lower it.
+pub const BACKLOG: i32 = 4096;
+/// The pause after `accept` has failed, as it does without descriptors.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Connections of all clients, and also their concurrent requests. Each takes a descriptor, so a low open file limit lowers it.
 pub const CONNECTIONS: usize = 16_384;
 /// One address, or one IPv6 /64, gets this fraction of [`CONNECTIONS`], unless it is a trusted proxy.
@@ -61,6 +67,8 @@ pub const POOL_STREAMS: usize = 100;
 pub const POOL_SWEEP: Duration = Duration::from_secs(5);
 /// How long requests on a retired pool hold back the applied revision. The leader waits 2 s for that.
 pub const RETIRE: Duration = Duration::from_secs(1);
+/// How often that is looked at, and whether a process that ends has connections left.
+pub const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// After a handover, connections go on for this long before they are told to close. Not every HTTP/2 client repeats what GOAWAY refuses.
 pub const HANDOVER_GRACE: Duration = Duration::from_secs(30);

@@ -6,6 +6,7 @@
 //! - `rcond relay …` holds the host's published ports;
 //! - `rcond peer-paths …` chooses the paths to nodes that may need a relay;
 //! - `rcond peer-relay …` forwards encrypted packets between nodes that have no direct path;
+//! - `rcond ingress …` is the HTTP and HTTPS proxy for routes;
 //! - `rcond unpack …` writes an image's layer to disk in a sandbox;
 //! - `rcond clear …` takes an agent's networks out of the kernel, for packages that are removed;
 //! - `rcond doctor …` looks whether the host is fit for an agent;
@@ -36,7 +37,7 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let _program = arguments.next();
     let role = arguments.next().and_then(|role| role.into_string().ok());
-    if let Some(role @ ("tunnel" | "dns" | "relay" | "peer-paths" | "peer-relay" | "unpack")) = role.as_deref() {
+    if let Some(role @ ("tunnel" | "dns" | "relay" | "peer-paths" | "peer-relay" | "ingress" | "unpack")) = role.as_deref() {
         // Started as /proc/self/exe, it would be `exe` to `top`, `ss` and the doctor. It works under that name, too.
         let _ = std::fs::write("/proc/self/comm", format!("rcond-{role}"));
     }
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
         Some("relay") => roles::relay(arguments.collect()),
         Some("peer-paths") => roles::peer_paths(arguments.collect()),
         Some("peer-relay") => roles::peer_relay(arguments.collect()),
+        Some("ingress") => roles::ingress(arguments.collect()),
         Some("unpack") => roles::unpack(arguments.collect()),
         Some("clear") => roles::clear(arguments.collect()),
         Some("doctor") => roles::doctor(arguments.collect()),

@@ -152,6 +152,35 @@ pub fn peer_relay(arguments: Vec<OsString>) -> ExitCode {
     finish(rcon_peer_relay::run(&rcon_peer_relay::Options { socket: flags.socket }).map_err(anyhow::Error::new))
 }
 
+/// `rcond ingress`: started by the agent, outlives it.
+#[derive(Debug, Parser)]
+#[command(name = "rcond ingress", version = rcon_version::VERSION, about = "The HTTP and HTTPS proxy for routes; started by rcond")]
+struct IngressFlags {
+    /// Control socket to listen on
+    #[arg(long)]
+    socket: PathBuf,
+    /// Network namespace of the overlay networks
+    #[arg(long)]
+    namespace: PathBuf,
+    /// Inode of that namespace, by which rcond notices a proxy in one that has been replaced
+    #[arg(long = "namespace-id", value_name = "INODE")]
+    _namespace_id: Option<u64>,
+    /// Directory of the access log; without it none is written
+    #[arg(long)]
+    access_log: Option<PathBuf>,
+}
+
+/// The proxy for routes. Signals keep their default actions.
+pub fn ingress(arguments: Vec<OsString>) -> ExitCode {
+    let flags: IngressFlags = match parse("ingress", arguments) {
+        Ok(flags) => flags,
+        Err(code) => return code,
+    };
+    logging::start(logging::LogFormat::Text);
+    let options = rcon_ingress::Options { socket: flags.socket, namespace: flags.namespace, access_log: flags.access_log };
+    finish(rcon_ingress::run(&options).map_err(anyhow::Error::new))
+}
+
 /// Completes with SIGTERM.
 fn terminated() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;

@@ -1,0 +1,47 @@
+//! Opens connections to backends. Each is driven by a task of its own, which ends when its sender is dropped and its responses are read.
+
+use std::{io, net::SocketAddr};
+
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::{net::TcpStream, time::timeout};
+
+use crate::{body::RequestBody, limits};
+
+pub(super) async fn http1(address: SocketAddr) -> io::Result<http1::SendRequest<RequestBody>> {
+    let stream = connect(address).await?;
+    // Some old servers take header names only in their usual case.
+    let handshake = http1::Builder::new().title_case_headers(true).max_buf_size(limits::BUFFER_BYTES).handshake(stream);
+    let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(sender)
+}
+
+pub(super) async fn http2(address: SocketAddr) -> io::Result<http2::SendRequest<RequestBody>> {
+    let stream = connect(address).await?;
+    // Clients share the connection, so the streams of slow ones must not be able to fill its window.
+    let window = limits::STREAM_WINDOW * (limits::POOL_STREAMS as u32 + 1);
+    let handshake = http2::Builder::new(TokioExecutor::new())
+        .initial_stream_window_size(limits::STREAM_WINDOW)
+        .initial_connection_window_size(window)
+        .max_header_list_size(limits::HEAD_BYTES as u32)
+        .max_send_buf_size(limits::BUFFER_BYTES)
+        .handshake(stream);
+    let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+/// Makes a connection fail when its peer is gone, whether or not there is data to send.
+pub(crate) fn detect_dead_peer(socket: &SockRef<'_>) -> io::Result<()> {
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(limits::DEAD_PEER / 3).with_interval(limits::DEAD_PEER / 6))?;
+    socket.set_tcp_user_timeout(Some(limits::DEAD_PEER))
+}
+
+async fn connect(address: SocketAddr) -> io::Result<TokioIo<TcpStream>> {
+    let stream = timeout(limits::CONNECT, TcpStream::connect(address)).await??;
+    stream.set_nodelay(true)?;
+    detect_dead_peer(&SockRef::from(&stream))?;
+    Ok(TokioIo::new(stream))
+}

@@ -1,0 +1,267 @@
+//! The proxy's side of the control socket, and the end of the process.
+//!
+//! A process that has handed its ports over still serves the connections that it has. Its successor passes every change of the tables on to
+//! it, so that it too retires its pools before a task stops.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use rcon_helper::handover;
+use tokio::{
+    io::BufReader,
+    net::{UnixListener, UnixStream},
+    sync::{Mutex, Semaphore, watch},
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+use tracing::{debug, info, warn};
+
+use super::{Predecessor, Started, listeners::Listeners};
+use crate::{
+    access_log::AccessLog,
+    control::{Applied, Client, Port, Reply, Request, Status, Tables, read_line, write_line},
+    limits,
+    proxy::Proxy,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Serving,
+    HandedOver,
+    /// Handed over, and the successor no longer sends tables.
+    Orphaned,
+    Stopped,
+}
+
+pub(crate) struct Server {
+    proxy: Arc<Proxy>,
+    listeners: Mutex<Listeners>,
+    predecessor: Mutex<Option<Client>>,
+    phase: watch::Sender<Phase>,
+    /// Held while the control socket is open.
+    control: Semaphore,
+    /// One permit for each connection to it.
+    connections: Arc<Semaphore>,
+}
+
+impl Server {
+    pub(crate) async fn run(proxy: Proxy, started: Started) -> io::Result<()> {
+        let server = Arc::new(Self {
+            proxy: Arc::new(proxy),
+            listeners: Mutex::default(),
+            predecessor: Mutex::default(),
+            phase: watch::Sender::new(Phase::Serving),
+            control: Semaphore::new(0),
+            connections: Arc::new(Semaphore::new(limits::CONTROL_CONNECTIONS)),
+        });
+        let Started { control, predecessor, lock } = started;
+        let control = UnixListener::from_std(control)?;
+        if let Some(predecessor) = predecessor {
+            server.succeed(predecessor).await?;
+        }
+        drop(lock);
+        let serve = async {
+            tokio::select! {
+                () = server.accept(control) => {}
+                () = server.reached(Phase::HandedOver) => {}
+            }
+            server.control.close();
+            server.drain_clients().await;
+        };
+        tokio::select! {
+            () = serve => {}
+            () = server.sweep_pools() => {}
+            () = server.write_access_log() => {}
+        }
+        if let Some(log) = &server.proxy.access_log {
+            log.flush();
+        }
+        Ok(())
+    }
+
+    async fn succeed(&self, Predecessor { taking_over, listeners, link }: Predecessor) -> io::Result<()> {
+        self.listeners.lock().await.adopt(&self.proxy, listeners).await?;
+        *self.predecessor.lock().await = Some(Client::new(UnixStream::from_std(link)?).with_deadline(limits::CONTROL_PREDECESSOR));
+        // This process has the control socket, so it goes on in any case. A predecessor that still accepts gets the same tables.
+        if let Err(error) = taking_over.confirm() {
+            warn!(%error, "the previous proxy has not waited for the end of the handover");
+        }
+        Ok(())
+    }
+
+    async fn reached(&self, wanted: Phase) {
+        // The sender is in `self`.
+        let _ = self.phase.subscribe().wait_for(|phase| *phase >= wanted).await;
+    }
+
+    async fn accept(self: &Arc<Self>, control: UnixListener) {
+        while let Ok(permit) = Arc::clone(&self.connections).acquire_owned().await {
+            let Ok((stream, _)) = control.accept().await else {
+                sleep(limits::ACCEPT_PAUSE).await;
+                continue;
+            };
+            let server = Arc::clone(self);
+            tokio::spawn(async move {
+                let mut is_successor = false;
+                if let Err(error) = server.converse(BufReader::new(stream), &mut is_successor).await {
+                    debug!(%error, "a connection to the control socket failed");
+                }
+                if is_successor && *server.phase.borrow() == Phase::HandedOver {
+                    server.phase.send_replace(Phase::Orphaned);
+                }
+                drop(permit);
+            });
+        }
+    }
+
+    async fn converse(&self, mut stream: BufReader<UnixStream>, is_successor: &mut bool) -> io::Result<()> {
+        while let Some(request) = read_line::<Request>(&mut stream).await? {
+            let reply = match request {
+                Request::SetTables(tables) => Reply::Applied(self.set_tables(tables).await),
+                Request::Drain => {
+                    tokio::join!(self.proxy.drain(), self.drain_predecessor());
+                    Reply::Done
+                }
+                Request::Status => {
+                    let listening = self.listeners.lock().await.ports();
+                    Reply::Status(Status { listening, ..self.proxy.status() })
+                }
+                Request::Export => {
+                    *is_successor = true;
+                    Reply::Exported(self.proxy.export())
+                }
+                Request::Listen => return self.take_listeners(stream).await,
+                Request::HandOver => return self.hand_over(stream).await,
+                Request::Stop => return self.stop(stream).await,
+            };
+            write_line(&mut stream, &reply).await?;
+        }
+        Ok(())
+    }
+
+    async fn set_tables(&self, tables: Tables) -> Applied {
+        let mut predecessor = self.predecessor.lock().await;
+        let copy = predecessor.is_some().then(|| tables.clone());
+        let mut applied = self.proxy.set_tables(tables);
+        if let (Some(client), Some(tables)) = (predecessor.as_mut(), copy) {
+            match client.set_tables(tables).await {
+                Ok(theirs) => applied.is_draining |= theirs.is_draining,
+                // It has ended; or it hangs, and closes its connections when it finds the link closed.
+                Err(_) => *predecessor = None,
+            }
+        }
+        let mut listeners = self.listeners.lock().await;
+        let wanted: &[Port] = if self.proxy.keys.is_empty() { &[Port::Http] } else { &[Port::Http, Port::Https] };
+        if !wanted.contains(&Port::Https) {
+            listeners.close(Port::Https).await;
+        }
+        applied.unbound = wanted.iter().copied().filter(|port| !listeners.ports().contains(port)).collect();
+        applied
+    }
+
+    async fn drain_predecessor(&self) {
+        let mut predecessor = self.predecessor.lock().await;
+        if let Some(client) = predecessor.as_mut()
+            && client.drain().await.is_err()
+        {
+            *predecessor = None;
+        }
+    }
+
+    async fn take_listeners(&self, mut stream: BufReader<UnixStream>) -> io::Result<()> {
+        write_line(&mut stream, &Reply::Done).await?;
+        let stream = stream.into_inner().into_std()?;
+        let (taking, sockets) = spawn_blocking(move || handover::receive::<Port, 1>(stream)).await??;
+        self.listeners.lock().await.adopt(&self.proxy, sockets).await?;
+        taking.confirm()
+    }
+
+    async fn hand_over(&self, stream: BufReader<UnixStream>) -> io::Result<()> {
+        let (stream, sockets) = (stream.into_inner().into_std()?, self.listeners.lock().await.duplicate()?);
+        spawn_blocking(move || handover::give(stream, &sockets))
+            .await?
+            .inspect_err(|error| warn!(%error, "a successor did not take over"))?;
+        info!("a successor has taken over; serving the open connections until they end");
+        self.leave(Phase::HandedOver).await;
+        Ok(())
+    }
+
+    async fn stop(&self, mut stream: BufReader<UnixStream>) -> io::Result<()> {
+        let predecessor = self.predecessor.lock().await.take();
+        if let Some(mut client) = predecessor
+            && let Err(failure) = client.stop().await
+        {
+            debug!(%failure, "the previous proxy has ended already");
+        }
+        // The process does not end before the reply is written.
+        let _listeners = {
+            let mut listeners = self.listeners.lock().await;
+            self.close_ports(&mut listeners, Phase::Stopped).await;
+            listeners
+        };
+        // Whoever gets the reply finds the control socket closed: that is when this fails.
+        let _ = self.control.acquire().await;
+        write_line(&mut stream, &Reply::Done).await
+    }
+
+    async fn leave(&self, phase: Phase) {
+        let mut listeners = self.listeners.lock().await;
+        self.close_ports(&mut listeners, phase).await;
+    }
+
+    async fn close_ports(&self, listeners: &mut Listeners, phase: Phase) {
+        for port in listeners.ports() {
+            listeners.close(port).await;
+        }
+        self.proxy.is_leaving.store(true, Relaxed);
+        self.phase.send_modify(|current| *current = phase.max(*current));
+    }
+
+    /// Returns when the last client has gone, or the time for that is over.
+    async fn drain_clients(&self) {
+        let closed = async {
+            let mut pause = limits::DRAIN_POLL;
+            while self.proxy.admission.connections() > 0 {
+                sleep(pause).await;
+                pause = (pause * 2).min(limits::TICK);
+            }
+        };
+        let deadline = async {
+            // Either ends the grace period.
+            let _ = timeout(self.proxy.scaled(limits::HANDOVER_GRACE), self.reached(Phase::Orphaned)).await;
+            self.proxy.is_ending.store(true, Relaxed);
+            if timeout(limits::HANDOVER_DRAIN, self.reached(Phase::Stopped)).await.is_ok() {
+                sleep(self.proxy.scaled(limits::STOP_DRAIN)).await;
+            }
+        };
+        tokio::select! {
+            () = closed => {}
+            () = deadline => warn!(connections = self.proxy.admission.connections(), "closing the connections that are still open"),
+        }
+        drop(self.listeners.lock().await);
+    }
+
+    async fn sweep_pools(&self) {
+        loop {
+            sleep(limits::POOL_SWEEP).await;
+            let now = Instant::now();
+            self.proxy.table.load().pools().for_each(|pool| pool.sweep(now));
+        }
+    }
+
+    async fn write_access_log(&self) {
+        let interval = if self.proxy.access_log.is_some() { limits::ACCESS_LOG_FLUSH } else { Duration::MAX };
+        loop {
+            sleep(interval).await;
+            if self.proxy.access_log.as_ref().is_some_and(AccessLog::has_pending) {
+                let proxy = Arc::clone(&self.proxy);
+                if let Err(error) = spawn_blocking(move || proxy.access_log.as_ref().map(AccessLog::flush)).await {
+                    warn!(%error, "could not write the access log");
+                }
+            }
+        }
+    }
+}

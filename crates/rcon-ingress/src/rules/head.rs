@@ -1,0 +1,123 @@
+//! Checks a request's head for what two servers could read differently, and finds its host.
+
+use std::borrow::Cow;
+
+use hyper::{
+    Method, Version,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE},
+    http::request::Parts,
+};
+
+use super::{headers::has_token, refusal::Refusal};
+use crate::limits;
+
+/// What is known of a request besides its parsed head.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Framing {
+    pub(crate) has_body: bool,
+    /// Whether the head had a `Content-Length` on the wire. hyper hides one that comes with `Transfer-Encoding`.
+    pub(crate) had_length: bool,
+}
+
+/// Returns the host and port that the request is for, as the client wrote them.
+pub(crate) fn check(head: &Parts, framing: Framing) -> Result<HeaderValue, Refusal> {
+    let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    if target + head.headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum::<usize>() > limits::HEAD_BYTES {
+        return Err(Refusal::HeadTooLarge);
+    }
+    let coding = at_most_one(&head.headers, &TRANSFER_ENCODING).ok_or(Refusal::AmbiguousLength)?;
+    let length = at_most_one(&head.headers, &CONTENT_LENGTH).ok_or(Refusal::AmbiguousLength)?;
+    let promises_body = length.is_some_and(|length| length.as_bytes().iter().any(|digit| *digit != b'0'));
+    if (coding.is_some() && (framing.had_length || length.is_some())) || (promises_body && !framing.has_body) {
+        return Err(Refusal::AmbiguousLength);
+    }
+    if head.method == Method::CONNECT || coding.is_some_and(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+        return Err(Refusal::Unsupported);
+    }
+    match (head.uri.authority(), at_most_one(&head.headers, &HOST).ok_or(Refusal::AmbiguousHost)?) {
+        (Some(authority), Some(host)) if !host.as_bytes().eq_ignore_ascii_case(authority.as_str().as_bytes()) => {
+            Err(Refusal::AmbiguousHost)
+        }
+        (_, Some(host)) => Ok(host.clone()),
+        (Some(authority), None) => HeaderValue::from_str(authority.as_str()).map_err(|_| Refusal::AmbiguousHost),
+        (None, None) => Err(Refusal::AmbiguousHost),
+    }
+}
+
+/// The name that routes are looked up by: in lower case, without a port or a final dot.
+pub(crate) fn host_name(authority: &HeaderValue) -> Result<Cow<'_, str>, Refusal> {
+    let authority = authority.to_str().map_err(|_| Refusal::AmbiguousHost)?;
+    let (name, port) = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unwrap_or((authority, ""));
+    if name.is_empty() || name.contains('@') || !port.bytes().all(|digit| digit.is_ascii_digit()) {
+        return Err(Refusal::AmbiguousHost);
+    }
+    let name = name.strip_suffix('.').unwrap_or(name);
+    Ok(if name.bytes().any(|byte| byte.is_ascii_uppercase()) { name.to_ascii_lowercase().into() } else { name.into() })
+}
+
+/// No other upgrade is forwarded: after one to `h2c`, a client could send requests that no route allows.
+pub(crate) fn wants_websocket(head: &Parts) -> bool {
+    head.version == Version::HTTP_11 && head.method == Method::GET && has_token(&head.headers, &UPGRADE, "websocket")
+}
+
+pub(crate) fn is_grpc(head: &Parts) -> bool {
+    head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// The token of an HTTP-01 challenge (RFC 8555 §8.3), if `path` is one's.
+pub(crate) fn challenge_token(path: &str) -> Option<&str> {
+    let is_base64url = |token: &&str| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    path.strip_prefix("/.well-known/acme-challenge/").filter(is_base64url)
+}
+
+/// `None` if the header is repeated.
+fn at_most_one<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<Option<&'a HeaderValue>> {
+    let mut values = headers.get_all(name).iter();
+    let first = values.next();
+    values.next().is_none().then_some(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::Request;
+
+    use super::*;
+
+    fn host(target: &str, headers: &[(&str, &str)]) -> Result<String, Refusal> {
+        let request = headers.iter().fold(Request::get(target), |request, (name, value)| request.header(*name, *value));
+        let authority = check(&request.body(()).unwrap().into_parts().0, Framing { has_body: false, had_length: false })?;
+        host_name(&authority).map(Cow::into_owned)
+    }
+
+    #[test]
+    fn a_request_names_exactly_one_host() {
+        assert_eq!(host("/", &[("host", "Shop.Example.:443")]).as_deref(), Ok("shop.example"));
+        assert_eq!(host("https://shop.example/", &[]).as_deref(), Ok("shop.example"));
+        assert_eq!(host("/", &[("host", "[::1]")]).as_deref(), Ok("[::1]"));
+        for (target, headers) in [
+            ("/", &[][..]),
+            ("/", &[("host", "a"), ("host", "a")][..]),
+            ("/", &[("host", "a:80@b")][..]),
+            ("/", &[("host", "a:b.example")][..]),
+            ("https://user@a/", &[][..]),
+            ("https://a/", &[("host", "b")][..]),
+        ] {
+            assert_eq!(host(target, headers), Err(Refusal::AmbiguousHost), "{target} {headers:?}");
+        }
+    }
+
+    #[test]
+    fn a_length_that_the_body_may_not_have_is_refused() {
+        assert_eq!(host("https://a/", &[("content-length", "5")]), Err(Refusal::AmbiguousLength));
+        assert_eq!(host("https://a/", &[("content-length", "0"), ("content-length", "5")]), Err(Refusal::AmbiguousLength));
+        assert_eq!(host("https://a/", &[("transfer-encoding", "gzip, chunked")]), Err(Refusal::Unsupported));
+    }
+
+    #[test]
+    fn a_token_is_base64url() {
+        assert_eq!(challenge_token("/.well-known/acme-challenge/a-B_9"), Some("a-B_9"));
+        for token in ["", "a/b", "<b>", "a.b"] {
+            assert_eq!(challenge_token(&format!("/.well-known/acme-challenge/{token}")), None);
+        }
+    }
+}
