@@ -34,6 +34,7 @@ use crate::{
         attachments::Attachments,
         cni::Plugs,
         helpers::tunnel_helper,
+        ingress::Ingress,
         lingering::Lingering,
         local::{BridgeMtu, LocalNetworks},
         names::NameServer,
@@ -109,6 +110,8 @@ pub struct AgentOptions {
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may seal several packets at once with our own code, where the processor can.
     pub batch_cipher: bool,
+    /// Whether the proxy for routes writes an access log.
+    pub access_log: bool,
     /// When old images of tasks are removed.
     pub image_collection: ImageCollection,
     /// The host's labels and generic resources.
@@ -152,7 +155,7 @@ impl Agent {
             ledger: ledger.clone(),
             networking: networking.clone(),
             side: options.side.clone(),
-            applied: reconciler.applied.subscribe(),
+            applied: networking.ingress.applied(),
             net: options.net.clone(),
             attributes: options.attributes.clone(),
             statuses: statuses.subscribe(),
@@ -250,12 +253,14 @@ impl Wiring {
         // With a list of its own: asking all the time, it would leave everybody else an old one.
         let recall = recall::call_missing(self.peers.clone(), Members::new(self.membership.clone()), self.ledger.clone());
         let relay = self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone(), reconciler.attachments.clone());
+        let ingress = self.networking.ingress.clone().run(reconciler.applied.subscribe(), self.ledger.validity());
         vec![
             tokio::spawn(self.ledger.clone().persist()),
             tokio::spawn(reconciler.run(stop.clone())),
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
             until(stop, relay),
+            until(stop, ingress),
             until(stop, recall),
             until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
@@ -383,6 +388,8 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
     let tunnel = Arc::new(tunnel_helper(data_dir, run_dir, options.batch_cipher));
     let relays = Arc::new(RelayHelpers::new(data_dir, run_dir));
     let ports = Arc::new(Ports::new(run_dir, attachments.clone(), options.publish_address));
+    let access_log = options.access_log.then(|| data_dir.join("ingress"));
+    let ingress = Arc::new(Ingress::new(run_dir, net.overlay_namespace(), access_log));
     let passes = watch::Sender::new(Pass::default());
     let tunnel_wish = Arc::<TunnelWish>::default();
     let networking = Networking::new(NetworkingParts {
@@ -396,6 +403,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         tunnel_wish: tunnel_wish.clone(),
         events: events.clone(),
         ports: ports.clone(),
+        ingress: ingress.clone(),
         names: names.clone(),
         journal,
         bridge_mtu: options.bridge_mtu,
@@ -411,6 +419,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         private_key_file: data_dir.join("identity/wireguard.key"),
         names,
         ports,
+        ingress,
         passes,
         applied: watch::Sender::new(Revision(0)),
         tunnel_wish,

@@ -64,6 +64,7 @@ fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service
         backends: backends.map(wire_backend).collect(),
         entries: entries.map(convert::id_bytes).collect(),
         routes: service.mesh_routes.clone(),
+        name: service.spec.as_ref().filter(|_| !service.mesh_routes.is_empty()).map(|spec| spec.name.clone()).unwrap_or_default(),
     }
 }
 

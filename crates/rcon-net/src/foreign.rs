@@ -116,7 +116,7 @@ fn suffering<'a>(desired: &'a HostNetwork, dropped: &'a Dropped) -> impl Iterato
         Dropped::Incoming { port } | Dropped::Outgoing { port } => {
             *port == if network.encrypted { desired.node.encrypted_port } else { desired.node.data_port }
         }
-        Dropped::Control { .. } => false,
+        Dropped::Control { .. } | Dropped::Routes { .. } => false,
     });
     let bridges = desired.bridges.iter().filter(|(_, bridge)| match dropped {
         Dropped::Forwarded { link } => *link == bridge.device,

@@ -45,6 +45,11 @@ pub enum Dropped {
         /// The port.
         port: u16,
     },
+    /// Connections of any client to the proxy for routes.
+    Routes {
+        /// The TCP port.
+        port: u16,
+    },
 }
 
 /// A chain that drops what we need.
@@ -92,6 +97,7 @@ impl Dropped {
             Self::Published { .. } => ("packets for published ports".to_owned(), "other hosts cannot reach them"),
             Self::Incoming { port } => (format!("incoming packets for port {port}/udp"), "other nodes cannot reach this one"),
             Self::Outgoing { port } => (format!("outgoing packets for port {port}/udp"), "this node cannot reach others"),
+            Self::Routes { port } => (format!("connections to port {port}/tcp"), "clients and the CA cannot reach the routes on this node"),
             Self::Control { port } => (format!("connections to port {port}/tcp"), "other nodes cannot reach this one"),
         }
     }

@@ -11,6 +11,8 @@ use crate::v1;
 pub const ROUTES_LEVEL: u32 = 6;
 /// The TCP ports on which ingress nodes serve HTTP and HTTPS.
 pub const INGRESS_PORTS: [u16; 2] = [80, 443];
+/// The longest text in a node's report of its proxy.
+pub const MAX_PROBLEM_BYTES: usize = 1024;
 /// The most routes of a service.
 pub const MAX_SERVICE_ROUTES: usize = 100;
 /// The service label that stands for routes in Docker's formats. It is never stored as a label.

@@ -80,6 +80,10 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
     if devices.enumerate().any(|(position, name)| position >= most || rcon_types::device::split_name(name).is_none()) {
         return Err(Refusal::invalid(format!("a node reports at most {most} names of CDI devices, each VENDOR/CLASS=NAME")));
     }
+    let most = rcon_proto::routes::MAX_PROBLEM_BYTES;
+    if description.ingress_problem.as_ref().is_some_and(|problem| problem.message.len().max(problem.hint.len()) > most) {
+        return Err(Refusal::invalid(format!("a node reports the problem of its proxy in at most {most} bytes")));
+    }
     if !description.wireguard_public_key.is_empty() {
         bytes("wireguard_public_key", &description.wireguard_public_key, 32)?;
     }

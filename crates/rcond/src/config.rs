@@ -79,6 +79,9 @@ pub struct Flags {
     /// Encrypt overlay packets in batches with SIMD, if the CPU supports it; off by default
     #[arg(long, value_name = "BOOL")]
     batch_cipher: Option<bool>,
+    /// Log the requests for routes to ingress/access.log in the data directory; off by default
+    #[arg(long, value_name = "BOOL")]
+    access_log: Option<bool>,
     /// Label of this host, `engine.labels.KEY` in the constraints of services; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
@@ -142,6 +145,7 @@ struct File {
     #[serde(default, deserialize_with = "unless_empty")]
     metrics_address: Option<SocketAddr>,
     batch_cipher: Option<bool>,
+    access_log: Option<bool>,
     #[serde(default)]
     labels: Vec<String>,
     #[serde(default)]
@@ -190,6 +194,8 @@ pub struct Config {
     pub metrics_address: Option<SocketAddr>,
     /// Whether the tunnel may use our own code of the cipher beside ring's.
     pub batch_cipher: bool,
+    /// Whether the proxy for routes writes an access log.
+    pub access_log: bool,
     /// The host's labels and generic resources.
     pub attributes: Attributes,
 }
@@ -243,6 +249,7 @@ impl Config {
             publish_address: flags.publish_address.or(file.publish_address),
             metrics_address: flags.metrics_address.or(file.metrics_address),
             batch_cipher: flags.batch_cipher.or(file.batch_cipher).unwrap_or(false),
+            access_log: flags.access_log.or(file.access_log).unwrap_or(false),
             attributes: Attributes {
                 labels: attributes::labels(file.labels.iter().chain(&flags.labels))?,
                 generic_resources: attributes::generic_resources(file.generic_resources.iter().chain(&flags.generic_resources))?,

@@ -97,6 +97,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         set_log_filter,
         metrics_address: config.metrics_address,
         batch_cipher: config.batch_cipher,
+        access_log: config.access_log,
         image_collection: config.image_collection,
         attributes: config.attributes.clone(),
         details: host_details::describe(&config, &engine),

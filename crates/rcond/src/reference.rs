@@ -77,7 +77,9 @@ fn metrics_table(sample: &str) -> String {
     let kinds = declared("# TYPE ");
     let mut table = String::from("| metric | type | labels | description |\n|---|---|---|---|\n");
     for (name, help) in declared("# HELP ") {
-        let labels = sample.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('{')).unwrap_or_default();
+        let labelled = sample.lines().filter_map(|line| line.strip_prefix(name));
+        // A histogram has no sample of its own name.
+        let labels = labelled.map(|rest| rest.trim_start_matches("_count")).find_map(|rest| rest.strip_prefix('{')).unwrap_or_default();
         let labels: Vec<String> = labels.split(',').filter_map(|label| Some(format!("`{}`", label.split_once('=')?.0))).collect();
         _ = writeln!(table, "| `{name}` | {} | {} | {help} |", kinds.get(name).unwrap_or(&"untyped"), labels.join(", "));
     }

@@ -4,6 +4,7 @@ mod certificates;
 mod changes;
 mod clients;
 mod outages;
+mod proxy;
 mod routes;
 
 use std::net::Ipv4Addr;

@@ -26,7 +26,7 @@ use tracing::{error, info, warn};
 use crate::{
     cluster::{
         cluster_side::Entry,
-        duplicate,
+        duplicate, ingress,
         keys::Keys,
         parts::Parts,
         paths::Paths,
@@ -89,6 +89,12 @@ impl Membership {
         let Some(view) = self.view() else { return self.lost_place.load_full().as_deref().cloned().into_iter().collect() };
         let (unserved, unreachable) = (view.trouble.borrow().clone(), view.unreachable.borrow().clone());
         unserved.into_iter().chain(unreachable).chain(view.link.refusal()).collect()
+    }
+
+    /// Why this node's proxy does not serve all routes.
+    #[must_use]
+    pub fn ingress_problem(&self) -> Option<Failure> {
+        self.parts.networking.ingress.problem().borrow().clone()
     }
 
     /// Why this host has a place in a cluster and cannot take part in it. Outages of managers or of the network are no such reason.
@@ -354,6 +360,7 @@ impl Membership {
             changed: described_anew.clone(),
         };
         let relays = RelayUse::new(view.clone(), parts.networking.clone(), place.description.clone());
+        let ingress = ingress::run(parts.networking.ingress.clone(), view.link.clone(), place.description.clone());
         parts.networking.set_link(Some(link), None);
         self.view.send_replace(Some(view.clone()));
         let until = |stop: &CancellationToken, task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>| {
@@ -367,6 +374,7 @@ impl Membership {
             until(&stop, Box::pin(keys.run())),
             until(&stop, Box::pin(paths.run())),
             until(&stop, Box::pin(relays.run())),
+            until(&stop, Box::pin(ingress)),
         ];
         Ok(Active { stop, tasks })
     }

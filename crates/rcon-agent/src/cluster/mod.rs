@@ -5,6 +5,7 @@ pub mod cluster_side;
 pub mod control;
 mod devices;
 mod duplicate;
+mod ingress;
 mod join_probe;
 mod keys;
 mod member_cache;

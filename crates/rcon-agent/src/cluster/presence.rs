@@ -118,6 +118,8 @@ impl Presence {
             place.description.send_if_modified(|known| {
                 // These are kept up by `RelayUse`.
                 (now.says.behind_nat, now.says.needs_relay) = (known.behind_nat, known.needs_relay);
+                // And this by `ingress`.
+                now.says.ingress_problem.clone_from(&known.ingress_problem);
                 *known != now.says && {
                     *known = now.says;
                     true

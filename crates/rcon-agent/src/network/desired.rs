@@ -24,10 +24,7 @@ use rcon_proto::{
 };
 use rcon_types::{ClusterId, ContainerId, EndpointId, Mtu, NetworkId, NodeId, Vni};
 
-pub use self::{
-    cache::DesiredCache,
-    routes::{RouteBackend, RouteBackends},
-};
+pub use self::{cache::DesiredCache, routes::RouteBackends};
 use crate::network::{
     attachments::{Attached, ContainerNetworks, Lease, Table},
     changes::overlay_id,

@@ -7,6 +7,7 @@ pub mod desired;
 pub mod dns_settings;
 pub mod helpers;
 pub mod host_routes;
+pub mod ingress;
 mod inherited_dns;
 pub mod lingering;
 pub mod links;

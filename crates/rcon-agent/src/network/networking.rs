@@ -34,6 +34,7 @@ use crate::{
     network::{
         attachments::{Attached, Attachments, ContainerNetworks, Lease, Reach, Requested},
         cni::Plugs,
+        ingress::Ingress,
         local::{BRIDGE, BridgeMtu, Driver, LocalNetwork, LocalNetworks},
         name_settings::{NameSettings, Resolvers},
         names::NameServer,
@@ -90,6 +91,8 @@ pub struct NetworkingParts {
     pub events: Arc<EventLog>,
     /// The host's published ports.
     pub ports: Arc<Ports>,
+    /// The proxy for routes.
+    pub ingress: Arc<Ingress>,
     /// The containers' DNS server.
     pub names: Arc<NameServer>,
     /// What network and IPAM plugins must be told to undo.
@@ -110,6 +113,7 @@ pub struct Networking {
     tunnel_wish: Arc<TunnelWish>,
     pub(crate) events: Arc<EventLog>,
     ports: Arc<Ports>,
+    pub(crate) ingress: Arc<Ingress>,
     names: Arc<NameServer>,
     journal: Journal,
     bridge_mtu: Option<BridgeMtu>,
@@ -171,6 +175,7 @@ impl Networking {
             tunnel_wish,
             events,
             ports,
+            ingress,
             names,
             journal,
             bridge_mtu,
@@ -187,6 +192,7 @@ impl Networking {
             tunnel_wish,
             events,
             ports,
+            ingress,
             names,
             journal,
             bridge_mtu,

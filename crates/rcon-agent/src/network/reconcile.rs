@@ -34,6 +34,7 @@ use crate::{
         attachments::{Attachments, Table, arrivals::is_half_known},
         desired::{Desired, DesiredCache},
         helpers::Helper,
+        ingress::{Ingress, Wanted},
         lingering::Lingering,
         local::{LocalNetworks, LocalTable},
         names::NameServer,
@@ -107,6 +108,8 @@ struct Watches {
 /// What a pass is going to apply.
 struct Prepared {
     wanted: Arc<HostNetwork>,
+    /// What the proxy for routes is to serve.
+    routes: Option<Wanted>,
     problems: Vec<Problem>,
     /// Whether all ports of the routing mesh could be reserved.
     has_mesh_ports: bool,
@@ -160,9 +163,11 @@ pub struct Reconciler {
     pub names: Arc<NameServer>,
     /// The host's published ports.
     pub ports: Arc<Ports>,
+    /// The proxy for routes.
+    pub ingress: Arc<Ingress>,
     /// Where passes are published.
     pub passes: watch::Sender<Pass>,
-    /// Where the applied revision is published, for the session's beats.
+    /// Where the revision that the kernel follows is published. The session reports it when the proxy follows it too.
     pub applied: watch::Sender<Revision>,
     /// Asked for by a container that is about to join an encrypted network.
     pub tunnel_wish: Arc<TunnelWish>,
@@ -282,7 +287,7 @@ impl Reconciler {
         let cluster_ports = ClusterPort::of_assignments(set);
         let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests, &kept_from_mesh(&cluster_ports, &desired.network)).await;
         desired.grant(&mesh_ports.granted);
-        let Desired { network: mut wanted, malformed, .. } = desired;
+        let Desired { network: mut wanted, malformed, routes, .. } = desired;
         if set.node.is_none() {
             // In no cluster any more.
             self.lingering = Lingering::default();
@@ -310,7 +315,7 @@ impl Reconciler {
         problems.extend(mesh_ports.refused.into_values().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));
         let wanted = Arc::new(wanted);
         self.desired.keep(Arc::clone(&wanted));
-        Prepared { wanted, problems, has_mesh_ports, next }
+        Prepared { wanted, routes: Wanted::of(set, routes), problems, has_mesh_ports, next }
     }
 
     /// One pass; whether everything is as wanted, and after how long something will not be wanted any more.
@@ -321,7 +326,7 @@ impl Reconciler {
         locals: &Arc<LocalTable>,
         sent: &mut Option<SentTables>,
     ) -> (bool, Option<Duration>) {
-        let Prepared { wanted, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
+        let Prepared { wanted, routes, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
         let revision = Revision(set.revision);
         let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         let paths = self.paths.tables(set, tables.as_ref());
@@ -387,6 +392,7 @@ impl Reconciler {
         let applied = kernel && !wanted.networks.keys().any(|id| incomplete.contains(id));
         let (endpoints, networks) = self.in_kernel(&wanted, &incomplete, &unruly);
         let (incomplete, problems) = (Arc::new(incomplete), Arc::new(problems));
+        self.ingress.want(routes);
         self.publish(Pass { revision, endpoints, networks, incomplete, problems, applied, tunnel_listens, names });
         (whole, next)
     }

@@ -15,10 +15,11 @@ type Problem = (String, String);
 /// All routes, in order of their hosts and paths.
 pub(crate) fn list(state: &State) -> Vec<v1::RouteView> {
     let of_cluster = state.routes().next().and_then(|_| ingress_problem(state));
+    let of_proxies = state.routes().next().and_then(|_| proxy_problem(state));
     let mut services: BTreeMap<ServiceId, Backends<'_>> = BTreeMap::new();
     let view = |(id, route): (ServiceId, &v1::Route)| {
         let backends = services.entry(id).or_insert_with(|| Backends::of(state, id));
-        let (problem, hint) = of_cluster.clone().or_else(|| backends.problem()).unwrap_or_default();
+        let (problem, hint) = of_cluster.clone().or_else(|| backends.problem()).or_else(|| of_proxies.clone()).unwrap_or_default();
         v1::RouteView {
             route: Some(route.clone()),
             service_id: convert::id_bytes(id),
@@ -37,7 +38,7 @@ pub(super) fn warnings(state: &State, id: ServiceId) -> Vec<String> {
     if state.service(id).is_none_or(|service| service.mesh_routes.is_empty()) {
         return Vec::new();
     }
-    let problems = [ingress_problem(state), Backends::of(state, id).on_older_node()];
+    let problems = [ingress_problem(state), Backends::of(state, id).on_older_node(), proxy_problem(state)];
     problems.into_iter().flatten().map(|(message, hint)| format!("--route: {message}; {hint}")).collect()
 }
 
@@ -49,6 +50,21 @@ fn ingress_problem(state: &State) -> Option<Problem> {
     }
     let hint = "start one of them, or choose others with `rconctl swarm update --ingress-constraint`";
     nodes.all(|(_, node)| node.state() == v1::NodeState::Down).then(|| ("all ingress nodes are down".to_owned(), hint.to_owned()))
+}
+
+/// What the first ingress node with a problem reports, and how many others have one.
+fn proxy_problem(state: &State) -> Option<Problem> {
+    let up = rcon_planner::ingress_nodes(state).filter(|(_, node)| node.state() != v1::NodeState::Down);
+    let mut reports = up.filter_map(|(_, node)| {
+        let description = node.description.as_ref()?;
+        Some((&description.hostname, description.ingress_problem.as_ref()?))
+    });
+    let (node, problem) = reports.next()?;
+    let others = match reports.count() {
+        0 => String::new(),
+        count => format!(" (and {count} more)"),
+    };
+    Some((format!("node {node}{others}: {}", problem.message), problem.hint.clone()))
 }
 
 /// The serving tasks of one service on nodes that are not down.

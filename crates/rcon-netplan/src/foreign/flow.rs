@@ -59,6 +59,10 @@ impl Flow {
                     ..arriving
                 }])
             }
+            Dropped::Routes { port } => {
+                let of_peers = self.incoming(Protocol::Tcp, *port, site).into_iter().take(1);
+                with_replies(of_peers.map(|packet| Packet { input: site.uplink.as_deref(), source: None, ..packet }).collect())
+            }
             Dropped::Control { port } => with_replies(self.incoming(Protocol::Tcp, *port, site)),
             Dropped::Incoming { port } => self.incoming(Protocol::Udp, *port, site),
             Dropped::Outgoing { port } => {

@@ -4,13 +4,15 @@ use super::{Dropped, legacy, ruleset::Table};
 
 /// How the names of the host's interfaces begin, unless a network names its bridge itself.
 const PREFIX: &str = "rc";
+const NODES: &str = "the other nodes";
 
 /// The remedy for a flow that `table` drops.
 pub(super) fn remedy(table: &Table, dropped: &Dropped) -> String {
     match dropped {
         Dropped::Forwarded { link } | Dropped::Published { link } => forward(table, link),
-        Dropped::Incoming { port } => open(table, *port, "udp"),
-        Dropped::Control { port } => open(table, *port, "tcp"),
+        Dropped::Incoming { port } => open(table, *port, "udp", NODES),
+        Dropped::Control { port } => open(table, *port, "tcp", NODES),
+        Dropped::Routes { port } => open(table, *port, "tcp", "all clients"),
         Dropped::Outgoing { port } if table.has_chain("ufw") => format!("with ufw: `ufw allow out {port}/udp`"),
         Dropped::Outgoing { port } => format!("accept UDP packets to port {port} of the other nodes in that chain"),
     }
@@ -40,12 +42,12 @@ fn forward(table: &Table, link: &str) -> String {
     format!("accept traffic from and to {link} in that chain: `iifname \"{name}\" accept` and `oifname \"{name}\" accept`")
 }
 
-fn open(table: &Table, port: u16, protocol: &str) -> String {
+fn open(table: &Table, port: u16, protocol: &str, senders: &str) -> String {
     if table.has_chain("ufw") {
         return format!("with ufw: `ufw allow {port}/{protocol}`");
     }
     if table.name.ends_with(" firewalld") {
         return format!("with firewalld: `firewall-cmd --permanent --add-port={port}/{protocol} && firewall-cmd --reload`");
     }
-    format!("accept {} port {port} from the other nodes in that chain", protocol.to_uppercase())
+    format!("accept {} port {port} from {senders} in that chain", protocol.to_uppercase())
 }

@@ -125,3 +125,12 @@ fn legacy_rules_are_evaluated_like_those_of_nft() {
         assert_eq!(outcome(&Ruleset::from_iptables(&saved, "ip"), VXLAN), expected, "{rule}");
     }
 }
+
+#[test]
+fn the_ports_of_routes_must_be_open_to_more_than_the_other_nodes() {
+    for (rules, expected) in
+        [("tcp dport { 80, 443 } accept", "passes"), ("tcp dport 80 accept", "dropped"), ("ip saddr 192.0.2.12 accept", "unknown")]
+    {
+        assert_eq!(outcome(&table("input", "drop", rules, ""), Dropped::Routes { port: 443 }), expected, "{rules}");
+    }
+}

@@ -204,7 +204,8 @@ fn foreign_firewall([control, plain, encrypted]: [u16; 3], daemon: &Daemon) -> R
     let udp = [plain, encrypted].into_iter().flat_map(|port| [Dropped::Incoming { port }, Dropped::Outgoing { port }]);
     let relay = u16::try_from(check.relay_port).ok().filter(|port| *port != 0);
     let relay = relay.into_iter().flat_map(|port| [Dropped::Incoming { port }, Dropped::Control { port }]);
-    let mut flows: Vec<Flow> = control.into_iter().chain(udp).chain(relay).map(|traffic| Flow { traffic, ipv6 }).collect();
+    let routes = rcon_proto::routes::INGRESS_PORTS.into_iter().filter(|_| check.is_ingress).map(|port| Dropped::Routes { port });
+    let mut flows: Vec<Flow> = control.into_iter().chain(udp).chain(relay).chain(routes).map(|traffic| Flow { traffic, ipv6 }).collect();
     let future_bridge = names::host_bridge(NetworkId::from_bytes([0; 16]));
     for link in [DEFAULT_BRIDGE.to_owned(), HOST_LINK.to_owned()].into_iter().chain(check.bridges).chain([future_bridge]) {
         let forwarded = [Dropped::Forwarded { link: link.clone() }, Dropped::Published { link }];

@@ -5,6 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use rcon_ingress::control::Backend;
 use rcon_netplan::{HostNetwork, MESH_NETWORK, Mesh, MeshAddress, MeshPort};
 use rcon_proto::{
     convert::{self, Malformed},
@@ -12,7 +13,7 @@ use rcon_proto::{
 };
 use rcon_types::{EndpointId, Mtu, NetworkId, NodeId, Protocol};
 
-use super::{Desired, RouteBackend, RouteBackends, remote_host, routes};
+use super::{Desired, RouteBackends, remote_host, routes};
 use crate::network::ports::MeshRequest;
 
 /// A task whose container has its default route on an overlay of this node.
@@ -71,7 +72,7 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
                     route_ports.push(route_port(route, mesh_port, tasks));
                     if set.ingress.is_some() {
                         let backends = routes::backends(local_backends(route, tasks), service, mesh_port, &route_peers);
-                        out.routes.push(RouteBackends { route: route.clone(), backends });
+                        out.routes.push(RouteBackends { route: route.clone(), service: service.name.clone(), backends });
                     }
                 }
                 Err(error) => out.malformed.push((format!("route {}", route.location()), error)),
@@ -156,9 +157,11 @@ fn route_port(route: &v1::Route, port: u16, tasks: &[LocalTask<'_>]) -> MeshPort
     MeshPort { protocol: Protocol::Tcp, port, host: None, ipv6: false, serving, standby, nodes: Vec::new() }
 }
 
-fn local_backends(route: &v1::Route, tasks: &[LocalTask<'_>]) -> Vec<RouteBackend> {
+fn local_backends(route: &v1::Route, tasks: &[LocalTask<'_>]) -> Vec<Backend> {
     let serving = tasks.iter().filter(|task| task.role == Role::Serving);
-    serving.filter_map(|task| Some(RouteBackend { address: task.route_target(route)?, weight: 1, generation: task.assigned_ms })).collect()
+    serving
+        .filter_map(|task| Some(Backend { address: task.route_target(route)?, weight: 1, generation: task.assigned_ms, draining: false }))
+        .collect()
 }
 
 /// The tasks of the first role that has any, among those that do not serve.

@@ -242,13 +242,13 @@ fn an_old_task_keeps_the_port_that_its_route_had() {
 }
 
 #[test]
-fn the_proxy_avoids_a_withdrawing_node_and_never_dials_one_of_an_older_release() {
+fn the_proxy_drains_a_withdrawing_node_and_never_dials_one_of_an_older_release() {
     let mut cluster = Cluster::new().routed();
     cluster.set.mesh_services[0].backends =
         [2, 3].map(|node| v1::MeshBackend { node_id: id(node), serving: node.into(), ..Default::default() }).to_vec();
     assert_eq!(cluster.route_backends(), ["100.112.0.2:61000 x2", "100.112.0.3:61000 x3"]);
     cluster.set.mesh_services[0].backends[0].withdrawing = true;
-    assert_eq!(cluster.route_backends(), ["100.112.0.3:61000 x3"]);
+    assert_eq!(cluster.desired().routes[0].backends.iter().map(|backend| backend.draining).collect::<Vec<_>>(), [true, false]);
     cluster.set.mesh_peers[1].supports_routes = false;
     assert_eq!(cluster.route_backends(), ["100.112.0.2:61000 x2"]);
 }

@@ -355,7 +355,8 @@ impl Doctor for DoctorService {
         let (check, paths) = join(check_host(&self.figures.net, &self.colleagues.peers), self.figures.paths.explained()).await;
         let relay_port = rcon_proto::relays::served_port(&self.figures.networking.ledger.current()).map_or(0, u32::from);
         let relay_failure = self.figures.paths.relay_failure().await;
-        Ok(Response::new(v1::HostCheck { paths: Some(paths), relay_port, relay_failure, ..check.map_err(failure_to_status)? }))
+        let is_ingress = self.figures.networking.ledger.current().ingress.is_some();
+        Ok(Response::new(v1::HostCheck { paths: Some(paths), relay_port, relay_failure, is_ingress, ..check.map_err(failure_to_status)? }))
     }
 
     async fn check_paths(&self, request: Request<v1::CheckPathsRequest>) -> Result<Response<v1::PathCheck>, Status> {

@@ -1,5 +1,6 @@
 //! The figures of this host's networks, for `network top` and for Prometheus: counters since the interfaces were made, never rates.
 
+mod ingress_metrics;
 mod page;
 mod path_metrics;
 mod server;
@@ -125,7 +126,11 @@ impl Figures {
         let containers = self.engine.list(ListFilter::All);
         let running = containers.iter().filter(|record| record.is_alive()).count();
         let host = page::Host { version: self.version, revision: set.revision, applied, containers: containers.len(), running };
-        Ok(page::text(&host, &traffic) + &page::log_drivers(&self.logs.read()) + &self.side.manager_metrics())
+        let ingress = match set.ingress {
+            Some(_) => ingress_metrics::text(&self.networking.ingress.status().await.unwrap_or_default()),
+            None => String::new(),
+        };
+        Ok(page::text(&host, &traffic) + &page::log_drivers(&self.logs.read()) + &ingress + &self.side.manager_metrics())
     }
 }
 

@@ -206,3 +206,20 @@ fn a_route_shows_why_no_request_reaches_a_task() {
     fixture.set_state(nodes[0], v1::NodeState::Down);
     assert_eq!(shown(&fixture), "0 all ingress nodes are down");
 }
+
+#[test]
+fn a_route_shows_what_the_proxy_of_an_ingress_node_reports() {
+    let mut fixture = Fixture::new();
+    let node = fixture.add_node(2, Role::Worker);
+    let web = fixture.create_service(plain("web", &["a.org:80"]));
+    fixture.run_task(web, 1, node);
+    let problem = v1::IngressProblem { message: "port 80 is taken".into(), hint: "free it".into() };
+    let described = v1::NodeDescription { ingress_problem: Some(problem), ..description(2) };
+    let expected = format!("node {}: port 80 is taken", described.hostname);
+    fixture.apply(vec![Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(node), description: Some(described) })]);
+    let view = list(&fixture.state).remove(0);
+    assert_eq!((view.problem, view.hint.as_str()), (expected, "free it"));
+    assert_eq!(assignments(&fixture.state, node).unwrap().mesh_services[0].name, "web");
+    fixture.set_state(node, v1::NodeState::Down);
+    assert!(!list(&fixture.state)[0].problem.contains("port 80"));
+}

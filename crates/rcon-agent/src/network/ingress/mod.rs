@@ -1,0 +1,104 @@
+//! `rcond ingress`, the proxy for routes: it runs only on an ingress node of a cluster that has a route.
+//!
+//! The reconcile loop says what it is to serve, once the kernel has the way to the backends. A loop of its own passes that on, and reports a
+//! revision as applied only when the proxy follows it too. Keys come from the managers, and are kept in memory only.
+
+mod process;
+mod run;
+mod tables;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use rcon_ingress::control::{Client, Keys, Status};
+use rcon_proto::v1;
+use rcon_types::{Failure, Revision};
+use tokio::{net::UnixStream, sync::watch};
+
+pub use self::tables::Wanted;
+use self::tables::key_id;
+
+/// The proxy of this host.
+pub struct Ingress {
+    run_dir: PathBuf,
+    /// The overlays' network namespace.
+    namespace: PathBuf,
+    /// The directory of the access log, if one is written.
+    access_log: Option<PathBuf>,
+    /// The outer `None`: no reconciliation has ended yet, and a proxy that has outlived the previous daemon goes on as it is.
+    wanted: watch::Sender<Option<Option<Arc<Wanted>>>>,
+    /// By [`key_id`]. With them, a proxy that has crashed serves again without a manager.
+    keys: watch::Sender<BTreeMap<String, Keys>>,
+    /// The certificates whose keys neither the proxy nor this process has.
+    missing: watch::Sender<Vec<v1::AssignedCertificate>>,
+    problem: watch::Sender<Option<Failure>>,
+    applied: watch::Sender<Revision>,
+}
+
+impl Ingress {
+    /// Nothing is started yet.
+    #[must_use]
+    pub fn new(run_dir: &Path, namespace: PathBuf, access_log: Option<PathBuf>) -> Self {
+        Self {
+            run_dir: run_dir.to_owned(),
+            namespace,
+            access_log,
+            wanted: watch::Sender::default(),
+            keys: watch::Sender::default(),
+            missing: watch::Sender::default(),
+            problem: watch::Sender::default(),
+            applied: watch::Sender::new(Revision(0)),
+        }
+    }
+
+    /// Says what the proxy is to serve. Call it before the revision that asks for this is published as reconciled.
+    pub fn want(&self, wanted: Option<Wanted>) {
+        self.wanted.send_replace(Some(wanted.map(Arc::new)));
+    }
+
+    /// The latest revision that both the kernel and the proxy follow.
+    #[must_use]
+    pub fn applied(&self) -> watch::Receiver<Revision> {
+        self.applied.subscribe()
+    }
+
+    /// The certificates that must be fetched from a manager.
+    #[must_use]
+    pub fn missing(&self) -> watch::Receiver<Vec<v1::AssignedCertificate>> {
+        self.missing.subscribe()
+    }
+
+    /// Takes keys that a manager has sent.
+    pub fn add_keys(&self, fetched: Vec<v1::CertificateKey>) {
+        let entry = |key: v1::CertificateKey| (key_id(&key.id, key.version), Keys(String::from_utf8_lossy(&key.pem).into_owned()));
+        self.keys.send_modify(|keys| keys.extend(fetched.into_iter().map(entry)));
+    }
+
+    /// Why the proxy does not serve all that it should; `None` if it does, or need not.
+    #[must_use]
+    pub fn problem(&self) -> watch::Receiver<Option<Failure>> {
+        self.problem.subscribe()
+    }
+
+    /// What the proxy reports; `None` if it does not run or answer.
+    pub async fn status(&self) -> Option<Status> {
+        Client::new(UnixStream::connect(self.socket()).await.ok()?).status().await.ok()
+    }
+
+    fn socket(&self) -> PathBuf {
+        self.run_dir.join("ingress.sock")
+    }
+
+    /// Forgets the keys of certificates that are no longer assigned. That wakes nobody.
+    fn keep_only_keys_of(&self, wanted: Option<&Wanted>) {
+        let ids: BTreeSet<&str> =
+            wanted.iter().flat_map(|wanted| &wanted.tables.certificates).map(|assigned| assigned.id.as_str()).collect();
+        self.keys.send_if_modified(|keys| {
+            keys.retain(|id, _| ids.contains(id.as_str()));
+            false
+        });
+    }
+}
