@@ -50,8 +50,12 @@ pub const AVOID_REFUSED: Duration = Duration::from_millis(500);
 pub const AVOID_SILENT: Duration = Duration::from_secs(10);
 /// How often an idempotent request without a body is sent again when its connection breaks before the response.
 pub const RESENDS: u32 = 2;
-/// A peer that acknowledges nothing for this long is gone. Silent connections are probed after a third of it.
+/// A peer that acknowledges nothing, or keeps its TCP window closed, for this long is gone. Silent connections are probed after half of it.
 pub const DEAD_PEER: Duration = Duration::from_secs(60);
+/// The same for a backend whose window cannot close: one that speaks HTTP/2, or gets no large body. So a lost node delays few requests.
+pub const DEAD_BACKEND: Duration = Duration::from_secs(10);
+/// A body that fits the window of a task that does not read yet.
+pub const SMALL_BODY_BYTES: u64 = 16 * 1024;
 
 /// Idle HTTP/1.1 connections to one backend.
 pub const POOL_IDLE: usize = 256;

@@ -1,6 +1,6 @@
 //! Opens connections to backends. Each is driven by a task of its own, which ends when its sender is dropped and its responses are read.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, time::Duration};
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -9,8 +9,8 @@ use tokio::{net::TcpStream, time::timeout};
 
 use crate::{body::RequestBody, limits};
 
-pub(super) async fn http1(address: SocketAddr) -> io::Result<http1::SendRequest<RequestBody>> {
-    let stream = connect(address).await?;
+pub(super) async fn http1(address: SocketAddr, dead_after: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
+    let stream = connect(address, dead_after).await?;
     // Some old servers take header names only in their usual case.
     let handshake = http1::Builder::new().title_case_headers(true).max_buf_size(limits::BUFFER_BYTES).handshake(stream);
     let (sender, connection) = handshake.await.map_err(io::Error::other)?;
@@ -19,7 +19,7 @@ pub(super) async fn http1(address: SocketAddr) -> io::Result<http1::SendRequest<
 }
 
 pub(super) async fn http2(address: SocketAddr) -> io::Result<http2::SendRequest<RequestBody>> {
-    let stream = connect(address).await?;
+    let stream = connect(address, limits::DEAD_BACKEND).await?;
     // Clients share the connection, so the streams of slow ones must not be able to fill its window.
     let window = limits::STREAM_WINDOW * (limits::POOL_STREAMS as u32 + 1);
     let handshake = http2::Builder::new(TokioExecutor::new())
@@ -34,14 +34,14 @@ pub(super) async fn http2(address: SocketAddr) -> io::Result<http2::SendRequest<
 }
 
 /// Makes a connection fail when its peer is gone, whether or not there is data to send.
-pub(crate) fn detect_dead_peer(socket: &SockRef<'_>) -> io::Result<()> {
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(limits::DEAD_PEER / 3).with_interval(limits::DEAD_PEER / 6))?;
-    socket.set_tcp_user_timeout(Some(limits::DEAD_PEER))
+pub(crate) fn detect_dead_peer(socket: &SockRef<'_>, after: Duration) -> io::Result<()> {
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(after / 2).with_interval(after / 10))?;
+    socket.set_tcp_user_timeout(Some(after))
 }
 
-async fn connect(address: SocketAddr) -> io::Result<TokioIo<TcpStream>> {
+async fn connect(address: SocketAddr, dead_after: Duration) -> io::Result<TokioIo<TcpStream>> {
     let stream = timeout(limits::CONNECT, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
-    detect_dead_peer(&SockRef::from(&stream))?;
+    detect_dead_peer(&SockRef::from(&stream), dead_after)?;
     Ok(TokioIo::new(stream))
 }

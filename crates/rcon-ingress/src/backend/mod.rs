@@ -13,7 +13,7 @@ use hyper::{
 };
 use tokio::time::sleep;
 
-use self::pool::Reuse;
+use self::pool::{Need, Reuse};
 pub(crate) use self::{
     choice::Backends,
     dial::detect_dead_peer,
@@ -58,11 +58,13 @@ pub(crate) async fn send(
     hop: Hop,
 ) -> Result<(Response<Incoming>, Lease), SendError> {
     let is_repeatable = request.method().is_idempotent() && request.body().is_end_stream();
-    let mut reuse = if is_repeatable { Reuse::Any } else { Reuse::Fresh };
+    let is_small = hop != Hop::WebSocket && request.body().size_hint().upper().is_some_and(|size| size <= limits::SMALL_BODY_BYTES);
+    let dead_after = if is_small { limits::DEAD_BACKEND } else { limits::DEAD_PEER };
+    let mut need = Need { hop, reuse: if is_repeatable { Reuse::Any } else { Reuse::Fresh }, dead_after };
     let (started, mut failed_connects, mut resends) = (Instant::now(), 0, 0);
     let mut now = started;
     loop {
-        let mut lease = route.backends.choose(now).ok_or(SendError::NoBackend)?.lease(hop, reuse, now);
+        let mut lease = route.backends.choose(now).ok_or(SendError::NoBackend)?.lease(need, now);
         if lease.is_retired() && follow(table, &mut route) {
             continue;
         }
@@ -94,7 +96,7 @@ pub(crate) async fn send(
             let is_garbage = error.as_ref().is_some_and(hyper::Error::is_parse);
             request = unsent.or(copy).filter(|_| resends < limits::RESENDS && !is_garbage).ok_or(SendError::Broken)?;
             // The other idle connections may be as stale as this one.
-            (reuse, resends) = (Reuse::Never, resends + 1);
+            (need.reuse, resends) = (Reuse::Never, resends + 1);
         }
         follow(table, &mut route);
         now = Instant::now();

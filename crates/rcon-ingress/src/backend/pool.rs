@@ -8,7 +8,7 @@ use std::{
     io,
     net::SocketAddr,
     sync::{Arc, Mutex},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use hyper::{
@@ -43,6 +43,7 @@ struct Http1 {
     sender: http1::SendRequest<RequestBody>,
     opened: Instant,
     used: Instant,
+    dead_after: Duration,
 }
 
 #[derive(Debug)]
@@ -65,10 +66,19 @@ pub(super) enum Reuse {
     Never,
 }
 
+/// The connection that a request needs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Need {
+    pub(super) hop: Hop,
+    pub(super) reuse: Reuse,
+    /// For HTTP/1.1: when a task that takes no data counts as gone.
+    pub(super) dead_after: Duration,
+}
+
 /// A request's use of a pool. Dropping it returns the connection.
 pub(crate) struct Lease {
     pool: Arc<Pool>,
-    hop: Hop,
+    need: Need,
     connection: Option<Connection>,
     is_retired: bool,
 }
@@ -108,15 +118,15 @@ impl Pool {
         lock(&self.state).avoid_until = Some(until);
     }
 
-    pub(super) fn lease(self: &Arc<Self>, hop: Hop, reuse: Reuse, now: Instant) -> Lease {
+    pub(super) fn lease(self: &Arc<Self>, need: Need, now: Instant) -> Lease {
         let mut state = lock(&self.state);
         state.leases += 1;
-        let connection = match (hop, reuse) {
+        let connection = match (need.hop, need.reuse) {
             (Hop::WebSocket, _) | (_, Reuse::Never) => None,
-            (Hop::Http1, _) => state.take_idle(self.spread(), reuse, now).map(Connection::Http1),
+            (Hop::Http1, _) => state.take_idle(self.spread(), need, now).map(Connection::Http1),
             (Hop::Http2, _) => state.take_shared(self.spread()).map(Connection::Http2),
         };
-        Lease { pool: Arc::clone(self), hop, connection, is_retired: state.is_retired }
+        Lease { pool: Arc::clone(self), need, connection, is_retired: state.is_retired }
     }
 
     /// How many connections it takes to reach most of the backend's tasks.
@@ -126,7 +136,7 @@ impl Pool {
 }
 
 impl State {
-    fn take_idle(&mut self, spread: usize, reuse: Reuse, now: Instant) -> Option<Http1> {
+    fn take_idle(&mut self, spread: usize, need: Need, now: Instant) -> Option<Http1> {
         while self.idle.front().is_some_and(|idle| idle.sender.is_closed()) {
             self.idle.pop_front();
         }
@@ -134,7 +144,11 @@ impl State {
             return None;
         }
         // One is returned as soon as its response has ended or is given up, which its own task may not have noticed yet.
-        let fits = |idle: &Http1| idle.sender.is_ready() && (reuse == Reuse::Any || now - idle.used < limits::POOL_FRESH);
+        let fits = |idle: &Http1| {
+            idle.sender.is_ready()
+                && idle.dead_after == need.dead_after
+                && (need.reuse == Reuse::Any || now - idle.used < limits::POOL_FRESH)
+        };
         let index = self.idle.iter().position(fits)?;
         self.idle.remove(index)
     }
@@ -172,8 +186,10 @@ impl Lease {
 
     pub(super) async fn connect(&mut self) -> io::Result<()> {
         let (address, opened) = (self.address(), Instant::now());
-        if self.hop != Hop::Http2 {
-            self.connection = Some(Connection::Http1(Http1 { sender: dial::http1(address).await?, opened, used: opened }));
+        if self.need.hop != Hop::Http2 {
+            let dead_after = self.need.dead_after;
+            let sender = dial::http1(address, dead_after).await?;
+            self.connection = Some(Connection::Http1(Http1 { sender, opened, used: opened, dead_after }));
             return Ok(());
         }
         let shared = Arc::new(Http2 { sender: dial::http2(address).await?, opened });
@@ -200,7 +216,7 @@ impl Lease {
     pub(super) async fn send(&mut self, mut request: Request<RequestBody>) -> Result<Response<Incoming>, Failed> {
         let sent = match &mut self.connection {
             Some(Connection::Http1(connection)) => {
-                if self.pool.backend.draining && self.hop == Hop::Http1 {
+                if self.pool.backend.draining && self.need.hop == Hop::Http1 {
                     request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 connection.sender.try_send_request(request).await
@@ -222,7 +238,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         let mut state = lock(&self.pool.state);
         state.leases -= 1;
-        let is_kept = self.hop == Hop::Http1 && !state.is_retired && !self.pool.backend.draining;
+        let is_kept = self.need.hop == Hop::Http1 && !state.is_retired && !self.pool.backend.draining;
         if let Some(Connection::Http1(connection)) = self.connection.take().filter(|_| is_kept) {
             if state.idle.len() >= limits::POOL_IDLE {
                 state.idle.pop_front();

@@ -38,7 +38,7 @@ fn tune(socket: &SockRef<'_>) -> io::Result<()> {
     socket.set_nonblocking(true)?;
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_notsent_lowat(limits::UNSENT_BYTES)?;
-    detect_dead_peer(socket)
+    detect_dead_peer(socket, limits::DEAD_PEER)
 }
 
 /// The open ports, each with the task that accepts on it.
