@@ -12,7 +12,8 @@ use rcon_tests::{Cluster, machine_can};
 
 use crate::intruders::{identity_of, on_h2};
 
-const PROTOS: [&str; 6] = [
+const PROTOS: [&str; 7] = [
+    include_str!("../../proto/rcon/v1/builds.proto"),
     include_str!("../../proto/rcon/v1/forward.proto"),
     include_str!("../../proto/rcon/v1/local.proto"),
     include_str!("../../proto/rcon/v1/files.proto"),
@@ -22,7 +23,8 @@ const PROTOS: [&str; 6] = [
 ];
 
 /// What a manager may call. A worker may call none of these files' methods.
-const FOR_MANAGERS: [&str; 11] = [
+const FOR_MANAGERS: [&str; 12] = [
+    "Builds/",
     "Containers/",
     "PortForward/",
     "Files/",

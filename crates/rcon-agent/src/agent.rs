@@ -53,8 +53,8 @@ use crate::{
         sample::Sampler,
     },
     operations::{
-        Containers, HostNetworks, ImageCollection, Images, Networks, Operations, SetLogFilter, System, Volumes, caretaker::Caretaker,
-        starter::Starter,
+        BuildParts, BuildSettings, Builds, Containers, HostNetworks, ImageCollection, Images, Networks, Operations, SetLogFilter, System,
+        Volumes, caretaker::Caretaker, starter::Starter,
     },
     peers::{
         blobs::{BlobsService, ClusterImages, ImageCopies},
@@ -114,6 +114,8 @@ pub struct AgentOptions {
     pub access_log: bool,
     /// When old images of tasks are removed.
     pub image_collection: ImageCollection,
+    /// The builder and its limits.
+    pub builds: BuildSettings,
     /// The host's labels and generic resources.
     pub attributes: Attributes,
     /// What `info` shows of the host's kernel and of the daemon's configuration.
@@ -269,10 +271,11 @@ impl Wiring {
     }
 
     /// Only after the membership has resumed: until then, no service seems to need any image.
-    fn spawn_image_loops(&self, operations: &Operations, stop: &CancellationToken) -> [JoinHandle<()>; 2] {
+    fn spawn_image_loops(&self, operations: &Operations, stop: &CancellationToken) -> [JoinHandle<()>; 3] {
         let AgentOptions { data_dir, side, image_collection, .. } = &self.options;
         [
             until(stop, self.copies.clone().run(side.cluster_events())),
+            until(stop, operations.builds.clone().collect_by_disk_use(data_dir.clone(), *image_collection)),
             until(stop, operations.images.clone().collect_by_disk_use(data_dir.clone(), *image_collection)),
         ]
     }
@@ -283,6 +286,8 @@ impl Wiring {
         let host_networks = HostNetworks::new(engine.clone(), networking.clone(), options.capabilities.backend);
         let control = Control::new(self.membership.clone(), options.side.clone());
         let cluster_volumes = ClusterVolumes::new(self.peers.clone(), control.clone());
+        let images = Images::new(engine.clone(), options.transfers.clone(), events.clone(), self.membership.clone(), self.copies.clone());
+        let parts = BuildParts { engine: engine.clone(), images: images.clone(), networking: networking.clone(), events: events.clone() };
         Operations {
             containers: Containers::new(
                 engine.clone(),
@@ -292,7 +297,8 @@ impl Wiring {
                 self.inventory.clone(),
                 self.membership.withdrawals().clone(),
             ),
-            images: Images::new(engine.clone(), options.transfers.clone(), events.clone(), self.membership.clone(), self.copies.clone()),
+            images,
+            builds: Builds::new(parts, options.builds.clone(), &options.data_dir),
             volumes: Volumes::new(engine.clone(), events.clone(), cluster_volumes, self.facts.hostname.clone(), self.inventory.clone()),
             networks: Networks::new(host_networks, control),
             system: System {

@@ -4,6 +4,7 @@
 //! in Docker's shapes. Conversions are pure functions of `rcon-compat`; this crate routes, streams and chooses status codes.
 
 mod api;
+mod build;
 mod cluster;
 mod containers;
 #[cfg(fuzzing)]

@@ -14,7 +14,7 @@ use tower::ServiceExt;
 use tracing::{debug, error};
 
 use crate::{
-    Access, Api, containers,
+    Access, Api, build, containers,
     http::{ApiError, ApiResult, ApiVersion},
     images, limits, networks, read_only, swarm, system, unsupported, volumes,
 };
@@ -32,6 +32,7 @@ impl Routes {
         let router = Router::new()
             .merge(containers::routes())
             .merge(images::routes())
+            .merge(build::routes())
             .merge(networks::routes())
             .merge(volumes::routes())
             .merge(system::routes())

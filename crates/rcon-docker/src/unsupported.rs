@@ -4,7 +4,7 @@ use axum::{
     Router,
     extract::Request,
     http::StatusCode,
-    routing::{MethodRouter, any, get, post},
+    routing::{MethodRouter, any, get},
 };
 use futures::StreamExt;
 use serde_json::json;
@@ -12,22 +12,19 @@ use tokio::time::timeout;
 
 use crate::{
     Api,
+    build::NO_BUILDKIT,
     http::{ApiError, json, upload},
     limits,
 };
 
-const BUILD: &str =
-    "rcon does not build images: build with BuildKit, Buildah or Docker, then push the image to a registry or `docker load` it";
 const PLUGINS: &str = "rcon has no managed plugins: run the plugin as a process or container with its socket in /run/docker/plugins";
 const CHECKPOINTS: &str = "rcon does not checkpoint containers: use `docker pause`, or `docker commit` to keep their files";
 
 pub fn routes() -> Router<Api> {
     Router::new()
-        .route("/build", refuse(BUILD))
-        .route("/build/cancel", refuse(BUILD))
-        .route("/session", refuse(BUILD))
-        .route("/grpc", refuse(BUILD))
-        .route("/build/prune", post(async || json(&json!({ "CachesDeleted": null, "SpaceReclaimed": 0 }))))
+        .route("/build/cancel", refuse(NO_BUILDKIT))
+        .route("/session", refuse(NO_BUILDKIT))
+        .route("/grpc", refuse(NO_BUILDKIT))
         .route("/plugins", get(async || json(&json!([]))))
         // `docker inspect NAME` tries plugins too, and goes on only after a 404. `plugin install` first asks for the privileges.
         .route("/plugins/{*rest}", refuse(PLUGINS).get(async || ApiError::not_found(format!("plugin not found: {PLUGINS}"))))

@@ -11,10 +11,13 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::{Parser, ValueEnum};
-use rcon_agent::{ImageCollection, host::Attributes};
+use rcon_agent::{ImageCollection, host::Attributes, operations::BuildSettings};
 use rcon_engine::CdiDirs;
 use rcon_image::RegistrySettings;
-use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_text};
+use rcon_types::{
+    ByteSize,
+    text::{Comments, FILE_LIMIT_BYTES, read_text},
+};
 use serde::{Deserialize, Deserializer, de::Error};
 
 use crate::{attributes, logging::LogFormat};
@@ -52,6 +55,15 @@ pub struct Flags {
     /// OCI runtime to use instead of the built-in one
     #[arg(long)]
     runtime: Option<PathBuf>,
+    /// Buildah program that builds images
+    #[arg(long, value_name = "PROGRAM")]
+    builder: Option<PathBuf>,
+    /// Largest context of a build, uncompressed, such as 4g
+    #[arg(long, value_name = "SIZE")]
+    build_context_limit: Option<ByteSize>,
+    /// Size that the build cache is reduced to after a build, such as 10g
+    #[arg(long, value_name = "SIZE")]
+    build_cache_limit: Option<ByteSize>,
     /// Run containers in a user namespace: default, or USER[:GROUP] with ids in /etc/subuid and /etc/subgid
     #[arg(long, value_name = "USER")]
     userns_remap: Option<String>,
@@ -136,6 +148,12 @@ struct File {
     insecure_registries: Vec<String>,
     #[serde(default, deserialize_with = "unless_empty")]
     registry_certificates: Option<PathBuf>,
+    #[serde(default, deserialize_with = "unless_empty")]
+    builder: Option<PathBuf>,
+    #[serde(default, deserialize_with = "unless_empty")]
+    build_context_limit: Option<ByteSize>,
+    #[serde(default, deserialize_with = "unless_empty")]
+    build_cache_limit: Option<ByteSize>,
     image_gc_high_percent: Option<u8>,
     image_gc_low_percent: Option<u8>,
     image_gc_min_age_s: Option<u64>,
@@ -186,6 +204,8 @@ pub struct Config {
     pub registries: RegistrySettings,
     /// When old images of tasks are removed.
     pub image_collection: ImageCollection,
+    /// The builder and its limits.
+    pub builds: BuildSettings,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
     /// The MTU of bridge networks that set none; `None` follows the host's default route.
@@ -218,6 +238,7 @@ impl Config {
         };
         let path = |flag: &Option<PathBuf>, file: Option<PathBuf>, default: &str| flag.clone().or(file).unwrap_or_else(|| default.into());
         let cdi_dirs = Some(flags.cdi_spec_dirs.clone()).filter(|dirs| !dirs.is_empty()).or(file.cdi_spec_dirs);
+        let builds = BuildSettings::default();
         let collection = ImageCollection::default();
         let high_percent = file.image_gc_high_percent.unwrap_or(collection.high_percent);
         let config = Self {
@@ -239,6 +260,11 @@ impl Config {
                 mirrors: file.registry_mirrors,
                 insecure: file.insecure_registries,
                 certificates: file.registry_certificates.unwrap_or_else(|| "/etc/docker/certs.d".into()),
+            },
+            builds: BuildSettings {
+                program: flags.builder.clone().or(file.builder).unwrap_or(builds.program),
+                context_bytes: flags.build_context_limit.or(file.build_context_limit).map_or(builds.context_bytes, |size| size.0),
+                cache_bytes: flags.build_cache_limit.or(file.build_cache_limit).map_or(builds.cache_bytes, |size| size.0),
             },
             image_collection: ImageCollection {
                 high_percent,
@@ -266,6 +292,9 @@ impl Config {
             if !path.is_absolute() {
                 bail!("{name} `{}` is not an absolute path", path.display());
             }
+        }
+        if self.builds.program.is_relative() && self.builds.program.components().count() != 1 {
+            bail!("builder `{}` is neither an absolute path nor the name of a program", self.builds.program.display());
         }
         self.registries.check().map_err(anyhow::Error::msg)?;
         let ImageCollection { high_percent, low_percent, .. } = self.image_collection;
@@ -394,6 +423,8 @@ mod tests {
         for (file, flags) in [
             ("data_dri = \"/a\"", &[][..]),
             ("data_dir = \"a\"", &[]),
+            ("builder = \"bin/buildah\"", &[]),
+            ("build_cache_limit = \"much\"", &[]),
             ("registry_mirrors = [\"mirror.lan\"]", &[]),
             ("", &["--heartbeat-ms", "0"]),
             ("", &["--heartbeat-ms", "300"]),

@@ -98,6 +98,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
         metrics_address: config.metrics_address,
         batch_cipher: config.batch_cipher,
         access_log: config.access_log,
+        builds: config.builds.clone(),
         image_collection: config.image_collection,
         attributes: config.attributes.clone(),
         details: host_details::describe(&config, &engine),

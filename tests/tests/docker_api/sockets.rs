@@ -166,7 +166,7 @@ fn bad_slow_and_vanished_clients_get_an_error_and_leave_nothing_behind() {
         (b"GET /nothing HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), "404"),
         (b"GET /containers/%ff/json HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), "400"),
         (b"GET /containers/json?filters=%7B HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(), "400"),
-        (post("/build", 3, "tar"), "501"),
+        (post("/build?version=2", 3, "tar"), "501"),
         (post("/plugins/pull", 0, ""), "501"),
         (post("/containers/x/checkpoints", 0, ""), "501"),
         (post("/build/prune", 0, ""), "200"),

@@ -1,5 +1,6 @@
 //! The gRPC services. Each is a thin adapter: it unwraps the request, calls [`Operations`], and turns a failure into a status.
 
+mod builds;
 mod containers;
 mod files;
 mod forwarding;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use rcon_rpc::{
     Routes,
     v1::{
-        containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
+        builds_server::BuildsServer, containers_server::ContainersServer, disk_usage_server::DiskUsageServer, files_server::FilesServer,
         host_networks_server::HostNetworksServer, images_server::ImagesServer, monitoring_server::MonitoringServer,
         networks_server::NetworksServer, node_prune_server::NodePruneServer, node_volumes_server::NodeVolumesServer,
         port_forward_server::PortForwardServer, swarm_server::SwarmServer, system_server::SystemServer, volumes_server::VolumesServer,
@@ -35,12 +36,13 @@ use crate::{cluster::membership::Membership, observe::sample::Sampler, operation
 
 /// The services of the local socket.
 pub fn local_routes(operations: &Operations, membership: Arc<Membership>, peers: Peers) -> Routes {
-    let Operations { containers, images, volumes, networks, system } = operations.clone();
+    let Operations { containers, images, builds, volumes, networks, system } = operations.clone();
     Routes::new(SystemServer::new(system::SystemService(system.clone())))
         .add_service(Forwarding::new(DiskUsageServer::new(system::SystemService(system)), &peers))
         .add_service(Forwarding::new(NodePruneServer::new(node_prune::NodePruneService(operations.clone())), &peers))
         .add_service(SwarmServer::new(swarm::SwarmService::new(membership)))
         .add_service(Forwarding::new(ImagesServer::new(images::ImagesService(images)), &peers))
+        .add_service(Forwarding::new(BuildsServer::new(builds::BuildsService(builds)), &peers))
         .add_service(VolumesServer::new(volumes::VolumesService(volumes)))
         .add_service(Forwarding::new(FilesServer::new(files::FilesService(containers.clone())), &peers))
         .add_service(Forwarding::new(PortForwardServer::new(port_forward::PortForwardService(containers.clone())), &peers))

@@ -24,6 +24,7 @@ use rcon_rpc::{
         server::NamedService,
     },
     v1::{
+        builds_server::BuildsServer,
         containers_server::{self, ContainersServer},
         disk_usage_server::DiskUsageServer,
         files_server::FilesServer,
@@ -39,8 +40,8 @@ use rcon_types::{Failure, FailureKind, NodeId, Role};
 use tracing::info;
 
 use super::{
-    containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService, node_prune::NodePruneService,
-    port_forward::PortForwardService, system::SystemService,
+    builds::BuildsService, containers::ContainersService, files::FilesService, images::ImagesService, monitoring::MonitoringService,
+    node_prune::NodePruneService, port_forward::PortForwardService, system::SystemService,
 };
 use crate::{
     observe::sample::Sampler,
@@ -56,7 +57,8 @@ pub const PRIVILEGE: &str = "access the containers";
 const SAMPLE: &str = "/rcon.v1.Monitoring/Sample";
 
 /// The paths, or their beginnings, that managers may call. Everything else is refused, and so is every other caller.
-const FOR_MANAGERS: [&str; 11] = [
+const FOR_MANAGERS: [&str; 12] = [
+    "/rcon.v1.Builds/",
     SAMPLE,
     "/rcon.v1.Containers/",
     "/rcon.v1.Files/",
@@ -90,6 +92,7 @@ impl NodeContainersService {
         routes
             .add_service(Named::<FilesServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<ImagesServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<BuildsServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<DiskUsageServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<MonitoringServer<()>>(self.clone(), PhantomData))
             .add_service(Named::<PortForwardServer<()>>(self.clone(), PhantomData))
@@ -105,6 +108,7 @@ impl NodeContainersService {
             .add_service(PortForwardServer::new(PortForwardService(operations.containers.clone())))
             .add_service(ImagesServer::new(ImagesService(operations.images.clone())))
             .add_service(NodePruneServer::new(NodePruneService(operations.clone())))
+            .add_service(BuildsServer::new(BuildsService(operations.builds.clone())))
             .add_service(MonitoringServer::new(MonitoringService(sampler)))
             .add_service(DiskUsageServer::new(SystemService(operations.system.clone())));
         // There is one agent in a process.

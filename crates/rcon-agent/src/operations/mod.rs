@@ -4,6 +4,7 @@
 //! validation, locking and events are the same for all of them. Nothing here knows the transport.
 
 mod archive;
+mod build;
 pub(crate) mod caretaker;
 mod confinement;
 mod containers;
@@ -30,6 +31,8 @@ use futures::stream::BoxStream;
 use rcon_types::Failure;
 
 pub use archive::Upload;
+pub(crate) use build::BuildParts;
+pub use build::{BuildSettings, Buildah, Builds, builder_main};
 pub(crate) use containers::tasks::SERVICE_NAME_LABEL;
 pub use containers::tasks::{TaskContainer, TaskRun};
 pub use containers::{Containers, origin::Origin};
@@ -52,6 +55,8 @@ pub struct Operations {
     pub containers: Containers,
     /// Images, and transfers to and from registries.
     pub images: Images,
+    /// Image builds and their cache.
+    pub builds: Builds,
     /// Volumes of this host and, on a manager, of the other nodes.
     pub volumes: Volumes,
     /// Networks of this host and of the cluster.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::State;
 use rcon_compat::{
+    build_cache,
     image::{
         Shown,
         api::{Usage, summary},
@@ -41,11 +42,12 @@ pub async fn measure(State(api): State<Api>, version: ApiVersion, query: Query) 
     if has_containers {
         document["Containers"] = containers::rows_with_sizes(&api, version).await?.into();
     }
+    let cache = if has_cache { api.operations.builds.list_cache().await?.records } else { Vec::new() };
     if has_cache {
-        document["BuildCache"] = json!([]);
+        document["BuildCache"] = cache.iter().map(build_cache::document).collect();
     }
     if !version.at_least(42) {
-        document["BuilderSize"] = 0.into();
+        document["BuilderSize"] = cache.iter().map(|record| record.size_bytes).sum::<u64>().into();
     }
     Ok(json(&document))
 }

@@ -28,7 +28,7 @@ async fn ping(State(api): State<Api>) -> ApiResult {
     let headers = [
         ("cache-control", "no-cache, no-store, must-revalidate"),
         ("pragma", "no-cache"),
-        // Version 1 makes clients call `/build`, which says what to use instead. With 2 they would report a failed BuildKit session.
+        // Version 1 makes clients call `/build`. With 2 they would report a failed BuildKit session.
         ("builder-version", "1"),
         ("swarm", api.cluster.ping_header()),
     ];

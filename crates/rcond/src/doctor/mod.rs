@@ -1,6 +1,7 @@
 //! `rcond doctor`, which `rconctl doctor` runs: whether a host is fit for an agent, what is not, and how to mend it. Needs no agent that runs, and looks
 //! with the same eyes as one.
 
+mod builder;
 mod conntrack;
 mod daemon;
 mod facts;
@@ -114,6 +115,7 @@ fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>) -> Ve
         findings.push(Finding::unknown("disk", message));
     }
     findings.push(conntrack::finding());
+    findings.push(builder::finding(&config.builds.program));
     for finding in daemon.findings() {
         // The daemon warns of a firewall once for each network.
         if findings.iter().all(|known| known.message != finding.message) {

@@ -36,11 +36,24 @@ impl Default for ImageCollection {
     }
 }
 
+impl ImageCollection {
+    /// The time between two looks at the disk.
+    pub(crate) fn interval(self) -> Duration {
+        self.min_age.clamp(INTERVAL.0, INTERVAL.1)
+    }
+
+    /// If the disk of `data_dir` is too full: the time before which something must have been last used to be collected.
+    pub(crate) fn due_until_ms(self, data_dir: &Path) -> Result<Option<u64>, Failure> {
+        let until_ms = now_ms().saturating_sub(u64::try_from(self.min_age.as_millis()).unwrap_or(u64::MAX));
+        Ok(DiskUse::of(data_dir)?.exceeds(self.high_percent).then_some(until_ms))
+    }
+}
+
 impl Images {
     /// Watches the disk of `data_dir`, for ever.
     pub(crate) async fn collect_by_disk_use(self, data_dir: PathBuf, settings: ImageCollection) {
         loop {
-            sleep(settings.min_age.clamp(INTERVAL.0, INTERVAL.1)).await;
+            sleep(settings.interval()).await;
             if let Err(failure) = Box::pin(self.collect(&data_dir, settings)).await {
                 warn!(%failure, "could not remove old images of tasks; retrying");
             }
@@ -48,10 +61,7 @@ impl Images {
     }
 
     async fn collect(&self, data_dir: &Path, settings: ImageCollection) -> Result<(), Failure> {
-        if !DiskUse::of(data_dir)?.exceeds(settings.high_percent) {
-            return Ok(());
-        }
-        let until_ms = now_ms().saturating_sub(u64::try_from(settings.min_age.as_millis()).unwrap_or(u64::MAX));
+        let Some(until_ms) = settings.due_until_ms(data_dir)? else { return Ok(()) };
         let filter = PruneFilter { all: true, task_use_until_ms: Some(until_ms), ..PruneFilter::default() };
         let mut candidates = self.engine.images().list();
         candidates.retain(|image| filter.takes(image));
