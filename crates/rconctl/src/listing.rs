@@ -62,6 +62,17 @@ pub async fn disk_usage(agent: &Agent, request: v1::MeasureRequest) -> Result<v1
     Ok(collect_or(agent.disk_usage().stream_measure(request), agent.disk_usage().measure(request)).await?)
 }
 
+/// The records of the build cache. A daemon that does not build has none.
+pub async fn build_cache(agent: &Agent) -> Result<Vec<v1::BuildCacheRecord>, Report> {
+    let listed = collect(agent.builds().list_cache(v1::ListBuildCacheRequest {})).await.map(|list| list.records);
+    older_daemon::or(listed, async { Ok(Vec::new()) }).await
+}
+
+/// Prunes the build cache, if the daemon has one.
+pub async fn prune_build_cache(agent: &Agent, request: v1::PruneBuildCacheRequest) -> Result<v1::PruneBuildCacheResponse, Report> {
+    older_daemon::or(collect(agent.builds().prune_cache(request)).await, async { Ok(Default::default()) }).await
+}
+
 /// The networks of this host and, on a manager, of the cluster that match the filters.
 pub async fn networks(agent: &Agent, filters: Vec<String>) -> Result<Vec<v1::HostNetwork>, Report> {
     let listed = collect(agent.networks().list(v1::StreamNetworksRequest { filters: filters.clone() })).await.map(|list| list.networks);

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args as ClapArgs;
 use rcon_compat::prune;
 use rcon_proto::v1;
-use rcon_types::ByteSize;
+use rcon_types::{ByteSize, Failure, FailureKind};
 
 use super::client::explain;
 use crate::{
@@ -46,6 +46,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut batches = agent.builds().prune_cache(request).await.map_err(explain)?.into_inner();
     let mut reclaimed_bytes = 0;
     while let Some(batch) = batches.message().await? {
+        if batch.is_in_use {
+            let refusal = Failure::new(FailureKind::FailedPrecondition, "the build cache is in use: a build is running on this node");
+            return Err(refusal.hint("try again when it has ended").into());
+        }
         for id in batch.deleted {
             line(format_args!("deleted: {id}"))?;
         }

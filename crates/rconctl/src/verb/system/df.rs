@@ -28,8 +28,10 @@ pub struct Args {
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let usage = listing::disk_usage(agent, v1::MeasureRequest { without_volumes: false }).await?;
+    let cache = listing::build_cache(agent).await?;
     if args.verbose {
-        let details = details(&usage);
+        let mut details = details(&usage);
+        details["BuildCache"] = cache.iter().map(cache_details).collect();
         return match args.format.as_deref() {
             None | Some("" | "table") => print_details(&details),
             Some("json") => line(details),
@@ -44,7 +46,33 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Column("SIZE", "Size"),
         Column("RECLAIMABLE", "Reclaimable"),
     ];
-    list(&format, &columns, &summary(&usage))
+    let mut rows = summary(&usage);
+    rows.extend((!cache.is_empty()).then(|| cache_summary(&cache)));
+    list(&format, &columns, &rows)
+}
+
+fn cache_summary(records: &[v1::BuildCacheRecord]) -> Value {
+    let unused = || records.iter().filter(|record| !record.in_use);
+    let cache = Kind {
+        name: "Build Cache",
+        total: records.len(),
+        active: records.len() - unused().count(),
+        bytes: records.iter().map(|record| record.size_bytes).sum(),
+        reclaimable: unused().map(|record| record.size_bytes).sum(),
+    };
+    cache.row()
+}
+
+fn cache_details(record: &v1::BuildCacheRecord) -> Value {
+    json!({
+        "ID": shorten(record.id.clone(), false),
+        "CacheType": record.kind,
+        "Description": record.description,
+        "Size": ByteSize(record.size_bytes).decimal(),
+        "CreatedSince": age_text(record.created_ms),
+        "LastUsedSince": age_text(record.last_used_ms),
+        "InUse": record.in_use.to_string(),
+    })
 }
 
 /// One row a kind, as Docker has them.
@@ -153,7 +181,13 @@ fn print_details(details: &Value) -> Outcome {
         Column("NAMES", "Names"),
     ];
     section("\nContainers space usage:\n", "Containers", &containers)?;
+    let cache =
+        [Column("CACHE ID", "ID"), Column("SIZE", "Size"), Column("LAST USED", "LastUsedSince"), Column("DESCRIPTION", "Description")];
     section("\nLocal Volumes space usage:\n", "Volumes", &[Column("VOLUME NAME", "Name"), Column("LINKS", "Links"), Column("SIZE", "Size")])
+        .and_then(|code| match details["BuildCache"].get(0) {
+            Some(_) => section("\nBuild cache usage:\n", "BuildCache", &cache),
+            None => Ok(code),
+        })
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         "all stopped containers",
         "all local networks not used by at least one container",
         if args.all { "all images not used by at least one container" } else { "all dangling images" },
+        "the build cache",
     ];
     if args.volumes {
         what.push("all anonymous volumes not used by at least one container");
@@ -53,6 +54,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     }
     let (filters, now_ms) = (clock::with_absolute_times(&args.filter)?, clock::now_ms());
     let (networks, asked) = (prune::networks(&filters, now_ms)?, prune::images(args.all, &filters, now_ms)?);
+    // No record of the build cache has a label.
+    let cache = asked.labels.is_empty().then_some(v1::PruneBuildCacheRequest { keep_bytes: 0, until_ms: asked.until_ms });
     // The daemon ignores the node in calls to `Volumes` and `HostNetworks`, and would prune its own host.
     let mut node = agent.is_forwarded().then(|| NodePruneClient::new(agent.channel()));
     let (mut reclaimed, code) = remove_ended(filters, agent).await?;
@@ -74,6 +77,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let untagged = pruned.untagged.iter().map(|reference| format!("untagged: {reference}"));
     tell("Images", &untagged.chain(pruned.deleted.iter().map(|id| format!("deleted: {id}"))).collect::<Vec<_>>())?;
     reclaimed += pruned.reclaimed_bytes;
+    if let Some(request) = cache {
+        let pruned = listing::prune_build_cache(agent, request).await?;
+        tell("build cache objects", &pruned.deleted)?;
+        reclaimed += pruned.reclaimed_bytes;
+    }
     line(format!("Total reclaimed space: {}", ByteSize(reclaimed).decimal())).map(|_| code)
 }
 
