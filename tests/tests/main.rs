@@ -5,6 +5,7 @@ mod architecture;
 mod arguments;
 mod authority;
 mod backups;
+mod builds;
 mod closed;
 mod cluster_ports;
 mod combinations;
