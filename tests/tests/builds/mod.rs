@@ -1,6 +1,9 @@
 //! Image builds, with Debian's Buildah and a current one.
 
+mod clients;
+mod command;
 mod daemon;
+mod stacks;
 
 use std::path::PathBuf;
 
