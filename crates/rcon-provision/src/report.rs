@@ -73,6 +73,8 @@ pub struct System {
     pub installed: Option<Installed>,
     /// Whether `rcond.service` starts at boot.
     pub is_enabled: bool,
+    /// Whether its daemon answers on the host itself. A slow connection from outside must not pass for a stopped daemon.
+    pub is_answering: bool,
     /// Whether the user of the login may use the daemon's socket without sudo.
     pub has_access: bool,
     /// Its active firewalls.
@@ -123,6 +125,7 @@ impl System {
             has_apt: is_set("apt"),
             installed,
             is_enabled: is_set("enabled"),
+            is_answering: is_set("answers"),
             has_access: is_set("access"),
             firewalls: report.values("firewall").filter_map(Firewall::parse).collect(),
             certificate: report.values("certificate").flat_map(|line| [line, "\n"]).collect(),

@@ -14,7 +14,7 @@ pub const MAX_PACKAGE_BYTES: u64 = 2 << 30;
 pub const SCRIPT: Duration = Duration::from_secs(3600);
 /// How long a node may take to become ready.
 pub const READY: Duration = Duration::from_secs(120);
-/// How long a cluster may be without a leader before a request fails.
+/// How long a request is repeated, as during an election.
 pub const ELECTION: Duration = Duration::from_secs(30);
 /// Between two attempts.
 pub const RETRY: Duration = Duration::from_millis(200);

@@ -33,13 +33,13 @@ async fn host(session: &Session) -> Result<Host, Failure> {
     let system = System::parse(&output).ok_or_else(no_report)?;
     let certified = CertificateChain::from_pem(&system.certificate).and_then(|chain| chain.identity(SystemTime::now())).ok();
     let certified = certified.map(|identity| Member { cluster: identity.cluster_id, node: identity.node_id, role: identity.role });
-    let answered = if system.installed.is_some() { Some(daemon(&session.agent).await) } else { None };
-    let (daemon, member) = match answered {
-        Some(Ok((daemon, member))) => (Some(daemon), member),
-        Some(Err(failure)) if failure.causes.iter().any(|cause| cause.contains("unrecognized subcommand")) => {
-            return Err(failure.hint("release 4c19c85 has no remote access: install the package on this host by hand"));
-        }
-        _ => (None, None),
+    let (daemon, member) = if system.is_answering {
+        let hint = "check that sudo finds rconctl there. Release 4c19c85 has no remote access: upgrade it by hand";
+        let (daemon, member) =
+            retry(limits::ELECTION, async || daemon(&session.agent).await).await.map_err(|failure| failure.hint(hint))?;
+        (Some(daemon), member)
+    } else {
+        (None, None)
     };
     Ok(Host { name: session.name().to_owned(), login: session.login.clone(), system, daemon, member: member.or(certified) })
 }

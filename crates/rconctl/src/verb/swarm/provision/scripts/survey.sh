@@ -30,6 +30,8 @@ case $status in
         ;;
 esac
 
+flag answers rconctl --host "$socket" version
+
 may_use_socket() {
     [ "$(stat -c %a "$socket")" = 660 ] && id -G "$user" | tr ' ' '\n' | grep -qx "$(stat -c %g "$socket")"
 }
