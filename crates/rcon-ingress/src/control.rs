@@ -30,7 +30,7 @@ pub struct Tables {
     pub certificates: Vec<Certificate>,
     /// The responses to ACME's HTTP-01 challenges, by token.
     pub challenges: BTreeMap<String, String>,
-    /// The thumbprint of the ACME account's key, or empty. With it, every token is answered for a host that has a route with TLS.
+    /// The thumbprint of the ACME account's key, or empty. With it, every token is answered, unless the host has only routes without TLS.
     pub thumbprint: String,
     /// Clients whose forwarding headers are kept.
     pub trusted_proxies: Vec<IpNet>,

@@ -65,8 +65,9 @@ impl Table {
         if let Some(response) = self.source.challenges.get(token) {
             return Some(response.clone());
         }
-        let has_tls = self.hosts.get(host)?.iter().any(|route| route.spec.redirect);
-        (has_tls && !self.source.thumbprint.is_empty()).then(|| format!("{token}.{}", self.source.thumbprint))
+        // An unknown host may have a route that this node has not heard of, because its daemon is down.
+        let is_ours = self.hosts.get(host).is_none_or(|routes| routes.iter().any(|route| route.spec.redirect));
+        (is_ours && !self.source.thumbprint.is_empty()).then(|| format!("{token}.{}", self.source.thumbprint))
     }
 
     pub(crate) fn trusts(&self, peer: IpAddr) -> bool {

@@ -56,6 +56,7 @@ async fn port_80_answers_challenges_and_redirects_unless_a_trusted_proxy_has_end
     site.change(|tables| (tables.challenges, tables.thumbprint) = (challenges, "print".to_owned())).await;
     assert!(site.plain("GET /.well-known/acme-challenge/known", "").await.ends_with("\r\n\r\nanswer"));
     assert!(site.plain("GET /.well-known/acme-challenge/other", "").await.ends_with("\r\n\r\nother.print"));
+    assert!(site.raw("GET /.well-known/acme-challenge/t HTTP/1.0\r\nHost: new.example\r\n\r\n").await.ends_with("\r\n\r\nt.print"));
     // A host without TLS may get its own certificates.
     assert_has(&site.raw("GET /.well-known/acme-challenge/other HTTP/1.0\r\nHost: blog.example\r\n\r\n").await, &[" 503 ", "no task"]);
 
