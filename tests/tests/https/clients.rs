@@ -59,7 +59,7 @@ fn curl_and_h2load_get_redirects_paths_forwarding_headers_and_streamed_bodies_by
     fs::write(&upload, (0..1_000_000_u32).flat_map(u32::to_le_bytes).collect::<Vec<u8>>()).unwrap();
     let routes = format!("--route {SHOP}/cgi-bin:80 --route host=intranet.lan,port=80,tls=none");
     let flags = format!("{routes} --mount type=bind,readonly,src={},dst=/echo", script.display());
-    create(&setup, "cgi", &flags, "sh -c 'install /echo /www/cgi-bin/ && exec httpd -f -h /www'");
+    create(&setup, "cgi", &flags, "sh -c 'cp /echo /www/cgi-bin/ && chmod +x /www/cgi-bin/echo && exec httpd -f -h /www'");
     setup.wait_for_page(&HOSTS, SHOP_URL);
     for host in HOSTS {
         eventually("the longer prefix is served", || {
@@ -128,7 +128,7 @@ fn chromiums_websocket_and_a_grpc_stream_outlive_a_renewal_an_upgrade_and_an_upd
     let Some(setup) = start(|| Cluster::one_manager_with(vec![programs.host(); 2])) else { return };
     setup.point(ETCD, &HOSTS);
     create(&setup, "chat", &format!("--route {SHOP}/chat:80 {}", bind_program(&websocketd)), "/bin/program --port=80 cat");
-    let flags = format!("--route host={ETCD},port=2379,protocol=h2c --tmpfs /data {}", bind_program(&etcd));
+    let flags = format!("--route host={ETCD},port=2379,protocol=h2c {}", bind_program(&etcd));
     let urls = "--listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379";
     create(&setup, "etcd", &flags, &format!("/bin/program --data-dir /data/etcd {urls} --listen-peer-urls http://127.0.0.1:2380"));
     setup.wait_for_page(&HOSTS, SHOP_URL);
