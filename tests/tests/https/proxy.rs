@@ -11,10 +11,11 @@ fn the_proxy_reports_a_taken_port_and_then_serves_unprivileged_with_metrics_and_
     }
     let arguments = ["--metrics-address=127.0.0.1:9324", "--access-log=true"].map(Into::into).into();
     let cluster = Cluster::one_manager_with(vec![HostOptions { daemon: Daemon::Rcond { arguments }, ..HostOptions::default() }]);
+    cluster.import_image("h1");
     let h1 = cluster.rconctl("h1");
     let shell = |script: &str| -> anyhow::Result<String> { Ok(cluster.lab.run("h1", &["sh", "-c", script])?.success()?) };
     let problem = || h1.run(&["route", "ls", "--format", "{{.Error}}"]);
-    h1.line(&format!("run -d --name squatter --network host {IMAGE} httpd -f -h /tmp")).unwrap();
+    h1.line(&format!("run -d --pull never --name squatter --network host {IMAGE} httpd -f -h /tmp")).unwrap();
     eventually("the container has port 80", || shell("curl -sS --noproxy '*' 127.0.0.1"));
 
     h1.line(&format!("service create -d --no-resolve-image --name web --route host=a.test,port=80,tls=none {IMAGE} httpd -f -h /www"))
