@@ -26,6 +26,9 @@ pub fn complete(configuration: &[u8], labels: &BTreeMap<String, String>) -> Resu
     fields.retain(|key, _| !["parent", "container", "container_config"].contains(&key.as_str()));
     let mut config = fields.get("config").and_then(Value::as_object).cloned().unwrap_or_default();
     config.remove("Hostname");
+    if let Some(Value::Object(ports)) = config.get_mut("ExposedPorts") {
+        *ports = ports.keys().flat_map(|ports| single_ports(ports)).map(|port| (port, json!({}))).collect();
+    }
     let mut history = fields.get("history").and_then(Value::as_array).cloned().unwrap_or_default();
     for step in history.iter_mut().filter_map(Value::as_object_mut) {
         if let Some(Value::String(instruction)) = step.get_mut("created_by") {
@@ -46,9 +49,26 @@ pub fn complete(configuration: &[u8], labels: &BTreeMap<String, String>) -> Resu
     Ok(document.to_string().into_bytes())
 }
 
+/// Buildah keeps a range such as `7000-7002/tcp` as one key, which Docker's format does not allow.
+fn single_ports(key: &str) -> Vec<String> {
+    let expanded = || -> Option<Vec<String>> {
+        let (range, protocol) = key.split_once('/')?;
+        let (first, last) = range.split_once('-')?;
+        Some((first.parse::<u16>().ok()?..=last.parse::<u16>().ok()?).map(|port| format!("{port}/{protocol}")).collect())
+    };
+    expanded().filter(|ports| !ports.is_empty()).unwrap_or_else(|| vec![key.to_owned()])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_range_of_exposed_ports_becomes_single_ports() {
+        let written = json!({"config": {"ExposedPorts": {"7000-7001/udp": {}, "80/tcp": {}}}});
+        let completed: Value = serde_json::from_slice(&complete(written.to_string().as_bytes(), &BTreeMap::new()).unwrap()).unwrap();
+        assert_eq!(completed["config"]["ExposedPorts"], json!({"7000/udp": {}, "7001/udp": {}, "80/tcp": {}}));
+    }
 
     #[test]
     fn labels_are_literal_and_only_buildahs_own_fields_go() {

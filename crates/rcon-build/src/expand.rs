@@ -7,6 +7,14 @@ use crate::limits::ARGUMENT_BYTES;
 /// How deeply `${A:-${B:-…}}` may nest.
 const DEPTH: usize = 16;
 
+/// The arguments of an instruction as one line: without the escapes that continue it, and the comments and empty lines within it.
+pub fn join_lines(text: &str, escape: char) -> String {
+    let mut lines = text.lines();
+    let first = lines.next();
+    let rest = lines.filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+    first.into_iter().chain(rest).map(|line| line.trim_end().strip_suffix(escape).unwrap_or(line)).collect()
+}
+
 /// Splits at white space outside quotes. The words keep their quotes and escapes.
 pub fn words(text: &str, escape: char) -> Vec<&str> {
     let (mut quote, mut is_escaped) = (None, false);

@@ -7,13 +7,16 @@ use std::{
     ops::Range,
 };
 
-use parse_dockerfile::{Flag, FromInstruction, Instruction, JsonOrStringArray, RunInstruction, Source, Stage, UnescapedString};
+use parse_dockerfile::{
+    CmdInstruction, Command, EntrypointInstruction, Flag, FromInstruction, Instruction, JsonOrStringArray, RunInstruction, Source, Stage,
+    UnescapedString,
+};
 use rcon_proto::v1;
 use rcon_types::Failure;
 
 use crate::{
     Version, cache_key,
-    expand::{expand, words},
+    expand::{expand, join_lines, words},
     invalid,
     limits::{STAGES, VARIABLES},
     platform,
@@ -64,12 +67,14 @@ enum Origin {
     Image(BaseImage),
 }
 
-/// The `ARG` variables that an instruction sees.
+/// The `ARG` variables and the shell that an instruction sees.
 #[derive(Debug, Clone, Default)]
 struct Scope {
     values: BTreeMap<String, String>,
     /// A hash of all that each value was made from. Unlike the value, it does not depend on what we can expand.
     keys: BTreeMap<String, String>,
+    /// The words of the last `SHELL`; empty without one.
+    shell: Vec<String>,
 }
 
 struct Reader<'text, 'a> {
@@ -173,6 +178,15 @@ impl Reader<'_, '_> {
                     self.plan.has_run = true;
                     image.into_iter().for_each(|image| self.plan.images[image].is_run = true);
                     self.read_run(run, &scope, index)?;
+                }
+                Instruction::Shell(shell) => scope.shell = shell.arguments.iter().map(|word| word.value.to_string()).collect(),
+                // Buildah would run these with /bin/sh.
+                Instruction::Cmd(CmdInstruction { arguments: Command::Shell(line), .. })
+                | Instruction::Entrypoint(EntrypointInstruction { arguments: Command::Shell(line), .. })
+                    if !scope.shell.is_empty() && !line.value.is_empty() =>
+                {
+                    let command: Vec<String> = scope.shell.iter().cloned().chain([join_lines(line.value, self.escape)]).collect();
+                    self.plan.edits.push((line.span.clone(), Edit::Text(serde_json::Value::from(command).to_string())));
                 }
                 other => {
                     let Some(span) = expanded_arguments(other, &self.plan.text) else { continue };

@@ -66,6 +66,14 @@ fn a_bind_mount_has_the_digest_of_its_files_for_an_old_buildah() {
 }
 
 #[test]
+fn commands_in_shell_form_use_the_last_shell_instruction() {
+    let start = "FROM scratch AS a\nCMD early\nSHELL [\"bash\", \"-c\"]\nCMD [\"exec\"]\nFROM a\n";
+    let text = format!("{start}CMD echo \"$A\" \\\n# comment\n  b\nENTRYPOINT c\n");
+    let expected = [start, r#"CMD ["bash","-c","echo \"$A\"   b"]"#, "\n", r#"ENTRYPOINT ["bash","-c","c"]"#, "\n"].concat();
+    assert_eq!(rendered(&text, &head(&[]), NEW, ""), expected);
+}
+
+#[test]
 fn what_cannot_be_built_is_refused_with_the_reason() {
     for (text, target, reason) in [
         ("FROM a\nCOPYY a b", "", "line 2"),

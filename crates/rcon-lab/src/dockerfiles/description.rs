@@ -72,7 +72,9 @@ impl Description {
                 labels.retain(|name, _| !name.starts_with(COMPOSE_LABELS));
             }
             let text = value.to_string();
-            if !NOT_COMPARED.contains(&key) && !["null", "false", "\"\"", "[]", "{}"].contains(&text.as_str()) {
+            // BuildKit and Buildah write the default that the classic builder leaves out.
+            let is_default = (key, text.as_str()) == ("WorkingDir", "\"/\"");
+            if !NOT_COMPARED.contains(&key) && !is_default && !["null", "false", "\"\"", "[]", "{}"].contains(&text.as_str()) {
                 self.facts.insert(key.to_owned(), text);
             }
         }
