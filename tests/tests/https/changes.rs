@@ -25,7 +25,7 @@ fn no_request_fails_through_an_upgrade_an_update_rollbacks_a_drain_and_a_renewal
     let Some(programs) = machine_can().then(Programs::tested) else { return };
     let Some(setup) = Setup::start(|| Cluster::one_manager_with(vec![programs.host(); 3])) else { return };
     let h1 = setup.cluster.rconctl("h1");
-    setup.point(SHOP, &HOSTS);
+    setup.point(SHOP, &["h1"]);
     setup.enable_acme();
     setup.import_nginx();
     // Two tasks on three nodes: one proxy has no local task.

@@ -41,7 +41,7 @@ fn create(setup: &Setup, name: &str, flags: &str, command: &str) {
 
 fn start(create: impl FnOnce() -> Cluster) -> Option<Setup> {
     let setup = Setup::start(create)?;
-    setup.point(SHOP, &HOSTS);
+    setup.point(SHOP, &["h1"]);
     setup.enable_acme();
     setup.import_nginx();
     setup.cluster.import_image("h2");
@@ -126,7 +126,7 @@ fn chromiums_websocket_and_a_grpc_stream_outlive_a_renewal_an_upgrade_and_an_upd
     let [Some(certutil), Some(websocketd), Some(etcd), Some(grpcurl)] = tools else { return };
     let Some(programs) = (Browser::is_installed() && machine_can()).then(Programs::tested) else { return };
     let Some(setup) = start(|| Cluster::one_manager_with(vec![programs.host(); 2])) else { return };
-    setup.point(ETCD, &HOSTS);
+    setup.point(ETCD, &["h1"]);
     create(&setup, "chat", &format!("--route {SHOP}/chat:80 {}", bind_program(&websocketd)), "/bin/program --port=80 cat");
     let flags = format!("--route host={ETCD},port=2379,protocol=h2c {}", bind_program(&etcd));
     let urls = "--listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379";

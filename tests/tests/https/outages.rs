@@ -72,7 +72,7 @@ fn one_certificate_lasts_through_a_killed_proxy_a_reboot_without_managers_and_th
     const HOSTS: [&str; 2] = ["h1", "h2"];
     let Some(setup) = Setup::start(|| Cluster::one_manager(2)) else { return };
     let (lab, h1) = (&setup.cluster.lab, setup.cluster.rconctl("h1"));
-    setup.point(SHOP, &HOSTS);
+    setup.point(SHOP, &["h1"]);
     setup.enable_acme();
     setup.import_nginx();
     assert!(HOSTS.iter().all(|host| setup.proxies(host).is_empty()), "a proxy runs without a route");
