@@ -96,7 +96,8 @@ impl Exchange {
             (None, true) => Hop::Http2,
             (None, false) => Hop::Http1,
         };
-        let stall = (!head::is_grpc(&head)).then(|| self.peer.proxy.scaled(limits::STALL));
+        let may_pause = hop == Hop::Http2 && head::is_grpc(&head);
+        let stall = (!may_pause).then(|| self.peer.proxy.scaled(limits::STALL));
         headers::for_backend(&mut head.headers, origin, &authority, hop, framing.has_body);
         (head.uri, head.version) = if hop == Hop::Http2 {
             let uri = Uri::builder().scheme("http").authority(authority.as_bytes()).path_and_query(target).build();

@@ -40,8 +40,10 @@ async fn a_client_that_stops_in_its_handshake_head_or_body_is_dropped() {
     assert_eq!(site.raw("").await, "");
     assert_eq!(site.raw("GET / HTTP/1.1\r\nHost: shop.example\r\n").await, "");
     assert_has(&site.plain("POST /", "Content-Length: 5\r\n").await, &["HTTP/1.1 408"]);
+    // The route is not one for gRPC.
+    assert_has(&site.plain("POST /", "Content-Type: application/grpc\r\nContent-Length: 5\r\n").await, &["HTTP/1.1 408"]);
     eventually(async || site.status().await.connections == 0).await;
-    assert_eq!(site.status().await.refusals, [("slow_client".to_owned(), 4)].into());
+    assert_eq!(site.status().await.refusals, [("slow_client".to_owned(), 5)].into());
 }
 
 #[tokio::test]
