@@ -56,8 +56,11 @@ pub(super) fn create(
 /// Writes a certificate with a new chain. Its secret gets a new version, which updates the services that mount it.
 pub(crate) fn store(state: &State, mut certificate: v1::Certificate, pem: &str, new_id: SecretId, now_ms: u64) -> Result<Change, Failure> {
     let old = state.certificate(&certificate.name).and_then(secret_id).and_then(|id| state.secret(id));
+    let is_automatic = certificate.source() == CertificateSource::Acme;
+    let renewed = state.certificate(&certificate.name).and_then(secret_id).filter(|_| is_automatic);
     let request = v1::PutSecretRequest {
         name: old.map_or_else(|| secret_name(state, &certificate.name, new_id), |old| old.name.clone()),
+        skip_services: renewed.map(|id| paused_services(state, id)).unwrap_or_default(),
         data: Some(pem.to_owned().into()),
         labels: BTreeMap::from([(SECRET_LABEL.to_owned(), certificate.name.clone())]),
         ..v1::PutSecretRequest::default()
@@ -65,6 +68,20 @@ pub(crate) fn store(state: &State, mut certificate: v1::Certificate, pem: &str, 
     let decision = put::decide(state, &request, new_id, now_ms)?;
     certificate.issued.get_or_insert_default().secret_id = convert::id_bytes(decision.id);
     Ok(Change::new(decision.op.map(Op::PutSecret).into_iter().chain([Op::PutCertificate(certificate)]).collect()))
+}
+
+/// The services with a secret whose update has paused while older tasks still serve. A new version would continue that update, and so
+/// replace tasks that work with ones that failed, at a time when nobody is watching.
+fn paused_services(state: &State, secret: SecretId) -> Vec<String> {
+    let mut names = Vec::new();
+    for (id, service) in state.services_of_secret(secret) {
+        let update = service.status.as_ref().and_then(|status| status.update.as_ref());
+        let is_paused = update.is_some_and(|update| matches!(update.state(), v1::UpdateState::Paused | v1::UpdateState::RollbackPaused));
+        if is_paused && state.tasks_of_service(id).any(|(_, task)| task.is_serving() && !rcon_planner::is_current(state, service, task)) {
+            names.extend(service.spec.as_ref().map(|spec| spec.name.clone()));
+        }
+    }
+    names
 }
 
 pub(super) fn renew(state: &State, name: &str, now_ms: u64) -> Result<Option<Change>, Failure> {

@@ -4,8 +4,8 @@ use rcon_proto::{
     routes::DEFAULT_ACME_DIRECTORY,
     v1::{self, CertificateProblemKind as Kind, CertificateState, op::Op},
 };
-use rcon_state::State;
-use rcon_types::{FailureKind, ServiceId};
+use rcon_state::{State, limits::MAX_CERTIFICATES};
+use rcon_types::{FailureKind, Role, ServiceId};
 
 use super::{changes, views::Views};
 use crate::{
@@ -128,4 +128,54 @@ fn neither_renew_nor_rm_gets_around_the_budget_of_duplicates() {
     assert_eq!((Views::of(&fixture.state, NOW_MS).list().len(), fixture.state.secrets().count()), (0, 0));
     add_routes(&mut fixture, &["a.test"]);
     assert_eq!([6, 7].map(|days| status(&fixture, "a.test", days).2), [Some(Kind::RateLimited), None]);
+}
+
+#[test]
+fn a_renewal_does_not_continue_a_paused_update_and_a_service_with_an_earlier_chain_is_shown() {
+    let mut fixture = Fixture::new();
+    set_acme(&mut fixture, "https://ca.test");
+    add_routes(&mut fixture, &["a.test"]);
+    issue(&mut fixture, "a.test", "https://ca.test");
+    let (id, mut spec) = (changes::secret_id(fixture.state.certificate("a.test").unwrap()).unwrap(), service_spec("mail", &[], None));
+    spec.task.as_mut().unwrap().secrets =
+        vec![v1::SecretReference { secret_id: id.to_bytes().to_vec().into(), data_version: 1, ..Default::default() }];
+    let (node, service) = (fixture.add_node(2, Role::Worker), fixture.create_service(spec.clone()));
+    let task = fixture.run_task(service, 1, node);
+    let update = |fixture: &mut Fixture, change: v1::ServiceChange, spec: Option<v1::ServiceSpec>, state: v1::UpdateState| {
+        let (service_id, spec_version) = (service.to_bytes().to_vec().into(), fixture.state.service(service).unwrap().spec_version);
+        let status = Some(v1::ServiceStatus { update: Some(v1::UpdateStatus { state: state.into(), ..Default::default() }), job: None });
+        let update = v1::UpdateService { service_id, spec_version, change: change.into(), spec, status, ..Default::default() };
+        fixture.apply(vec![Op::UpdateService(update)]);
+    };
+    let seen = |fixture: &Fixture| {
+        let mounted = fixture.state.service(service).unwrap().spec.as_ref().unwrap().secrets()[0].data_version;
+        (mounted, status(fixture, "a.test", 0).2)
+    };
+    spec.task.as_mut().unwrap().container.as_mut().unwrap().image = "broken".to_owned();
+    update(&mut fixture, v1::ServiceChange::Update, Some(spec), v1::UpdateState::Paused);
+    assert_eq!(seen(&fixture), (1, None));
+    issue(&mut fixture, "a.test", "https://ca.test");
+    assert_eq!(seen(&fixture), (1, Some(Kind::Expiry)));
+
+    // `certificate renew` takes any problem for the failure of its order. Without an older task, there is nothing to lose.
+    fixture.apply(changes::renew(&fixture.state, "a.test", NOW_MS).unwrap().unwrap().ops);
+    assert_eq!(seen(&fixture), (1, None));
+    fixture.stop_task(task);
+    issue(&mut fixture, "a.test", "https://ca.test");
+    assert_eq!(seen(&fixture), (3, None));
+    update(&mut fixture, v1::ServiceChange::Rollback, None, v1::UpdateState::RollbackStarted);
+    assert_eq!(seen(&fixture), (1, Some(Kind::Expiry)));
+}
+
+#[test]
+fn a_route_says_when_there_is_no_room_for_its_certificate() {
+    let mut fixture = Fixture::new();
+    set_acme(&mut fixture, "https://ca.test");
+    add_routes(&mut fixture, &["a.test", "n0.test"]);
+    let put = |number: usize| Op::PutCertificate(v1::Certificate { name: format!("n{number}.test"), ..Default::default() });
+    for ops in (0..MAX_CERTIFICATES).map(put).collect::<Vec<_>>().chunks(500) {
+        assert_eq!(status(&fixture, "a.test", 0).2, None);
+        fixture.apply(ops.to_vec());
+    }
+    assert_eq!(["a.test", "n0.test"].map(|host| status(&fixture, host, 0).2), [Some(Kind::Other), None]);
 }

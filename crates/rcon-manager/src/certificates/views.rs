@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rcon_acme::{limits::EXPIRY_WARNING_MS, schedule};
 use rcon_compat::text::time_text;
 use rcon_proto::v1::{self, CertificateProblem, CertificateProblemKind as Kind, CertificateSource, CertificateState};
-use rcon_state::State;
+use rcon_state::{State, limits::MAX_CERTIFICATES};
 use rcon_types::{Failure, FailureKind};
 
 use super::changes::secret_id;
@@ -18,6 +18,8 @@ pub(crate) struct Views<'a> {
     routes: BTreeMap<&'a str, Vec<&'a str>>,
     /// Set while no new order may start.
     pub account_budget: Option<schedule::Hold>,
+    /// Whether the state has no room for another certificate, nor for its problem.
+    is_full: bool,
 }
 
 /// The cluster's settings, once `--acme-email` allows orders.
@@ -41,7 +43,8 @@ impl<'a> Views<'a> {
             }
         }
         let budget = |settings: &v1::IngressSettings| schedule::spent_account_budget(state.certificates(), settings.directory(), now_ms);
-        Self { state, now_ms, routes, account_budget: acme_settings(state).and_then(budget) }
+        let is_full = state.certificates().count() >= MAX_CERTIFICATES;
+        Self { state, now_ms, routes, account_budget: acme_settings(state).and_then(budget), is_full }
     }
 
     /// The hosts whose certificates come from the CA.
@@ -125,7 +128,7 @@ impl<'a> Views<'a> {
         let (problem, retry_at_ms) = if !is_users(stored) && self.routes.contains_key(name) {
             self.order_problem(stored).unzip()
         } else {
-            (self.expiry_problem(stored), None)
+            (self.expiry_problem(stored).or_else(|| self.mount_problem(stored)), None)
         };
         let state = match &stored.issued {
             Some(issued) if issued.not_after_ms > self.now_ms => CertificateState::Valid,
@@ -149,13 +152,29 @@ impl<'a> Views<'a> {
         let account = self.state.acme_account().filter(|account| account.settings == hash);
         let of_account = account.and_then(|account| Some((account.problem.clone()?, account.retry_at_ms)));
         if !schedule::is_due(stored, settings, self.now_ms) {
-            return of_account;
+            return of_account.or_else(|| Some((self.mount_problem(stored)?, 0)));
+        }
+        if self.is_full && stored.version == 0 {
+            let message = format!("no certificate is ordered, as a cluster keeps at most {MAX_CERTIFICATES}");
+            return Some((CertificateProblem::new(Kind::Other, message, "remove unused ones with `rconctl certificate rm`"), 0));
         }
         let hold = schedule::hold(stored, settings, self.now_ms).or_else(|| self.account_budget.clone().filter(|_| stored.order.is_none()));
         let (budget, until_ms) = hold.map_or((None, 0), |hold| (hold.budget, hold.until_ms));
         // The cause of the failures says more than the budget that they have spent.
         let own = stored.problem.clone().filter(|_| stored.settings == hash).or(budget);
         own.map(|problem| (problem, until_ms)).or(of_account)
+    }
+
+    /// For a service that has kept an earlier chain, after a rollback or with a paused update. It may expire before the next renewal.
+    fn mount_problem(&self, stored: &v1::Certificate) -> Option<CertificateProblem> {
+        let (id, current) = (secret_id(stored)?, stored.issued.as_ref()?.data_version);
+        let (service, used) = self.state.services_of_secret(id).find_map(|(_, service)| {
+            let spec = service.spec.as_ref()?;
+            Some((&spec.name, spec.secrets().iter().find(|used| used.id() == Some(id) && used.data_version != current)?))
+        })?;
+        let message = format!("service `{service}` mounts an earlier version of certificate `{}`, which may expire", stored.name);
+        let hint = format!("add the secret again with `rconctl service update --secret-add {}`, and its earlier options", used.name);
+        Some(CertificateProblem::new(Kind::Expiry, message, hint))
     }
 
     /// For one that is in use and that nobody renews.
