@@ -15,5 +15,5 @@ fuzz_target!(|text: &str| {
     text.as_bytes().chunks(7).for_each(|piece| drop(output.push(piece)));
     output.finish();
     let _ = output.failure("ended", version);
-    let _ = rcon_build::configuration::complete(text.as_bytes(), &Default::default());
+    let _ = rcon_build::configuration::complete(text.as_bytes(), &Default::default(), None);
 });

@@ -132,6 +132,8 @@ impl Paths {
         let mut call = Call { arguments: Vec::new(), files: vec![("Dockerfile".to_owned(), build.dockerfile.into())] };
         let fixed = "build --layers --format=docker --pull=never --force-rm --isolation=oci --identity-label=false --http-proxy=false";
         call.arguments.extend(fixed.split(' ').map(str::to_owned).chain([self.policy()]));
+        // It warns of each `ARG` without a value.
+        call.option("log-level", ["error"]);
         call.option("default-mounts-file", [self.file("empty")]);
         // The client has applied `.dockerignore`.
         call.option("ignorefile", [self.file("empty")]);

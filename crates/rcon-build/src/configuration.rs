@@ -16,14 +16,23 @@ pub fn triggers(configuration: &[u8]) -> Vec<String> {
 
 /// Completes a configuration. The same input gives the same bytes, and so the same image id.
 ///
-/// Labels are set here, because some releases of Buildah expand variables in the values of `--label`.
+/// Labels are set here, because some releases of Buildah expand variables in the values of `--label`. `platform` is
+/// [`crate::Plan::scratch_platform`].
 ///
 /// # Errors
 /// When it is not a JSON object.
-pub fn complete(configuration: &[u8], labels: &BTreeMap<String, String>) -> Result<Vec<u8>, Failure> {
+pub fn complete(configuration: &[u8], labels: &BTreeMap<String, String>, platform: Option<&str>) -> Result<Vec<u8>, Failure> {
     let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(configuration)
         .map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("Buildah wrote a malformed image configuration"))?;
     fields.retain(|key, _| !["parent", "container", "container_config"].contains(&key.as_str()));
+    if let Some(platform) = platform {
+        fields.remove("variant");
+        fields.extend(["os", "architecture", "variant"].map(str::to_owned).into_iter().zip(platform.split('/').map(Value::from)));
+    }
+    // Buildah leaves the list out if no step has added a file.
+    if let Some(rootfs) = fields.get_mut("rootfs").and_then(Value::as_object_mut).filter(|rootfs| !rootfs.contains_key("diff_ids")) {
+        rootfs.insert("diff_ids".to_owned(), json!([]));
+    }
     let mut config = fields.get("config").and_then(Value::as_object).cloned().unwrap_or_default();
     config.remove("Hostname");
     if let Some(Value::Object(ports)) = config.get_mut("ExposedPorts") {
@@ -66,7 +75,7 @@ mod tests {
     #[test]
     fn a_range_of_exposed_ports_becomes_single_ports() {
         let written = json!({"config": {"ExposedPorts": {"7000-7001/udp": {}, "80/tcp": {}}}});
-        let completed: Value = serde_json::from_slice(&complete(written.to_string().as_bytes(), &BTreeMap::new()).unwrap()).unwrap();
+        let completed: Value = serde_json::from_slice(&complete(written.to_string().as_bytes(), &BTreeMap::new(), None).unwrap()).unwrap();
         assert_eq!(completed["config"]["ExposedPorts"], json!({"7000/udp": {}, "7001/udp": {}, "80/tcp": {}}));
     }
 
@@ -78,13 +87,21 @@ mod tests {
             "config": {"Hostname": "3", "Healthcheck": {"Test": ["NONE"]}, "Labels": {"a": "1", "b": "1"}},
             "history": [{"comment": "Imported"}, {"created_by": instruction, "comment": "FROM c2a1"}],
         });
-        let completed = complete(written.to_string().as_bytes(), &[("b".to_owned(), "$apr1$x".to_owned())].into()).unwrap();
+        let completed = complete(written.to_string().as_bytes(), &[("b".to_owned(), "$apr1$x".to_owned())].into(), None).unwrap();
         let expected = json!({
             "created": "then",
             "config": {"Healthcheck": {"Test": ["NONE"]}, "Labels": {"a": "1", "b": "$apr1$x"}},
             "history": [{"comment": "Imported"}, {"created_by": "ENV B=$A"}, {"created": "then", "created_by": "LABEL b=$apr1$x", "empty_layer": true}],
         });
         assert_eq!(serde_json::from_slice::<Value>(&completed).unwrap(), expected);
-        assert_eq!(complete(&completed, &BTreeMap::new()).unwrap(), completed);
+        assert_eq!(complete(&completed, &BTreeMap::new(), None).unwrap(), completed);
+    }
+
+    #[test]
+    fn an_empty_image_gets_its_platform_and_a_list_of_layers() {
+        let written = br#"{"architecture": "arm", "variant": "v7", "rootfs": {"type": "layers"}}"#;
+        let completed: Value = serde_json::from_slice(&complete(written, &BTreeMap::new(), Some("linux/amd64")).unwrap()).unwrap();
+        assert!(completed["architecture"] == "amd64" && completed["variant"].is_null(), "{completed}");
+        assert_eq!(completed["rootfs"]["diff_ids"], json!([]));
     }
 }

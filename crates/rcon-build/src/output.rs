@@ -11,6 +11,8 @@ use crate::{Version, cache_key};
 const STEP: &str = "STEP ";
 const CACHED: &str = "--> Using cache ";
 const ERROR: &str = "Error: ";
+/// What Buildah prints for a step that SIGKILL has ended. It then reports exit status 1.
+const KILLED: &str = "container exited on killed\n";
 /// Buildah 1.28 passes these to itself with `--platform`, and then warns of them.
 const OWN_WARNING: &str = "[Warning] one or more build args were not consumed: [TARGET";
 /// The longest line that is held, and the most cache hits that are remembered.
@@ -31,6 +33,7 @@ pub struct Output {
     step: Option<String>,
     /// What followed `Error: ` in the last line that had it.
     error: Option<String>,
+    is_killed: bool,
     cache_hits: BTreeSet<String>,
 }
 
@@ -72,6 +75,8 @@ impl Output {
             (self.step, self.error) = (Some(self.for_user(step.trim_end())), None);
         } else if let Some((_, error)) = text.split_once(ERROR) {
             self.error = Some(self.for_user(error.trim_end()));
+        } else if text.ends_with(KILLED) {
+            self.is_killed = true;
         } else if let Some(id) = text.strip_prefix(CACHED).filter(|_| self.cache_hits.len() < CACHE_HITS) {
             self.cache_hits.insert(id.trim().chars().take(64).collect());
         }
@@ -93,6 +98,7 @@ impl Output {
         let error = self.error.as_deref().unwrap_or(status);
         let reason = error.strip_prefix("building at STEP \"").and_then(|rest| rest.rsplit_once("while running runtime: "));
         let reason = match reason {
+            Some(_) if self.is_killed => "the command was killed, perhaps for lack of memory".to_owned(),
             Some((_, status)) => format!("the command failed with {status}"),
             None if error.starts_with("building at STEP \"") => error.split_once("\": ").map_or(error, |parts| parts.1).to_owned(),
             None => error.to_owned(),
@@ -170,6 +176,10 @@ mod tests {
                 "the build failed at step 2/2, `COPY --link a /`: checking \".\": no (hint)",
             ),
             ("Error: earlier\nSTEP 1/1: FROM c2a1\n", "the build failed at step 1/1, `FROM busybox`: signal: 9"),
+            (
+                "STEP 2/2: RUN x\ncontainer exited on killed\nError: building at STEP \"RUN x\": while running runtime: exit status 1\n",
+                "the build failed at step 2/2, `RUN x`: the command was killed, perhaps for lack of memory",
+            ),
             ("Error: no storage\n", "the build failed: no storage"),
         ] {
             assert_eq!(failure(printed), expected);

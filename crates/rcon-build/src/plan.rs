@@ -44,6 +44,10 @@ pub struct Plan {
     pub has_run: bool,
     /// For each `RUN` step whose cache key must have the content of files: their paths in the context.
     pub mounted: Vec<Vec<String>>,
+    /// The predefined variables, such as `TARGETARCH`, that the Dockerfile declares. Buildah 1.28 does not set them by itself.
+    pub predefined: BTreeMap<String, String>,
+    /// The platform of the result if no base image gives it one. Buildah's cache of steps on `scratch` does not tell platforms apart.
+    pub scratch_platform: Option<String>,
     /// For the user.
     pub warnings: Vec<String>,
     text: String,
@@ -79,6 +83,8 @@ struct Scope {
 
 struct Reader<'text, 'a> {
     head: &'a v1::BuildHead,
+    /// The requested platform, else the node's.
+    platform: &'a str,
     version: Version,
     escape: char,
     stages: Vec<Stage<'text, 'a>>,
@@ -102,6 +108,7 @@ impl Plan {
         }
         let mut reader = Reader {
             head,
+            platform: if head.platform.is_empty() { host } else { &head.platform },
             version,
             escape: file.parser_directives.escape.as_ref().map_or('\\', |escape| escape.value.value),
             stages: file.stages().collect(),
@@ -116,8 +123,11 @@ impl Plan {
             reader.plan.warnings.push(format!("the frontend `{}` is not run: Buildah reads the Dockerfile itself", syntax.value.value));
         }
         let mut globals = Scope::default();
-        for (name, value) in platform::variables(host, if head.platform.is_empty() { host } else { &head.platform }) {
+        for (name, value) in platform::variables(host, reader.platform) {
             let value = head.build_args.get(&name).unwrap_or(&value);
+            if file.instructions.iter().any(|instruction| declares_without_default(instruction, &name)) {
+                reader.plan.predefined.insert(name.clone(), value.clone());
+            }
             globals.keys.insert(name.clone(), cache_key::hash([value.as_str()]));
             globals.values.insert(name, value.clone());
         }
@@ -156,6 +166,11 @@ impl Reader<'_, '_> {
             self.plan.target = self.stage_name(target);
         }
         self.read_stage(target)?;
+        if self.read[&target].0.is_none() {
+            let named = values(&self.stages[target].from.options, "platform").last();
+            let named = named.map(|word| self.expand(&word.value, &self.globals)).transpose()?;
+            self.plan.scratch_platform = Some(named.filter(|name| name.contains('/')).unwrap_or_else(|| self.platform.to_owned()));
+        }
         for (_, stage) in self.stages.iter().enumerate().filter(|(index, _)| !self.read.contains_key(index)) {
             // Buildah skips it. Should it not, it still needs no image.
             self.plan.edits.push((stage.from.image.span.clone(), Edit::Text("scratch".to_owned())));
@@ -372,6 +387,10 @@ fn expanded_arguments(instruction: &Instruction<'_>, text: &str) -> Option<Range
         },
         _ => None,
     }
+}
+
+fn declares_without_default(instruction: &Instruction<'_>, name: &str) -> bool {
+    matches!(instruction, Instruction::Arg(declaration) if declaration.arguments.value.split_whitespace().any(|word| word == name))
 }
 
 fn has_here_document(instruction: &Instruction<'_>) -> bool {

@@ -127,6 +127,16 @@ fn rebuild(buildah: Buildah) {
     let config = &site.cluster.rconctl("h1").object(&["image", "inspect", "app"]).unwrap()["Config"];
     assert!(config["Healthcheck"]["Test"][1] == "true" && config["Labels"]["auth"] == "$V" && config["User"] == "1", "{config}");
 
+    // An image without layers, whose first step is cached for another platform.
+    site.write("Dockerfile", "FROM scratch\nLABEL a=b\nARG TARGETARCH\nENV A=$TARGETARCH");
+    for flags in ["--platform linux/s390x", ""] {
+        site.sh(&format!("rconctl build -t empty {flags} .")).unwrap();
+        let image = site.cluster.rconctl("h1").object(&["image", "inspect", "empty"]).unwrap();
+        let architecture = image["Architecture"].as_str().unwrap();
+        assert_eq!(architecture == "s390x", !flags.is_empty());
+        assert!(image["Config"]["Env"].as_array().unwrap().contains(&format!("A={architecture}").into()), "{image}");
+    }
+
     site.steps("RUN printf 'half a line'; exit 3");
     let failure = site.fail("");
     assert!(failure.contains(&format!("STEP 1/2: FROM {IMAGE}\n")), "{failure}");

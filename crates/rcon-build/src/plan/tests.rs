@@ -74,6 +74,16 @@ fn commands_in_shell_form_use_the_last_shell_instruction() {
 }
 
 #[test]
+fn the_platform_is_passed_to_the_variables_that_are_declared_and_to_a_result_on_scratch() {
+    let plan = |text: &str| Plan::new(text, &head(&[]), "linux/amd64", OLD).unwrap();
+    let on_scratch = plan("FROM scratch\nARG TARGETARCH TARGETOS=plan9");
+    assert_eq!(on_scratch.predefined, BTreeMap::from([("TARGETARCH".to_owned(), "amd64".to_owned())]));
+    assert_eq!(on_scratch.scratch_platform.as_deref(), Some("linux/amd64"));
+    assert_eq!(plan("FROM --platform=linux/arm/v7 scratch").scratch_platform.as_deref(), Some("linux/arm/v7"));
+    assert_eq!(plan("FROM a AS b\nFROM b").scratch_platform, None);
+}
+
+#[test]
 fn what_cannot_be_built_is_refused_with_the_reason() {
     for (text, target, reason) in [
         ("FROM a\nCOPYY a b", "", "line 2"),

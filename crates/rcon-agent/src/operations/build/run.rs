@@ -59,6 +59,7 @@ impl Run {
 
     async fn build(&mut self) -> Result<v1::BuildDone, Failure> {
         self.warn(&self.plan.warnings).await?;
+        self.head.build_args.extend(self.plan.predefined.clone());
         let content = Arc::new(BuildContent::new(self.workspace.engine().images()));
         let sandbox = Sandbox { buildah: self.buildah.clone(), workspace: self.workspace.clone() };
         let provider = Bases { shared: &self.builds.0, head: &self.head, content: &content, sandbox: &sandbox, client: &self.client };
@@ -138,11 +139,12 @@ impl Run {
     async fn store(&self, sandbox: &Sandbox, content: Arc<BuildContent>, built: Digest, is_a_base: bool) -> Result<Arc<Image>, Failure> {
         let (storage, labels, layout, held) =
             (self.workspace.storage().clone(), self.head.labels.clone(), sandbox.layout(), content.clone());
+        let platform = self.plan.scratch_platform.clone();
         let (id, is_incomplete) = blocking(move || {
             let mut bytes = storage.configuration(&built)?;
             // A Dockerfile of one `FROM` gives that image itself, as in Docker.
             if !is_a_base || !labels.is_empty() {
-                bytes = configuration::complete(&bytes, &labels)?;
+                bytes = configuration::complete(&bytes, &labels, platform.as_deref())?;
             }
             held.begin_result(&bytes, &layout).map_err(|error| error.failure())
         })
