@@ -340,6 +340,7 @@ fn leaked(name: &str) -> &'static str {
         "control_port",
         "managers_v4",
         "managers_v6",
+        "route_ports",
     ];
     ours.into_iter().chain(bridge_rules::SETS).find(|known| *known == name).expect("a set that the model knows")
 }
