@@ -10,10 +10,10 @@ use crate::record::FABRIC;
 use crate::{Lab, LabError, wait};
 
 const HEY: &str = "/usr/bin/hey";
-/// For each URL: 40 requests a second, each on a new connection, for five minutes at most.
-const OPTIONS: &str = "-c 2 -q 20 -t 10 -z 5m -disable-keepalive";
+/// For each URL: 40 requests a second, each on a new connection, for half an hour at most.
+const OPTIONS: &str = "-c 2 -q 20 -t 10 -z 30m -disable-keepalive";
 /// The same on two connections that stay open. Neither clients nor proxies repeat a POST that was sent, so no failure is hidden.
-const KEEP_ALIVE_OPTIONS: &str = "-c 2 -q 20 -t 10 -z 5m -m POST";
+const KEEP_ALIVE_OPTIONS: &str = "-c 2 -q 20 -t 10 -z 30m -m POST";
 /// Requests for each URL that are sent after the start and before the end, so that the load covers what happens between.
 const MARGIN: u64 = 10;
 /// How long those may take.

@@ -8,8 +8,8 @@ use rcon_tests::{Debian, Laptop, commands, eventually_within, machine_can, older
 
 use super::{REPOSITORY, import_image, package};
 
-/// A command copies and installs packages on all hosts.
-const DEADLINE: Duration = Duration::from_secs(600);
+/// A command copies and installs a debug build on three hosts in turn, which takes minutes on a starved machine.
+const DEADLINE: Duration = Duration::from_secs(1500);
 const ALL: &str = "root@10.99.0.11 root@10.99.0.12 root@10.99.0.13";
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const PASSWORD: &str = "it is $ecret";
