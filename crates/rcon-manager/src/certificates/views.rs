@@ -27,7 +27,7 @@ pub(crate) fn acme_settings(state: &State) -> Option<&v1::IngressSettings> {
     state.cluster()?.ingress.as_ref().filter(|settings| !settings.acme_email.is_empty())
 }
 
-pub(super) fn no_email() -> CertificateProblem {
+pub(crate) fn no_email() -> CertificateProblem {
     let hint = "run `rconctl swarm update --acme-email ADDRESS`, which accepts the CA's terms, or `rconctl certificate create`";
     CertificateProblem::new(Kind::NoEmail, "no certificate is ordered without --acme-email", hint)
 }

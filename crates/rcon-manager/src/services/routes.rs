@@ -9,6 +9,8 @@ use rcon_proto::{convert, v1};
 use rcon_state::State;
 use rcon_types::ServiceId;
 
+use crate::certificates::views::{acme_settings, no_email};
+
 /// A message and its remedy.
 type Problem = (String, String);
 
@@ -38,8 +40,15 @@ pub(super) fn warnings(state: &State, id: ServiceId) -> Vec<String> {
     if state.service(id).is_none_or(|service| service.mesh_routes.is_empty()) {
         return Vec::new();
     }
-    let problems = [ingress_problem(state), Backends::of(state, id).on_older_node(), proxy_problem(state)];
+    let problems = [ingress_problem(state), Backends::of(state, id).on_older_node(), proxy_problem(state), email_problem(state, id)];
     problems.into_iter().flatten().map(|(message, hint)| format!("--route: {message}; {hint}")).collect()
+}
+
+/// Whether a route of the service waits for a certificate that nobody will order.
+fn email_problem(state: &State, id: ServiceId) -> Option<Problem> {
+    let routes = &state.service(id)?.spec.as_ref()?.routes;
+    let waits = routes.iter().any(|route| route.tls() == v1::RouteTls::Auto && state.certificate_for_host(&route.host).is_none());
+    (waits && acme_settings(state).is_none()).then(no_email).map(|problem| (problem.message, problem.hint))
 }
 
 fn ingress_problem(state: &State) -> Option<Problem> {

@@ -13,6 +13,7 @@ use rcon_types::{NodeId, Role, TaskId};
 use super::*;
 use crate::{
     assignments::assignments,
+    certificates::tests::{set_acme, upload},
     change::change,
     fixture::{Fixture, description, service_spec},
     services::{Preview, spec::normalise},
@@ -222,4 +223,17 @@ fn a_route_shows_what_the_proxy_of_an_ingress_node_reports() {
     assert_eq!(assignments(&fixture.state, node).unwrap().mesh_services[0].name, "web");
     fixture.set_state(node, v1::NodeState::Down);
     assert!(!list(&fixture.state)[0].problem.contains("port 80"));
+}
+
+#[test]
+fn a_route_that_would_never_get_a_certificate_is_warned_of() {
+    let mut fixture = Fixture::new();
+    fixture.add_node(2, Role::Worker);
+    upload(&mut fixture, "own", &["own.test"], 400);
+    let own = fixture.create_service(plain("own", &["own.test:80"]));
+    let web = fixture.create_service(plain("web", &["a.test:80"]));
+    let warns = |fixture: &Fixture, id| warnings(&fixture.state, id).concat().contains("--acme-email");
+    assert!(warns(&fixture, web) && !warns(&fixture, own));
+    set_acme(&mut fixture, "https://ca.test");
+    assert!(!warns(&fixture, web));
 }
