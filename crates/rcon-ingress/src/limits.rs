@@ -16,6 +16,8 @@ pub const CLOSING: Duration = Duration::from_secs(10);
 pub const HEAD_BYTES: usize = 64 * 1024;
 /// The headers of an HTTP/1.1 request. Up to this number hyper parses them without an allocation.
 pub const HEADERS: usize = 100;
+/// The headers of a task's HTTP/1.1 response.
+pub const RESPONSE_HEADERS: usize = 500;
 /// Concurrent streams of an HTTP/2 connection.
 pub const STREAMS: u32 = 128;
 /// What an HTTP/2 peer may send ahead on one stream.

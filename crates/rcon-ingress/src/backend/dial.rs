@@ -11,8 +11,15 @@ use crate::{body::RequestBody, limits};
 
 pub(super) async fn http1(address: SocketAddr, dead_after: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
     let stream = connect(address, dead_after).await?;
-    // Some old servers take header names only in their usual case.
-    let handshake = http1::Builder::new().title_case_headers(true).max_buf_size(limits::BUFFER_BYTES).handshake(stream);
+    let handshake = http1::Builder::new()
+        // Some old servers take header names only in their usual case.
+        .title_case_headers(true)
+        // Browsers accept both forms, and a proxy repairs them (RFC 9112 §5.1, §5.2).
+        .allow_spaces_after_header_name_in_responses(true)
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .max_headers(limits::RESPONSE_HEADERS)
+        .max_buf_size(limits::BUFFER_BYTES)
+        .handshake(stream);
     let (sender, connection) = handshake.await.map_err(io::Error::other)?;
     tokio::spawn(connection.with_upgrades());
     Ok(sender)

@@ -65,6 +65,11 @@ pub(crate) fn for_backend(headers: &mut HeaderMap, origin: &Origin, authority: &
 pub(crate) fn for_client(headers: &mut HeaderMap) {
     let is_chunked = headers.contains_key(TRANSFER_ENCODING);
     remove_hop_by_hop(headers, |name| is_chunked && name == CONTENT_LENGTH);
+    // HTTP/2 clients refuse a repeated length. hyper has refused a body whose lengths differ.
+    let repeated = tokens(headers, &CONTENT_LENGTH).nth(1).and_then(|length| HeaderValue::from_bytes(length).ok());
+    if let Some(length) = repeated {
+        headers.insert(CONTENT_LENGTH, length);
+    }
 }
 
 pub(crate) fn upgrade_to_websocket(headers: &mut HeaderMap) {

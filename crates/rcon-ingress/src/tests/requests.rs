@@ -108,6 +108,25 @@ async fn a_websocket_is_the_only_upgrade_and_outlives_the_pool_of_its_task() {
 }
 
 #[tokio::test]
+async fn a_response_with_many_folded_or_repeated_headers_reaches_the_client() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let site = Site::start(vec![route(SHOP, "/", &[listener.local_addr().unwrap()])]).await;
+    tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        read_until(&mut stream, "\r\n\r\n").await;
+        let cookies = "Set-Cookie: a=1\r\n".repeat(120);
+        let odd = "X-Folded: a;\r\n b\r\nX-Spaced : c\r\nContent-Length: 2\r\nContent-Length: 2\r\n";
+        stream.write_all(format!("HTTP/1.1 200 OK\r\n{cookies}{odd}\r\nok").as_bytes()).await.unwrap();
+    });
+    let response = site.http2().await.send(Request::get("https://shop.example/").body(Frames(None)).unwrap()).await;
+    let headers = response.headers().clone();
+    assert_eq!(text(response).await, "ok");
+    assert_eq!(headers["x-folded"], "a; b");
+    assert_eq!(headers["x-spaced"], "c");
+    assert_eq!(["set-cookie", "content-length"].map(|name| headers.get_all(name).iter().count()), [120, 1]);
+}
+
+#[tokio::test]
 async fn a_request_is_counted_and_logged_without_its_query() {
     let web = Task::start("web").await;
     let mut site = Site::start(vec![route(SHOP, "/", &[web.address])]).await;
