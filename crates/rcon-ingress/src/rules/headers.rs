@@ -61,6 +61,11 @@ pub(crate) fn for_backend(headers: &mut HeaderMap, origin: &Origin, authority: &
     headers.entry(FORWARDED_HOST).or_insert_with(|| authority.clone());
 }
 
+/// Some servers add a request's trailers to its headers, so these must not say who the client is.
+pub(crate) fn trailers_for_backend(trailers: &mut HeaderMap) {
+    remove_hop_by_hop(trailers, |name| name == "proxy" || is_forwarding(name.as_str()));
+}
+
 /// Turns a task's headers into those for the client.
 pub(crate) fn for_client(headers: &mut HeaderMap) {
     let is_chunked = headers.contains_key(TRANSFER_ENCODING);

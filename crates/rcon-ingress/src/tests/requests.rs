@@ -84,7 +84,10 @@ async fn grpc_streams_both_ways_at_once_and_keeps_its_trailers() {
     }
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", HeaderValue::from_static("0"));
-    frames.send(Frame::trailers(trailers.clone())).await.unwrap();
+    let mut sent = trailers.clone();
+    // A trailer cannot name another client.
+    sent.insert("x-forwarded-for", HeaderValue::from_static("10.0.0.1"));
+    frames.send(Frame::trailers(sent)).await.unwrap();
     assert_eq!(within(response.collect()).await.unwrap().trailers(), Some(&trailers));
     assert_eq!(api.accepted(), 1);
 }
