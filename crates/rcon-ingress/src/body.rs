@@ -1,6 +1,7 @@
 //! The bodies that are streamed through the proxy, each with its protection against a slow client.
 
 use std::{
+    future::poll_fn,
     io,
     pin::Pin,
     task::{Context, Poll, ready},
@@ -9,7 +10,10 @@ use std::{
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use tokio::time::{Sleep, sleep};
+use tokio::{
+    runtime::Handle,
+    time::{Sleep, sleep, timeout},
+};
 
 use crate::{exchange::Exchange, rules::headers};
 
@@ -21,11 +25,29 @@ pub(crate) struct RequestBody {
     stall: Option<Duration>,
     /// Runs while it does.
     pause: Option<Pin<Box<Sleep>>>,
+    /// How long an unread rest is discarded after the drop.
+    linger: Option<Duration>,
 }
 
 impl RequestBody {
-    pub(crate) fn new(incoming: Incoming, stall: Option<Duration>) -> Self {
-        Self { incoming: Some(incoming), stall, pause: None }
+    pub(crate) fn new(incoming: Incoming, linger: Option<Duration>) -> Self {
+        Self { incoming: Some(incoming), stall: None, pause: None, linger }
+    }
+
+    pub(crate) fn limit_pauses(&mut self, stall: Duration) {
+        self.stall = Some(stall);
+    }
+}
+
+/// Dropping an unread HTTP/2 body resets its stream, and curl then discards a response that came early, such as a 401 or a 413.
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        let Some((mut rest, linger)) = self.incoming.take().filter(|rest| !rest.is_end_stream()).zip(self.linger) else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
+        runtime.spawn(async move {
+            let discard = async { while let Some(Ok(_)) = poll_fn(|context| Pin::new(&mut rest).poll_frame(context)).await {} };
+            let _ = timeout(linger, discard).await;
+        });
     }
 }
 

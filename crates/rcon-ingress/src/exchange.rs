@@ -64,13 +64,14 @@ pub(crate) fn begin(peer: Arc<Peer>, request: Request<Incoming>) -> impl Future<
     let has_room = peer.proxy.admission.begin_request(&peer.requests, is_trusted);
     let log = peer.proxy.access_log.as_ref().map(|_| Box::new(Entry::new(&head, peer.address, is_trusted)));
     let is_http1 = head.version != Version::HTTP_2;
+    let body = RequestBody::new(body, (!is_http1 && !head::is_grpc(&head)).then(|| peer.proxy.scaled(limits::CLOSING)));
     let mut exchange = Exchange { peer, started: Instant::now(), is_http1, has_offer: false, lease: None, log };
     let plan = if has_room { exchange.plan(head, body, &origin, framing) } else { Err(Refusal::TooManyRequests) };
     exchange.carry_out(plan)
 }
 
 impl Exchange {
-    fn plan(&mut self, mut head: Parts, body: Incoming, origin: &Origin, framing: Framing) -> Result<Plan, Refusal> {
+    fn plan(&mut self, mut head: Parts, mut body: RequestBody, origin: &Origin, framing: Framing) -> Result<Plan, Refusal> {
         let authority = head::check(&head, framing)?;
         if let Some(log) = &mut self.log {
             log.host = Some(authority.clone());
@@ -97,7 +98,9 @@ impl Exchange {
             (None, false) => Hop::Http1,
         };
         let may_pause = hop == Hop::Http2 && head::is_grpc(&head);
-        let stall = (!may_pause).then(|| self.peer.proxy.scaled(limits::STALL));
+        if !may_pause {
+            body.limit_pauses(self.peer.proxy.scaled(limits::STALL));
+        }
         headers::for_backend(&mut head.headers, origin, &authority, hop, framing.has_body);
         (head.uri, head.version) = if hop == Hop::Http2 {
             let uri = Uri::builder().scheme("http").authority(authority.as_bytes()).path_and_query(target).build();
@@ -106,7 +109,7 @@ impl Exchange {
             (target.into(), Version::HTTP_11)
         };
         head.extensions.clear();
-        let request = Request::from_parts(head, RequestBody::new(body, stall));
+        let request = Request::from_parts(head, body);
         Ok(Plan::Forward(route, Box::new(Outgoing { request, hop, upgrade })))
     }
 

@@ -10,7 +10,7 @@ pub const HEAD: Duration = Duration::from_secs(10);
 pub const IDLE: Duration = Duration::from_secs(75);
 /// How long a client may send nothing of a request's body, or read nothing of a response. A gRPC request may pause for any time.
 pub const STALL: Duration = Duration::from_secs(60);
-/// How long a connection without requests may take to close.
+/// How long a connection without requests may take to close, and an HTTP/2 upload that is no longer read may go on.
 pub const CLOSING: Duration = Duration::from_secs(10);
 /// The size of a request's line and headers.
 pub const HEAD_BYTES: usize = 64 * 1024;

@@ -130,6 +130,21 @@ async fn a_response_with_many_folded_or_repeated_headers_reaches_the_client() {
 }
 
 #[tokio::test]
+async fn an_http_2_upload_that_is_answered_early_is_not_reset() {
+    let site = Site::start(vec![route(SHOP, "/", &[])]).await;
+    for (url, status) in [("https://shop.example/", 503), ("https://blog.example/", 404)] {
+        let (frames, body) = mpsc::channel(1);
+        let mut client = site.http2().await;
+        let response = client.send(Request::put(url).body(Frames(Some(body))).unwrap()).await;
+        assert_eq!(response.status(), status);
+        // More than the windows and buffers hold.
+        for _ in 0..64 {
+            within(frames.send(Frame::data(vec![0_u8; 64 * 1024].into()))).await.expect("the stream was reset");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_request_is_counted_and_logged_without_its_query() {
     let web = Task::start("web").await;
     let mut site = Site::start(vec![route(SHOP, "/", &[web.address])]).await;
