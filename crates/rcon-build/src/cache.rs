@@ -48,6 +48,25 @@ pub fn sizes(images: &[StoredImage], layers: &[StoredLayer]) -> Vec<u64> {
     images.iter().map(size).collect()
 }
 
+/// Makes each record that counts a layer as recently used as the images above that layer: removing it before them would free nothing.
+/// `records` has one entry for each of `images`.
+pub fn inherit_use(images: &[StoredImage], layers: &[StoredLayer], records: &mut [v1::BuildCacheRecord]) {
+    let parents: BTreeMap<&str, &str> = layers.iter().map(|layer| (layer.id.as_str(), layer.parent.as_str())).collect();
+    let mut used_ms: BTreeMap<&str, u64> = BTreeMap::new();
+    for (image, record) in images.iter().zip(records.iter()) {
+        let mut layer = image.layer.as_str();
+        while let Some(&parent) = parents.get(layer)
+            && used_ms.get(layer).is_none_or(|ms| *ms < record.last_used_ms)
+        {
+            used_ms.insert(layer, record.last_used_ms);
+            layer = parent;
+        }
+    }
+    for (image, record) in images.iter().zip(records.iter_mut()).filter(|(_, record)| record.size_bytes > 0) {
+        record.last_used_ms = used_ms.get(image.layer.as_str()).copied().unwrap_or(record.last_used_ms);
+    }
+}
+
 /// The last instruction in the history of an image's configuration.
 #[must_use]
 pub fn last_instruction(configuration: &[u8]) -> String {
@@ -105,6 +124,20 @@ mod tests {
         let (images, layers): (Vec<StoredImage>, Vec<StoredLayer>) =
             (serde_json::from_str(images).unwrap(), serde_json::from_str(layers).unwrap());
         assert_eq!(sizes(&images, &layers), [110, 0, 1, 0]);
+    }
+
+    #[test]
+    fn a_step_goes_after_the_later_steps_that_hold_its_layer() {
+        let layers = r#"[{"id": "a", "diff-size": 100}, {"id": "b", "parent": "a", "diff-size": 10}, {"id": "c", "diff-size": 1}]"#;
+        let images = r#"[{"id": "first", "layer": "a"}, {"id": "other", "layer": "c"}, {"id": "second", "layer": "b"}]"#;
+        let (images, layers): (Vec<StoredImage>, Vec<StoredLayer>) =
+            (serde_json::from_str(images).unwrap(), serde_json::from_str(layers).unwrap());
+        let mut records = Vec::new();
+        for ((image, size_bytes), last_used_ms) in images.iter().zip(sizes(&images, &layers)).zip(1..) {
+            records.push(v1::BuildCacheRecord { id: image.id.clone(), size_bytes, last_used_ms, ..Default::default() });
+        }
+        inherit_use(&images, &layers, &mut records);
+        assert_eq!(to_remove(&records, &v1::PruneBuildCacheRequest { keep_bytes: 50, until_ms: 0 }), ["other", "second", "first"]);
     }
 
     #[test]

@@ -75,6 +75,7 @@ impl Storage {
             }
             records.push(record);
         }
+        cache::inherit_use(&images, &layers, &mut records);
         let size_bytes = directory_bytes(&self.mounts());
         if size_bytes > 0 {
             let description = "RUN --mount=type=cache".to_owned();
