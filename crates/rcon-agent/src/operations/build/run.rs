@@ -83,7 +83,12 @@ impl Run {
             let attributes = image.defaults.labels.clone().into_iter().chain([("name".to_owned(), name.clone())]);
             self.builds.0.parts.events.tell("image", "tag", image.id.to_string(), attributes);
         }
-        Ok(v1::BuildDone { id: image.id.to_string(), digest: image.manifest.to_string(), references, platform: image.platform.to_string() })
+        Ok(v1::BuildDone {
+            id: image.id.to_string(),
+            digest: image.pinned_manifest().to_string(),
+            references,
+            platform: image.platform.to_string(),
+        })
     }
 
     async fn run_on_network(&self, sandbox: &Sandbox, bases: &[Base]) -> Result<Digest, Failure> {

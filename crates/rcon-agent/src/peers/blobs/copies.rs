@@ -26,8 +26,8 @@ use crate::{
     session::ledger::Ledger,
 };
 
-/// How long a node may take to say whether it has an image.
-const ANSWER: Duration = Duration::from_secs(2);
+/// How long a node may take to say whether it has an image. One that has just built it may still be busy.
+const ANSWER: Duration = Duration::from_secs(6);
 /// How long it may take to fetch one.
 const COPY: Duration = Duration::from_secs(1800);
 /// The images that this node copies at a time.
