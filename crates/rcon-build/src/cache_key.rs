@@ -1,6 +1,7 @@
-//! Texts without effect that are put into instructions, because Buildah's cache goes by an instruction's text and misses two changes.
+//! Texts without effect that are put into instructions, because Buildah's cache goes by an instruction's text and misses these changes.
 //!
 //! - It reuses `ENV B=$A`, `WORKDIR $A` and the like when the value of `ARG A` has changed (seen in 1.28 and 1.43).
+//! - It reuses `COPY` and `ADD` when a variable in the destination directory has changed, or the owner of that directory (both releases).
 //! - It reuses `RUN --mount=type=bind` when the mounted files have changed (seen in 1.28).
 //!
 //! The keys are taken out again of the output and of the image's history.

@@ -188,7 +188,11 @@ impl Reader<'_, '_> {
         for instruction in instructions {
             match instruction {
                 Instruction::Arg(declaration) => self.declare(&mut scope, &declaration.arguments.value)?,
-                Instruction::Copy(copy) => self.read_copy(&copy.options, &scope, index)?,
+                Instruction::Copy(copy) => {
+                    self.read_copy(&copy.options, &scope, index)?;
+                    self.key_destination(&copy.options, &copy.dest, &scope);
+                }
+                Instruction::Add(add) => self.key_destination(&add.options, &add.dest, &scope),
                 Instruction::Run(run) => {
                     self.plan.has_run = true;
                     image.into_iter().for_each(|image| self.plan.images[image].is_run = true);
@@ -234,6 +238,21 @@ impl Reader<'_, '_> {
             self.refer(origin, value.span.clone(), String::new())?;
         }
         Ok(())
+    }
+
+    /// Puts the owner, the mode and the variables of a `COPY` or `ADD` into its destination, which is all of its text that Buildah compares.
+    fn key_destination(&mut self, flags: &[Flag<'_>], destination: &UnescapedString<'_>, scope: &Scope) {
+        let mut keys = mentioned(&destination.value, scope);
+        for name in ["chown", "chmod"] {
+            for value in values(flags, name) {
+                keys.extend([name, &*value.value]);
+                keys.extend(mentioned(&value.value, scope));
+            }
+        }
+        if !keys.is_empty() {
+            let start = destination.span.start;
+            self.plan.edits.push((start..start, Edit::Text(cache_key::variable(&cache_key::hash(keys)))));
+        }
     }
 
     fn read_run(&mut self, run: &RunInstruction<'_>, scope: &Scope, index: usize) -> Result<(), Failure> {

@@ -127,6 +127,15 @@ fn rebuild(buildah: Buildah) {
     let config = &site.cluster.rconctl("h1").object(&["image", "inspect", "app"]).unwrap()["Config"];
     assert!(config["Healthcheck"]["Test"][1] == "true" && config["Labels"]["auth"] == "$V" && config["User"] == "1", "{config}");
 
+    // They also miss a variable in a destination directory, and the owner of one.
+    for (version, owner) in [(1, 1), (2, 1), (2, 2)] {
+        site.steps(&format!("ARG V\nCOPY page /in/$V/\nCOPY --chown={owner} page /owned/"));
+        site.build(&format!("--build-arg V={version}"));
+        let found = site.sh("rconctl run --rm --network none app sh -c 'echo /in/*/* $(ls -dn /owned)'").unwrap();
+        let words: Vec<&str> = found.split(' ').collect();
+        assert_eq!(format!("{} {}", words[0], words[3]), format!("/in/{version}/page {owner}"));
+    }
+
     // An image without layers, whose first step is cached for another platform.
     site.write("Dockerfile", "FROM scratch\nLABEL a=b\nARG TARGETARCH\nENV A=$TARGETARCH");
     for flags in ["--platform linux/s390x", ""] {
@@ -172,6 +181,8 @@ fn a_build_whose_client_or_daemon_is_killed_leaves_only_its_cache() {
             site.sh(&format!("printf 'FROM {IMAGE}\nRUN true' | rconctl build -f - .")).unwrap();
             let refusal = site.cluster.rconctl("h1").fail(&["builder", "prune", "--force"]).unwrap();
             assert!(refusal.contains("a build is running"), "{refusal}");
+            let pruned = site.sh("rconctl system prune --force 2>&1").unwrap();
+            assert!(pruned.contains("kept the build cache"), "{pruned}");
             lab.kill("h1", Some("rconctl")).unwrap();
         } else {
             lab.kill("h1", None).unwrap();

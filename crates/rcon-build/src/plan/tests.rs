@@ -39,8 +39,19 @@ fn the_images_of_the_needed_stages_are_found_and_named_by_id() {
 
 #[test]
 fn an_instruction_changes_with_the_arguments_that_it_uses_and_with_no_others() {
-    let instructions =
-        ["ENV B=$B", "LABEL l=\"${B}\"", "WORKDIR /$B", "USER $B", "EXPOSE 1 $B", "STOPSIGNAL $B", "VOLUME [\"/$B\"]", "VOLUME /$B"];
+    let instructions = [
+        "ENV B=$B",
+        "LABEL l=\"${B}\"",
+        "WORKDIR /$B",
+        "USER $B",
+        "EXPOSE 1 $B",
+        "STOPSIGNAL $B",
+        "VOLUME [\"/$B\"]",
+        "VOLUME /$B",
+        "COPY a /$B/",
+        "ADD [\"a\", \"/$B/\"]",
+        "COPY --chown=$B a /a",
+    ];
     for instruction in instructions {
         let text = format!("ARG A=1\nFROM scratch AS base\nARG A\nARG OTHER B=x$A\nFROM base\n{instruction}");
         let last = |text: &str, arguments: &[(&str, &str)]| rendered(text, &head(arguments), NEW, "").lines().last().unwrap().to_owned();
@@ -53,6 +64,17 @@ fn an_instruction_changes_with_the_arguments_that_it_uses_and_with_no_others() {
     }
     assert!(rendered("FROM scratch\nARG A\nVOLUME [ \"/$A\"]", &head(&[]), NEW, "").contains("[ \"${rcon_cache_"));
     assert_eq!(rendered("FROM scratch\nENV PATH=$PATH", &head(&[]), NEW, ""), "FROM scratch\nENV PATH=$PATH");
+}
+
+#[test]
+fn the_destination_of_a_copy_changes_with_its_owner_and_mode() {
+    let destination = |flags: &str| {
+        let text = rendered(&format!("FROM scratch\nCOPY {flags} [\"a\", \"/b\"]"), &head(&[]), NEW, "");
+        text.split('"').nth(3).unwrap().to_owned()
+    };
+    let destinations = BTreeSet::from(["", "--chown=700", "--chown=701", "--chmod=700"].map(destination));
+    assert_eq!(destinations.len(), 4);
+    assert!(destinations.iter().all(|destination| cache_key::remove(destination) == "/b"), "{destinations:?}");
 }
 
 #[test]

@@ -79,6 +79,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     reclaimed += pruned.reclaimed_bytes;
     if let Some(request) = cache {
         let pruned = listing::prune_build_cache(agent, request).await?;
+        if pruned.is_in_use {
+            crate::output::warnings(&["kept the build cache: a build is running on this node".to_owned()]);
+        }
         tell("build cache objects", &pruned.deleted)?;
         reclaimed += pruned.reclaimed_bytes;
     }
