@@ -91,7 +91,7 @@ fn routes_cross_nat_and_leave_a_node_of_an_older_release_out_until_its_upgrade()
         let flags = format!("--name {name} --constraint node.hostname=={node} {flags}");
         h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} {SERVER}")).unwrap();
     };
-    create("private", "h2", &format!("--route {}", route("private.test", 80)));
+    create("private", "h2", &format!("--route {} --log-opt labels-regex=^team", route("private.test", 80)));
     create("held", "h4", &format!("--route {}", route("held.test", 80)));
     create("old", "h4", &format!("--network {}", crate::nat::NETWORK));
     for node in ["h1", "h2", "h3"] {
@@ -107,6 +107,8 @@ fn routes_cross_nat_and_leave_a_node_of_an_older_release_out_until_its_upgrade()
     let rconctl = release.join("rconctl").display().to_string();
     cluster.lab.run("h1", &[&rconctl, "service", "update", "-d", "--label-add", "by=older", "private"]).unwrap().success().unwrap();
     assert!(listed(&cluster).unwrap().ends_with("private.test private 1"));
+    let inspected = h1.line("service inspect --format '{{json .Spec}}' private").unwrap();
+    assert!(inspected.contains("labels-regex"), "{inspected}");
 
     older.upgrade(&cluster, "h4");
     for (node, host) in [("h1", "old.test"), ("h3", "held.test"), ("h4", "private.test")] {

@@ -10,6 +10,7 @@ use rcon_compat::{
     text::id_text,
 };
 use rcon_proto::{
+    levels::feature_level,
     services::registry_host,
     v1::{self, read_cluster_request::Query as Read},
 };
@@ -103,7 +104,7 @@ pub async fn update(
         service: id,
         spec_version: based_on,
         login: login(&headers, &spec),
-        may_remove_all_routes: true,
+        client_feature_level: feature_level(),
         spec: Some(spec),
         ..Default::default()
     };

@@ -10,7 +10,7 @@ use rcon_proto::{
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, ServiceId, registry::ImageParts};
 
-use super::{spec::normalise, views};
+use super::{older_clients::keep_unknown_fields, spec::normalise, views};
 use crate::{
     feature_level::require_level,
     random::{self, RandomError},
@@ -45,8 +45,8 @@ pub(super) async fn update(shared: &Shared, request: v1::UpdateServiceRequest) -
     change(shared, &request.service, ServiceChange::Update, options, |state, service| {
         version::require("service", request.spec_version, service.spec_version)?;
         let mut asked = request.spec.clone().unwrap_or_default();
-        if asked.routes.is_empty() && !request.may_remove_all_routes {
-            asked.routes = service.spec.as_ref().map(|current| current.routes.clone()).unwrap_or_default();
+        if let Some(current) = &service.spec {
+            keep_unknown_fields(&mut asked, current, request.client_feature_level);
         }
         let mut spec = normalise(state, asked)?;
         // A client that passes the stored JSON through while it changes other fields has made it outdated.

@@ -2,6 +2,7 @@
 
 mod changes;
 pub(crate) mod cluster_ports;
+mod older_clients;
 mod preview;
 pub(crate) mod routes;
 mod spec;

@@ -1,7 +1,7 @@
 //! Calls of the gRPC service `Services`.
 
 use rcon_compat::text::id_text;
-use rcon_proto::{routes::ROUTES_LABEL, v1};
+use rcon_proto::{levels::feature_level, routes::ROUTES_LABEL, v1};
 use rcon_rpc::{
     batches::collect,
     status::is_unknown_method,
@@ -56,7 +56,7 @@ pub async fn update(
             spec_version,
             spec: Some(edit(&current)?),
             login: login.clone(),
-            may_remove_all_routes: true,
+            client_feature_level: feature_level(),
             ..Default::default()
         };
         require_features(agent, request.spec.as_slice()).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use rcon_compose::{IMAGE_LABEL, Plan, SecretStep, ServiceStep};
-use rcon_proto::{services::registry_host, v1};
+use rcon_proto::{levels::feature_level, services::registry_host, v1};
 
 use crate::{
     connect::{Agent, answer},
@@ -49,7 +49,7 @@ async fn release_ports(agent: &Agent, spec: &v1::ServiceSpec) -> Result<(), Repo
     let request = v1::UpdateServiceRequest {
         service: spec.name.clone(),
         spec: Some(spec.clone()),
-        may_remove_all_routes: true,
+        client_feature_level: feature_level(),
         ..Default::default()
     };
     client::call(agent.services().update(request)).await.map(drop)
@@ -91,7 +91,7 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
             login,
             skip_unchanged: true,
             keep_previous_spec,
-            may_remove_all_routes: true,
+            client_feature_level: feature_level(),
         };
         client::call(agent.services().update(request)).await?
     } else {

@@ -1,0 +1,89 @@
+//! Keeps the fields of a specification that the client of an update does not know.
+//!
+//! An update replaces the specification as a whole, and a client drops unknown fields from the one that it has read.
+
+use rcon_compat::log_driver::LOG_OPTIONS_LEVEL;
+use rcon_proto::{devices::DEVICES_LEVEL, routes::ROUTES_LEVEL, v1};
+
+/// Fills the fields of levels above `client_level` from `current`, where `asked` leaves them empty.
+pub(super) fn keep_unknown_fields(asked: &mut v1::ServiceSpec, current: &v1::ServiceSpec, client_level: u32) {
+    if client_level < ROUTES_LEVEL && asked.routes.is_empty() {
+        asked.routes.clone_from(&current.routes);
+    }
+    let (Some(asked), Some(current)) = (&mut asked.task, &current.task) else { return };
+    if client_level < DEVICES_LEVEL {
+        keep_devices(asked, current);
+    }
+    if client_level < LOG_OPTIONS_LEVEL {
+        keep_log_options(asked, current);
+    }
+}
+
+fn keep_devices(asked: &mut v1::TaskSpec, current: &v1::TaskSpec) {
+    if asked.reserved_devices().is_empty() && !current.reserved_devices().is_empty() {
+        asked.reservations.get_or_insert_default().devices = current.reserved_devices().to_vec();
+    }
+    if asked.shared_devices().is_empty() && !current.shared_devices().is_empty() {
+        asked.container.get_or_insert_default().security.get_or_insert_default().device_requests = current.shared_devices().to_vec();
+    }
+}
+
+/// Options belong to their driver, so another driver starts without them.
+fn keep_log_options(asked: &mut v1::TaskSpec, current: &v1::TaskSpec) {
+    let asked = asked.container.as_mut().and_then(|container| container.log.as_mut());
+    let current = current.container.as_ref().and_then(|container| container.log.as_ref());
+    if let (Some(asked), Some(current)) = (asked, current)
+        && asked.driver == current.driver
+        && asked.options.is_empty()
+    {
+        asked.options.clone_from(&current.options);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcon_proto::levels::feature_level;
+
+    use super::*;
+
+    /// What release cfc7348 knows of a specification.
+    fn without_level_6(driver: &str) -> v1::ServiceSpec {
+        let log = Some(v1::LogSettings { driver: driver.to_owned(), ..Default::default() });
+        let container = Some(v1::CreateContainerRequest { log, ..Default::default() });
+        v1::ServiceSpec { task: Some(v1::TaskSpec { container, ..Default::default() }), ..Default::default() }
+    }
+
+    fn with_level_6(value: &str) -> v1::ServiceSpec {
+        let mut spec = without_level_6("syslog");
+        spec.routes = vec![v1::Route { host: value.to_owned(), ..Default::default() }];
+        let request =
+            |driver: &str| vec![v1::DeviceRequest { driver: driver.to_owned(), device_ids: vec![value.to_owned()], ..Default::default() }];
+        let task = spec.task.as_mut().unwrap();
+        task.reservations = Some(v1::Resources { devices: request("nvidia"), ..Default::default() });
+        let container = task.container.as_mut().unwrap();
+        container.security = Some(v1::Security { device_requests: request("cdi"), ..Default::default() });
+        container.log.as_mut().unwrap().options.insert("syslog-address".to_owned(), value.to_owned());
+        spec
+    }
+
+    fn updated(mut asked: v1::ServiceSpec, current: &v1::ServiceSpec, client_level: u32) -> v1::ServiceSpec {
+        keep_unknown_fields(&mut asked, current, client_level);
+        asked
+    }
+
+    #[test]
+    fn only_a_client_that_knows_routes_devices_and_log_options_removes_them() {
+        let (current, bare) = (with_level_6("a"), without_level_6("syslog"));
+        assert_eq!(updated(bare.clone(), &current, 0), current);
+        assert_eq!(updated(bare.clone(), &current, feature_level()), bare);
+        assert_eq!(updated(with_level_6("b"), &current, 0), with_level_6("b"));
+        assert_eq!(updated(bare.clone(), &bare, 0), bare);
+    }
+
+    #[test]
+    fn another_log_driver_does_not_inherit_the_options() {
+        let log = |spec: v1::ServiceSpec| spec.task.unwrap().container.unwrap().log;
+        let asked = without_level_6("journald");
+        assert_eq!(log(updated(asked.clone(), &with_level_6("a"), 0)), log(asked));
+    }
+}
