@@ -208,6 +208,31 @@ fn an_upgrade_does_not_pass_the_host_at_which_it_failed() {
 }
 
 #[test]
+fn running_members_that_are_not_ready_are_upgraded_first_and_one_by_one() {
+    let mut world = World::running(4, OLD);
+    world.node("h3").is_ready = false;
+    assert_eq!(world.stages(), ["h3 upgrade wait", "h4 upgrade wait", "h2 upgrade wait", "h1 upgrade wait"]);
+    // As after a survey during an election.
+    world.hosts.iter_mut().for_each(|host| host.daemon.as_mut().unwrap().is_connected = false);
+    assert_eq!(world.stages(), ["h4 upgrade wait", "h2 upgrade wait", "h3 upgrade wait", "h1 upgrade wait"]);
+    world.node("h3").rank = Rank::Unreachable;
+    assert_eq!(world.stages(), ["h4 upgrade wait", "h3 upgrade wait", "h2 upgrade wait", "h1 upgrade wait"]);
+    world.hosts.remove(2);
+    world.assert_refused("would cost the quorum, because the manager h3 is down");
+}
+
+#[test]
+fn the_firewall_of_a_member_is_opened_before_it_is_waited_for() {
+    let mut world = World::running(3, NEW);
+    world.hosts[1].system.firewalls.push(Firewall::parse("ufw 22/tcp").unwrap());
+    assert!(world.plan().unwrap().warnings.is_empty());
+    world.node("h2").rank = Rank::None;
+    assert!(world.plan().unwrap().warnings[0].starts_with("h2: the rules of ufw may block 2377/tcp"));
+    world.request.open_firewall = true;
+    assert_eq!(world.stages(), ["h2 allow", "h2 wait"]);
+}
+
+#[test]
 fn a_daemon_that_is_not_the_installed_program_is_restarted_and_a_disabled_one_enabled() {
     let mut world = World::running(2, NEW);
     world.hosts[0].system.is_enabled = false;

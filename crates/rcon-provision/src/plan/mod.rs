@@ -43,11 +43,15 @@ pub fn plan(request: &Request, hosts: &[Host], cluster: Result<&Cluster, &Failur
     let roles = Roles::choose(request.managers, hosts, known).map_err(|failure| vec![failure])?;
     let mut plan = Plan { managers: roles.managers.clone(), ..Plan::default() };
     plan.warnings.extend(hosts.iter().filter_map(|host| software::newer_than(&request.package, host)).chain(roles.warning.clone()));
+    let ports = known.map_or(OverlayPorts::DEFAULT, |cluster| cluster.ports);
+    plan.warnings.extend(firewall_warnings(request, hosts, known, ports));
     if let Some(cluster) = known {
+        // Before any member is waited for: its firewall may be why it is not ready.
+        plan.together(members(hosts).map(|(at, host)| (at, firewall_actions(request, host, ports))));
         repair_members(&mut plan, request, hosts, cluster);
         upgrade_members(&mut plan, request, hosts, cluster).map_err(|failure| vec![failure])?;
     }
-    prepare(&mut plan, request, hosts, known.map_or(OverlayPorts::DEFAULT, |cluster| cluster.ports));
+    prepare(&mut plan, request, hosts, ports);
     form(&mut plan, request, hosts, &roles);
     let lacks_access = |host: &Host| host.login.privilege != Privilege::Root && !host.system.has_access;
     let users = roles.managers.iter().filter(|at| lacks_access(&hosts[**at]));
@@ -78,62 +82,78 @@ fn revive(request: &Request, hosts: &[Host], why: &Failure) -> Result<Plan, Fail
     })
 }
 
+fn is_ready(host: &Host, cluster: &Cluster) -> bool {
+    host.daemon.as_ref().zip(host.member).is_some_and(|(daemon, member)| why_not_ready(daemon, member, cluster).is_none())
+}
+
+fn restarts_daemon(actions: &[Action]) -> bool {
+    actions.iter().any(|action| *action != Action::Enable)
+}
+
 /// Members that an interruption or a failed upgrade has left behind come first, so that no healthy one is touched before they are back.
+/// No running daemon is restarted here: during an election all of them may seem not ready.
 fn repair_members(plan: &mut Plan, request: &Request, hosts: &[Host], cluster: &Cluster) {
-    let repair = |host: &Host| match (&host.daemon, host.member) {
-        (None, _) => [software::actions(&request.package, host), vec![Action::Wait]].concat(),
-        (Some(daemon), _) if daemon.is_locked => vec![Action::Unlock, Action::Wait],
-        // A newer package may be the remedy for a node that is not ready.
-        (Some(daemon), Some(member)) if why_not_ready(daemon, member, cluster).is_some() => {
-            [software::actions(&request.package, host), vec![Action::Wait]].concat()
+    let repair = |host: &Host| {
+        let actions = software::actions(&request.package, host);
+        match &host.daemon {
+            Some(daemon) if daemon.is_locked => vec![Action::Unlock, Action::Wait],
+            Some(_) if is_ready(host, cluster) || restarts_daemon(&actions) => Vec::new(),
+            _ => [actions, vec![Action::Wait]].concat(),
         }
-        _ => Vec::new(),
     };
     plan.together(members(hosts).map(|(at, host)| (at, repair(host))));
 }
 
-/// Workers go first, because the cluster cannot be downgraded once its last manager is upgraded. The leader goes last, for one election.
+/// Nodes that are not ready go first, because the package may be their remedy. Workers precede managers, because the cluster cannot be
+/// downgraded once its last manager is upgraded. The leader goes last, for one election.
 fn upgrade_members(plan: &mut Plan, request: &Request, hosts: &[Host], cluster: &Cluster) -> Result<(), Failure> {
-    let repairs = plan.stages.concat();
-    let is_repaired = |node| repairs.iter().any(|(at, _)| hosts[*at].member.is_some_and(|member| member.node == node));
+    let comes_back = |node| hosts.iter().any(|host| host.member.is_some_and(|member| member.node == node) && !is_ready(host, cluster));
     let mut upgrades = Vec::new();
     for (at, host) in members(hosts) {
-        let Some(member) = host.member else { continue };
-        let was_locked = host.daemon.as_ref().is_some_and(|daemon| daemon.is_locked);
-        let mut actions = if is_repaired(member.node) && !was_locked { Vec::new() } else { software::actions(&request.package, host) };
-        if actions.iter().any(|action| *action != Action::Enable) {
-            if let Some(down) = cluster.missing_for_restart_of(member.node).into_iter().find(|voter| !is_repaired(voter.id)) {
+        let (Some(member), Some(daemon)) = (host.member, &host.daemon) else { continue };
+        let (mut actions, is_ready) = (software::actions(&request.package, host), is_ready(host, cluster));
+        if restarts_daemon(&actions) {
+            if let Some(down) = cluster.missing_for_restart_of(member.node).into_iter().find(|voter| !comes_back(voter.id)) {
                 let message = format!("restarting {} would cost the quorum, because the manager {} is down", host.name, down.hostname);
                 let hint = "bring that manager back, or remove it with `rconctl node rm --force`";
                 return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint));
             }
             actions.push(Action::Wait);
+        } else if !is_ready && !daemon.is_locked {
+            // Its repair has done these.
+            continue;
         }
-        upgrades.push((cluster.node(member.node).map_or(Rank::None, |node| node.rank), at, actions));
+        upgrades.push((is_ready, cluster.node(member.node).map_or(Rank::None, |node| node.rank), at, actions));
     }
-    upgrades.sort_by_key(|(rank, at, _)| (*rank, *at));
-    plan.one_by_one(upgrades.into_iter().map(|(_, at, actions)| (at, actions)));
+    upgrades.sort_by_key(|(is_ready, rank, at, _)| (*is_ready, *rank, *at));
+    plan.one_by_one(upgrades.into_iter().map(|(_, _, at, actions)| (at, actions)));
     Ok(())
 }
 
-/// Software for the hosts outside the cluster, and firewall rules for all.
-fn prepare(plan: &mut Plan, request: &Request, hosts: &[Host], ports: OverlayPorts) {
-    let mut stage = Vec::new();
-    for (at, host) in hosts.iter().enumerate() {
-        let is_new = host.member.is_none();
-        let mut actions = if is_new { software::actions(&request.package, host) } else { Vec::new() };
+/// The rules that the host lacks, if the user has asked for them.
+fn firewall_actions(request: &Request, host: &Host, ports: OverlayPorts) -> Vec<Action> {
+    let missing = host.system.firewalls.iter().filter_map(|firewall| firewall.missing(ports));
+    missing.filter(|_| request.open_firewall).map(Action::OpenFirewall).collect()
+}
+
+/// A member's firewall is worth a warning only while it may keep a host from joining or from becoming ready.
+fn firewall_warnings(request: &Request, hosts: &[Host], cluster: Option<&Cluster>, ports: OverlayPorts) -> Vec<String> {
+    let is_settled = cluster.is_some_and(|cluster| hosts.iter().all(|host| is_ready(host, cluster)));
+    let mut warnings = Vec::new();
+    for host in hosts.iter().filter(|_| !request.open_firewall && !is_settled) {
         for missing in host.system.firewalls.iter().filter_map(|firewall| firewall.missing(ports)) {
-            if request.open_firewall {
-                actions.push(Action::OpenFirewall(missing));
-            } else if is_new {
-                let (name, kind, rules) = (&host.name, missing.kind, missing.rules.join(", "));
-                plan.warnings.push(format!("{name}: the rules of {kind} may block {rules}; --open-firewall allows them"));
-            }
+            let (name, kind, rules) = (&host.name, missing.kind, missing.rules.join(", "));
+            warnings.push(format!("{name}: the rules of {kind} may block {rules}; --open-firewall allows them"));
         }
-        actions.extend(is_new.then_some(Action::Check));
-        stage.push((at, actions));
     }
-    plan.together(stage);
+    warnings
+}
+
+/// Software, firewall rules and the doctor for the hosts outside the cluster.
+fn prepare(plan: &mut Plan, request: &Request, hosts: &[Host], ports: OverlayPorts) {
+    let actions =
+        |host: &Host| [software::actions(&request.package, host), firewall_actions(request, host, ports), vec![Action::Check]].concat();
+    plan.together(hosts.iter().enumerate().filter(|(_, host)| host.member.is_none()).map(|(at, host)| (at, actions(host))));
 }
 
 /// Promotions precede joins, so that a run after an interruption still has a host to join, and therefore chooses the same roles.
