@@ -186,8 +186,10 @@ fn roles_that_an_operator_has_chosen_stay_unless_more_managers_are_asked_for() {
 #[test]
 fn an_upgrade_goes_host_by_host_with_workers_first_and_the_leader_last() {
     assert_eq!(World::running(4, OLD).stages(), ["h4 upgrade wait", "h2 upgrade wait", "h3 upgrade wait", "h1 upgrade wait"]);
-    let newer = World::running(1, "0.3.0");
+    let mut newer = World::running(1, "0.3.0");
     assert!(newer.stages().is_empty() && newer.plan().unwrap().warnings[0].contains("keeps rcon 0.3.0"));
+    newer.installed(0).is_complete = false;
+    assert!(newer.stages() == ["h1 install wait"] && newer.plan().unwrap().warnings[0].contains("is downgraded to rcon 0.2.0"));
 }
 
 #[test]

@@ -15,10 +15,15 @@ pub fn actions(package: &Package, host: &Host) -> Vec<Action> {
     [enable.then_some(Action::Enable), restart.then_some(Action::Restart)].into_iter().flatten().collect()
 }
 
-/// The warning about a host that is not downgraded.
+/// The warning about a host with a newer version, which it keeps unless that installation is incomplete.
 pub fn newer_than(package: &Package, host: &Host) -> Option<String> {
-    let version = host.system.installed.as_ref()?.version.as_ref().filter(|version| version.compare(&package.version).is_gt())?;
-    Some(format!("{} keeps rcon {version}, which is newer than {}", host.name, package.version))
+    let installed = host.system.installed.as_ref()?;
+    let version = installed.version.as_ref().filter(|version| version.compare(&package.version).is_gt())?;
+    Some(if installed.is_complete {
+        format!("{} keeps rcon {version}, which is newer than {}", host.name, package.version)
+    } else {
+        format!("{} is downgraded to rcon {}, because its installation of {version} is incomplete", host.name, package.version)
+    })
 }
 
 /// Bare programs become a Debian package where they can, so that apt installs what they depend on, and can remove them.
