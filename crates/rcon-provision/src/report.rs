@@ -75,6 +75,8 @@ pub struct System {
     pub is_enabled: bool,
     /// Whether its daemon answers on the host itself. A slow connection from outside must not pass for a stopped daemon.
     pub is_answering: bool,
+    /// Whether `rcond.service` is active without its default socket, as with another `run_dir`.
+    pub lacks_default_socket: bool,
     /// Whether the user of the login may use the daemon's socket without sudo.
     pub has_access: bool,
     /// Its active firewalls.
@@ -126,6 +128,7 @@ impl System {
             installed,
             is_enabled: is_set("enabled"),
             is_answering: is_set("answers"),
+            lacks_default_socket: is_set("elsewhere"),
             has_access: is_set("access"),
             firewalls: report.values("firewall").filter_map(Firewall::parse).collect(),
             certificate: report.values("certificate").flat_map(|line| [line, "\n"]).collect(),

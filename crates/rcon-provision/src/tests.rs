@@ -259,7 +259,11 @@ fn without_a_quorum_only_stopped_managers_are_started() {
 #[test]
 fn a_host_that_must_not_be_touched_stops_the_whole_command() {
     type Case = (&'static str, fn(&mut World));
-    let cases: [Case; 10] = [
+    let cases: [Case; 11] = [
+        ("h2 runs an rcond that does not listen", |world| {
+            world.hosts[1].daemon = None;
+            world.hosts[1].system.lacks_default_socket = true;
+        }),
         ("h2 is in another cluster", |world| world.hosts[1].member.as_mut().unwrap().cluster = ClusterId::from_bytes([2; 16])),
         ("the first host, h1, is in none", |world| world.hosts[0].member = None),
         ("h2 was removed", |world| world.cluster.nodes.truncate(1)),

@@ -48,6 +48,11 @@ fn installation(package: &Package, host: &Host) -> Option<Failure> {
     let wanted = actions.iter().find_map(|action| if let Action::Install { kind, .. } = action { Some(*kind) } else { None });
     let (message, hint) = match (wanted, present) {
         _ if actions.is_empty() => return None,
+        // It would pass for a stopped daemon, and be restarted together with all others.
+        _ if system.lacks_default_socket && host.daemon.is_none() => (
+            format!("{name} runs an rcond that does not listen on /run/rcond/rcond.sock"),
+            "provisioning needs the default run_dir: remove that setting and restart rcond, or manage this host by hand",
+        ),
         (Some(_), _) if system.architecture != package.architecture => (
             format!("{name} has the architecture {}, and the package is for {}", system.architecture, package.architecture),
             "provision such hosts in a command of their own, with a manager as the first host and --package for their architecture",

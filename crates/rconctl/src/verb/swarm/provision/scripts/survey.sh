@@ -32,6 +32,11 @@ esac
 
 flag answers rconctl --host "$socket" version
 
+listens_elsewhere() {
+    systemctl is-active rcond.service && [ ! -S "$socket" ]
+}
+flag elsewhere listens_elsewhere
+
 may_use_socket() {
     [ "$(stat -c %a "$socket")" = 660 ] && id -G "$user" | tr ' ' '\n' | grep -qx "$(stat -c %g "$socket")"
 }
