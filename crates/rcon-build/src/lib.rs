@@ -12,6 +12,7 @@ mod output;
 mod plan;
 mod platform;
 mod request;
+pub mod steps;
 mod version;
 
 pub use output::Output;

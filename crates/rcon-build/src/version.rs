@@ -22,6 +22,8 @@ impl Version {
     pub(crate) const HERE_DOCUMENTS: Self = Self(1, 33);
     /// The first whose cache is known to notice a change in the source of `RUN --mount=type=bind`.
     pub(crate) const TRACKS_BIND_MOUNTS: Self = Self(1, 43);
+    /// The first that is known to take the latest of several cached results of a step, and not the earliest.
+    pub const PREFERS_LATEST_STEP: Self = Self(1, 43);
 
     /// Reads the output of `buildah --version`.
     #[must_use]

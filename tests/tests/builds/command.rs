@@ -39,6 +39,13 @@ fn a_build_takes_a_directory_an_archive_or_a_dockerfile_and_prints_its_result_al
     sh("test ! -e id");
     assert_eq!(finish("rconctl build app/src").status.code(), Some(125));
 
+    // A later build keeps the result of `--no-cache`.
+    let random = |flags: &str| {
+        sh(&format!("printf 'FROM busybox\\nRUN cat /proc/sys/kernel/random/uuid >/u\\nUSER 1' | rconctl build -q {flags} -"))
+    };
+    let ids = ["", "--no-cache", ""].map(random);
+    assert!(ids[0] != ids[1] && ids[1] == ids[2], "{ids:?}");
+
     assert!(sh("rconctl builder prune --force").starts_with("deleted: "));
     assert_eq!(sh("rconctl builder prune --force"), "Total reclaimed space: 0B");
 }

@@ -9,7 +9,9 @@ use std::{
 use rcon_build::{
     cache::{self, CACHE_MOUNTS},
     command::Call,
+    steps::{self, Step},
 };
+use rcon_image::Digest;
 use rcon_proto::v1;
 use rcon_types::Failure;
 use tokio::{
@@ -21,6 +23,7 @@ use tracing::{info, warn};
 use super::{
     Buildah, Builds, blocking, file_error,
     sandbox::Sandbox,
+    storage::Storage,
     workspace::{self, BUSY, Workspace},
 };
 use crate::operations::images::ImageCollection;
@@ -76,6 +79,32 @@ impl Builds {
             return;
         }
         self.prune_if_idle(&v1::PruneBuildCacheRequest { keep_bytes, until_ms: 0 }).await;
+    }
+
+    /// Removes the steps that a build without the cache has run again, as an old Buildah would go back to them.
+    /// Does nothing while a build is running.
+    pub(super) async fn remove_superseded(&self) {
+        let this = self.clone();
+        // In a task of its own: Buildah must have ended before the lock is released.
+        let removal = tokio::spawn(async move {
+            let Some(_exclusive) = this.lock_storage(Duration::ZERO).await else { return Ok(()) };
+            let storage = this.0.storage.clone();
+            let ids = blocking(move || superseded(&storage)).await?;
+            let removed = Box::pin(this.remove_images(&ids)).await;
+            let storage = this.0.storage.clone();
+            blocking(move || {
+                // Buildah also fails for an image that has just gone with its child.
+                if removed.is_err() && !superseded(&storage)?.is_empty() {
+                    return removed;
+                }
+                storage.forget(&ids);
+                Ok(())
+            })
+            .await
+        });
+        if let Err(failure) = removal.await.map_err(super::internal("the removal was interrupted")).and_then(|outcome| outcome) {
+            warn!(%failure, "could not remove outdated steps from the build cache; this build may use them");
+        }
     }
 
     async fn prune_if_idle(&self, request: &v1::PruneBuildCacheRequest) {
@@ -175,6 +204,11 @@ impl Builds {
         let storage = self.0.storage.clone();
         blocking(move || storage.records()).await
     }
+}
+
+fn superseded(storage: &Storage) -> Result<Vec<String>, Failure> {
+    let step = |id: &str| Step::read(id, &storage.configuration(&Digest::from_hex(id).ok()?).ok()?);
+    Ok(steps::superseded(&storage.images()?.iter().filter_map(|image| step(&image.id)).collect::<Vec<_>>()))
 }
 
 fn is_locked(path: &Path) -> bool {

@@ -21,7 +21,7 @@ use std::{
 };
 
 use futures::StreamExt;
-use rcon_build::{Plan, limits};
+use rcon_build::{Plan, Version, limits};
 use rcon_engine::Engine;
 use rcon_image::{Platform, Reference};
 use rcon_proto::v1::{self, build_update::Update};
@@ -109,6 +109,9 @@ impl Builds {
         let slot = slots.clone().acquire_owned().await.map_err(internal("could not wait for the other builds"))?;
         // Recovery removes every workspace that it finds.
         drop(storage_use.read().await);
+        if buildah.version < Version::PREFERS_LATEST_STEP {
+            self.remove_superseded().await;
+        }
         let workspace = Workspace::create(storage, parts.engine.clone())?;
         context::receive(context, &workspace, parts.engine.unpacker(), settings.context_bytes).await?;
         let name = if head.dockerfile.is_empty() { "Dockerfile".to_owned() } else { head.dockerfile.clone() };
