@@ -2,7 +2,7 @@
 //!
 //! - It reuses `ENV B=$A`, `WORKDIR $A` and the like when the value of `ARG A` has changed (seen in 1.28 and 1.43).
 //! - It reuses `COPY` and `ADD` when a variable in the destination directory has changed, or the owner of that directory (both releases).
-//! - It reuses `RUN --mount=type=bind` when the mounted files have changed (seen in 1.28).
+//! - It reuses `RUN --mount=type=bind` when the mounted files have changed (seen in 1.28, and in 1.43 behind a symbolic link).
 //!
 //! The keys are taken out again of the output and of the image's history.
 

@@ -260,16 +260,24 @@ impl Reader<'_, '_> {
         for mount in values(&run.options, "mount") {
             let field = |name: &str| mount.value.trim_matches('"').split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
             let origin = field("from").map(|name| self.source(name, scope, index)).transpose()?;
+            if field("type").is_none() {
+                // Without a type, Buildah 1.28 takes that of the mount before it, and 1.43 does not notice changed files.
+                self.plan.edits.push((mount.span.start..mount.span.start, Edit::Text("type=bind,".to_owned())));
+            }
             if field("type").is_none_or(|kind| kind == "bind") {
-                match &origin {
-                    None => paths.push(field("source").or(field("src")).filter(|path| !path.contains('$')).unwrap_or(".").to_owned()),
+                let is_tracked = self.version >= Version::TRACKS_BIND_MOUNTS;
+                match (&origin, field("source").or(field("src")).filter(|path| !path.contains('$'))) {
+                    // It may be a symbolic link, which no release follows for its cache.
+                    (None, Some(path)) => paths.push(path.to_owned()),
+                    _ if is_tracked => {}
+                    (None, None) => paths.push(".".to_owned()),
                     // Its files are not known yet, so the key has all that they may depend on.
-                    Some(Origin::Stage(_)) => {
+                    (Some(Origin::Stage(_)), _) => {
                         paths.push(".".to_owned());
                         let arguments = self.head.build_args.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
                         other = cache_key::hash(arguments.chain([&self.plan.text[..run.run.span.start]]));
                     }
-                    Some(_) => {}
+                    (Some(_), _) => {}
                 }
             }
             if let Some(origin) = origin {
@@ -283,7 +291,7 @@ impl Reader<'_, '_> {
                 self.refer(origin, mount.span.clone(), rest + "from=")?;
             }
         }
-        if let Some(first) = run.options.first().filter(|_| !paths.is_empty() && self.version < Version::TRACKS_BIND_MOUNTS) {
+        if let Some(first) = run.options.first().filter(|_| !paths.is_empty()) {
             let start = first.span().start;
             self.plan.edits.push((start..start, Edit::MountKey(self.plan.mounted.len(), other)));
             self.plan.mounted.push(paths);

@@ -136,6 +136,15 @@ fn rebuild(buildah: Buildah) {
         assert_eq!(format!("{} {}", words[0], words[3]), format!("/in/{version}/page {owner}"));
     }
 
+    // A mount without a type, whose source is a link.
+    site.sh("ln -s mounted link").unwrap();
+    site.steps("RUN --mount=source=link,target=/m cp /m /seen");
+    for text in ["c", "d"] {
+        site.write("mounted", text);
+        site.build("");
+        assert_eq!(site.sh("rconctl run --rm --network none app cat /seen").unwrap(), text);
+    }
+
     // An image without layers, whose first step is cached for another platform.
     site.write("Dockerfile", "FROM scratch\nLABEL a=b\nARG TARGETARCH\nENV A=$TARGETARCH");
     for flags in ["--platform linux/s390x", ""] {

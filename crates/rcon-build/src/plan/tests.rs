@@ -30,7 +30,7 @@ fn the_images_of_the_needed_stages_are_found_and_named_by_id() {
         FROM --platform=$BUILDPLATFORM <go:1> AS Build\n\
         FROM scratch AS other\n\
         FROM Build\n\
-        RUN --mount=target=/t,from=<tools:2> \\\n  true\n\
+        RUN --mount=type=bind,target=/t,from=<tools:2> \\\n  true\n\
         FROM <alpine> AS alpine\nCOPY --from=2 /a /a\nCOPY --from=<nginx> /b /b\nCOPY --from=<nginx> /c /c\n"
     );
     let plan = Plan::new(text, &v1::BuildHead { target: "BUILD".into(), ..head(&[]) }, "linux/amd64", NEW).unwrap();
@@ -78,13 +78,15 @@ fn the_destination_of_a_copy_changes_with_its_owner_and_mode() {
 }
 
 #[test]
-fn a_bind_mount_has_the_digest_of_its_files_for_an_old_buildah() {
+fn a_bind_mount_has_the_digest_of_its_files_where_buildah_would_miss_a_change() {
     let text = "FROM scratch AS a\nFROM scratch\nRUN --mount=type=cache,target=/c --mount=type=bind,src=go.mod,target=/m x\n\
-        RUN --mount=target=/a,from=a y\nRUN --mount=type=secret,id=s z";
+        RUN --mount=type=bind,target=/a,from=a y\nRUN --mount=type=secret,id=s z";
     assert_eq!(Plan::new(text, &head(&[]), "linux/amd64", OLD).unwrap().mounted, [["go.mod"], ["."]]);
     assert_ne!(rendered(text, &head(&[]), OLD, "1"), rendered(text, &head(&[]), OLD, "2"));
     assert_eq!(cache_key::remove(&rendered(text, &head(&[]), OLD, "1")), text);
-    assert_eq!(rendered(text, &head(&[]), NEW, "1"), text);
+    assert_eq!(Plan::new(text, &head(&[]), "linux/amd64", NEW).unwrap().mounted, [["go.mod"]]);
+    assert_eq!(cache_key::remove(&rendered(text, &head(&[]), NEW, "1")), text);
+    assert_eq!(rendered("FROM scratch\nRUN --mount=target=/m x", &head(&[]), NEW, ""), "FROM scratch\nRUN --mount=type=bind,target=/m x");
 }
 
 #[test]
