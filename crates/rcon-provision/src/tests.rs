@@ -168,6 +168,17 @@ fn a_further_host_fills_a_vacancy_among_three_managers_or_becomes_a_worker() {
 }
 
 #[test]
+fn the_old_node_of_a_reinstalled_manager_is_reported() {
+    let mut world = World::running(3, NEW);
+    world.node("h3").rank = Rank::Unreachable;
+    assert_eq!(world.plan().unwrap().warnings, [""; 0]);
+    world.hosts[2].member = None;
+    let remedy = format!("`rconctl node rm --force {}`, then this command with --managers 3", world.node("h3").id);
+    let warnings = world.plan().unwrap().warnings;
+    assert!(warnings.len() == 1 && warnings[0].contains(&remedy), "{warnings:?}");
+}
+
+#[test]
 fn roles_that_an_operator_has_chosen_stay_unless_more_managers_are_asked_for() {
     let mut world = World::empty(3);
     world.request.managers = Some(1);

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use rcon_types::{Failure, FailureKind, Role};
 
-use crate::{Action, Cluster, Host, OverlayPorts, Package, Plan, Privilege, Rank, why_not_ready};
+use crate::{Action, Cluster, Host, Node, OverlayPorts, Package, Plan, Privilege, Rank, why_not_ready};
 use roles::Roles;
 
 /// What the user has asked for.
@@ -46,6 +46,7 @@ pub fn plan(request: &Request, hosts: &[Host], cluster: Result<&Cluster, &Failur
     let ports = known.map_or(OverlayPorts::DEFAULT, |cluster| cluster.ports);
     plan.warnings.extend(firewall_warnings(request, hosts, known, ports));
     if let Some(cluster) = known {
+        plan.warnings.extend(absent_manager_warnings(hosts, cluster));
         // Before any member is waited for: its firewall may be why it is not ready.
         plan.together(members(hosts).map(|(at, host)| (at, firewall_actions(request, host, ports))));
         repair_members(&mut plan, request, hosts, cluster);
@@ -147,6 +148,21 @@ fn firewall_warnings(request: &Request, hosts: &[Host], cluster: Option<&Cluster
         }
     }
     warnings
+}
+
+/// A manager that is down and not named still counts as one. If its host was reinstalled, that host joins as a new node and may be a worker.
+fn absent_manager_warnings(hosts: &[Host], cluster: &Cluster) -> Vec<String> {
+    let is_named = |id| hosts.iter().any(|host| host.member.is_some_and(|member| member.node == id));
+    let absent = cluster.managers().filter(|node| (!node.is_ready || node.rank == Rank::Unreachable) && !is_named(node.id));
+    let warning = |node: &Node| {
+        let (name, id) = (&node.hostname, node.id);
+        format!(
+            "the manager {name} is down, and still counts as a manager; if it is lost or was reinstalled, run `rconctl node rm --force {id}`, \
+             then this command with --managers {}",
+            cluster.managers().count()
+        )
+    };
+    absent.map(warning).collect()
 }
 
 /// Software, firewall rules and the doctor for the hosts outside the cluster.

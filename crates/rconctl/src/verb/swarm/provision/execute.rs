@@ -25,7 +25,7 @@ use super::{
 };
 use crate::connect::answer;
 
-const INSTALL: &str = include_str!("scripts/install.sh");
+const INSTALL: &str = concat!(include_str!("scripts/apt.sh"), include_str!("scripts/install.sh"));
 const FIREWALL: &str = include_str!("scripts/firewall.sh");
 const ACCESS: &str = include_str!("scripts/access.sh");
 const READ_BYTES: usize = 256 * 1024;

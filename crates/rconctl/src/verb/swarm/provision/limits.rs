@@ -12,6 +12,8 @@ pub const MAX_OUTPUT_BYTES: u64 = 256 * 1024;
 pub const MAX_PACKAGE_BYTES: u64 = 2 << 30;
 /// One script on a host, with its upload and its wait for an earlier one.
 pub const SCRIPT: Duration = Duration::from_secs(3600);
+/// How long `ssh` may take to print its settings for a host.
+pub const SSH_SETTINGS: Duration = Duration::from_secs(30);
 /// How long a node may take to become ready.
 pub const READY: Duration = Duration::from_secs(120);
 /// How long a request is repeated, as during an election.

@@ -30,13 +30,17 @@ pub fn targets(hosts: &[String], directory: &Path) -> Result<Vec<Target>, Failur
 }
 
 /// Logs in to all hosts at once. Those for which ssh has a question get a second attempt, one at a time, as there is one terminal.
+/// Hosts behind a jump host get only that one, because `BatchMode` does not keep the jump host's `ssh` from asking.
 pub async fn log_in(targets: Vec<Target>, password: Option<&str>) -> Result<Vec<Session>, Vec<Failure>> {
-    let mut masters: Vec<_> = stream::iter(&targets).map(|target| target.log_in(false)).buffered(limits::AT_ONCE).collect().await;
+    let first_attempt = async |target: &Target| if target.has_proxy().await { None } else { Some(target.log_in(false).await) };
+    let attempts: Vec<_> = stream::iter(&targets).map(|target| Box::pin(first_attempt(target))).buffered(limits::AT_ONCE).collect().await;
     let can_ask = File::open("/dev/tty").is_ok() || std::env::var_os("SSH_ASKPASS").is_some();
-    for (target, master) in targets.iter().zip(&mut masters) {
-        if can_ask && master.as_ref().is_err_and(has_question) {
-            *master = target.log_in(true).await;
-        }
+    let mut masters = Vec::new();
+    for (target, attempt) in targets.iter().zip(attempts) {
+        masters.push(match attempt {
+            Some(master) if !can_ask || !master.as_ref().is_err_and(has_question) => master,
+            _ => target.log_in(can_ask).await,
+        });
     }
     let sessions = stream::iter(targets.into_iter().zip(masters))
         .map(|(target, master)| Box::pin(async move { Session::new(target, master?, password).await }));

@@ -22,6 +22,7 @@ const COMMON: &str = include_str!("scripts/common.sh");
 const LOGIN: &str = include_str!("scripts/login.sh");
 /// `-k` makes sudo read the password every time, so that it never reaches the command instead.
 const SUDO_WITH_PASSWORD: &str = "sudo -k -S -p '' ";
+const CHECK_LOGIN: &str = "check that `ssh` alone logs in to that host and can run a command";
 
 /// A shell script with the values of its variables.
 #[derive(Clone, Copy)]
@@ -56,13 +57,30 @@ impl Target {
         options.extend((!may_ask).then_some("BatchMode=yes"));
         let arguments = self.arguments(&options, &format!("echo {} && exec cat", ssh::READY.trim_end()));
         let call = Call { arguments, input: String::new(), shows_messages: true, during: format!("could not log in to {}", self.name) };
-        Ok(Master { _stream: Box::new(Box::pin(ssh::open(call)).await?) })
+        // The other remedies of `open` are about rconctl and rcond, which a login does not run.
+        let stream = Box::pin(ssh::open(call)).await.map_err(|failure| failure.hint(CHECK_LOGIN))?;
+        Ok(Master { _stream: Box::new(stream) })
+    }
+
+    /// Whether ssh's configuration leads through a jump host or a proxy command. If ssh fails here, the login reports why.
+    pub async fn has_proxy(&self) -> bool {
+        let Ok(ssh) = ssh::spawn(&[vec!["-G".to_owned()], self.arguments(&[], "true")].concat()) else { return false };
+        let Ok(Ok(output)) = timeout(limits::SSH_SETTINGS, ssh.wait_with_output()).await else { return false };
+        names_proxy(&String::from_utf8_lossy(&output.stdout))
     }
 
     fn arguments(&self, options: &[&str], command: &str) -> Vec<String> {
         let path = format!("ControlPath={}", self.control_socket.display());
         ssh::command_line(&self.destination, &[&[path.as_str()], options].concat(), &[command])
     }
+}
+
+/// `settings` is the output of `ssh -G`.
+fn names_proxy(settings: &str) -> bool {
+    settings
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .any(|(key, value)| matches!(key, "proxyjump" | "proxycommand") && value != "none")
 }
 
 /// Runs commands through a login: as its user at first, then as root.
@@ -146,7 +164,10 @@ impl Session {
             (Privilege::Sudo, _) => shell.sudo = "sudo -n ",
             (Privilege::None, _) => return Err(denied("is not root, and the host has no sudo").hint("log in as root")),
             (Privilege::SudoWithPassword, None) => {
-                return Err(denied("cannot use sudo without a password").hint("add --ask-sudo-password, or log in as root"));
+                let checked = shell.run("sudo -k -n true", tokio::io::empty()).await;
+                let causes = checked.err().map(|failure| failure.causes).unwrap_or_default();
+                let hint = "add --ask-sudo-password, or log in as root; sudo must not require a terminal";
+                return Err(Failure { causes, ..denied("cannot use sudo without a password").hint(hint) });
             }
             (Privilege::SudoWithPassword, Some(password)) => {
                 (shell.sudo, shell.password) = (SUDO_WITH_PASSWORD, format!("{password}\n"));
@@ -197,5 +218,42 @@ mod tests {
         let output = |text: &str| Command::new("sh").args(["-c", text]).output().unwrap().stdout;
         assert_eq!(output(&text), value.as_bytes());
         assert_eq!(output(&text[..text.len() - 1]), b"");
+    }
+
+    #[test]
+    fn a_jump_host_and_a_proxy_command_are_recognised_in_the_settings_of_ssh() {
+        for (option, has_proxy) in [("ProxyJump=jump", true), ("ProxyCommand=nc %h %p", true), ("ProxyJump=none", false), ("Port=2", false)]
+        {
+            let Ok(output) = Command::new("ssh").args(["-G", "-F", "/dev/null", "-o", option, "host"]).output() else {
+                eprintln!("SKIPPED: there is no ssh");
+                return;
+            };
+            assert_eq!(names_proxy(&String::from_utf8_lossy(&output.stdout)), has_proxy, "{option}");
+        }
+    }
+
+    #[test]
+    fn apt_waits_for_another_apt_that_updates_the_lists() {
+        if Command::new("apt-get").arg("--version").output().is_err() {
+            eprintln!("SKIPPED: there is no apt-get");
+            return;
+        }
+        // This apt has its own root and no sources. The other one holds the lock until ours pauses or ends.
+        let scenario = r#"
+            mkdir -p etc/apt var/lib/apt/lists/partial var/cache/apt/archives/partial var/lib/dpkg
+            touch etc/apt/sources.list var/lib/dpkg/status
+            printf 'Dir "%s/";\n' "$PWD" >apt.conf
+            export APT_CONFIG="$PWD/apt.conf"
+            trap 'touch release; wait' EXIT
+            apt-get update -o "APT::Update::Pre-Invoke::=touch '$PWD/held'; until [ -e '$PWD/release' ]; do sleep 0.1; done" &
+            until [ -e held ]; do kill -0 $!; sleep 0.1; done
+            sleep() { touch release; wait; }
+            apt_get update
+            test -e release
+            if apt_get no-such-operation; then exit 1; fi"#;
+        let directory = tempfile::tempdir().unwrap();
+        let text = Script(&[include_str!("scripts/apt.sh"), scenario].concat(), &[]).text();
+        let output = Command::new("sh").args(["-c", &text]).current_dir(directory.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 }

@@ -4,10 +4,6 @@
 work=/var/cache/rcon-provision
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 
-apt_get() {
-    apt-get -y -q -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
-}
-
 # The package lists of a new host are empty or outdated. A host without network access may have all that it needs.
 update_lists() {
     { has nft && has buildah; } || apt_get update || true
