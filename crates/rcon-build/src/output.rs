@@ -96,6 +96,12 @@ impl Output {
     #[must_use]
     pub fn failure(&self, status: &str, version: Version) -> Failure {
         let error = self.error.as_deref().unwrap_or(status);
+        // Buildah expands an instruction before it prints its step, so the last step that it has printed is not the cause.
+        let unresolved = error.strip_prefix("resolving step {").and_then(|rest| rest.split_once(" Original:")?.1.rsplit_once(" Flags:["));
+        if let Some((instruction, rest)) = unresolved {
+            let reason = rest.split_once("}: ").map_or(rest, |parts| parts.1);
+            return Failure::new(FailureKind::FailedPrecondition, reason).during(format!("the build failed at `{instruction}`"));
+        }
         let reason = error.strip_prefix("building at STEP \"").and_then(|rest| rest.rsplit_once("while running runtime: "));
         let reason = match reason {
             Some(_) if self.is_killed => "the command was killed, perhaps for lack of memory".to_owned(),
@@ -179,6 +185,10 @@ mod tests {
             (
                 "STEP 2/2: RUN x\ncontainer exited on killed\nError: building at STEP \"RUN x\": while running runtime: exit status 1\n",
                 "the build failed at step 2/2, `RUN x`: the command was killed, perhaps for lack of memory",
+            ),
+            (
+                "STEP 2/3: ARG V\nError: resolving step {Value:env Original:ENV A=${V#v} Flags:[] EndLine:3}: Missing ':'\n",
+                "the build failed at `ENV A=${V#v}`: Missing ':'",
             ),
             ("Error: no storage\n", "the build failed: no storage"),
         ] {

@@ -289,6 +289,10 @@ impl Reader<'_, '_> {
                     .flat_map(|field| [field, ","])
                     .collect();
                 self.refer(origin, mount.span.clone(), rest + "from=")?;
+            } else if field("sharing") == Some("private") {
+                // Buildah lacks this mode. With `locked`, the step also has the directory to itself.
+                let text = self.plan.text[mount.span.clone()].replace("sharing=private", "sharing=locked");
+                self.plan.edits.push((mount.span.clone(), Edit::Text(text)));
             }
         }
         if let Some(first) = run.options.first().filter(|_| !paths.is_empty()) {

@@ -39,6 +39,8 @@ fn a_build_takes_a_directory_an_archive_or_a_dockerfile_and_prints_its_result_al
     sh("test ! -e id");
     assert_eq!(finish("rconctl build app/src").status.code(), Some(125));
 
+    sh("printf 'FROM busybox\\nUSER 5\\nRUN echo a >/dev/stdout && echo b >/dev/stderr' | rconctl build -");
+
     // A later build keeps the result of `--no-cache`.
     let random = |flags: &str| {
         sh(&format!("printf 'FROM busybox\\nRUN cat /proc/sys/kernel/random/uuid >/u\\nUSER 1' | rconctl build -q {flags} -"))

@@ -90,6 +90,12 @@ fn a_bind_mount_has_the_digest_of_its_files_where_buildah_would_miss_a_change() 
 }
 
 #[test]
+fn a_private_cache_mount_is_locked() {
+    let text = "FROM scratch\nRUN --mount=type=cache,target=/c,sharing=private x";
+    assert_eq!(rendered(text, &head(&[]), NEW, ""), text.replace("private", "locked"));
+}
+
+#[test]
 fn commands_in_shell_form_use_the_last_shell_instruction() {
     let start = "FROM scratch AS a\nCMD early\nSHELL [\"bash\", \"-c\"]\nCMD [\"exec\"]\nFROM a\n";
     let text = format!("{start}CMD echo \"$A\" \\\n# comment\n  b\nENTRYPOINT c\n");
