@@ -15,8 +15,8 @@ use rcon_types::{ByteSize, text::read_bytes};
 
 use super::{client, context::Context, secret};
 use crate::{
-    connect::Agent,
-    output::line,
+    connect::{Agent, answer},
+    output::{line, warnings},
     reference::parse_pairs,
     report::{Outcome, Report, invalid, local},
     verb::container::{resource_flags::size_or_all, security_flags::ulimit},
@@ -117,10 +117,11 @@ struct StepLimits {
 }
 
 /// Runs the verb. It exits with 125 if the command line names nothing to build, and with 1 if the build fails.
-pub async fn run(args: Args, agent: &Agent) -> Outcome {
+pub async fn run(args: Args, builder: &Agent, connected: &Agent) -> Outcome {
     let (head, context) = args.prepare().map_err(Report::of_run)?;
     let is_quiet = args.quiet || matches!(args.progress.as_deref(), Some("quiet" | "none"));
-    let done = Box::pin(client::build(agent, head, context, is_quiet)).await?;
+    let done = Box::pin(client::build(builder, head, context, is_quiet)).await?;
+    warnings(&hidden_tags(connected, &done).await);
     if let Some(path) = &args.iidfile {
         fs::write(path, &done.id).map_err(|error| local(format!("could not write the image's id to `{}`", path.display()), &error))?;
     }
@@ -132,6 +133,19 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         line(format_args!("Successfully tagged {reference}"))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// After a build on another node: a service's tag is looked up on the connected node first, where it may be an earlier image.
+async fn hidden_tags(connected: &Agent, done: &v1::BuildDone) -> Vec<String> {
+    let mut hidden = Vec::new();
+    for tag in &done.references {
+        let found = answer(connected.images().inspect(v1::ImageReference { image: tag.clone(), ..Default::default() })).await;
+        if found.ok().and_then(|detail| detail.image).is_some_and(|image| image.id != done.id) {
+            let pinned = format!("{tag}@{}", done.digest);
+            hidden.push(format!("`{tag}` is another image on this manager, and a service would get that one; give services `{pinned}`"));
+        }
+    }
+    hidden
 }
 
 impl Args {

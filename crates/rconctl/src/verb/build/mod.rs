@@ -25,7 +25,9 @@ impl Builder {
     /// Runs the verb.
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
-            Self::Build(args) => Box::pin(args.run(agent, command::run)).await,
+            Self::Build(args) => {
+                Box::pin(args.run(agent, async |args: command::Args, node: &Agent| command::run(args, node, agent).await)).await
+            }
             Self::Prune(args) => args.run(agent, prune::run).await,
         }
     }
