@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Makes the build context of all cases in the working directory. Git keeps neither owners nor most modes.
 set -e
 umask 022
