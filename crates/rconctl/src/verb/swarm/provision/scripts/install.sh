@@ -30,7 +30,11 @@ install_deb() {
     case $(dpkg-query --show --showformat='${db:Status-Status}' rcon 2>/dev/null || true) in
         half-* | unpacked) dpkg --force-confdef --force-confold --install rcon.deb || true ;;
     esac
-    apt_get install --no-remove ./rcon.deb || apt_get install --no-remove --no-install-recommends ./rcon.deb
+    apt_get install --no-remove ./rcon.deb || apt_get install --no-remove --no-install-recommends ./rcon.deb || {
+        # dpkg does not say why rcond did not start.
+        systemctl --quiet is-active rcond.service || journalctl --quiet --unit rcond.service --lines 12 --output cat --no-pager
+        return 1
+    }
 }
 
 install_dependency() {
