@@ -1,0 +1,28 @@
+//! Images of a host: archives that others read and write, and registries.
+
+mod archives;
+mod distribution;
+mod hostile;
+mod logins;
+mod pulls;
+
+use rcon_tests::Rconctl;
+
+/// Runs an image's own command without a network.
+fn output(host: &Rconctl<'_>, image: &str) -> String {
+    host.run(&["run", "--rm", "--network", "none", "--pull", "never", image]).unwrap()
+}
+
+/// Runs a shell command in a container of an image.
+fn shell(host: &Rconctl<'_>, image: &str, command: &str) -> String {
+    host.run(&["run", "--rm", "--network", "none", "--pull", "never", image, "sh", "-c", command]).unwrap()
+}
+
+/// Checks that `changed` of [`rcon_tests::registry::Layout`] is as its layers say.
+fn assert_changed(host: &Rconctl<'_>, image: &str) {
+    assert_eq!(output(host, image), "the second page");
+    assert_eq!(
+        shell(host, image, "cd /root; ls; cat link; ls hidden; stat -c %h linked"),
+        "hidden\nlink\nlinked\nother\nthird\nlinkedabove\n3"
+    );
+}
