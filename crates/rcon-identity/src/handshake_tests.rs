@@ -182,6 +182,14 @@ fn an_expired_client_is_let_in_and_flagged_an_expired_server_is_refused() {
 }
 
 #[test]
+fn an_unknown_root_is_not_blamed_on_the_clocks() {
+    let hint = |why| crate::peer_refused(&rustls::Error::InvalidCertificate(why)).unwrap().hint();
+    let unknown = hint(rustls::CertificateError::UnknownIssuer);
+    assert!(unknown.contains("rotation of the root CA") && !unknown.contains("clock"), "{unknown}");
+    assert!(hint(rustls::CertificateError::Expired).contains("clocks"));
+}
+
+#[test]
 fn an_expired_stranger_stays_a_stranger() {
     let (ours, impostor) = (authority(1), authority(1));
     let key = NodeKey::generate().unwrap();

@@ -65,6 +65,9 @@ pub enum PeerRefused {
     Untrusted(String),
 }
 
+/// The reason of [`PeerRefused::Untrusted`] when no root of ours has signed the certificate.
+const UNKNOWN_ROOT: &str = "it is signed by a root CA that this node does not trust";
+
 impl PeerRefused {
     /// How to mend it.
     #[must_use]
@@ -76,6 +79,10 @@ impl PeerRefused {
             Self::NotManager => "give the address of a manager: `rconctl node ls` on one lists them",
             Self::Node { .. } => "the address may have moved to another host; `rconctl node update --addr` tells the cluster the new one",
             Self::Shape(_) | Self::Cluster { .. } => "check the address",
+            Self::Untrusted(why) if why.as_str().eq_ignore_ascii_case(UNKNOWN_ROOT) => {
+                "one of the two hosts has missed a rotation of the root CA, as a manager has that was restored from a backup made before it. \
+                 Restore a later backup, or run `rconctl swarm leave --force` on each node that is cut off and join it again"
+            }
             Self::Untrusted(_) => {
                 "check the clocks of both hosts; a node whose certificate expired while it was down must renew it or join again"
             }
@@ -94,6 +101,7 @@ pub fn peer_refused(error: &rustls::Error) -> Option<PeerRefused> {
         rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(other))) => {
             Some(other.downcast_ref().cloned().unwrap_or_else(|| PeerRefused::Untrusted(other.to_string())))
         }
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => Some(PeerRefused::Untrusted(UNKNOWN_ROOT.to_owned())),
         rustls::Error::InvalidCertificate(why) => Some(PeerRefused::Untrusted(why.to_string())),
         rustls::Error::NoCertificatesPresented => Some(PeerRefused::Untrusted("it presented none".to_owned())),
         _ => None,
