@@ -1,19 +1,29 @@
 //! The memory of processes on a host of the lab.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use rcon_lab::process::in_pid_namespace_of;
 
-use super::Row;
 use super::engine::{DOCKER_HOST, PODMAN_HOST};
+use super::node_scale::{resident_megabytes, wait};
 use super::site::Site;
+use super::{Effort, Row};
 
 /// Megabytes of an agent that has nothing to do.
 pub fn idle_agent(site: &Site) -> anyhow::Result<Row> {
     let ours = each(site, "h1", &["rcond"], &["Rss"])?;
     ensure!(!ours.is_empty(), "there is no rcond");
     Ok(Row::new("mem.rcond", "resident memory of an idle agent", "MB", ours))
+}
+
+/// `mem.manager`: the resident memory of three managers that have only formed a cluster.
+pub fn idle_managers(effort: Effort) -> anyhow::Result<Vec<Row>> {
+    let site = Site::managers(3)?;
+    wait(Duration::from_secs(effort.of(15, 1) as u64));
+    let sizes = ["h1", "h2", "h3"].iter().map(|host| resident_megabytes(site.daemon(host)?)).collect::<anyhow::Result<_>>()?;
+    Ok(vec![Row::new("mem.manager", "resident memory of an idle manager of three hosts, median", "MB", sizes)])
 }
 
 /// Megabytes that each container's companion has for itself.

@@ -93,6 +93,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "nat", run: nat::run },
     Bench { name: "raft", run: raft::run },
     Bench { name: "idle", run: idle::run },
+    Bench { name: "mem.manager", run: memory::idle_managers },
     Bench { name: "scale.node", run: node_scale::run },
     Bench { name: "scale.memory", run: node_scale::rss_growth },
     Bench { name: "scale.cluster", run: scale::run },
