@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use rcon_lab::wait;
+use rcon_lab::{Binaries, wait};
 
 use super::path::Endpoint;
 use super::site::Site;
@@ -148,5 +148,12 @@ fn installed(kind: Wireguard) -> anyhow::Result<PathBuf> {
 fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let cargo = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo/bin"));
-    std::env::split_paths(&path).chain(cargo).map(|directory| directory.join(program)).find(|file| file.is_file())
+    // `./dev bench` unpacks the package of Debian unstable there.
+    let unpacked = Binaries::find().ok().map(|binaries| binaries.directory().with_file_name(program).join("usr/bin"));
+    unpacked
+        .into_iter()
+        .chain(std::env::split_paths(&path))
+        .chain(cargo)
+        .map(|directory| directory.join(program))
+        .find(|file| file.is_file())
 }

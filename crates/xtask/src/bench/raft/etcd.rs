@@ -24,9 +24,10 @@ pub struct Etcd {
 
 /// Returns when one of them leads. Each shows its host's certificate to clients, and asks them for one of the same cluster.
 pub fn start(site: &Site) -> anyhow::Result<Etcd> {
-    // `./dev bench` unpacks Debian's package there, unless it is installed.
-    let unpacked = Binaries::find()?.directory().with_file_name("etcd").join("usr/bin/etcd");
-    let program = unpacked.to_str().filter(|_| unpacked.is_file()).unwrap_or("etcd");
+    // `./dev bench` unpacks the package of Debian unstable, or else that of this release unless it is installed.
+    let binaries = Binaries::find()?;
+    let unpacked = ["etcd-unstable", "etcd"].map(|name| binaries.directory().with_file_name(name).join("usr/bin/etcd"));
+    let program = unpacked.iter().find(|file| file.is_file()).and_then(|file| file.to_str()).unwrap_or("etcd");
     let version = Command::new(program).arg("--version").output().context("could not start etcd")?;
     eprintln!("peer etcd: {}", String::from_utf8_lossy(&version.stdout).lines().next().unwrap_or_default());
     let hosts = HOSTS.iter().map(|host| site.host(host)).collect::<anyhow::Result<Vec<_>>>()?;
