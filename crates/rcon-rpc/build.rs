@@ -23,6 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "builds",
         "usage",
         "diagnosis",
+        "denials",
         "forward",
     ]
     .map(|name| root.join(format!("rcon/v1/{name}.proto")));

@@ -43,6 +43,9 @@ services:
   db:
     command: postgres -c hba_file=/etc/pg_hba.conf -c wal_keep_size=256MB
     configs: [{source: hba, target: /etc/pg_hba.conf}]
+    deploy:
+      # These are added to the entries of compose.yaml.
+      x-rcon: {allow_from: ["backup:5432", "backup-now:5432"]}
 
 networks:
   # `back` is internal, so S3 is reached through this one.

@@ -4,7 +4,6 @@ x-rolling: &rolling
   replicas: 2
   # A new task must be healthy before an old one stops, and the old one finishes its requests.
   update_config: {order: start-first, failure_action: rollback, monitor: 2s}
-  x-rcon: {stop_drain: 5s}
 
 x-probes: &probes
   interval: 10s
@@ -28,8 +27,12 @@ services:
     depends_on: {app: {condition: service_healthy}}
     deploy:
       <<: *rolling
-      # Served on HTTPS once the cluster has an --acme-email, and the name points to its nodes.
-      x-rcon: {stop_drain: 5s, routes: ["${SHOP_HOST:-shop.example.org}:80"]}
+      x-rcon:
+        stop_drain: 5s
+        # Served on HTTPS once the cluster has an --acme-email, and the name points to its nodes.
+        routes: ["${SHOP_HOST:-shop.example.org}:80"]
+        # It answers everybody, but opens no connection outside the stack's networks (docs/network-policy.md).
+        allow_to: none
 
   app:
     build: ./app
@@ -37,7 +40,9 @@ services:
     networks: [front, back]
     healthcheck: {<<: *probes, test: "wget -qO /dev/null http://127.0.0.1:8000/cgi-bin/shop/health"}
     depends_on: {redis: {condition: service_healthy}}
-    deploy: *rolling
+    deploy:
+      <<: *rolling
+      x-rcon: {stop_drain: 5s, allow_from: ["web:8000"], allow_to: none}
 
   worker:
     <<: *database-client
@@ -61,6 +66,8 @@ services:
     volumes: ["queue:/data"]
     networks: [back]
     healthcheck: {<<: *probes, test: "redis-cli ping | grep -q PONG"}
+    deploy:
+      x-rcon: {allow_from: ["app:6379", "worker:6379"]}
 
   db:
     image: *postgres
@@ -69,6 +76,8 @@ services:
     volumes: ["orders:/var/lib/postgresql/data"]
     networks: [back]
     healthcheck: {<<: *probes, test: "pg_isready -q -h 127.0.0.1 -U shop"}
+    deploy:
+      x-rcon: {allow_from: ["worker:5432", "migrate:5432"]}
 
 networks:
   front: {driver_opts: {encrypted: "true"}}

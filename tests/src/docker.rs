@@ -46,7 +46,7 @@ impl Client {
             Self::Python => "python/bin/python",
             Self::Prometheus => "prometheus/usr/bin/prometheus",
         };
-        let program = Binaries::find().ok()?.directory().parent()?.join(place);
+        let program = Binaries::find().inspect_err(|error| eprintln!("SKIPPED: {error}")).ok()?.directory().with_file_name(place);
         let program = if self == Self::Prometheus && !program.is_file() { "/usr/bin/prometheus".into() } else { program };
         if !program.is_file() {
             eprintln!("SKIPPED: `{}` is not installed; `./dev test` does that", program.display());

@@ -22,22 +22,29 @@ pub fn older_build(commit: &str) -> Option<PathBuf> {
     if env::var_os("RCON_TEST_LONG").is_none() {
         return skip(&format!("its build takes minutes; `./dev test --all` makes it, and {variable} names one that is there"));
     }
-    let kept = Binaries::find().ok()?.directory().with_file_name(format!("older-{commit}"));
+    let kept = match Binaries::find() {
+        Ok(binaries) => binaries.directory().with_file_name(format!("older-{commit}")),
+        Err(error) => return skip(&error.to_string()),
+    };
     // Tests that need the same commit wait for one build of it.
     let lock = fs::File::create(kept.with_extension("lock")).unwrap();
     lock.lock().unwrap();
     if kept.join("rcond").exists() {
         return Some(kept);
     }
-    let build = tempfile::tempdir_in(kept.parent()?).ok()?;
+    let build = tempfile::tempdir_in(kept.parent().unwrap()).unwrap();
     let source = build.path().join("source");
-    fs::create_dir(&source).ok()?;
+    fs::create_dir(&source).unwrap();
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut archive = Command::new("git").args(["archive", commit]).current_dir(repository).stdout(Stdio::piped()).spawn().ok()?;
-    let unpacked = Command::new("tar").arg("-x").current_dir(&source).stdin(archive.stdout.take()?).status();
-    if !archive.wait().ok()?.success() || !unpacked.ok()?.success() {
+    let mut archive = match Command::new("git").args(["archive", commit]).current_dir(repository).stdout(Stdio::piped()).spawn() {
+        Ok(archive) => archive,
+        Err(error) => return skip(&format!("`git` does not run: {error}")),
+    };
+    let unpacked = Command::new("tar").arg("-x").current_dir(&source).stdin(archive.stdout.take().unwrap()).status();
+    if !archive.wait().unwrap().success() {
         return skip("this clone does not have that commit");
     }
+    assert!(unpacked.unwrap().success(), "commit {commit} could not be unpacked");
     // Builds what a lab needs, and prints its help.
     let target = build.path().join("target");
     let built =

@@ -1,6 +1,8 @@
 //! Who may use whom: the table of the design as data, held against what Cargo says; and the shape of the files.
 
 mod agent;
+mod modules;
+mod planner;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -98,7 +100,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("rcon-docker", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-build", "rcon-rpc", "rcon-agent"]),
-    ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-rpc"]),
+    ("rcon-dashboard", &["rcon-types", "rcon-clock", "rcon-proto", "rcon-compat", "rcon-planner", "rcon-rpc"]),
     ("rcond", &["*"]),
     (
         "rconctl",

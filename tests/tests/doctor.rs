@@ -164,6 +164,46 @@ fn the_doctor_names_each_broken_link_between_two_hosts() {
     expect(&cluster, &["web", "db"], "ok", "");
 }
 
+/// Runs the commands in the doctor's hint on h1.
+fn follow_hint(cluster: &Cluster, words: &[&str]) {
+    let pair = examine(cluster, words).unwrap();
+    let commands: Vec<&str> = pair["Hint"].as_str().unwrap().split('`').filter_map(|part| part.strip_prefix("rconctl ")).collect();
+    assert!(!commands.is_empty(), "{pair:#}");
+    for command in commands {
+        cluster.rconctl("h1").line(command).unwrap();
+    }
+}
+
+#[test]
+fn the_doctor_takes_slots_and_services_and_its_remedies_work() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    ["h1", "h2"].into_iter().for_each(|host| cluster.import_image(host));
+    let h1 = cluster.rconctl("h1");
+    for (name, host) in [("app", "h1"), ("api", "h2"), ("near", "h1")] {
+        let flags = format!("--name {name} --constraint node.hostname=={host} --stop-grace-period 1ms --update-monitor 100ms");
+        h1.line(&format!("service create --detach --no-resolve-image {flags} {IMAGE} sleep 10000")).unwrap();
+    }
+    ["app", "api", "near"].into_iter().for_each(|service| drop(h1.wait_for_tasks(service, 1)));
+
+    for client in ["app", "app.1", "app.h1"] {
+        expect(&cluster, &[client, "api"], "no-common-network", "service update --network-add");
+    }
+    expect(&cluster, &["app", "near"], "name", "the default bridge, which has no DNS names");
+    follow_hint(&cluster, &["app.1", "api"]);
+    expect(&cluster, &["app", "api"], "ok", "reaches service `api`");
+    expect(&cluster, &["api.1", "app.1"], "ok", "reach each other on network `app-net`");
+    follow_hint(&cluster, &["near", "api"]);
+    expect(&cluster, &["near", "api"], "ok", "reaches service `api`");
+
+    ["one", "two"].into_iter().for_each(|name| start(&cluster, "h1", name, "bridge"));
+    expect(&cluster, &["one", "two"], "ok", "it has no DNS names: `two` does not resolve");
+    follow_hint(&cluster, &["one", "two"]);
+    assert_eq!(examine(&cluster, &["one", "two"]).unwrap()["Verdict"], "`one` and `two` reach each other on network `one-net`");
+}
+
 #[test]
 fn the_doctor_examines_networks_of_one_host_and_the_way_out() {
     if !machine_can() {

@@ -45,6 +45,36 @@ fn plain_overlays_pass_a_firewall_that_opens_their_port_for_new_connections() {
 }
 
 #[test]
+fn a_warning_about_another_firewall_ends_with_its_cause() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    h1.run(&["run", "-d", IMAGE, "sleep", "1000"]).unwrap();
+    let mentions_it = |verb: &str| {
+        let said = h1.finish(&[verb]).unwrap();
+        format!("{}{}", said.stdout, said.stderr).contains("drops forwarded")
+    };
+    for program in ["iptables-nft", "iptables-legacy"] {
+        if let Err(error) = shell(&cluster, "h1", &format!("{program} -P FORWARD DROP")) {
+            eprintln!("SKIPPED: `{program}` does not work here: {error}");
+            continue;
+        }
+        eventually(&format!("the daemon warns of {program}"), || {
+            // Has the rules read now: the kernel announces no change of legacy iptables.
+            h1.finish(&["network", "doctor", "h1", "198.51.100.1"])?;
+            ensure!(mentions_it("info"));
+            Ok(())
+        });
+        assert!(mentions_it("doctor"));
+        shell(&cluster, "h1", &format!("{program} -A FORWARD -i rc+ -j ACCEPT; {program} -A FORWARD -o rc+ -j ACCEPT")).unwrap();
+        assert!(!mentions_it("doctor") && !mentions_it("info"), "the rules of {program} accept rcon's interfaces");
+    }
+}
+
+#[test]
 fn one_step_beside_docker_opens_all_networks_and_those_created_later() {
     if !machine_can() {
         return;

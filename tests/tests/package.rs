@@ -128,7 +128,7 @@ fn the_first_ten_minutes_work_with_packages_on_three_hosts() {
         fs::copy(&made, debian.shared(host).join(made.file_name().unwrap())).unwrap();
     }
     let mut token = String::new();
-    let page = fs::read_to_string(Path::new(REPOSITORY).join("deploy/README.md")).unwrap();
+    let page = crate::readme::walkthrough();
     let for_these = |host: &str| host == "each" || hosts.contains(&host);
     for (host, command) in commands(&page).into_iter().filter(|(host, _)| for_these(host)) {
         let line = command.replace("192.0.2.", "10.99.0.").replace("RCTKN-1-…", &token).replace("./rcon_", "/shared/rcon_");

@@ -1,5 +1,5 @@
-//! `deploy/README.md`: its commands work as they stand, one after the other, from three hosts to an encrypted network and back out. What it does with
-//! packages is in `package.rs`.
+//! The pages that set up a cluster by hand: their commands work as they stand, one after the other, from three hosts to an encrypted network and
+//! back out. What they do with packages is in `package.rs`.
 
 use std::fs;
 
@@ -7,14 +7,22 @@ use anyhow::ensure;
 use rcon_lab::{Daemon, HostOptions};
 use rcon_tests::{Cluster, IMAGE, commands, eventually, machine_can};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/README.md");
+/// The parts of these pages, in the order in which an operator follows them.
+pub fn walkthrough() -> String {
+    let read = |page: &str| fs::read_to_string(format!("{}/../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let (package, clusters) = (read("deploy/README.md"), read("docs/clusters.md"));
+    let (install, uninstall) = package.split_once("## Uninstall").unwrap();
+    let (create, rest) = clusters.split_once("## Locking").unwrap();
+    let (lock, leave) = rest.split_once("## Leaving").unwrap();
+    [install, create, &read("docs/monitoring.md"), lock, &read("docs/operations.md"), leave, uninstall].concat()
+}
 
 #[test]
 fn every_command_of_the_first_ten_minutes_works() {
     if !machine_can() {
         return;
     }
-    let commands = commands(&fs::read_to_string(PAGE).unwrap());
+    let commands = commands(&walkthrough());
     assert!(commands.len() > 20, "{commands:?}");
     let daemon = Daemon::Rcond { arguments: vec!["--metrics-address".into(), "127.0.0.1:9324".into()] };
     let cluster = Cluster::hosts_with(vec![HostOptions { daemon, ..HostOptions::default() }; 3]);
@@ -22,9 +30,9 @@ fn every_command_of_the_first_ten_minutes_works() {
     cluster.import_image("h1");
     assert_eq!(IMAGE, "busybox");
     let mut token = String::new();
-    // Packages, a journal and a configuration of their own are not on these hosts, and no manager is lost.
+    // Packages and a configuration of their own are not on these hosts, and no manager is lost.
     let for_these = |host: &str| ["h1", "h2", "h3"].contains(&host);
-    let is_here = |command: &str| !command.starts_with("journalctl") && !command.starts_with("echo 'metrics_address");
+    let is_here = |command: &str| !command.starts_with("echo 'metrics_address");
     for (host, command) in commands.iter().filter(|(host, command)| for_these(host) && is_here(command)) {
         if command == "systemctl restart rcond" {
             cluster.lab.kill(host, None).unwrap();
@@ -55,7 +63,7 @@ fn a_cluster_without_its_managers_comes_back_as_the_page_says() {
     if !machine_can() {
         return;
     }
-    let page = commands(&fs::read_to_string(PAGE).unwrap());
+    let page = commands(&walkthrough());
     let cluster = Cluster::up(3);
     let run = |part: &str, words: &str| {
         let (_, command) = page.iter().find(|(host, command)| host == part && command.contains(words)).unwrap();

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use rcon_lab::{Load, Workload};
+use rcon_lab::{Load, Workload, WorkloadImage};
 use rcon_tests::{Cluster, IMAGE, Laptop, eventually_within, machine_can};
 
 const MANUAL: &str = include_str!("../../docs/stacks.md");
-const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/shop");
+pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/shop");
 /// A step may copy images between the hosts and start PostgreSQL, also on a starved machine.
 const DEADLINE: Duration = Duration::from_secs(180);
 
@@ -18,18 +18,35 @@ fn commands(block: &str) -> String {
     format!("set -e; cd shop; {lines}")
 }
 
-/// A cluster of two whose worker has the images, under the names that the example uses.
-fn cluster_with_images() -> Option<Cluster> {
-    let servers = [(Workload::Nginx, "1.27-alpine"), (Workload::Redis, "7-alpine"), (Workload::Postgres, "17-alpine")];
-    let images: Vec<_> = servers.iter().map(|(server, _)| server.find_or_skip()).collect::<Option<_>>()?;
-    let cluster = machine_can().then(|| Cluster::one_manager(2))?;
-    let h2 = cluster.rconctl("h2");
-    for (image, (server, tag)) in images.iter().zip(servers) {
-        image.import(&cluster.lab, "h2").unwrap();
-        h2.line(&format!("tag {0} {0}:{tag}", server.name())).unwrap();
+/// The servers of the example, with the tags that it uses.
+const SERVERS: [(Workload, &str); 3] = [(Workload::Nginx, "1.27-alpine"), (Workload::Redis, "7-alpine"), (Workload::Postgres, "17-alpine")];
+
+/// The images of [`SERVERS`], made of this machine's programs.
+pub struct Images(Vec<WorkloadImage>);
+
+impl Images {
+    /// Prints `SKIPPED` if a program is missing.
+    pub fn find() -> Option<Self> {
+        SERVERS.iter().map(|(server, _)| server.find_or_skip()).collect::<Option<_>>().map(Self)
     }
-    cluster.import_image("h2");
-    h2.line(&format!("tag {IMAGE} busybox:1.37")).unwrap();
+
+    /// Imports them and busybox on a host, under the names that the example uses.
+    pub fn import(&self, cluster: &Cluster, host: &str) {
+        let ctl = cluster.rconctl(host);
+        for (image, (server, tag)) in self.0.iter().zip(SERVERS) {
+            image.import(&cluster.lab, host).unwrap();
+            ctl.line(&format!("tag {0} {0}:{tag}", server.name())).unwrap();
+        }
+        cluster.import_image(host);
+        ctl.line(&format!("tag {IMAGE} busybox:1.37")).unwrap();
+    }
+}
+
+/// A cluster of two whose worker has the images.
+fn cluster_with_images() -> Option<Cluster> {
+    let images = Images::find()?;
+    let cluster = machine_can().then(|| Cluster::one_manager(2))?;
+    images.import(&cluster, "h2");
     Some(cluster)
 }
 
@@ -59,6 +76,10 @@ fn the_example_is_deployed_over_ssh_updated_under_load_and_keeps_its_data_throug
     }
     laptop.run(&commands("order")).unwrap();
     wait_for_page(&cluster, "h2", "Welcome to the shop. Orders so far: 1");
+
+    // The application shares a network with the database, but is not in its `allow_from`.
+    h1.line("service exec shop_app.1 nc -w 5 redis 6379 -e true").unwrap();
+    h1.fail(&["service", "exec", "shop_app.1", "nc", "-w", "5", "db", "5432", "-e", "true"]).unwrap();
 
     let database = h1.wait_for_tasks("shop_db", 1);
     let load = Load::start(&cluster.lab, &[cluster.url("h2")]).unwrap();

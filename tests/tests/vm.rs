@@ -1,6 +1,8 @@
 //! A cluster of both kinds of hosts: with the machine's kernel, and with Debian's in a virtual machine.
 
 mod nat;
+mod policy;
+mod shop;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

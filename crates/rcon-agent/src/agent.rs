@@ -13,7 +13,10 @@ use rcon_logdriver::LogForwarder;
 use rcon_net::{Capabilities, HostNet};
 use rcon_rpc::{
     Routes,
-    v1::{diagnosis_server::DiagnosisServer, doctor_server::DoctorServer},
+    v1::{
+        denial_tally_server::DenialTallyServer, denials_server::DenialsServer, diagnosis_server::DiagnosisServer,
+        doctor_server::DoctorServer,
+    },
 };
 use rcon_types::{ContainerId, Failure, FailureKind, Revision};
 use tokio::{sync::watch, task::JoinHandle};
@@ -40,12 +43,14 @@ use crate::{
         names::NameServer,
         networking::{Networking, NetworkingParts},
         plugin::Journal,
+        policies::{self, PolicyCache},
         ports::Ports,
         reconcile::{Pass, Reconciler, TunnelWish},
         relays::{PathsControl, RelayHelpers},
         tunnel_watch::TunnelWatch,
     },
     observe::{
+        denials::{Collector, DenialsService},
         doctor::{DiagnosisParts, DiagnosisService, DoctorService},
         figures::{self, Figures},
         health::Health,
@@ -168,7 +173,9 @@ impl Agent {
         let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
         let log_forwarder = LogForwarder::start(options.engine.clone());
         let copies = ImageCopies::new(peers.clone(), Members::new(membership.clone()), options.transfers.clone(), ledger.clone());
-        let wiring = Wiring { options, copies, log_forwarder, facts, ledger, events, networking, membership, peers, starter, inventory };
+        let denials = Arc::new(Collector::new(options.net.clone(), networking.clone()));
+        let wiring =
+            Wiring { options, denials, copies, log_forwarder, facts, ledger, events, networking, membership, peers, starter, inventory };
 
         let stop = CancellationToken::new();
         let mut tasks = wiring.spawn_loops(reconciler, &stop);
@@ -244,6 +251,7 @@ struct Wiring {
     membership: Arc<Membership>,
     peers: Peers,
     copies: ImageCopies,
+    denials: Arc<Collector>,
     starter: Starter,
     inventory: VolumeInventory,
     log_forwarder: LogForwarder,
@@ -256,6 +264,7 @@ impl Wiring {
         let recall = recall::call_missing(self.peers.clone(), Members::new(self.membership.clone()), self.ledger.clone());
         let relay = self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone(), reconciler.attachments.clone());
         let ingress = self.networking.ingress.clone().run(reconciler.applied.subscribe(), self.ledger.validity());
+        let denials = self.denials.clone().run(reconciler.attachments.clone());
         vec![
             tokio::spawn(self.ledger.clone().persist()),
             tokio::spawn(reconciler.run(stop.clone())),
@@ -264,6 +273,7 @@ impl Wiring {
             until(stop, relay),
             until(stop, ingress),
             until(stop, recall),
+            until(stop, denials),
             until(stop, self.inventory.clone().run()),
             until(stop, reverse::offer_connections(self.membership.clone())),
             until(stop, self.peers.clone().close_idle()),
@@ -322,7 +332,7 @@ impl Wiring {
         let (options, members) = (&self.options, self.peers.members());
         options.recall.fill(self.membership.clone());
         options.blobs.admit_members(members.clone());
-        options.diagnosis.fill(DiagnosisParts {
+        let diagnosis = DiagnosisParts {
             engine: options.engine.clone(),
             networking: self.networking.clone(),
             net: options.net.clone(),
@@ -330,7 +340,8 @@ impl Wiring {
             members: members.clone(),
             hostname: self.facts.hostname.clone(),
             paths: self.paths(),
-        });
+        };
+        options.diagnosis.fill(diagnosis, self.denials.clone());
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
         options.containers.fill(operations, self.sampler(operations), self.peers.clone(), self.ledger.clone());
         let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());
@@ -345,11 +356,15 @@ impl Wiring {
     }
 
     fn local_routes(&self, operations: &Operations) -> Routes {
-        let doctor = DoctorService::new(self.peers.clone(), self.options.run_dir.join("rcond.sock"), self.figures());
+        let socket = self.options.run_dir.join("rcond.sock");
+        let doctor = DoctorService::new(self.peers.clone(), socket.clone(), self.figures());
+        let denials = DenialsService { peers: self.peers.clone(), socket, hostname: self.facts.hostname.clone() };
         let routes = api::local_routes(operations, self.membership.clone(), self.peers.clone());
         let routes = api::with_node_volumes(routes, &self.options.volumes, &self.peers);
         api::with_monitoring(routes, self.sampler(operations), &self.peers)
             .add_service(DoctorServer::new(doctor))
+            .add_service(DenialsServer::new(denials))
+            .add_service(DenialTallyServer::new(self.options.diagnosis.clone()))
             .add_service(DiagnosisServer::new(self.options.diagnosis.clone()))
     }
 
@@ -376,6 +391,7 @@ impl Wiring {
             engine: engine.clone(),
             side: side.clone(),
             paths: self.paths(),
+            denials: self.denials.clone(),
         }
     }
 }
@@ -413,6 +429,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         names: names.clone(),
         journal,
         bridge_mtu: options.bridge_mtu,
+        policy_support: policies::support(),
     });
     let reconciler = Reconciler {
         net: net.clone(),
@@ -431,6 +448,8 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         tunnel_wish,
         tunnel_needed: None,
         desired: Default::default(),
+        policies: PolicyCache::new(policies::support()),
+        stored_policies: Default::default(),
         lingering: Lingering::default(),
         mended: 0,
     };

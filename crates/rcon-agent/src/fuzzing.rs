@@ -84,6 +84,7 @@ fn holding_everything(set: &Assignments) -> Table {
             shared: false,
             names: Default::default(),
             asks: true,
+            policy: None,
         });
         let request = Requested::default();
         let interface = u8::try_from(networks.attached.len()).unwrap_or(u8::MAX);

@@ -148,3 +148,16 @@ pub const VOLUME_MEASUREMENT: Duration = Duration::from_secs(3);
 pub const RELAY_WITHDRAWAL: Duration = Duration::from_secs(600);
 /// How long a relay leaves its port free after a container or service last published it.
 pub const RELAY_PORT_YIELDED: Duration = Duration::from_secs(600);
+
+/// How often a host with allow lists reads their denials from the kernel.
+pub const DENIALS_POLL: Duration = Duration::from_secs(1);
+/// How long a node may take to report its denials.
+pub const DENIALS_ANSWER: Duration = Duration::from_secs(3);
+/// The denied flows that a node keeps.
+pub const DENIED_FLOWS: usize = 8192;
+/// The most of them between one source and one destination.
+pub const DENIED_FLOWS_OF_PAIR: usize = 512;
+/// With this many denied flows in the kernel, all are deleted there once they are counted.
+pub const DENIED_FLOWS_IN_KERNEL: usize = 1024;
+/// The counters of denials that carry a service's name.
+pub const DENIED_SERIES: usize = 1024;

@@ -62,6 +62,8 @@ pub fn names_to_map(node: &mut Node) {
 fn is_replaced(base: &Node, other: &Node, path: &[&str]) -> bool {
     match path {
         ["services", _, "command" | "entrypoint"] | ["services", _, "healthcheck", "test"] | ["services", _, "environment", _] => true,
+        // Appending nothing would keep what `none` is meant to forbid.
+        ["services", _, "deploy", "x-rcon", "allow_from" | "allow_to"] => matches!(&other.value, Value::List(items) if items.is_empty()),
         // The options of one driver mean nothing to another.
         ["services", _, "logging"] => {
             let (old, new) = (base.text_of("driver"), other.text_of("driver"));

@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+pub use rcon_proto::services::STACK_LABEL;
 use rcon_proto::{Bytes, v1};
 
 use crate::{Build, Diagnostics, Host, Position, path};
 
-/// The label that makes an object part of a stack; its value is the stack's name.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The label of a service that holds its image as the file names it.
 pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 

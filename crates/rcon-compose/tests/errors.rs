@@ -44,6 +44,29 @@ fn an_error_gives_file_line_key_and_remedy() {
 }
 
 #[test]
+fn a_key_at_the_wrong_level_is_told_where_it_belongs() {
+    for (keys, hint) in [
+        ("replicas: 2", "under `services.web.deploy`"),
+        ("restart_policy: {condition: any}", "under `services.web.deploy`"),
+        ("memory: 64m", "`services.web.deploy.resources.limits` or `services.web.deploy.resources.reservations`"),
+        ("deploy: {constraints: [node.role==manager]}", "under `services.web.deploy.placement`"),
+        ("deploy: {ports: ['80:80']}", "under `services.web`"),
+        ("db: {image: postgres}", "directly under `services:`"),
+        ("version: '3'", "top-level key"),
+        ("network: [back]", "did you mean `networks`?"),
+    ] {
+        assert_has(&web(keys).error(), &["unknown key", hint]);
+    }
+    for (text, hint) in [
+        ("services: {web: {image: a}, volumes: {data: {}}}", "`volumes` is read as the name of a service"),
+        ("services: {web: {image: a}, ports: ['80:80']}", "indent it below the service's name"),
+        ("services: {web: {image: a}}\nports: ['80:80']", "under `services.NAME`"),
+    ] {
+        assert_has(&compose(text).error(), &[hint]);
+    }
+}
+
+#[test]
 fn what_is_no_compose_file_is_refused() {
     for (text, part) in [
         ("", "empty"),

@@ -6,5 +6,6 @@ mod errors;
 mod files;
 mod merging;
 mod plans;
+mod policy;
 mod syntax;
 mod variables;

@@ -16,8 +16,11 @@ const FILES: &[(&str, &str)] = &[
     ("network/view.js", include_str!("../web/network/view.js")),
     ("service/logs.js", include_str!("../web/service/logs.js")),
     ("service/plot.js", include_str!("../web/service/plot.js")),
+    ("service/policy.js", include_str!("../web/service/policy.js")),
+    ("service/settings.js", include_str!("../web/service/settings.js")),
     ("service/tasks.js", include_str!("../web/service/tasks.js")),
     ("service/view.js", include_str!("../web/service/view.js")),
+    ("states.js", include_str!("../web/states.js")),
     ("style/base.css", include_str!("../web/style/base.css")),
     ("style/components.css", include_str!("../web/style/components.css")),
     ("style/network.css", include_str!("../web/style/network.css")),
@@ -28,12 +31,16 @@ const FILES: &[(&str, &str)] = &[
     ("vendor/preact.js", include_str!("../web/vendor/preact.js")),
     ("vendor/uplot.css", include_str!("../web/vendor/uplot.css")),
     ("vendor/uplot.js", include_str!("../web/vendor/uplot.js")),
+    ("views/containers.js", include_str!("../web/views/containers.js")),
     ("views/events.js", include_str!("../web/views/events.js")),
+    ("views/node.js", include_str!("../web/views/node.js")),
     ("views/nodes.js", include_str!("../web/views/nodes.js")),
     ("views/notices.js", include_str!("../web/views/notices.js")),
     ("views/overview.js", include_str!("../web/views/overview.js")),
     ("views/routes.js", include_str!("../web/views/routes.js")),
     ("views/services.js", include_str!("../web/views/services.js")),
+    ("views/task.js", include_str!("../web/views/task.js")),
+    ("views/volumes.js", include_str!("../web/views/volumes.js")),
 ];
 
 /// The content type and the content at the path of a request.

@@ -14,7 +14,8 @@ use rcon_rpc::{
     tonic::{Response, Status, Streaming},
     v1::{
         certificates_client::CertificatesClient, containers_client::ContainersClient, control_client::ControlClient,
-        doctor_client::DoctorClient, monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient,
+        denials_client::DenialsClient, disk_usage_client::DiskUsageClient, doctor_client::DoctorClient,
+        monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
 use rcon_types::{Failure, FailureKind};
@@ -61,6 +62,20 @@ impl Daemon {
         Ok(collect(ServicesClient::new(self.channel()).list(request)).await.map_err(status_to_failure)?.services)
     }
 
+    pub async fn service(&self, service: &str) -> Result<v1::ServiceView, Failure> {
+        let request = v1::ServiceReference { service: service.to_owned() };
+        within(limits::ANSWER_TIMEOUT, ServicesClient::new(self.channel()).inspect(request)).await.map(Response::into_inner)
+    }
+
+    /// The denials to and from a service. The nodes do not know one that is on no overlay, and it has none.
+    pub async fn denials(&self, service: &str) -> Result<v1::ClusterDenials, Failure> {
+        let request = v1::DenialsRequest { subject: service.to_owned(), reset: false };
+        match unless_too_old(collect(DenialsClient::new(self.channel()).list(request)).await) {
+            Err(failure) if failure.kind == FailureKind::NotFound => Ok(v1::ClusterDenials::default()),
+            listed => listed,
+        }
+    }
+
     pub async fn tasks(&self) -> Result<Vec<v1::TaskView>, Failure> {
         let request = v1::ListTasksRequest::default();
         Ok(collect(ServicesClient::new(self.channel()).list_tasks(request)).await.map_err(status_to_failure)?.tasks)
@@ -89,6 +104,25 @@ impl Daemon {
         within(limits::SAMPLE_TIMEOUT, collect(client.sample(request))).await
     }
 
+    /// The containers of a node that belong to no service, stopped ones included.
+    pub async fn standalone_containers(&self, node: &str) -> Result<Vec<v1::ContainerView>, Failure> {
+        let request = v1::StreamContainersRequest { all: true, filters: vec!["is-task=false".to_owned()], limit: None };
+        let mut client = ContainersClient::new(self.channel_to(node)?);
+        Ok(within(limits::SAMPLE_TIMEOUT, collect(client.stream_list(request))).await?.containers)
+    }
+
+    /// The volumes of all nodes, with their sizes.
+    pub async fn volumes(&self) -> Result<v1::ListVolumesResponse, Failure> {
+        let request = v1::ListVolumesRequest { filters: Vec::new(), cluster: true, sizes: true };
+        let mut client = VolumesClient::new(self.channel());
+        within(limits::STORAGE_TIMEOUT, collect(client.stream_list(request))).await
+    }
+
+    pub async fn disk_usage(&self, node: &str) -> Result<v1::MeasureResponse, Failure> {
+        let mut client = DiskUsageClient::new(self.channel_to(node)?);
+        within(limits::STORAGE_TIMEOUT, collect(client.stream_measure(v1::MeasureRequest { without_volumes: true }))).await
+    }
+
     pub async fn events(&self, since_ms: u64) -> Result<Streaming<v1::HostEvent>, Failure> {
         let request = v1::EventsRequest { since_ms: Some(since_ms), ..Default::default() };
         SystemClient::new(self.channel()).events(request).await.map(Response::into_inner).map_err(status_to_failure)
@@ -105,7 +139,7 @@ impl Daemon {
     /// The pairs of nodes that share a network or the routing mesh, and have no path.
     pub async fn missing_paths(&self) -> Result<Vec<v1::MissingPath>, Failure> {
         let request = v1::CheckPathsRequest { wait: true, ..Default::default() };
-        Ok(DoctorClient::new(self.channel()).check_paths(request).await.map_err(status_to_failure)?.into_inner().missing)
+        Ok(unless_too_old(DoctorClient::new(self.channel()).check_paths(request).await.map(Response::into_inner))?.missing)
     }
 
     fn channel(&self) -> Channel {

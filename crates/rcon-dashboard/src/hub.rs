@@ -1,6 +1,6 @@
 //! The latest state of the cluster: written by `watch`, read by every stream.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_proto::v1;
 use tokio::sync::watch::Sender;
@@ -8,8 +8,10 @@ use tokio::sync::watch::Sender;
 use crate::{
     daemon::Daemon,
     model::{
+        Message,
         cluster::Cluster,
         events::EventLog,
+        standalone::Standalone,
         usage::{History, Usage},
     },
 };
@@ -19,8 +21,10 @@ pub struct Hub {
     pub daemon: Daemon,
     pub cluster: Sender<Arc<Cluster>>,
     pub usage: Sender<Arc<Usage>>,
-    /// Becomes part of the next `usage`.
+    /// These three become part of the next `usage`.
     pub missing_paths: Sender<Vec<v1::MissingPath>>,
+    pub path_error: Sender<Option<Message>>,
+    pub standalone: Sender<BTreeMap<String, Standalone>>,
     pub history: Sender<History>,
     pub events: Sender<EventLog>,
 }
@@ -32,6 +36,8 @@ impl Hub {
             cluster: Sender::default(),
             usage: Sender::default(),
             missing_paths: Sender::default(),
+            path_error: Sender::default(),
+            standalone: Sender::default(),
             history: Sender::default(),
             events: Sender::default(),
         }

@@ -8,6 +8,7 @@
 
 mod access;
 mod assets;
+mod connections;
 mod daemon;
 mod hub;
 mod limits;
@@ -56,7 +57,7 @@ impl Dashboard {
     /// the first token, and another one whenever a token has been used.
     ///
     /// # Errors
-    /// When the system has no random numbers, or the listener fails.
+    /// When the system has no random numbers.
     pub async fn serve(
         self,
         channel: Channel,
@@ -67,9 +68,7 @@ impl Dashboard {
         let routes = Server::new(hub.clone(), self.port, Box::new(announce))?.routes();
         tokio::select! {
             () = watch::run(&hub) => Ok(()),
-            served = axum::serve(self.listener, routes).into_future() => {
-                served.map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("the dashboard stopped serving"))
-            }
+            () = connections::serve(self.listener, routes, limits::CONNECTIONS, limits::HEADER_TIMEOUT) => Ok(()),
         }
     }
 }

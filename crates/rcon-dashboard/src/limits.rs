@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// Open connections of all clients. A browser has up to six.
+pub const CONNECTIONS: usize = 128;
+/// A connection is closed when the headers of its next request take longer, or are larger.
+pub const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+pub const HEADER_BYTES: usize = 64 * 1024;
 /// Browsers that are signed in. The oldest is signed out for a new one.
 pub const SESSIONS: usize = 32;
 /// Open event streams of all browsers; a visible page has one or two.
@@ -33,12 +38,27 @@ pub const SAMPLE_SPACING: Duration = Duration::from_millis(25);
 pub const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two checks for nodes without a path to each other.
 pub const PATH_INTERVAL: Duration = Duration::from_secs(5);
+/// Failed checks in a row after which the paths are reported as unknown.
+pub const PATH_FAILURES: u32 = 2;
+/// How often a node's standalone containers are listed while a page is open. The node logs each call.
+pub const STANDALONE_INTERVAL: Duration = Duration::from_secs(10);
+/// Standalone containers that are shown of each node.
+pub const STANDALONE_CONTAINERS: usize = 100;
 /// Calls at once, to nodes or for networks.
 pub const FAN_OUT: usize = 32;
 /// How far back the plots of a service go.
 pub const HISTORY_MS: u64 = 15 * 60 * 1000;
 /// Up to this many nodes, all links are measured. Each node connects to each peer for that, so above it only the selected node does.
 pub const FULL_MESH_NODES: usize = 12;
+
+/// The pause between two readings of the network policy of an open service, and the denials that its page gets.
+pub const POLICY_INTERVAL: Duration = Duration::from_secs(5);
+pub const DENIALS: usize = 200;
+/// How often volumes and disk usage are measured for an open page, and how long that may take.
+pub const STORAGE_INTERVAL: Duration = Duration::from_secs(30);
+pub const STORAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Volumes that a page gets.
+pub const VOLUMES: usize = 2000;
 
 /// Events that are kept.
 pub const EVENTS: usize = 1000;

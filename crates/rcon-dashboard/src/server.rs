@@ -72,6 +72,8 @@ impl Server {
             .route("/api/services/{service}/{task}", get(service))
             .route("/api/network", get(network))
             .route("/api/network/{node}", get(network))
+            .route("/api/storage", get(storage))
+            .route("/api/storage/{node}", get(storage))
             .route("/api/doctor", post(examine))
             .route_layer(middleware::from_fn_with_state(server.clone(), require_session))
             .route("/api/session", post(open_session))
@@ -144,6 +146,10 @@ async fn service(State(server): Shared, Path(selection): Path<stream::service::S
 
 async fn network(State(server): Shared, node: Option<Path<String>>) -> Response {
     server.stream(|hub, browser| stream::network::feed(hub, browser, node.map(|Path(node)| node)))
+}
+
+async fn storage(State(server): Shared, node: Option<Path<String>>) -> Response {
+    server.stream(|hub, browser| stream::storage::feed(hub, browser, node.map(|Path(node)| node)))
 }
 
 #[derive(Deserialize)]

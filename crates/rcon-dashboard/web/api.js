@@ -27,6 +27,11 @@ function request(path, options) {
   return fetch(path, { ...options, headers: { Authorization: `Bearer ${localStorage.getItem("session")}` } });
 }
 
+/** Parses JSON, with a visible mark for each character that is hidden or reorders the text after it. Logs have rules of their own. @param {string} json */
+function parse(json) {
+  return JSON.parse(json.replace(/(\\[^ub])|\\u00[01].|\\b|[\p{Cc}\p{Bidi_Control}]/gu, (_, kept) => kept ?? "\ufffd"));
+}
+
 /**
  * Asks the network doctor.
  * @param {string} from @param {string} to
@@ -34,7 +39,7 @@ function request(path, options) {
  */
 export async function examine(from, to) {
   try {
-    return await (await request("/api/doctor", { method: "POST", body: JSON.stringify({ from, to }) })).json();
+    return parse(await (await request("/api/doctor", { method: "POST", body: JSON.stringify({ from, to }) })).text());
   } catch {
     return { text: "The request failed.", hint: "Check that `rconctl dashboard` still runs, and that both names are short." };
   }
@@ -95,7 +100,7 @@ async function read(path, handlers, stop) {
       rest = messages.pop() ?? "";
       for (const message of messages) {
         const [, name, data] = /^event: ?(\w+)\ndata: ?(.*)$/s.exec(message) ?? [];
-        if (name) handlers.current[/** @type {keyof Messages} */ (name)]?.(JSON.parse(data));
+        if (name) handlers.current[/** @type {keyof Messages} */ (name)]?.(name === "logs" ? JSON.parse(data) : parse(data));
       }
     }
     return "lost";

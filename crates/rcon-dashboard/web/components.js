@@ -1,8 +1,15 @@
 // The small parts that all views are made of. Everything that is passed as a child becomes text, never markup.
 
-import { count, sentence } from "./format.js";
+import { count, reported, sentence, UNKNOWN } from "./format.js";
+import { nodeLink } from "./model.js";
+import { problemTone } from "./states.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { h } from "./vendor/preact.js";
+
+/** Problems that are shown before "Show more". */
+const PROBLEMS = 12;
+/** Reasons that are given for an incomplete list. */
+const GAPS = 5;
 
 /** Outlines on a grid of 16. */
 const ICONS = {
@@ -97,6 +104,23 @@ export function cell(className, ...content) {
   return h("td", { class: className }, ...content);
 }
 
+/** A card with one number. @param {string} label @param {Tone} tone @param {Children} value @param {string} note */
+export function figure(label, tone, value, note) {
+  return h(
+    "div",
+    { class: `card figure ${tone}` },
+    h("dt", null, label),
+    h("dd", { class: "value" }, value),
+    h("dd", { class: "note" }, note),
+  );
+}
+
+/** Named values, without those that are empty. @param {[string, Children][]} rows */
+export function facts(rows) {
+  const row = (/** @type {[string, Children]} */ [name, value]) => h("div", { key: name }, h("dt", null, name), h("dd", null, value));
+  return h("dl", { class: "service-facts" }, rows.filter(([, value]) => value).map(row));
+}
+
 /** A ref for an element, and that element's width. */
 export function useWidth() {
   const ref = useRef(/** @type {HTMLDivElement | null} */ (null));
@@ -109,21 +133,38 @@ export function useWidth() {
   return { ref, width };
 }
 
-/** @param {{ problems: Problem[], linked?: boolean }} props `linked`: titles lead to their services. */
+/** A node's name, which leads to its page. @param {ClusterNode | undefined} node */
+export function nodeName(node) {
+  return node ? h("a", { href: nodeLink(node) }, node.name) : UNKNOWN;
+}
+
+/** Says what a list lacks. @param {string[]} texts */
+export function gaps(texts) {
+  const item = (/** @type {string} */ text) => h("li", null, icon("alert"), h("span", null, sentence(reported(text))));
+  return (
+    texts.length > 0 &&
+    h("ul", { class: "gaps" }, texts.slice(0, GAPS).map(item), texts.length > GAPS && item(`and ${texts.length - GAPS} more`))
+  );
+}
+
+/** The page of the service or the one node that a problem is about. @param {Problem} problem */
+function subject({ service, nodes }) {
+  return service ? `#/services/${service}` : nodes.length === 1 && `#/nodes/${nodes[0]}`;
+}
+
+/** @param {{ problems: Problem[], linked?: boolean }} props `linked`: titles lead to their services and nodes. */
 export function Problems({ problems, linked }) {
-  const [shown, more] = usePaged(problems, 5);
-  const item = (/** @type {Problem} */ { severity, service, title, detail, remedy }) =>
-    h(
+  const [shown, more] = usePaged(problems, PROBLEMS);
+  const item = (/** @type {Problem} */ problem) => {
+    const { severity, title, detail, remedy } = problem;
+    const href = linked && subject(problem);
+    return h(
       "li",
-      { class: `problem ${severity === "error" ? "bad" : "warn"}` },
+      { class: `problem ${problemTone(problem)}` },
       h("span", { class: "mark", role: "img", "aria-label": severity }, icon("alert")),
-      h(
-        "div",
-        null,
-        h("h3", null, linked && service ? h("a", { href: `#/services/${service}` }, title) : title),
-        h("p", null, prose(detail)),
-      ),
+      h("div", null, h("h3", null, href ? h("a", { href }, title) : title), h("p", null, reported(detail))),
       h("p", { class: "remedy" }, prose(sentence(remedy))),
     );
+  };
   return h("div", { class: "card" }, h("ul", { class: "problems" }, shown.map(item)), more);
 }

@@ -38,9 +38,14 @@ export function duration(ms) {
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`;
 }
 
-/** @param {number} timeMs */
+/** @param {number} timeMs 0 if it is not known. */
 export function ago(timeMs) {
-  return `${duration(Date.now() - timeMs)} ago`;
+  return timeMs ? `${duration(Date.now() - timeMs)} ago` : UNKNOWN;
+}
+
+/** A time that may be ahead. @param {number} timeMs */
+export function relative(timeMs) {
+  return timeMs > Date.now() ? `in ${duration(timeMs - Date.now())}` : ago(timeMs);
 }
 
 /** The local time of day. @param {number} timeMs */
@@ -61,6 +66,15 @@ export function image(reference) {
 /** @param {Record<string, string>} labels */
 export function pairs(labels) {
   return Object.entries(labels).map(([key, value]) => `${key}=${value}`);
+}
+
+/**
+ * An error, with the names that it has in backticks put in quotes. It may hold a container's output, so no part of it may look like a
+ * command to run; that of a health check stays as it is.
+ * @param {string} text
+ */
+export function reported(text) {
+  return text.replace(/unhealthy container: .*|`([^`]*)`/gs, (output, name) => (name === undefined ? output : `“${name}”`));
 }
 
 /** @param {string} text */

@@ -4,13 +4,15 @@ import { icon, status } from "./components.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { h } from "./vendor/preact.js";
 
-/** Path and name. The keys 1 to 5 lead to them. */
+/** Path and name. The keys 1 to 7 lead to them. */
 const TABS = [
   ["", "Overview"],
   ["services", "Services"],
   ["network", "Network"],
   ["events", "Events"],
   ["routes", "Routes"],
+  ["containers", "Containers"],
+  ["volumes", "Volumes"],
 ];
 
 /** Follows the system's theme until the returned function is called. */

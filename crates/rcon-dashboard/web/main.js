@@ -5,32 +5,40 @@ import { Header } from "./header.js";
 import { index } from "./model.js";
 import { NetworkView } from "./network/view.js";
 import { ServiceView } from "./service/view.js";
-import { useEffect, useLayoutEffect, useState } from "./vendor/hooks.js";
+import { useEffect, useLayoutEffect, useMemo, useState } from "./vendor/hooks.js";
 import { Fragment, h, render } from "./vendor/preact.js";
+import { Containers } from "./views/containers.js";
 import { Events } from "./views/events.js";
+import { NodeView } from "./views/node.js";
 import { banner, notice } from "./views/notices.js";
 import { Overview } from "./views/overview.js";
 import { Routes } from "./views/routes.js";
 import { Services } from "./views/services.js";
+import { TaskView } from "./views/task.js";
+import { VolumesView } from "./views/volumes.js";
 
 /** As many as the server keeps. */
 const EVENTS = 1000;
+/** @type {Usage} */
+const NO_USAGE = { nodes: {}, containers: {}, standalone: {} };
 
 function useCluster() {
   const [state, setState] = useState(/** @type {import("./api.js").StreamState} */ ("paused"));
-  const [cluster, setCluster] = useState(/** @type {Index | null} */ (null));
-  const [usage, setUsage] = useState(/** @type {Usage} */ ({ nodes: {}, containers: {} }));
+  const [received, setReceived] = useState(/** @type {Cluster | null} */ (null));
+  const [usage, setUsage] = useState(NO_USAGE);
   const [problems, setProblems] = useState(/** @type {Problem[]} */ ([]));
   const [events, setEvents] = useState(/** @type {ClusterEvent[]} */ ([]));
   useStream("/api/cluster", {
     state: setState,
-    cluster: (next) => setCluster(index(next)),
+    cluster: setReceived,
     usage: setUsage,
     problems: setProblems,
     // A new stream repeats the events that the server has kept.
     events: (added) => setEvents((known) => [...known.filter((event) => event.number < added[0].number), ...added].slice(-EVENTS)),
   });
-  return { state, cluster, usage, problems, events };
+  const isLost = state === "lost" || received?.status === "disconnected";
+  const cluster = useMemo(() => received && index(received, isLost), [received, isLost]);
+  return { state, isLost, cluster, usage: isLost ? NO_USAGE : usage, problems, events };
 }
 
 /** The words of `#/services/web`. */
@@ -55,20 +63,28 @@ function view(tab, name, props) {
       return h(Events, props);
     case "routes":
       return h(Routes, props);
+    case "containers":
+      return h(Containers, props);
+    case "volumes":
+      return h(VolumesView, props);
+    case "nodes":
+      return h(NodeView, { ...props, name, key: name });
+    case "tasks":
+      return h(TaskView, { ...props, name, key: name });
     default:
       return h(Overview, props);
   }
 }
 
 function App() {
-  const { state, cluster, usage, problems, events } = useCluster();
+  const { state, isLost, cluster, usage, problems, events } = useCluster();
   const [tab = "", name = ""] = useRoute();
   const [search, setSearch] = useState("");
   useLayoutEffect(() => {
     setSearch("");
     scrollTo(0, 0);
   }, [tab, name]);
-  const title = `${problems.length ? `(${problems.length}) ` : ""}${cluster?.host.name ? `${cluster.host.name} · ` : ""}rcon`;
+  const title = `${isLost ? "(?) " : problems.length ? `(${problems.length}) ` : ""}${cluster?.host.name ? `${cluster.host.name} · ` : ""}rcon`;
   useEffect(() => {
     document.title = title;
   }, [title]);
@@ -79,9 +95,17 @@ function App() {
   return h(
     Fragment,
     null,
-    h(Header, { tab, state, cluster, problems, search, setSearch, bare: Boolean(instead) }),
+    h(Header, {
+      tab: tab === "nodes" ? "" : tab === "tasks" ? "services" : tab,
+      state,
+      cluster,
+      problems,
+      search,
+      setSearch,
+      bare: Boolean(instead),
+    }),
     h("div", { class: "banners", role: "alert" }, warning),
-    h("main", { class: state === "lost" || cluster?.status === "disconnected" ? "stale" : "" }, content),
+    h("main", { class: isLost ? "stale" : "" }, content),
   );
 }
 

@@ -1,20 +1,27 @@
-// Lookups and judgements that several views share.
+// Lookups that several views share.
+
+import { UNKNOWN } from "./format.js";
 
 /** Hues of services. Red is left to errors. */
-const HUES = [255, 160, 305, 65, 210, 350, 120, 280, 185, 95];
+const HUES = [260, 150, 70, 315, 205];
+/** Further services get the same hues, darker and then lighter. */
+const SHADES = [0, -0.19, 0.14];
 /** @type {Map<string, number>} */
 const hues = new Map();
 
-/** @param {Cluster} cluster @returns {Index} */
-export function index(cluster) {
+/** @param {Cluster} cluster @param {boolean} isLost Whether its stream has broken. @returns {Index} */
+export function index(cluster, isLost) {
   for (const service of cluster.services) hue(service.id);
-  const unfinished = cluster.tasks.filter((task) => !task.finished);
+  // The sort is stable, so the newest task of a slot stays first.
+  const tasks = cluster.tasks.toSorted((a, b) => byName(a.name, b.name));
+  const unfinished = tasks.filter((task) => !task.finished);
   return {
     ...cluster,
+    outdated: isLost || cluster.error !== null,
     nodes: cluster.nodes.toSorted((a, b) => byName(a.name, b.name)),
     node: new Map(cluster.nodes.map((node) => [node.id, node])),
     service: new Map(cluster.services.map((service) => [service.id, service])),
-    tasksOfService: groupBy(cluster.tasks, (task) => task.service),
+    tasksOfService: groupBy(tasks, (task) => task.service),
     tasksOfNode: groupBy(unfinished, (task) => task.node),
   };
 }
@@ -52,48 +59,28 @@ export function matches(query, texts) {
 
 /** The colour of a service, which it keeps while the page is open. @param {string} key */
 export function hue(key) {
-  if (!hues.has(key)) hues.set(key, HUES[hues.size % HUES.length]);
-  return { "--hue": String(hues.get(key)) };
+  if (!hues.has(key)) hues.set(key, hues.size);
+  const number = hues.get(key) ?? 0;
+  return { "--hue": String(HUES[number % HUES.length]), "--shade": String(SHADES[Math.floor(number / HUES.length) % SHADES.length]) };
 }
 
-/**
- * A task's state as shown. The stored one is outdated while its node is down.
- * @param {Task} task @param {Index} cluster
- * @returns {{ word: string, tone: Tone }}
- */
-export function taskState(task, cluster) {
-  if (task.finished) return { word: task.state, tone: task.state === "failed" || task.state === "rejected" ? "bad" : "plain" };
-  if (cluster.node.get(task.node)?.down) return { word: "node down", tone: "bad" };
-  if (task.stopping) return { word: "stopping", tone: "plain" };
-  if (task.state === "running") return { word: "running", tone: "good" };
-  if (task.state === "ready") return { word: "waiting to start", tone: "info" };
-  return { word: task.state, tone: task.state === "pending" ? "warn" : "info" };
-}
-
-/** @param {Service} service */
-export function isRolling(service) {
-  return service.update?.state === "updating" || service.update?.state === "rollback_started";
-}
-
-/**
- * @param {Service} service @param {Problem[]} problems
- * @returns {{ word: string, tone: Tone }}
- */
-export function serviceState(service, problems) {
-  const problem = problems.find((found) => found.service === service.name);
-  if (problem) return problem.severity === "error" ? { word: "failing", tone: "bad" } : { word: "degraded", tone: "warn" };
-  if (isRolling(service)) return { word: service.update?.state === "updating" ? "updating" : "rolling back", tone: "info" };
-  if (service.job) return service.desired > 0 ? { word: "running", tone: "info" } : { word: "idle", tone: "plain" };
-  if (service.running < service.desired) return { word: "starting", tone: "info" };
-  return service.desired === 0 ? { word: "no tasks", tone: "plain" } : { word: "running", tone: "good" };
-}
-
-/** @param {Service} service */
-export function replicas(service) {
-  return service.job ? `${service.completed}/${service.completions} done` : `${service.running}/${service.desired}`;
+/** @param {Service} service @param {Index} cluster */
+export function replicas(service, cluster) {
+  const known = (/** @type {number} */ number) => (cluster.outdated ? UNKNOWN : number);
+  return service.job ? `${known(service.completed)}/${service.completions} done` : `${known(service.running)}/${service.desired}`;
 }
 
 /** @param {Service} service */
 export function serviceLink(service) {
   return `#/services/${service.name}`;
+}
+
+/** By its id, as two nodes may have one name. @param {ClusterNode} node */
+export function nodeLink(node) {
+  return `#/nodes/${node.id}`;
+}
+
+/** @param {Task} task */
+export function taskLink(task) {
+  return `#/tasks/${task.id}`;
 }

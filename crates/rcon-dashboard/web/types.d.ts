@@ -48,6 +48,23 @@ interface Service {
   completions: number;
   updatedMs: number;
   update: { state: string; message: string; startedMs: number } | null;
+  meshPorts: number[];
+  settings: {
+    command: string[];
+    mounts: { kind: string; source: string; target: string; readOnly: boolean }[];
+    limits: Resources;
+    reservations: Resources;
+    healthCheck: string[];
+    healthCheckDisabled: boolean;
+    restartCondition: string;
+  };
+  schedule: { expression: string; lastRunMs: number; nextRunMs: number | null } | null;
+  placement: { unmetConstraints: string[] };
+}
+
+interface Resources {
+  nanoCpus: number;
+  memoryBytes: number;
 }
 
 interface Task {
@@ -63,6 +80,10 @@ interface Task {
   stopping: boolean;
   current: boolean;
   hasLog: boolean;
+  createdMs: number;
+  exitCode: number | null;
+  restarts: number;
+  volumes: string[];
   error: string;
   hint: string;
 }
@@ -100,7 +121,10 @@ interface Certificate {
 
 interface Problem {
   severity: "error" | "warning";
+  kind: "quorum" | "node" | "path" | "tasks" | "pending" | "update" | "route" | "container";
+  nodes: string[];
   service: string | null;
+  container: string | null;
   title: string;
   detail: string;
   remedy: string;
@@ -109,6 +133,19 @@ interface Problem {
 interface Usage {
   nodes: Record<string, { cpu: number | null; memory: number | null; error: string } | undefined>;
   containers: Record<string, { node: string; name: string; cpu: number | null; memoryBytes: number } | undefined>;
+  standalone: Record<string, { containers: StandaloneContainer[]; omitted: number; error: string } | undefined>;
+}
+
+interface StandaloneContainer {
+  id: string;
+  name: string;
+  image: string;
+  state: string;
+  health: string;
+  sinceMs: number;
+  exitCode: number;
+  restarts: number;
+  ports: string;
 }
 
 interface ClusterEvent {
@@ -167,6 +204,50 @@ interface Verdict {
   checks: { what: string; outcome: "ok" | "bad" | "skipped"; detail: string }[];
 }
 
+interface Volume {
+  name: string;
+  node: string;
+  driver: string;
+  anonymous: boolean;
+  sizeBytes: number | null;
+  slots: string[];
+  containers: string[];
+  condition: string;
+}
+
+interface Volumes {
+  volumes: Volume[];
+  omitted: number;
+  warnings: string[];
+}
+
+interface Disk {
+  images: number;
+  imageBytes: number | null;
+  containers: number;
+  containerBytes: number | null;
+  error: string;
+}
+
+interface ServicePolicy {
+  allowFrom: string[] | null;
+  allowTo: string[] | null;
+  audit: boolean;
+  denyingNetworks: string[];
+  denials: Denial[];
+  gaps: string[];
+}
+
+interface Denial {
+  source: string;
+  destination: string;
+  port: string;
+  packets: number;
+  list: "allow_from" | "allow_to";
+  mode: "enforce" | "audit";
+  lastMs: number;
+}
+
 /** The messages of all streams, by name. */
 interface Messages {
   cluster: Cluster;
@@ -175,14 +256,19 @@ interface Messages {
   events: ClusterEvent[];
   history: Point[];
   logs: LogLine[];
+  policy: ServicePolicy;
   endpoints: Endpoint[];
   links: Links;
+  volumes: Volumes;
+  disk: Disk;
 }
 
 // Types of the page itself.
 
 /** The cluster with lookup tables. */
 interface Index extends Cluster {
+  /** Without a connection or a quorum, the lists are the last known ones and every state is unknown. */
+  outdated: boolean;
   node: Map<string, ClusterNode>;
   service: Map<string, Service>;
   tasksOfService: Map<string, Task[]>;
@@ -200,4 +286,5 @@ interface ViewProps {
 }
 
 type Tone = "good" | "warn" | "bad" | "info" | "plain";
+type State = { word: string; tone: Tone };
 type Children = import("preact").ComponentChildren;

@@ -348,7 +348,7 @@ impl EngineError {
             Self::UnknownDriver(_) => {
                 "start its plugin, with a socket in /run/docker/plugins; the driver `local` is built in".into()
             }
-            Self::NoBindSource(path) => format!("create it first with `mkdir -p {path}`, or use -v, which does that"),
+            Self::NoBindSource(path) => format!("create it with `mkdir -p {path}` on the node that runs the container"),
             Self::ShuttingDown => "try again when rcond is back".into(),
             Self::TooMany { .. } => "remove containers that are not needed with `rconctl rm`".into(),
             _ => return None,

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use rcon_proto::{assignments::sort, convert, levels::feature_level, v1};
+use rcon_proto::{assignments::sort, convert, levels::feature_level, services::STACK_LABEL, v1};
 use rcon_state::State;
-use rcon_types::{Mtu, NetworkId, NodeId, TemplateId};
+use rcon_types::{Mtu, NetworkId, NodeId, ServiceId, TemplateId};
 
 use crate::{limits::UNDERLAY_MTU_DEFAULT, mesh::Mesh};
 
@@ -57,7 +57,7 @@ pub fn assignments(state: &State, id: NodeId) -> Option<v1::Assignments> {
         managers: managers(state),
         tasks: tasks(state, id).cloned().collect(),
         templates: templates(state, id).cloned().collect(),
-        service_addresses: addresses_on(state, state.networks_of_node(id)).cloned().collect(),
+        service_addresses: addresses_on(state, state.networks_of_node(id), |_, _| true),
         mesh_services: mesh.services,
         mesh_peers: mesh.peers,
         mesh_mtu: mesh.mtu,
@@ -124,12 +124,21 @@ pub(crate) fn templates(state: &State, node: NodeId) -> impl Iterator<Item = &v1
     ids.into_iter().filter_map(|id| state.template(id))
 }
 
-/// The addresses of the services on some networks.
-pub(crate) fn addresses_on(state: &State, networks: impl Iterator<Item = NetworkId>) -> impl Iterator<Item = &v1::ServiceAddress> {
-    networks.flat_map(|network| {
-        let addresses = state.services_of_network(network).flat_map(|(_, service)| &service.addresses);
-        addresses.filter(move |address| address.network_id[..] == network.to_bytes())
-    })
+/// The addresses of the selected services on some networks, each with its service's stack.
+pub(crate) fn addresses_on(
+    state: &State,
+    networks: impl Iterator<Item = NetworkId>,
+    select: impl Fn(NetworkId, ServiceId) -> bool,
+) -> Vec<v1::ServiceAddress> {
+    let mut addresses = Vec::new();
+    for network in networks {
+        for (_, service) in state.services_of_network(network).filter(|(id, _)| select(network, *id)) {
+            let stack = service.spec.as_ref().and_then(|spec| spec.labels.get(STACK_LABEL));
+            let here = service.addresses.iter().filter(|address| address.network_id[..] == network.to_bytes());
+            addresses.extend(here.map(|address| v1::ServiceAddress { stack: stack.cloned().unwrap_or_default(), ..address.clone() }));
+        }
+    }
+    addresses
 }
 
 /// Everybody, as nodes know each other.
@@ -197,6 +206,16 @@ mod tests {
         assert!(alone.networks.is_empty());
         assert_eq!(alone.peers.iter().map(|p| p.hostname.as_str()).collect::<Vec<_>>(), ["h1"]);
         assert!(assignments(&fixture.state, NodeId::from_bytes([77; 16])).is_none());
+    }
+
+    #[test]
+    fn the_address_of_a_service_names_its_stack() {
+        let mut fixture = Fixture::new();
+        let (node, network) = (fixture.add_node(2, Role::Worker), fixture.add_network("backend", false));
+        let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
+        fixture.create_service(v1::ServiceSpec { labels, ..crate::fixture::service_spec("shop_web", &[network], None) });
+        fixture.add_endpoint(node, network, "client");
+        assert_eq!(of(&fixture, node).service_addresses[0].stack, "shop");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use rcon_proto::{
     v1,
 };
 use rcon_state::{ObjectKey, State};
-use rcon_types::{EndpointId, NetworkId, NodeId};
+use rcon_types::{EndpointId, NetworkId, NodeId, ServiceId};
 
 use crate::{
     assignments::{Underlay, addresses_on, cluster_view, managers, peer, templates},
@@ -172,9 +172,14 @@ impl<'a> Between<'a> {
         let may_differ = |network: &&NetworkId| {
             any_service || self.had.contains(*network) != self.has.contains(*network) || self.missed.contains(*network)
         };
+        // Two states share the services that did not change.
+        let is_affected = |network: NetworkId, service: ServiceId| {
+            let is_shared = before.service(service).zip(after.service(service)).is_some_and(|(old, new)| std::ptr::eq(old, new));
+            !is_shared || self.had.contains(&network) != self.has.contains(&network)
+        };
         (out.service_addresses, out.removed_service_addresses) = difference(
-            addresses_on(before, self.had.iter().filter(may_differ).copied()),
-            addresses_on(after, self.has.iter().filter(may_differ).copied()),
+            &addresses_on(before, self.had.iter().filter(may_differ).copied(), is_affected),
+            &addresses_on(after, self.has.iter().filter(may_differ).copied(), is_affected),
         );
         if any_service || keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Network(_))) {
             mesh::add_changes(id, [before, after], keys, out);
@@ -280,6 +285,12 @@ mod tests {
             published: bool,
             remove: bool,
         },
+        /// Changes only the stack and the allow lists of a service.
+        Restrict {
+            service: u8,
+            stack: u8,
+            sources: u8,
+        },
         Assign {
             service: u8,
             node: u8,
@@ -305,6 +316,7 @@ mod tests {
             1 => node.clone().prop_map(|node| Event::Remove { node }),
             3 => (0_u8..3, proptest::option::of(network.clone()), any::<bool>(), proptest::bool::weighted(0.2))
                 .prop_map(|(number, network, published, remove)| Event::Service { number, network, published, remove }),
+            3 => (0_u8..3, 0_u8..2, 0_u8..3).prop_map(|(service, stack, sources)| Event::Restrict { service, stack, sources }),
             5 => (0_u8..3, node.clone()).prop_map(|(service, node)| Event::Assign { service, node }),
             6 => (0_usize..4).prop_map(|nth| Event::Advance { nth }),
             1 => node.prop_map(|node| Event::Come { node }),
@@ -378,6 +390,21 @@ mod tests {
                     let update =
                         v1::UpdateService { service_id, spec_version, change, spec: Some(spec), status: None, keep_previous_spec: false };
                     Some(vec![if remove { Op::RemoveService(known.id.clone()) } else { Op::UpdateService(update) }])
+                }
+                Event::Restrict { service, stack, sources } => {
+                    let (_, known) = state.service_by_reference(&format!("s{service}")).ok()?;
+                    let mut spec = known.spec.clone()?;
+                    spec.labels.insert(rcon_proto::services::STACK_LABEL.to_owned(), format!("stack{stack}"));
+                    let allow_from = Some(v1::AllowList { entries: (0..sources).map(|number| format!("s{number}")).collect() });
+                    spec.policy = Some(v1::NetworkPolicy { allow_from, ..Default::default() });
+                    let (service_id, spec_version, change) = (known.id.clone(), known.spec_version, v1::ServiceChange::Update.into());
+                    Some(vec![Op::UpdateService(v1::UpdateService {
+                        service_id,
+                        spec_version,
+                        change,
+                        spec: Some(spec),
+                        ..Default::default()
+                    })])
                 }
                 Event::Assign { service, node: number } => {
                     self.fixture.assign_task(state.service_by_name(&format!("s{service}"))?, u64::from(number), node(number)?);

@@ -9,17 +9,19 @@ use ipnet::IpNet;
 use rcon_proto::{
     convert,
     network_dns::{InvalidDns, NetworkDns},
+    policy::{POLICY_LEVEL, denies_by_default},
     v1,
 };
 use rcon_state::State;
 use rcon_types::{
     Failure, FailureKind,
-    network_options::{self, ENABLE_IPV4, ENABLE_IPV6, IgnoredOptions, VXLAN_ID},
+    network_options::{self, ENABLE_IPV4, ENABLE_IPV6, IgnoredOptions, POLICY, VXLAN_ID},
 };
 use thiserror::Error;
 
 use crate::{
     assignments::Underlay,
+    feature_level::require_level,
     limits::{MTU_MAX, MTU_MIN, NAMED_IN_WARNING},
 };
 
@@ -71,7 +73,9 @@ impl From<SpecError> for Failure {
         let failure = Self::from_error(FailureKind::InvalidArgument, &error);
         match error {
             SpecError::Driver(_) => failure.hint("use `--driver overlay`; create a local network on its own host"),
-            SpecError::UnknownOption(_) => failure.hint(format!("valid options: `{ENCRYPTED_OPTION}`, `{MTU_OPTION}` and `{VXLAN_ID}`")),
+            SpecError::UnknownOption(_) => {
+                failure.hint(format!("valid options: `{ENCRYPTED_OPTION}`, `{POLICY}`, `{MTU_OPTION}` and `{VXLAN_ID}`"))
+            }
             SpecError::Ipam => failure.hint("the managers allocate its addresses; choose them with --subnet, --ip-range and --aux-address"),
             SpecError::Missing | SpecError::OptionValue { .. } | SpecError::Mtu(_) | SpecError::Dns(_) | SpecError::Family(_) => failure,
         }
@@ -99,7 +103,10 @@ pub fn normalise(spec: Option<v1::NetworkSpec>) -> Result<v1::NetworkSpec, SpecE
         match option.as_str() {
             ENCRYPTED_OPTION => spec.encrypted = encrypted(spec.encrypted, value)?,
             MTU_OPTION => spec.mtu = mtu(spec.mtu, value)?,
-            ENABLE_IPV4 | ENABLE_IPV6 | VXLAN_ID => {}
+            POLICY if network_options::policy_denies(value).is_none() => {
+                return Err(SpecError::OptionValue { option: POLICY, value: value.clone(), expected: "`allow` or `deny`".to_owned() });
+            }
+            POLICY | ENABLE_IPV4 | ENABLE_IPV6 | VXLAN_ID => {}
             _ => return Err(SpecError::UnknownOption(option.clone())),
         }
     }
@@ -109,12 +116,19 @@ pub fn normalise(spec: Option<v1::NetworkSpec>) -> Result<v1::NetworkSpec, SpecE
     }
 }
 
+/// Refuses `policy=deny` while a manager would schedule tasks without regard to it.
+pub(crate) fn require_policy_level(state: &State, spec: &v1::NetworkSpec) -> Result<(), Failure> {
+    if denies_by_default(spec) { require_level(state, POLICY_LEVEL, "enforce network policy") } else { Ok(()) }
+}
+
 /// Takes the options out of `spec` that Docker's overlay driver would ignore. What looks like a misspelt `encrypted` stays, to be refused:
-/// ignoring it would leave the traffic in cleartext.
+/// ignoring it would leave the traffic in cleartext. So does `policy` in any case of letters.
 pub fn take_unknown_options(spec: &mut v1::NetworkSpec) -> IgnoredOptions {
     let mut ignored = IgnoredOptions::default();
     ignored.take_driver_options(&mut spec.options, |key, _| {
-        matches!(key, MTU_OPTION | ENABLE_IPV4 | ENABLE_IPV6 | VXLAN_ID) || key.to_ascii_lowercase().contains("encr")
+        matches!(key, MTU_OPTION | ENABLE_IPV4 | ENABLE_IPV6 | VXLAN_ID)
+            || key.to_ascii_lowercase().contains("encr")
+            || key.eq_ignore_ascii_case(POLICY)
     });
     ignored.take_ipam_options(&spec.ipam_driver, &mut spec.ipam_options, true);
     ignored
@@ -249,6 +263,17 @@ mod tests {
             assert!(failure.message.contains(expected), "{failure}");
         }
         assert_eq!(normalise(None), Err(SpecError::Missing));
+    }
+
+    #[test]
+    fn the_policy_option_is_checked_and_never_ignored() {
+        let read = |key, value| {
+            let mut sent = spec(&[(key, value)]);
+            assert!(take_unknown_options(&mut sent).is_empty());
+            normalise(Some(sent)).map(|spec| denies_by_default(&spec)).ok()
+        };
+        assert_eq!([read("policy", "deny"), read("policy", "allow")], [Some(true), Some(false)]);
+        assert_eq!([read("policy", "denied"), read("policy", ""), read("Policy", "deny")], [None; 3]);
     }
 
     #[test]

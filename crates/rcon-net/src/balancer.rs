@@ -3,7 +3,7 @@
 //! While the ruleset's generation shows that nobody else has changed a namespace, an update is a few map elements. Otherwise, as after a
 //! restart, the table is replaced. Either is one transaction, and conntrack keeps open connections on their backends.
 
-mod half_closed;
+pub(crate) mod half_closed;
 mod handshakes;
 mod table;
 mod udp_flows;

@@ -122,11 +122,11 @@ pub(crate) fn connection_limit() -> Option<ConnectionLimit> {
     Some(ConnectionLimit { table_size })
 }
 
-fn refused(what: &str, error: &io::Error) -> Failure {
+pub(crate) fn refused(what: &str, error: &io::Error) -> Failure {
     Failure::new(FailureKind::Unimplemented, error.to_string()).during(format!("this host has no usable {what}"))
 }
 
-fn in_new_namespace(attempt: fn() -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn in_new_namespace(attempt: fn() -> io::Result<()>) -> io::Result<()> {
     namespace::in_own_thread(|| {
         unshare(CloneFlags::CLONE_NEWNET)?;
         link_up::loopback()?;
@@ -194,7 +194,7 @@ fn try_connection_limit() -> io::Result<()> {
     load(&format!("table inet rcon {{\n\tset inner {{\n\t\ttype ifname;\n\t}}\n{rules}}}\n"))
 }
 
-fn load(script: &str) -> io::Result<()> {
+pub(crate) fn load(script: &str) -> io::Result<()> {
     let output = nft::nft(script)?;
     if output.status.success() { Ok(()) } else { Err(io::Error::other(nft::shortened(&output.stderr))) }
 }

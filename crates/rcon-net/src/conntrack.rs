@@ -14,11 +14,11 @@ use crate::{
 };
 
 /// `NFNL_SUBSYS_CTNETLINK` in the upper byte of a type.
-const SUBSYSTEM: u16 = 1 << 8;
-const GET: u16 = SUBSYSTEM | 1;
-const DELETE: u16 = SUBSYSTEM | 2;
-const TUPLE_ORIGINAL: u16 = 1;
-const TUPLE_REPLY: u16 = 2;
+pub(crate) const SUBSYSTEM: u16 = 1 << 8;
+pub(crate) const GET: u16 = SUBSYSTEM | 1;
+pub(crate) const DELETE: u16 = SUBSYSTEM | 2;
+pub(crate) const TUPLE_ORIGINAL: u16 = 1;
+pub(crate) const TUPLE_REPLY: u16 = 2;
 const ID: u16 = 12;
 const FILTER: u16 = 25;
 /// `CTA_FILTER_F_CTA_IP_SRC` (`net/netfilter/nf_conntrack_netlink.c`): compare who sent.
@@ -105,7 +105,7 @@ fn connection(body: &[u8]) -> Option<Connection> {
 }
 
 /// Types: addresses 1 {source 1 or 3, destination 2 or 4}, protocol 2 {number 1, what tells connections apart}.
-fn tuple(bytes: &[u8]) -> Option<Tuple> {
+pub(crate) fn tuple(bytes: &[u8]) -> Option<Tuple> {
     let (addresses, protocol) = (attribute::find(bytes, 1)?, attribute::find(bytes, 2)?);
     let of = |v4, v6| attribute::find(addresses, v4).and_then(address).or_else(|| attribute::find(addresses, v6).and_then(address));
     let number = attribute::find(protocol, 1)?.first().copied()?;
@@ -118,5 +118,13 @@ pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(|b| Ipv4Addr::from(b).into()),
         _ => <[u8; 16]>::try_from(bytes).ok().map(|b| Ipv6Addr::from(b).into()),
+    }
+}
+
+/// The inverse of [`address`].
+pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
+    match address {
+        IpAddr::V4(v4) => v4.octets().to_vec(),
+        IpAddr::V6(v6) => v6.octets().to_vec(),
     }
 }

@@ -15,6 +15,7 @@ use rcon_netplan::{
     Action, Balancer, Entrance, Namespace, Scope, Step, Wanted, forwarding,
     kernel::{Link, LinkKind, NamespaceState, Route},
     names,
+    policy::denials::Denials,
 };
 use rcon_types::ContainerId;
 
@@ -26,6 +27,7 @@ use crate::{
     marked_routes, members,
     message::{self, Elsewhere},
     namespace::{self, Purpose},
+    policy::Enforced,
     publish, reading,
     socket::{Message, Netlink},
     sysctl, tap,
@@ -47,6 +49,10 @@ pub(crate) struct Hands {
     pub(crate) redirected: HashMap<ContainerId, u32>,
     /// The load balancers that were installed, while nobody else has changed the rules of their namespaces.
     pub(crate) balancers: HashMap<Namespace, Balancer>,
+    /// The same of the tables of network policy.
+    pub(crate) policy: Option<Enforced>,
+    /// What those tables had recorded when they were removed, until it is read.
+    pub(crate) final_denials: Option<Denials>,
     /// Addresses whose connections are about to be forgotten.
     pub(crate) settling: Settling,
     /// Indexes of the interfaces that containers have renamed, by the names that they were given.
@@ -74,6 +80,8 @@ impl Hands {
             firewall: Firewall::default(),
             redirected: HashMap::new(),
             balancers: HashMap::new(),
+            policy: None,
+            final_denials: None,
             settling: Settling::default(),
             renamed: HashMap::new(),
             indexes: HashMap::new(),
@@ -136,6 +144,7 @@ impl Hands {
                 self.overlay = Some(Handle::open(overlay_path)?);
                 self.firewall.forget(Namespace::Overlay);
                 self.balancers.remove(&Namespace::Overlay);
+                self.policy = None;
                 Ok(())
             }
             Action::Firewall { script } => {
@@ -163,6 +172,9 @@ impl Hands {
             Action::CreateLink { name, link, peer } => self.create_link(step.namespace, name, link, peer.as_deref()).map_err(failed),
             Action::RedirectDns => self.redirect_dns(step.namespace).map_err(failed),
             Action::Balance(balancer) => self.balance(step.namespace, balancer, target).map_err(failed),
+            Action::FilterBridge { name, on } => self.filter_bridge(name, *on).map_err(failed),
+            Action::RevokeClients { addresses } => self.revoke_clients(&addresses.iter().copied().collect()).map_err(failed),
+            Action::EnforcePolicy { tables, running } => self.enforce_policy(tables, running).map_err(failed),
             Action::ForgetFlows { addresses } => self.forget_flows(step.namespace, &addresses.iter().copied().collect()).map_err(failed),
             Action::ForgetMisled { entrances } => self.forget_misled(step.namespace, &entrances.iter().copied().collect()).map_err(failed),
             action => self.send(step.namespace, action).map_err(failed),

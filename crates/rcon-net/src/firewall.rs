@@ -119,14 +119,25 @@ impl Firewall {
         if !there.is_err_and(|error| error.raw_os_error() == Some(libc::ENOENT)) {
             return;
         }
-        let before = generation(&mut handle.netfilter).ok();
-        if let Err(error) = run(handle, beside.script) {
+        if let Err(error) = self.change_other_table(namespace, handle, |handle| run(handle, beside.script)) {
             tracing::warn!(table = beside.name, "could not create the table `inet rcon-user`: {}", error.failure());
         }
+    }
+
+    /// Runs one transaction on a table that is not kept here, so that it is not taken for somebody else's change.
+    pub(crate) fn change_other_table<T>(
+        &mut self,
+        namespace: Namespace,
+        handle: &mut Handle,
+        transaction: impl FnOnce(&mut Handle) -> T,
+    ) -> T {
+        let before = generation(&mut handle.netfilter).ok();
+        let outcome = transaction(handle);
         let after = generation(&mut handle.netfilter).ok();
         if let Some(loaded) = self.loaded.get_mut(&namespace) {
             loaded.generation = loaded.after(before, after);
         }
+        outcome
     }
 
     /// Changes elements that come and go with containers, for which no process is needed. The namespace has `wanted` afterwards.

@@ -205,7 +205,10 @@ impl HostNet {
         self.ask(|reply| worker::Command::Destroy { reply }).await
     }
 
-    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<Result<T, NetError>>) -> worker::Command) -> Result<T, NetError> {
+    pub(crate) async fn ask<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<Result<T, NetError>>) -> worker::Command,
+    ) -> Result<T, NetError> {
         let (reply, answer) = oneshot::channel();
         self.inner.worker.send(command(reply)).await?;
         answer.await.map_err(|_| NetError::Gone)?

@@ -36,6 +36,7 @@ mod nft_version;
 mod observe;
 mod pass;
 mod path;
+mod policy;
 mod probe;
 mod publish;
 mod reach;
@@ -58,6 +59,7 @@ pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};
 pub use interface::{ContainerInterface, InterfaceSettings};
 pub use listeners::listening_tcp_ports;
+pub use policy::{PolicySupport, policy_support};
 pub use probe::{ProbeSocket, Refused, WRONG_CHECKSUMS};
 pub use rcon_packet::control::{DropReason as TunnelDrop, Status as TunnelStatus, Tables as TunnelTables};
 pub use rcon_packet::{

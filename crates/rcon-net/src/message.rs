@@ -184,6 +184,12 @@ pub(crate) fn set_up(index: u32, up: bool) -> Message {
     set_link(if up { link.up() } else { link.down() })
 }
 
+/// Sets whether the frames of a bridge pass the hooks of IPv4 and IPv6.
+pub(crate) fn filter_bridge(name: &str, on: bool) -> Message {
+    let bridge = LinkMessageBuilder::<LinkBridge>::new(name).nf_call_iptables(on).nf_call_ip6tables(on);
+    message(&RouteNetlinkMessage::NewLink(bridge.build()), 0)
+}
+
 /// Makes an interface a port of a bridge; then says how it behaves, which only a port can be told.
 pub(crate) fn set_port(index: u32, bridge: u32, port: &Port) -> [Message; 2] {
     let behaviour = LinkBridgePort::new(index)

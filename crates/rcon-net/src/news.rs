@@ -132,5 +132,6 @@ fn is_as_believed(heard: &RawLink, believed: &Link, names: &Names) -> bool {
     let has_mac = believed.mac.is_none() || believed.mac == heard.mac;
     let has_mtu = believed.mtu == 0 || believed.mtu == heard.mtu;
     let has_bridge = master.and_then(|master| names.get(&master)) == believed.port.as_ref().map(|port| &port.bridge);
-    has_bridge && has_mac && has_mtu && heard.up == believed.up && as_port == believed.port.as_ref().map(port)
+    let has_filter = !believed.filtered || heard.filtered != Some(false);
+    has_bridge && has_filter && has_mac && has_mtu && heard.up == believed.up && as_port == believed.port.as_ref().map(port)
 }

@@ -51,12 +51,12 @@ pub(crate) fn elements(
 }
 
 /// The same for another table.
-pub(crate) fn elements_of(
+pub(crate) fn elements_of<'set>(
     table: &str,
     family: u8,
     kind: u16,
     flags: libc::c_int,
-    elements: impl Iterator<Item = (&'static str, Attributes)>,
+    elements: impl Iterator<Item = (&'set str, Attributes)>,
 ) -> Vec<Message> {
     let mut sets: BTreeMap<&str, Vec<Attributes>> = BTreeMap::new();
     elements.for_each(|(set, element)| sets.entry(set).or_default().push(element));

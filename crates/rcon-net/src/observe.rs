@@ -270,6 +270,7 @@ fn link(found: &Seen, raw: &RawLink, namespace: Namespace, pairs: &HashMap<(Name
     let is_vxlan = matches!(kind, LinkKind::Vxlan { .. });
     let mut link = Link { mac: raw.mac, up: raw.up, ..Link::new(kind, raw.mtu) };
     link.port = port(found, raw);
+    link.filtered = namespace == Namespace::Overlay && raw.filtered == Some(true);
     link.addresses = of(&found.addresses, raw.index).filter(|address| !is_link_local(address)).collect();
     let permanent = found.neighbours.iter().filter(|entry| entry.index == raw.index && entry.permanent);
     link.neighbours =

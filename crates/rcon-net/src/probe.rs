@@ -18,6 +18,7 @@ use rcon_netplan::{
     drops::drops,
     firewall::{BRIDGE, INET, STRANGERS_COUNTER},
     names::WIREGUARD,
+    policy::Element,
 };
 use rcon_packet::{
     lookup::{self, Answer},
@@ -25,7 +26,7 @@ use rcon_packet::{
 };
 use rcon_types::ContainerId;
 
-use crate::{HostNet, NetError, host_net::blocking, namespace};
+use crate::{HostNet, NetError, host_net::blocking, namespace, worker};
 
 /// Somebody outside, or a name server, may take this long.
 pub(crate) const ANSWER: Duration = Duration::from_secs(2);
@@ -98,6 +99,14 @@ impl HostNet {
         let (address, socket) = socket.await?;
         let failed = |source| NetError::Probe { what: "open a socket", source };
         Ok(ProbeSocket { socket: tokio::net::UdpSocket::from_std(socket).map_err(failed)?, secret, address })
+    }
+
+    /// Lets the probes for this socket pass its container's `allow_from`, uncounted, for half a minute.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn admit_probes(&self, socket: &ProbeSocket) -> Result<(), NetError> {
+        self.ask(|reply| worker::Command::AdmitProbes { element: Element::for_probes(socket.address, &socket.secret), reply }).await
     }
 
     /// What the container's name server says a name is.

@@ -13,8 +13,8 @@ use rtnetlink::packet_route::{
     AddressFamily, RouteNetlinkMessage,
     address::{AddressAttribute, AddressMessage},
     link::{
-        BridgePortState, InfoBridgePort, InfoData, InfoKind, InfoMacVlan, InfoPortData, InfoVlan, InfoVxlan, LinkAttribute, LinkFlags,
-        LinkInfo, LinkMessage, LinkProtoInfoBridge, MacVlanMode,
+        BridgePortState, InfoBridge, InfoBridgePort, InfoData, InfoKind, InfoMacVlan, InfoPortData, InfoVlan, InfoVxlan, LinkAttribute,
+        LinkFlags, LinkInfo, LinkMessage, LinkProtoInfoBridge, MacVlanMode,
     },
     neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
     route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType},
@@ -43,6 +43,8 @@ pub(crate) struct RawLink {
     /// Whether it is tied to another namespace than the one it lives in.
     pub(crate) tied_elsewhere: bool,
     pub(crate) counters: Counters,
+    /// Whether the frames of a bridge pass the hooks of both IP versions; `None` if the message does not say.
+    pub(crate) filtered: Option<bool>,
 }
 
 /// What an interface says it is.
@@ -170,6 +172,10 @@ fn read_info(link: &mut RawLink, info: Vec<LinkInfo>) {
             LinkInfo::Kind(InfoKind::Veth) => link.kind = RawKind::Veth,
             LinkInfo::Kind(InfoKind::Tun) => link.kind = RawKind::Tun,
             LinkInfo::Kind(InfoKind::Wireguard) => link.kind = RawKind::Wireguard,
+            LinkInfo::Data(InfoData::Bridge(settings)) => {
+                link.filtered =
+                    Some([InfoBridge::NfCallIpTables(true), InfoBridge::NfCallIp6Tables(true)].iter().all(|on| settings.contains(on)));
+            }
             LinkInfo::Data(InfoData::Vxlan(settings)) => link.kind = vxlan(&settings),
             LinkInfo::Data(InfoData::MacVlan(settings)) => link.kind = RawKind::Macvlan(settings.iter().find_map(macvlan_mode)),
             LinkInfo::Data(InfoData::Vlan(settings)) => {

@@ -14,7 +14,13 @@ use nix::{
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::eventfd::{EfdFlags, EventFd},
 };
-use rcon_netplan::{HostNetwork, Namespace, Step};
+use rcon_netplan::{
+    HostNetwork, Namespace, Step,
+    policy::{
+        Element,
+        denials::{Denials, DeniedFlow},
+    },
+};
 use rcon_types::{ContainerId, Mtu, NetworkId};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -56,6 +62,12 @@ pub(crate) enum Command {
     Desired { reply: Answer<HostNetwork> },
     /// What a container had changed about its interfaces at the last look.
     OwnSettings { container: ContainerId, reply: Answer<Vec<String>> },
+    /// Let the doctor's probes pass the allow lists.
+    AdmitProbes { element: Element, reply: Answer<()> },
+    /// What the allow lists have denied.
+    Denials { reply: Answer<Denials> },
+    /// Forget these denials.
+    ResetDenials { flows: Vec<DeniedFlow>, reply: Answer<()> },
     /// What went through each network.
     Traffic { reply: Answer<BTreeMap<NetworkId, NetworkTraffic>> },
     /// The container's namespace is about to go; shared: stays, with other containers in it.
@@ -228,6 +240,17 @@ impl Worker {
             }
             Command::OwnSettings { container, reply } => {
                 let _ = reply.send(Ok(self.network.applied.changes(container)));
+            }
+            Command::AdmitProbes { element, reply } => {
+                let admitted = self.network.hands.admit_probes(element);
+                let _ = reply.send(admitted.map_err(|source| NetError::Probe { what: "let probes pass the allow lists", source }));
+            }
+            Command::Denials { reply } => {
+                let _ = reply.send(self.network.hands.denials().map_err(|source| NetError::Observe { what: "the denials", source }));
+            }
+            Command::ResetDenials { flows, reply } => {
+                let reset = self.network.hands.reset_denials(&flows);
+                let _ = reply.send(reset.map_err(|source| NetError::Step { step: "reset the denials".to_owned(), source }));
             }
             Command::Traffic { reply } => {
                 let desired = self.desired.as_ref();

@@ -32,7 +32,7 @@ impl Changes {
     #[must_use]
     pub fn between(old: &HostNetwork, new: &HostNetwork) -> Self {
         // Exhaustive, so that a new field does not compile until it is compared.
-        let HostNetwork { node, networks, hosts, bridges, macvlans, plugged, askers, ports, listens: _, vips, mesh } = new;
+        let HostNetwork { node, networks, hosts, bridges, macvlans, plugged, askers, ports, listens: _, vips, mesh, policies } = new;
         let mut changes = Self::default();
         changes.compare(&old.networks, networks, |network| &network.local, OverlayNetwork::has_settings_of);
         changes.compare(&old.bridges, bridges, |bridge| &bridge.local, same_bridge_settings);
@@ -56,6 +56,8 @@ impl Changes {
         if old.macvlans != *macvlans {
             changes.networks.extend(old.macvlans.keys().chain(macvlans.keys()));
         }
+        let refiltered = networks.iter().filter(|(id, network)| old.policies.filters(**id, network) != policies.filters(**id, network));
+        changes.networks.extend(refiltered.map(|(id, _)| *id));
         if old.mesh != *mesh {
             changes.networks.insert(MESH_NETWORK);
         }

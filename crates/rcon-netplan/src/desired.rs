@@ -16,6 +16,7 @@ use crate::{
     constants::{DEFAULT_DATA_PORT, DEFAULT_ENCRYPTED_PORT},
     macvlan::MacvlanNetwork,
     mesh::Mesh,
+    policy::Policies,
     published::PublishedPort,
 };
 
@@ -44,6 +45,8 @@ pub struct HostNetwork {
     pub vips: BTreeMap<NetworkId, Arc<Pools>>,
     /// The routing mesh, while a service publishes a port. Its overlay is in `networks`, under [`MESH_NETWORK`](crate::MESH_NETWORK).
     pub mesh: Option<Mesh>,
+    /// The allow lists of containers on overlays.
+    pub policies: Policies,
 }
 
 /// What holds for the host as a whole.

@@ -17,6 +17,10 @@ pub fn drops(ruleset: &str) -> BTreeMap<String, u64> {
             open.pop();
         } else if let Some((what, packets)) = counted(line, open.last().copied().unwrap_or_default()) {
             let table = open.first().and_then(|head| head.strip_prefix("table ")).unwrap_or_default();
+            // The doctor's probes pass the allow lists, so these are never the cause of their loss.
+            if table.ends_with(crate::policy::TABLE) {
+                continue;
+            }
             let place = open.get(1).map_or_else(String::new, |head| format!("{head} of table "));
             *found.entry(format!("{place}{table}: {what}")).or_default() += packets;
         }

@@ -35,6 +35,7 @@ pub const STRANGERS_COUNTER: &str = "strangers";
 pub(crate) const SENDERS_V4: &str = "plain_senders_v4";
 pub(crate) const SENDERS_V6: &str = "plain_senders_v6";
 pub(crate) const EGRESS: &str = "egress";
+const FILTERED: &str = "filtered";
 pub(crate) const INSIDE_V4: &str = "inside_v4";
 pub(crate) const INSIDE_V6: &str = "inside_v6";
 
@@ -81,6 +82,8 @@ pub struct Tracking {
 pub struct OverlayRules {
     /// Bridges of networks that containers can leave.
     pub egress: BTreeSet<String>,
+    /// Bridges whose frames pass the `inet` tables, for network policy.
+    pub filtered: BTreeSet<String>,
     /// The link to the host; `None` while nothing can leave.
     pub link: Option<LinkAddresses>,
     /// Whether the kernel's WireGuard brings VXLAN in.
@@ -249,8 +252,16 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
     };
     let [mesh_chains, mesh_forward, mesh_postrouting] =
         if rules.mesh { [mesh::rules::inet_chains(), mesh::rules::forward(), mesh::rules::postrouting()] } else { Default::default() };
+    // The table of network policy judges what this accepts.
+    let [filtered_set, bridged] = if rules.filtered.is_empty() {
+        Default::default()
+    } else {
+        [format!("\tset {FILTERED} {{\n\t\ttype ifname . ifname;\n\t}}\n"), format!("\t\tiifname . oifname @{FILTERED} accept\n")]
+    };
+    // While the table is replaced, the old chain applies its policy without its rules for a moment. That must not hit bridged traffic.
+    let (forward_policy, last_rule) = if rules.filtered.is_empty() { ("drop", "") } else { ("accept", "\t\tdrop\n") };
     let mut structure = format!(
-        "{residents}{mesh_chains}\tset {EGRESS} {{
+        "{residents}{mesh_chains}{filtered_set}\tset {EGRESS} {{
 \t\ttype ifname;
 \t}}
 \tchain input {{
@@ -260,11 +271,11 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
 \t\tct state established,related accept
 \t}}
 \tchain forward {{
-\t\ttype filter hook forward priority 0; policy drop;
-{mesh_forward}\t\tiifname \"{OVERLAY_LINK}\" oifname @{EGRESS} ct state established,related accept
+\t\ttype filter hook forward priority 0; policy {forward_policy};
+{bridged}{mesh_forward}\t\tiifname \"{OVERLAY_LINK}\" oifname @{EGRESS} ct state established,related accept
 \t\tiifname \"{OVERLAY_LINK}\" oifname @{EGRESS} ct status dnat accept
 \t\tiifname @{EGRESS} oifname \"{OVERLAY_LINK}\" fib saddr . iif oif exists accept
-\t}}
+{last_rule}\t}}
 \tchain output {{
 \t\ttype filter hook output priority 0; policy accept;
 \t\toifname != \"{WIREGUARD}\" udp dport {INNER_VXLAN_PORT} drop
@@ -289,7 +300,11 @@ fn overlay_inet(rules: &OverlayRules) -> Table {
         structure.extend(rules.connection_limit.map(|limit| limit.declarations(EGRESS, Some(EGRESS))));
     }
     let egress = rules.egress.iter().map(|bridge| format!("\"{bridge}\"")).collect();
-    Table { structure, sets: [(EGRESS, egress)].into(), ..Table::default() }
+    let mut sets = BTreeMap::from([(EGRESS, egress)]);
+    if !rules.filtered.is_empty() {
+        sets.insert(FILTERED, rules.filtered.iter().map(|bridge| format!("\"{bridge}\" . \"{bridge}\"")).collect());
+    }
+    Table { structure, sets, ..Table::default() }
 }
 
 /// The gateway is on every host with one address: its frames must not leave for other hosts, nor come from them.

@@ -9,7 +9,10 @@ use std::{
 use ipnet::IpNet;
 use rcon_types::{ContainerId, MacAddr, Vni};
 
-use crate::{balancer::Balancer, egress::EgressPolicy, macvlan::MacvlanMode, members::Members, names::WIREGUARD, published::Redirects};
+use crate::{
+    balancer::Balancer, egress::EgressPolicy, macvlan::MacvlanMode, members::Members, names::WIREGUARD, policy::PolicyTables,
+    published::Redirects,
+};
 
 /// One of the network namespaces that rcon looks after.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,6 +52,8 @@ pub struct NamespaceState {
     pub marked_routes: BTreeSet<Route>,
     /// Policy routing for what containers send to addresses that rcon uses as well.
     pub egress: BTreeSet<EgressPolicy>,
+    /// The tables of network policy.
+    pub policy: PolicyTables,
 }
 
 /// An interface.
@@ -72,6 +77,8 @@ pub struct Link {
     pub neighbours: BTreeMap<IpAddr, MacAddr>,
     /// Where a VXLAN device sends: hosts by Ethernet address, those of the all-zero one for broadcast and multicast.
     pub tunnel_stations: BTreeSet<(MacAddr, IpAddr)>,
+    /// Whether the frames of this bridge pass conntrack and the `inet` tables (`nf_call_iptables` and `nf_call_ip6tables`).
+    pub filtered: bool,
 }
 
 /// What an interface is.
@@ -196,6 +203,7 @@ impl Link {
             addresses: BTreeSet::new(),
             neighbours: BTreeMap::new(),
             tunnel_stations: BTreeSet::new(),
+            filtered: false,
         }
     }
 

@@ -1,5 +1,7 @@
 //! From what the kernel looks like to what it should look like: removals first, then what everything else rests on.
 
+mod policy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
@@ -34,7 +36,9 @@ pub fn plan(wanted: &Wanted, observed: &KernelState) -> Vec<Step> {
         steps: Vec::new(),
     };
     plan.remove();
+    plan.revoke_clients();
     plan.prepare();
+    plan.enforce_policy();
     plan.build();
     plan.finish();
     plan.steps
@@ -166,6 +170,9 @@ impl<'a> Planner<'a> {
     fn remove_from_link(&mut self, namespace: Namespace, name: &str, observed: &Link, wanted: &Link) {
         let scope = self.scope(namespace, name);
         let named = || name.to_owned();
+        if observed.filtered {
+            self.remove_from_filtered_bridge(name, observed, wanted);
+        }
         // Addresses that somebody adds to a container or to a bridge of the host are theirs.
         if namespace == Namespace::Overlay || name == names::HOST_LINK {
             let stale = observed.addresses.difference(&wanted.addresses);
@@ -335,6 +342,9 @@ impl<'a> Planner<'a> {
         self.push_all(scope, namespace, sysctls(&wanted.sysctls, kept.map(|link| &link.sysctls)));
         if let Some(mac) = wanted.mac.filter(|_| wanted.mac != there.mac) {
             self.push(scope, namespace, Action::SetMac { name: named(), mac });
+        }
+        if wanted.filtered && kept.is_none() {
+            self.push(scope, namespace, Action::FilterBridge { name: named(), on: true });
         }
         if let Some(port) = &wanted.port {
             self.configure_port(namespace, name, port, there.port.as_ref());

@@ -14,6 +14,7 @@ use crate::{
     egress::EgressPolicy,
     kernel::{Link, Namespace, Port, Route},
     members::Member,
+    policy::PolicyTables,
     published::Entrance,
 };
 
@@ -213,6 +214,25 @@ pub enum Action {
         /// Who may now.
         come: Vec<Member>,
     },
+    /// Set [`Link::filtered`] of a bridge.
+    FilterBridge {
+        /// The bridge.
+        name: String,
+        /// The new value.
+        on: bool,
+    },
+    /// Take addresses that are gone out of the clients of all allow lists.
+    RevokeClients {
+        /// The addresses.
+        addresses: Vec<IpAddr>,
+    },
+    /// Bring the tables of network policy to this state.
+    EnforcePolicy {
+        /// The state.
+        tables: PolicyTables,
+        /// The addresses that may have connections from before their first `allow_from`.
+        running: Vec<IpAddr>,
+    },
     /// Redirect port 53 of the containers' resolver.
     RedirectDns,
     /// Delete the connections of addresses that are gone; those of overlays also where they pass the host.
@@ -286,6 +306,14 @@ impl fmt::Display for Action {
                 gone.iter().try_for_each(|member| write!(f, " -{member}"))?;
                 come.iter().try_for_each(|member| write!(f, " +{member}"))
             }
+            Self::FilterBridge { name, on: true } => write!(f, "filter the frames of {name}"),
+            Self::FilterBridge { name, on: false } => write!(f, "stop filtering the frames of {name}"),
+            Self::RevokeClients { addresses } => {
+                f.write_str("remove from the allow lists")?;
+                addresses.iter().try_for_each(|address| write!(f, " {address}"))
+            }
+            Self::EnforcePolicy { tables: PolicyTables::Present(_), .. } => f.write_str("update the rules of network policy"),
+            Self::EnforcePolicy { .. } => f.write_str("remove the rules of network policy"),
             Self::RedirectDns => f.write_str("redirect port 53 of the resolver"),
             Self::ForgetFlows { addresses } => {
                 f.write_str("flush the conntrack entries of")?;

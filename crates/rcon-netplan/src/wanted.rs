@@ -2,6 +2,7 @@
 
 mod bridges;
 mod macvlans;
+mod policy;
 mod services;
 mod update;
 
@@ -134,7 +135,9 @@ impl Wanted {
         }
         let link = egress.then_some(facts.link);
         let bridges = desired.networks.values().filter(|network| network.has_egress()).map(|network| names::bridge(network.vni));
+        let filtered = desired.networks.iter().filter(|(id, network)| desired.policies.filters(**id, network));
         let rules = OverlayRules {
+            filtered: filtered.map(|(_, network)| names::bridge(network.vni)).collect(),
             egress: bridges.collect(),
             link,
             wireguard: wireguard_needed(desired),
@@ -148,6 +151,7 @@ impl Wanted {
             overlay.tables.entry(name).or_default().members = members;
         }
         self.add_vips(desired, selection);
+        self.add_policy(desired);
         if let Some(mesh) = &desired.mesh {
             self.add_mesh_elements(mesh, desired, facts);
         }
@@ -166,7 +170,8 @@ impl Wanted {
 
     fn add_network(&mut self, id: NetworkId, network: &OverlayNetwork, desired: &HostNetwork, selection: Selection<'_>) {
         if selection.has_network(id) {
-            self.own(Namespace::Overlay, &names::bridge(network.vni), id, bridge(network, desired));
+            let bridge = Link { filtered: desired.policies.filters(id, network), ..bridge(network, desired) };
+            self.own(Namespace::Overlay, &names::bridge(network.vni), id, bridge);
             if let Some((name, link)) = tunnel_port(network, desired) {
                 self.own(Namespace::Overlay, &name, id, link);
             }

@@ -95,6 +95,12 @@ impl<'a> Constraint<'a> {
     }
 }
 
+/// Whether a node satisfies one constraint. No node satisfies a malformed one.
+#[must_use]
+pub fn satisfies_constraint(node: &v1::Node, text: &str) -> bool {
+    Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node))
+}
+
 /// Whether a node satisfies all constraints of a task. No node satisfies a malformed one.
 pub(crate) fn satisfied(task: Option<&v1::TaskSpec>, node: &v1::Node) -> bool {
     violated(task, node).next().is_none()
@@ -103,7 +109,7 @@ pub(crate) fn satisfied(task: Option<&v1::TaskSpec>, node: &v1::Node) -> bool {
 /// The constraints of a task that a node does not satisfy.
 fn violated<'a>(task: Option<&'a v1::TaskSpec>, node: &'a v1::Node) -> impl Iterator<Item = &'a String> {
     let constraints = task.into_iter().flat_map(|task| &task.placement).flat_map(|placement| &placement.constraints);
-    constraints.filter(|text| !Constraint::parse(text).is_ok_and(|constraint| constraint.holds(node)))
+    constraints.filter(|text| !satisfies_constraint(node, text))
 }
 
 /// The flags of `service update` that remove the constraints which a node does not satisfy, each after a space.

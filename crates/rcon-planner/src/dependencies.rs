@@ -4,9 +4,9 @@
 
 use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskState};
 use rcon_state::State;
-use rcon_types::{ContainerName, Failure, FailureKind, ServiceId};
+use rcon_types::{ContainerName, Failure, FailureKind, ServiceId, TemplateId};
 
-use crate::{is_current, view};
+use crate::{counts::count_tasks, spec::is_current};
 
 /// The most dependencies of a service.
 const MAX_DEPENDENCIES: usize = 128;
@@ -22,6 +22,11 @@ pub(crate) fn waiting_reason(state: &State, template: &v1::Template) -> Option<S
         };
         Some(format!("waiting for service {name} to {goal}; {remedy}"))
     })
+}
+
+/// The same for the template of a service's new tasks.
+pub(crate) fn service_waiting_reason(state: &State, service: &v1::Service) -> Option<String> {
+    waiting_reason(state, state.template(TemplateId::from_slice(&service.template_id).ok()?)?)
 }
 
 /// The dependencies of a template, met or not, as long as its first start is still to come.
@@ -67,7 +72,8 @@ fn unmet(state: &State, dependency: &v1::ServiceDependency) -> Option<&'static s
     if dependency.optional && tasks().any(|task| matches!(task.state(), TaskState::Failed | TaskState::Rejected)) {
         return None;
     }
-    let (spec, counts) = (service.spec.as_ref()?, view(state, service));
+    // Its own dependencies are not followed, as they may lead back here. While it waits for them, none of its current tasks has started.
+    let (spec, counts) = (service.spec.as_ref()?, count_tasks(state, service, None));
     // Finished work does not run again for a change of its placement.
     let is_same_work = |task: &v1::Task| {
         is_current(state, service, task)

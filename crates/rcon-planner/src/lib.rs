@@ -6,12 +6,15 @@
 
 mod batch;
 mod constraint;
+mod counts;
 mod cron;
 mod dependencies;
 mod ingress;
 mod orchestrator;
+mod pending;
 mod planner;
 mod platform;
+mod policy;
 mod scheduler;
 mod spec;
 mod status;
@@ -21,10 +24,12 @@ mod view;
 pub mod volumes;
 
 pub use batch::CompactOp;
+pub use constraint::satisfies_constraint;
 pub use cron::{Schedule, ScheduleError};
 pub use ingress::{check_constraint, ingress_nodes, is_ingress_node};
+pub use pending::{explain_pending, pending_reasons};
 pub use planner::{Plan, Planner};
-pub use scheduler::{explain_pending, pending_reasons};
+pub use policy::enforces_policy;
 pub use spec::is_current;
 pub use status::status_after;
 pub use validate::validate;

@@ -8,6 +8,7 @@ use rcon_types::{NodeId, ServiceId, TaskId};
 
 use crate::{
     batch::{Batch, CompactOp},
+    dependencies,
     orchestrator::{Clock, Context, Orchestrator},
     scheduler::{self, Tables},
     timers::Timers,
@@ -191,16 +192,19 @@ impl Cache {
             self.dirty.insert(service);
         }
         for id in std::mem::take(&mut self.dirty) {
-            let context = state.service(id).and_then(|service| Context::new(state, service, clock));
+            let context = state
+                .service(id)
+                .and_then(|service| Context::new(state, service, clock, dependencies::service_waiting_reason(state, service)));
             let Some((context, orchestrator)) = context.zip(self.services.get_mut(&id)) else { continue };
             self.service_timers.set(id, orchestrator.plan(&context, &mut batch));
             // Whether a move is possible depends on the tasks of all services, and so does whether an update is held.
-            if context.is_rebalancing() || crate::dependencies::awaited(state, context.template).is_some() {
+            if context.is_rebalancing() || dependencies::awaited(state, context.template).is_some() {
                 self.dirty.insert(id);
             }
         }
         let services = &self.services;
-        scheduler::schedule(&mut batch, clock.now_ms, |id, node| services.get(&id).map_or(0, |service| service.tasks_on(node)));
+        let must_wait = |template: &v1::Template| dependencies::waiting_reason(state, template).is_some();
+        scheduler::schedule(&mut batch, clock.now_ms, |id, node| services.get(&id).map_or(0, |service| service.tasks_on(node)), must_wait);
         let wake_times = [self.service_timers.next_ms(), self.orphan_timers.next_ms(), batch.tables.queue.wake_at_ms()];
         Plan { ops: batch.ops, wake_at_ms: wake_times.into_iter().flatten().min() }
     }

@@ -16,7 +16,7 @@ mod tables;
 mod usage;
 
 use binding::Binding;
-pub use explain::{explain_pending, pending_reasons};
+pub(crate) use explain::explain_unplaced;
 pub(crate) use filter::{check_node, takes_tasks};
 pub(crate) use placer::Placer;
 use queue::Class;
@@ -32,14 +32,20 @@ use crate::{
 };
 
 /// Places what can be placed. `tasks_on` says how many tasks of a service a node has, or will have when its replacements are done.
-pub(crate) fn schedule(batch: &mut Batch<'_>, now_ms: u64, tasks_on: impl Fn(ServiceId, NodeId) -> u64) {
+/// The tasks of a template that `must_wait` stay pending.
+pub(crate) fn schedule(
+    batch: &mut Batch<'_>,
+    now_ms: u64,
+    tasks_on: impl Fn(ServiceId, NodeId) -> u64,
+    must_wait: impl Fn(&v1::Template) -> bool,
+) {
     let state = batch.state;
     let retry_addresses = batch.tables.queue.start_address_retry(now_ms);
     let mut new_claims = NewClaims::default();
     for id in batch.tables.queue.take_awake() {
         let Some(template) = state.template(id) else { continue };
         let Ok(service) = ServiceId::from_slice(&template.service_id) else { continue };
-        if crate::dependencies::waiting_reason(state, template).is_some() {
+        if must_wait(template) {
             batch.tables.queue.wake(id);
             continue;
         }
@@ -121,7 +127,7 @@ impl Group<'_> {
         let (old, predecessor) = binding::predecessors(batch.state, task).last()?;
         let id = predecessor.node().filter(|id| !is_failing(*id))?;
         let load = batch.tables.load_beside(id, self.template, task, &[old]);
-        filter::failures(self.template, batch.state.node(id)?, &load).is_empty().then_some(id)
+        filter::failures(batch.state, self.template, batch.state.node(id)?, &load).is_empty().then_some(id)
     }
 
     /// Tries the `required` node, or else that of the task which this one replaces. The slot's own tasks must not keep it out.
@@ -133,10 +139,11 @@ impl Group<'_> {
         let predecessors: Vec<(TaskId, &v1::Task)> = binding::predecessors(state, task).collect();
         let id = required.or_else(|| predecessors.last()?.1.node())?;
         let here: Vec<TaskId> = predecessors.iter().filter(|(_, old)| old.node() == Some(id)).map(|(old, _)| *old).collect();
-        let is_suitable = needs.allows(id) && state.node(id).is_some_and(|node| filter::check_node(self.template, node).is_ok());
+        let is_suitable = needs.allows(id) && state.node(id).is_some_and(|node| filter::check_node(state, self.template, node).is_ok());
         let alone = batch.tables.load_without(id, self.template, &here);
-        let fits =
-            |load: &usage::Load| is_suitable && state.node(id).is_some_and(|node| filter::check_load(self.template, node, load).is_ok());
+        let fits = |load: &usage::Load| {
+            is_suitable && state.node(id).is_some_and(|node| filter::check_load(state, self.template, node, load).is_ok())
+        };
         if fits(&batch.tables.load_beside(id, self.template, task, &here)) {
             return Some(id);
         }

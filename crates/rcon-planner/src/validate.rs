@@ -4,8 +4,8 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 
 use crate::{
-    Schedule,
     constraint::{Constraint, Label},
+    cron::Schedule,
     platform,
 };
 

@@ -32,6 +32,15 @@ fn a_service_waits_visibly_until_its_dependency_exists_and_is_healthy() {
 }
 
 #[test]
+fn services_that_wait_for_each_other_stay_pending_and_say_so() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(after("db", DependencyCondition::Healthy, web(1)));
+    cluster.create(after("web", DependencyCondition::Healthy, database("postgres")));
+    assert!(cluster.run(10).is_empty());
+    assert!(cluster.pending_reasons().iter().any(|reason| reason.contains(" to be healthy; ")), "{:?}", cluster.pending_reasons());
+}
+
+#[test]
 fn started_needs_a_task_on_a_node_but_no_health() {
     let mut cluster = Cluster::new(1);
     cluster.create(database("unhealthy").constraint("node.labels.disk==ssd"));

@@ -8,6 +8,7 @@ mod jobs;
 mod nodes;
 mod parsing;
 mod pins;
+mod policy;
 mod rejections;
 mod restarts;
 mod rollback_target;

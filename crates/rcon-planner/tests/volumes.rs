@@ -253,6 +253,24 @@ fn start_first_is_honoured_unless_a_task_writes_to_a_local_volume_and_then_the_c
 }
 
 #[test]
+fn replicas_that_begin_to_write_to_a_local_volume_of_one_name_get_a_warning() {
+    let cluster = Cluster::new(2);
+    for (before, spec, warns) in [
+        (None, db(2), true),
+        (Some(db(1)), db(2), true),
+        (Some(db(2)), db(3), false),
+        (None, db(1), false),
+        (None, read_only(db(2)), false),
+        (None, db(2).constraint("node.hostname==h1"), false),
+        (None, web(2).volume("nfs"), false),
+        (None, web(2).named_volume("db-{{.Task.Slot}}", "local"), false),
+    ] {
+        let said = warnings(&cluster.log.state, before.as_ref().map(|before| &before.0), &spec.0).concat();
+        assert_eq!(said.contains("each node has its own copy") && said.contains("{{.Task.Slot}}"), warns, "{:?}: {said}", spec.0);
+    }
+}
+
+#[test]
 fn new_driver_options_leave_the_slot_with_its_data_and_a_warning() {
     let with_options = db(1).container(|container| {
         let Some(v1::mount::Source::Volume(volume)) = &mut container.mounts[0].source else { unreachable!() };

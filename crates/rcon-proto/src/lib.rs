@@ -16,6 +16,8 @@ pub mod limits;
 pub mod mounts;
 pub mod network_dns;
 pub mod pieces;
+pub mod policy;
+pub mod policy_support;
 pub mod ports;
 pub mod reachability;
 mod redacted;

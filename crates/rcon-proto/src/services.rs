@@ -19,6 +19,9 @@ pub const SAFE_UPDATES_LEVEL: u32 = 6;
 /// The feature level from which tasks on the network `host` may have ports in `host` mode.
 pub const HOST_NETWORK_PORTS_LEVEL: u32 = 6;
 
+/// The label that makes an object part of a stack; its value is the stack's name.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");
 /// The IPv4 subnet of [`INGRESS_NETWORK`].

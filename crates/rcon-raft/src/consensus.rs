@@ -186,9 +186,12 @@ impl Consensus {
         if crate::Planted::COMPILED_IN && self.manager.context.options.planted.read_without_quorum {
             return Ok(self.state());
         }
-        let index = self.manager.read_index().await?;
+        let index = self.manager.read_index().await.map_err(|error| match error {
+            ProposeError::Deadline { seconds } => RaftError::ReadDeadline { seconds },
+            other => other.into(),
+        })?;
         let reached = tokio::time::timeout(PATIENCE, self.manager.context.applied.reached(index)).await;
-        reached.map_err(|_| RaftError::Deadline { what: "applying the leader's log", seconds: PATIENCE.as_secs() })?;
+        reached.map_err(|_| RaftError::ReadDeadline { seconds: PATIENCE.as_secs() })?;
         Ok(self.state())
     }
 

@@ -12,6 +12,9 @@ const REJOIN: &str = "a manager whose Raft log is damaged must rejoin under a ne
 /// The remedy for a write whose outcome is unknown.
 const OUTCOME_UNKNOWN: &str = "it may still take effect: check before you repeat it";
 
+/// The remedy while the managers are slow, or elect a leader.
+const TRY_AGAIN: &str = "try again in a few seconds; `rconctl node ls --stale` shows what this manager knows";
+
 /// Why a manager's consensus does not start, or does not go on.
 #[derive(Debug, Error)]
 pub enum RaftError {
@@ -131,6 +134,12 @@ pub enum RaftError {
         /// Managers that do not answer, by host name or address.
         missing: Vec<String>,
     },
+    /// A read was not confirmed in time. Unlike a write, it has no outcome to check.
+    #[error("this manager could not confirm within {seconds} s that its state is current")]
+    ReadDeadline {
+        /// How long was tried.
+        seconds: u64,
+    },
     /// Another manager refused.
     #[error("the leader refused")]
     Remote {
@@ -166,6 +175,7 @@ impl RaftError {
             Self::JoinRefused { source } => source.clone().during(self.to_string()),
             Self::Remote { source } => source.clone(),
             Self::Deadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self).hint(OUTCOME_UNKNOWN),
+            Self::ReadDeadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self).hint(TRY_AGAIN),
             Self::Membership { hint, .. } => Failure::from_error(FailureKind::FailedPrecondition, self).hint(*hint),
             Self::NoLeader { missing } => no_quorum(missing),
             Self::Io { .. } | Self::Stopped { .. } => Failure::from_error(FailureKind::Internal, self),
@@ -234,7 +244,9 @@ impl ProposeError {
     pub fn failure(&self) -> Failure {
         match self {
             Self::Rejected(rejected) => rcon_state::rejected_failure(rejected),
-            Self::NoQuorum { missing } => no_quorum(missing),
+            Self::NoQuorum { missing } => {
+                no_quorum(missing).hint(format!("{}. The request may still take effect when they have a leader", quorum_remedy(missing)))
+            }
             Self::Deadline { .. } => Failure::from_error(FailureKind::DeadlineExceeded, self).hint(OUTCOME_UNKNOWN),
             Self::Interrupted(cause) => cause.clone().during("it is unknown whether the change took effect").hint(OUTCOME_UNKNOWN),
             Self::Full { .. } => {
@@ -262,6 +274,14 @@ fn no_quorum(missing: &[String]) -> Failure {
     } else {
         format!("the managers have no quorum: {} do not answer", missing.join(", "))
     };
-    Failure::new(FailureKind::Unavailable, message)
-        .hint("bring them back; containers and networks keep running meanwhile. The request may still take effect then")
+    Failure::new(FailureKind::Unavailable, message).hint(quorum_remedy(missing))
+}
+
+/// Recovery is suggested only where managers are known to be missing.
+const fn quorum_remedy(missing: &[String]) -> &'static str {
+    if missing.is_empty() {
+        return TRY_AGAIN;
+    }
+    "bring them back, or run `rconctl swarm recover` if they are permanently lost. Containers and networks keep running meanwhile, and \
+     `rconctl node ls --stale` shows what this manager knows"
 }

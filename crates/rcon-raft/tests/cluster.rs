@@ -153,6 +153,8 @@ async fn without_a_quorum_writes_and_reads_fail_within_two_seconds_and_name_who_
         let error = cluster.hosts[leader].consensus().read().await.unwrap_err();
         slowest = slowest.max(since.elapsed());
         assert!(matches!(error, RaftError::NoLeader { .. }), "{error:?}");
+        let hint = error.failure().hint.unwrap();
+        assert!(hint.contains("--stale") && !hint.contains("take effect"), "{hint}");
         assert!(cluster.hosts[leader].consensus().state().cluster().is_some(), "stale reads go on");
         cluster.hosts[one].start().await;
         cluster.hosts[one].consensus().propose(cluster.network("again")).await.unwrap();

@@ -9,6 +9,7 @@ mod endpoint;
 mod login;
 mod network;
 mod node;
+mod policy;
 mod port;
 mod route;
 mod secret;

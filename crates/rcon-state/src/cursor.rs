@@ -7,4 +7,6 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub(crate) struct AddressCursor {
     pub(crate) ipv4: Option<Ipv4Addr>,
     pub(crate) ipv6: Option<Ipv6Addr>,
+    /// The serial number of the next MAC address; 0 while the network uses none.
+    pub(crate) mac_serial: u32,
 }

@@ -7,6 +7,8 @@ use crate::State;
 
 /// The shortest start of an id that names a secret or config.
 const SHORTEST_SECRET_PREFIX: usize = 6;
+/// The most services that a hint names.
+const HINTED_SERVICES: usize = 3;
 
 impl State {
     /// The node of an id, a hostname or an unambiguous start of an id, in this order.
@@ -50,9 +52,24 @@ impl State {
         match reference.parse().ok().and_then(found).or_else(|| self.service_by_name(reference).and_then(found)) {
             Some(service) => Ok(service),
             None => {
-                found(one_by_prefix("service", reference, self.services().map(|(id, _)| id))?).ok_or_else(|| unknown("service", reference))
+                let id = one_by_prefix("service", reference, self.services().map(|(id, _)| id));
+                found(id.map_err(|failure| self.with_stack_services(failure, reference))?).ok_or_else(|| unknown("service", reference))
             }
         }
+    }
+
+    /// Names the services `STACK_SERVICE` of which a reference that was not found is one half.
+    fn with_stack_services(&self, failure: Failure, reference: &str) -> Failure {
+        let (as_stack, as_service) = (format!("{reference}_"), format!("_{reference}"));
+        let names = self.services().filter_map(|(_, service)| Some(&service.spec.as_ref()?.name));
+        let mut meant: Vec<&String> = names.filter(|name| name.starts_with(&as_stack) || name.ends_with(&as_service)).collect();
+        if failure.kind != FailureKind::NotFound || meant.is_empty() {
+            return failure;
+        }
+        meant.sort();
+        let shown: Vec<String> = meant.iter().take(HINTED_SERVICES).map(|name| format!("`{name}`")).collect();
+        let more = if meant.len() > shown.len() { ", or another that `rconctl service ls` lists" } else { "" };
+        failure.hint(format!("the services of a stack are named STACK_SERVICE: use {}{more}", shown.join(" or ")))
     }
 
     /// The secret or config of an id, a name or an unambiguous start of an id, in this order.

@@ -108,6 +108,7 @@ impl State {
                     network_id: convert::id_bytes(*network),
                     ipv4: address(cursor.ipv4.map(Into::into)),
                     ipv6: address(cursor.ipv6.map(Into::into)),
+                    mac_serial: cursor.mac_serial,
                 })
                 .collect(),
             services: self.services().map(|(_, service)| service.clone()).collect(),
@@ -233,7 +234,7 @@ fn encode_list<T: Message>(field: u8, objects: impl Iterator<Item = impl Borrow<
 }
 
 fn cursor(wire: &v1::AddressCursor) -> Result<AddressCursor, convert::Malformed> {
-    Ok(AddressCursor { ipv4: convert::ipv4("ipv4", &wire.ipv4)?, ipv6: convert::ipv6("ipv6", &wire.ipv6)? })
+    Ok(AddressCursor { ipv4: convert::ipv4("ipv4", &wire.ipv4)?, ipv6: convert::ipv6("ipv6", &wire.ipv6)?, mac_serial: wire.mac_serial })
 }
 
 fn malformed(list: &'static str, position: usize, why: impl ToString) -> SnapshotError {

@@ -247,7 +247,7 @@ fn check_endpoints(state: &State, id: NetworkId, network: &v1::Network) -> Resul
             prop_assert!(address.is_ipv6() || address != prefix.broadcast());
         }
         let first: IpAddr = convert::ip("ipv4", &endpoint.ipv4).unwrap().unwrap();
-        prop_assert_eq!(&endpoint.mac[..], rcon_types::MacAddr::for_ip(first).0, "the MAC is that of the address");
+        prop_assert!(convert::mac("mac", &endpoint.mac).unwrap().is_derived_from(first), "the MAC is that of the address");
     }
     prop_assert_eq!(state.nodes_of_network(id).collect::<BTreeSet<_>>(), nodes);
     Ok(())

@@ -1,5 +1,6 @@
 //! What the operations on services and tasks allocate, skip and refuse.
 
+mod policy;
 mod traffic;
 
 use bytes::Bytes;

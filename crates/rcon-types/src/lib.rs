@@ -18,6 +18,7 @@ pub mod mount;
 pub mod name;
 pub mod net;
 pub mod network_options;
+pub mod policy;
 pub mod port;
 pub mod port_forward;
 pub mod registry;

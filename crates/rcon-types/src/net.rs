@@ -131,6 +131,19 @@ impl MacAddr {
         Self([0x06, 0x42, o[12], o[13], o[14], o[15]])
     }
 
+    /// [`MacAddr::for_ip`] with the low 12 bits of a serial number in its first two bytes, to tell the successive owners of an IP address apart.
+    #[must_use]
+    pub const fn with_serial(ip: IpAddr, serial: u32) -> Self {
+        let ([_, _, a, b, c, d], [_, _, high, low]) = (Self::for_ip(ip).0, serial.to_be_bytes());
+        Self([high << 4 | 0x0e, low, a, b, c, d])
+    }
+
+    /// Whether [`MacAddr::for_ip`] or [`MacAddr::with_serial`] gives it for this IP address.
+    #[must_use]
+    pub fn is_derived_from(self, ip: IpAddr) -> bool {
+        self == Self::for_ip(ip) || self == Self::with_serial(ip, u32::from_be_bytes([0, 0, self.0[0] >> 4, self.0[1]]))
+    }
+
     /// Whether the group bit is set: broadcast or multicast (IEEE 802-2014 §8.2.2).
     #[must_use]
     pub const fn is_multicast(self) -> bool {

@@ -12,6 +12,8 @@ pub const ENABLE_IPV4: &str = "com.docker.network.enable_ipv4";
 pub const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
 /// The option that chooses and shows an overlay's VXLAN id.
 pub const VXLAN_ID: &str = "com.docker.network.driver.overlay.vxlanid_list";
+/// The option of an overlay that says what a member without `allow_from` accepts: `allow` (the default) or `deny`.
+pub const POLICY: &str = "policy";
 /// The only option of Docker's own IPAM driver: it then allocates addresses in turn.
 const SERIAL_ALLOCATION: &str = "com.docker.network.ipam.serial";
 
@@ -66,6 +68,16 @@ pub fn encrypted(value: &str) -> Option<bool> {
         "" | "yes" => Some(true),
         "no" => Some(false),
         other => boolean(other),
+    }
+}
+
+/// Whether a value of the option [`POLICY`] denies by default. `None`: it is no valid value.
+#[must_use]
+pub fn policy_denies(value: &str) -> Option<bool> {
+    match value {
+        "deny" => Some(true),
+        "allow" => Some(false),
+        _ => None,
     }
 }
 

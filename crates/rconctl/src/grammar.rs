@@ -9,7 +9,7 @@ use clap::{
 };
 use rcon_types::text::escape_controls_multiline;
 
-use crate::{Cli, help, passthrough};
+use crate::{Cli, habits, help, passthrough};
 
 /// What was typed. Help, or what is wrong, is printed here; the code to end with is the error.
 pub fn read() -> Result<Cli, ExitCode> {
@@ -76,12 +76,12 @@ pub fn parse(mut words: Vec<OsString>) -> Result<Cli, Error> {
         }
         // Tried only now, so that help shows switches as they are usually written.
         Err(error) if matches!(error.kind(), ErrorKind::TooManyValues | ErrorKind::UnknownArgument | ErrorKind::InvalidValue) => {
-            let matches = with_values(whole()).try_get_matches_from(words);
+            let matches = with_values(whole()).try_get_matches_from(&words);
             let valued = matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches));
             // Of a flag that is not known either way, the first error has what was meant.
-            valued.map_err(|other| if error.kind() == ErrorKind::TooManyValues { other } else { error })
+            valued.map_err(|other| habits::explain(if error.kind() == ErrorKind::TooManyValues { other } else { error }, &words))
         }
-        other => other,
+        other => other.map_err(|error| habits::explain(error, &words)),
     }
 }
 

@@ -7,12 +7,15 @@ mod completion;
 mod confirm;
 mod connect;
 mod credentials;
+mod daemon;
 mod endpoint;
 mod global_flags;
 mod grammar;
+mod habits;
 mod help;
 mod listing;
 mod manual;
+mod namesake;
 mod older_daemon;
 mod output;
 mod passthrough;
@@ -135,7 +138,7 @@ fn main() -> ExitCode {
             return ExitCode::from(125);
         }
     };
-    let outcome = runtime.block_on(dispatch(cli));
+    let outcome = runtime.block_on(run(cli));
     // A blocked read of standard input must not hold the command back.
     runtime.shutdown_background();
     match outcome {
@@ -148,52 +151,49 @@ fn main() -> ExitCode {
     }
 }
 
-async fn dispatch(cli: Cli) -> report::Outcome {
+async fn run(cli: Cli) -> report::Outcome {
     cli.global.apply()?;
-    match cli.command {
-        Command::Context(verb) => verb.run(&cli.endpoint).await,
-        Command::System(verb::system::System::DialStdio) => verb::system::dial_stdio::run(cli.endpoint.host()),
-        Command::Swarm(verb::swarm::Swarm::Provision(args)) => Box::pin(verb::swarm::provision::run(args, &cli.endpoint)).await,
-        Command::Completion(args) => completion::run(&args),
-        Command::Manual(args) => manual::run(&args),
-        command => Box::pin(with_daemon(command, &cli.endpoint.endpoint()?)).await,
-    }
+    let daemon = daemon::Daemon::new(cli.endpoint);
+    Box::pin(dispatch(cli.command, &daemon)).await.map_err(|report| daemon.explain(report))
 }
 
-async fn with_daemon(command: Command, endpoint: &endpoint::Endpoint) -> report::Outcome {
-    let agent = connect::Agent::new(endpoint);
+async fn dispatch(command: Command, daemon: &daemon::Daemon) -> report::Outcome {
     match command {
-        Command::Doctor(_) if matches!(endpoint, endpoint::Endpoint::Ssh(_)) => {
-            Err(report::invalid("`doctor` examines the host that it runs on: run it there, or here with `--context default`"))
-        }
-        Command::Swarm(verb) => verb.run(&agent).await,
-        Command::Node(verb) => verb.run(&agent).await,
-        Command::Service(verb) => Box::pin(verb.run(&agent)).await,
-        Command::Stack(verb) => Box::pin(verb.run(&agent)).await,
-        Command::Route(verb) => verb.run(&agent).await,
-        Command::Certificate(verb) => verb.run(&agent).await,
-        Command::Secret(verb) => verb.run(rcon_proto::v1::SecretKind::Secret, &agent).await,
-        Command::Config(verb) => verb.run(rcon_proto::v1::SecretKind::Config, &agent).await,
-        Command::Network(verb) => verb.run(&agent).await,
-        Command::Volume(verb) => verb.run(&agent).await,
-        Command::Image(verb) => verb.run(&agent).await,
-        Command::Builder(verb) => Box::pin(verb.run(&agent)).await,
-        Command::Container(verb) => Box::pin(verb.run(&agent)).await,
+        Command::Swarm(verb) => verb.run(daemon).await,
+        Command::Node(verb) => verb.run(daemon.agent()?).await,
+        Command::Service(verb) => Box::pin(verb.run(daemon.agent()?)).await,
+        Command::Stack(verb) => Box::pin(verb.run(daemon.agent()?)).await,
+        Command::Route(verb) => verb.run(daemon.agent()?).await,
+        Command::Certificate(verb) => verb.run(daemon.agent()?).await,
+        Command::Secret(verb) => verb.run(rcon_proto::v1::SecretKind::Secret, daemon.agent()?).await,
+        Command::Config(verb) => verb.run(rcon_proto::v1::SecretKind::Config, daemon.agent()?).await,
+        Command::Network(verb) => verb.run(daemon.agent()?).await,
+        Command::Volume(verb) => verb.run(daemon.agent()?).await,
+        Command::Image(verb) => verb.run(daemon.agent()?).await,
+        Command::Builder(verb) => Box::pin(verb.run(daemon.agent()?)).await,
+        Command::Container(verb) => Box::pin(verb.run(daemon.agent()?)).await,
         Command::Short(verb) => match *verb {
             // Without `container` before it, this one looks for whatever has the name.
-            verb::container::Container::Inspect(args) => Box::pin(args.run(&agent, verb::container::inspect::any)).await,
-            verb => Box::pin(verb.run(&agent)).await,
+            verb::container::Container::Inspect(args) => Box::pin(args.run(daemon.agent()?, verb::container::inspect::any)).await,
+            verb => Box::pin(verb.run(daemon.agent()?)).await,
         },
-        Command::System(verb) => verb.run(&agent).await,
-        Command::ShortImage(verb) => verb.whole().run(&agent).await,
-        Command::Login(args) => verb::login::run(args, &agent).await,
+        Command::System(verb) => verb.run(daemon).await,
+        Command::ShortImage(verb) => verb.whole().run(daemon.agent()?).await,
+        Command::Login(args) => verb::login::run(args, daemon.agent()?).await,
         Command::Logout(args) => verb::login::logout(args).await,
-        Command::Info(args) => verb::system::info::run(args, &agent).await,
-        Command::Events(args) => verb::system::events::run(args, &agent).await,
-        Command::Version(args) => verb::system::version::run(args, &agent).await,
-        Command::Doctor(args) => verb::doctor::run(&args, endpoint),
-        Command::Dashboard(args) => Box::pin(verb::dashboard::run(args, &agent, endpoint)).await,
-        Command::PortForward(args) => Box::pin(verb::port_forward::run(args, &agent, endpoint)).await,
-        Command::Context(_) | Command::Completion(_) | Command::Manual(_) => unreachable!("these need no daemon"),
+        Command::Info(args) => verb::system::info::run(args, daemon.agent()?).await,
+        Command::Events(args) => verb::system::events::run(args, daemon.agent()?).await,
+        Command::Version(args) => verb::system::version::run(args, daemon.agent()?).await,
+        Command::Doctor(args) => match daemon.endpoint()? {
+            endpoint::Endpoint::Ssh(_) => {
+                Err(report::invalid("`doctor` examines the host that it runs on: run it there, or here with `--context default`"))
+            }
+            local => verb::doctor::run(&args, local),
+        },
+        Command::Dashboard(args) => Box::pin(verb::dashboard::run(args, daemon.agent()?, daemon.endpoint()?)).await,
+        Command::PortForward(args) => Box::pin(verb::port_forward::run(args, daemon.agent()?, daemon.endpoint()?)).await,
+        Command::Context(verb) => verb.run(&daemon.flags).await,
+        Command::Completion(args) => completion::run(&args),
+        Command::Manual(args) => manual::run(&args),
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{
     connect::{Agent, answer},
-    listing,
+    listing, namesake,
     report::{Outcome, Report},
     verb::each::each,
 };
@@ -116,26 +116,28 @@ pub async fn each_container(
     each(references, at_once, async |reference| with_container(agent, &reference, &act).await).await
 }
 
-/// Adds the nodes that have a container `name` to the error that `agent` has none.
+/// Adds to the error that `agent` has no container `name` which nodes have one, or which service or stack has that name.
 pub async fn with_whereabouts(report: Report, agent: &Agent, name: &str) -> Report {
     if report.kind() != FailureKind::NotFound {
         return report;
     }
-    let found: Vec<String> = Box::pin(search(agent, name)).await.iter().map(|node| format!("`{node}/{name}`")).collect();
-    if found.is_empty() {
-        report
-    } else {
-        report.with_hint(format!("another node has a container of that name: use {}", found.join(" or ")))
+    // What is missing may have been a file or a network.
+    if answer(agent.containers().inspect(v1::ContainerReference { container: name.to_owned() })).await.is_ok() {
+        return report;
+    }
+    let (nodes, namesake) =
+        tokio::join!(Box::pin(search(agent, name)), Box::pin(timeout(SEARCH_TIMEOUT, namesake::of_container(agent, name))));
+    let found: Vec<String> = nodes.iter().map(|node| format!("`{node}/{name}`")).collect();
+    match namesake {
+        _ if !found.is_empty() => report.with_hint(format!("another node has a container of that name: use {}", found.join(" or "))),
+        Ok(Some(hint)) => report.with_hint(hint),
+        _ => report,
     }
 }
 
 async fn search(agent: &Agent, name: &str) -> Vec<String> {
     let deadline = Instant::now() + SEARCH_TIMEOUT;
     let inspect = async |agent: &Agent| answer(agent.containers().inspect(v1::ContainerReference { container: name.to_owned() })).await;
-    // What is missing may have been a file or a network.
-    if inspect(agent).await.is_ok() {
-        return Vec::new();
-    }
     let Ok(Ok(nodes)) = timeout_at(deadline, nodes(agent)).await else { return Vec::new() };
     let look = async |node: Node| {
         let container = inspect(&agent.on(&node.id).await.ok()?).await.ok()?;

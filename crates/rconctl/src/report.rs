@@ -34,6 +34,11 @@ impl Report {
         self
     }
 
+    /// Another failure, with the exit code of this one.
+    pub fn replaced_by(self, failure: Failure) -> Self {
+        Self { failure, ..self }
+    }
+
     /// The deepest cause, for a warning of one line.
     pub fn summary(&self) -> &str {
         self.failure.causes.last().unwrap_or(&self.failure.message)

@@ -17,7 +17,8 @@ use rcon_raft::{Consensus, Planted, RaftError, RaftGate, RaftOptions, Timing};
 use rcon_rpc::{
     Channel, Routes, tonic,
     v1::{
-        blobs_server::BlobsServer, diagnosis_server::DiagnosisServer, node_volumes_server::NodeVolumesServer, recall_server::RecallServer,
+        blobs_server::BlobsServer, denial_tally_server::DenialTallyServer, diagnosis_server::DiagnosisServer,
+        node_volumes_server::NodeVolumesServer, recall_server::RecallServer,
     },
 };
 use rcon_state::State;
@@ -102,7 +103,8 @@ struct Gates {
 impl Gates {
     fn routes(&self, for_members: &ForMembers) -> Routes {
         let ForMembers { blobs, diagnosis, volumes, containers, recall } = for_members.clone();
-        let routes = self.manager.routes(&self.raft).add_service(BlobsServer::new(blobs)).add_service(DiagnosisServer::new(diagnosis));
+        let routes = self.manager.routes(&self.raft).add_service(BlobsServer::new(blobs));
+        let routes = routes.add_service(DenialTallyServer::new(diagnosis.clone())).add_service(DiagnosisServer::new(diagnosis));
         containers.add_to(routes).add_service(NodeVolumesServer::new(volumes)).add_service(RecallServer::new(recall))
     }
 }

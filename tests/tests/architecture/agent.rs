@@ -1,11 +1,8 @@
 //! The layers of `rcon-agent`: each folder uses only those below it, and no modules import each other.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use super::modules::{files, imports, on_cycles, upward};
 
-use regex::Regex;
+const AGENT: &str = "rcon-agent";
 
 /// The top-level modules, highest layer first.
 const LAYERS: &[&[&str]] = &[
@@ -21,115 +18,25 @@ const LAYERS: &[&[&str]] = &[
     &["events", "file", "host", "limits"],
 ];
 
-type Module = Vec<String>;
-
 #[test]
 fn each_folder_of_the_agent_uses_only_those_below_it() {
-    let layer = |module: &Module| LAYERS.iter().position(|names| names.contains(&module[0].as_str()));
-    let imports = imports();
+    let imports = imports(AGENT);
     assert!(imports.len() > 100, "only {} imports were found", imports.len());
-    // A path that is in no layer is a new folder, or a re-export of the crate's root, which would hide its layer.
-    let wrong = imports.iter().filter(|(from, to)| !matches!((layer(from), layer(to)), (Some(from), Some(to)) if from <= to));
-    let wrong: Vec<String> = wrong.map(|(from, to)| format!("{} uses {}", from.join("::"), to.join("::"))).collect();
+    let wrong = upward(&imports, LAYERS);
     assert!(wrong.is_empty(), "these point upwards, or at no layer:\n  {}", wrong.join("\n  "));
 }
 
 #[test]
 fn no_modules_of_the_agent_import_each_other() {
-    let cyclic = on_cycles(&imports());
+    let cyclic = on_cycles(&imports(AGENT));
     assert!(cyclic.is_empty(), "these modules are on an import cycle: {cyclic:?}");
 }
 
 #[test]
 fn the_operations_layer_knows_nothing_of_grpc() {
-    let files: Vec<_> = files().into_iter().filter(|(module, _)| module[0] == "operations").collect();
+    let files: Vec<_> = files(AGENT).into_iter().filter(|(module, _)| module[0] == "operations").collect();
     assert!(!files.is_empty());
     let wrong: Vec<_> =
         files.iter().filter(|(_, code)| code.contains("tonic") || code.contains("rcon_rpc")).map(|(module, _)| module).collect();
     assert!(wrong.is_empty(), "these name gRPC types: {wrong:?}");
-}
-
-#[test]
-fn imports_are_found_in_nested_lists_and_a_cycle_is_reported() {
-    let module = |path: &str| path.split("::").map(str::to_owned).collect::<Module>();
-    let found = paths_in("use crate::{a::{self, b::C}, d};\nfn f() { super::e::g(); }", &module("x::y"));
-    assert_eq!(found, ["a", "a::b::C", "d", "x::e::g"].map(module));
-    let edges = |edges: &[(&str, &str)]| edges.iter().map(|(from, to)| (module(from), module(to))).collect::<Vec<_>>();
-    assert!(on_cycles(&edges(&[("n::a", "n::b::T"), ("n::b::c", "n::b::T"), ("n::b", "n::b::c::U")])).is_empty());
-    assert_eq!(on_cycles(&edges(&[("n::a", "n::b::T"), ("n::b::c", "n::a::U"), ("n::d", "n::a::U")])), ["n::a", "n::b"]);
-}
-
-/// The modules on a cycle. A module of a folder counts as one with its own submodules.
-fn on_cycles(imports: &[(Module, Module)]) -> Vec<String> {
-    let node = |path: &Module| path.iter().take(2).take_while(|part| !part.starts_with(char::is_uppercase)).cloned().collect::<Module>();
-    let mut edges: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
-    for (from, to) in imports.iter().map(|(from, to)| (node(from), node(to))).filter(|(from, to)| from != to) {
-        edges.entry(from).or_default().insert(to);
-    }
-    let reaches_itself = |start: &&Module| {
-        let (mut seen, mut waiting) = (BTreeSet::new(), vec![*start]);
-        while let Some(next) = waiting.pop() {
-            waiting.extend(edges.get(next).into_iter().flatten().filter(|used| seen.insert(*used)));
-        }
-        seen.contains(*start)
-    };
-    edges.keys().filter(reaches_itself).map(|module| module.join("::")).collect()
-}
-
-fn imports() -> Vec<(Module, Module)> {
-    let mut imports = Vec::new();
-    for (module, code) in files() {
-        let (main, tests) = code.split_once("mod tests {").unwrap_or((&code, ""));
-        let inner = [&module[..], &["tests".to_owned()]].concat();
-        let used = paths_in(main, &module).into_iter().chain(paths_in(tests, &inner));
-        imports.extend(used.map(|path| (module.clone(), path)));
-    }
-    imports
-}
-
-/// The agent's modules, each with its code and without comments. The crate's root only declares and re-exports.
-fn files() -> Vec<(Module, String)> {
-    let root = &super::packages()["rcon-agent"].directory.join("src");
-    let module = |path: &Path| -> Option<Module> {
-        let path = path.strip_prefix(root).ok()?.with_extension("");
-        Some(path.iter().map(|part| part.to_string_lossy().into_owned()).filter(|part| part != "mod").collect())
-    };
-    let code = |text: &str| text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
-    super::sources().iter().filter_map(|(path, text)| Some((module(path)?, code(text)))).filter(|(module, _)| module != &["lib"]).collect()
-}
-
-/// Every path in `code` that begins with `crate::` or `super::`, from the crate's root.
-fn paths_in(code: &str, module: &Module) -> Vec<Module> {
-    let tokens: Vec<&str> = Regex::new(r"\w+|::|\S").unwrap().find_iter(code).map(|token| token.as_str()).collect();
-    let mut found = Vec::new();
-    let mut rest = &tokens[..];
-    while !rest.is_empty() {
-        rest = match rest {
-            ["crate" | "super", "::", ..] => expand(rest, module.clone(), &mut found),
-            _ => &rest[1..],
-        };
-    }
-    found
-}
-
-/// Reads one path or list of paths below `path`, and returns the tokens after it.
-fn expand<'a>(mut tokens: &'a [&'a str], mut path: Module, found: &mut Vec<Module>) -> &'a [&'a str] {
-    if tokens[0] == "{" {
-        while tokens[0] != "}" {
-            tokens =
-                if matches!(tokens[0], "{" | ",") && tokens[1] != "}" { expand(&tokens[1..], path.clone(), found) } else { &tokens[1..] };
-        }
-        return &tokens[1..];
-    }
-    match tokens[0] {
-        "crate" => path.clear(),
-        "super" => drop(path.pop()),
-        "self" | "*" => {}
-        name => path.push(name.to_owned()),
-    }
-    if tokens.get(1) == Some(&"::") {
-        return expand(&tokens[2..], path, found);
-    }
-    found.push(path);
-    &tokens[1..]
 }

@@ -25,7 +25,9 @@ impl Buildah {
         }
         let program = match self {
             Self::Debian => PathBuf::from("/usr/bin/buildah"),
-            Self::Current => Binaries::find().ok()?.directory().parent()?.join("buildah/bin/buildah"),
+            Self::Current => {
+                Binaries::find().inspect_err(|error| eprintln!("SKIPPED: {error}")).ok()?.directory().with_file_name("buildah/bin/buildah")
+            }
         };
         if !program.is_file() {
             eprintln!("SKIPPED: `{}` is not installed; `./dev test` does that", program.display());

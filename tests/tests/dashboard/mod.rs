@@ -56,7 +56,11 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     browser.see("h1", "h1 is not in a cluster");
 
     deploy(&cluster, &browser);
+    // Nodes are asked for their containers only now and then, so this one starts well before it is looked for.
+    let run = format!("run -d --name loop --restart always -v scratch:/data {IMAGE} sh -c 'exit 1'");
+    cluster.rconctl("h2").line(&run).unwrap();
     service_view(&cluster, &browser);
+    task_and_node_pages(&cluster, &browser);
     network_view(&browser);
     host_failure(&cluster, &browser);
     keyboard_and_narrow_window(&browser);
@@ -65,6 +69,8 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     cluster.lab.kill("h1", None).unwrap();
     browser.see(".banner", "through ssh");
     browser.count(".stale [data-node]", 3);
+    browser.wait("[data-node] header", |nodes| nodes.len() == 3 && nodes.iter().all(|node| node.ends_with("unknown")));
+    browser.count(".well.good, .chip.is-good", 0);
     cluster.lab.start("h1").unwrap();
     browser.see(".connection", "Live");
     browser.count(".banner", 0);
@@ -135,6 +141,29 @@ fn service_view(cluster: &Cluster, browser: &Browser<'_>) {
     browser.wait(".log span", |lines| lines.iter().filter(|line| *line == "second").count() == 3);
 }
 
+fn task_and_node_pages(cluster: &Cluster, browser: &Browser<'_>) {
+    browser.click("td a[href^='#/tasks/']");
+    browser.see("h1", "web.1");
+    browser.wait(".log span", |lines| lines == ["second"]);
+
+    browser.press("6");
+    browser.see("tbody tr", "looph2failing");
+    browser.click("td a[href^='#/nodes/']");
+    browser.see(".problem", "Container loop on h2 keeps restarting");
+    browser.see("[aria-label=Tasks] tbody tr", "web.");
+    browser.see("[aria-label=Volumes] tbody tr", "scratchh2in use");
+    browser.wait(".figure .value", |values| matches!(values, [_, _, images, _] if images.ends_with("iB")));
+    cluster.rconctl("h2").line("rm -f loop").unwrap();
+    browser.press("7");
+    browser.see("tbody tr", "scratchh2unused");
+
+    let h1 = cluster.rconctl("h1");
+    h1.line(&format!("service create -d --no-resolve-image --name yearly --mode replicated-job --schedule @yearly {IMAGE} true")).unwrap();
+    browser.press("2");
+    browser.see("tbody tr", "yearlyschedulednext run in");
+    h1.line("service rm yearly").unwrap();
+}
+
 fn network_view(browser: &Browser<'_>) {
     browser.press("3");
     browser.count(".graph .container", 3);
@@ -155,6 +184,8 @@ fn host_failure(cluster: &Cluster, browser: &Browser<'_>) {
     browser.see(".problem", "rconctl node rm h3");
     browser.count("[data-node=h3].down .chip.is-good", 0);
     browser.count(":is([data-node=h1], [data-node=h2]) .chip.is-good", 3);
+    browser.press("6");
+    browser.see(".gaps", "The containers of h3 are unknown");
     browser.press("4");
     browser.wait("tbody tr", |rows| rows.iter().any(|row| row.contains("h3") && row.contains("ready → down")));
     browser.wait("tbody tr", |rows| rows.first().is_some_and(|newest| newest.contains("taskweb.") && newest.contains("running")));
@@ -180,6 +211,9 @@ fn keyboard_and_narrow_window(browser: &Browser<'_>) {
         ("network", ".graph .shell"),
         ("events", "tbody tr"),
         ("routes", "[aria-label=Routes]"),
+        ("containers", ".gaps"),
+        ("volumes", "tbody tr"),
+        ("nodes/h2", ".figure"),
         ("", ".node"),
     ] {
         browser.open(&format!("{SITE}/#/{view}"));

@@ -25,7 +25,7 @@ const ECHO: &str = "#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\nen
 
 /// A program at an absolute path, or where `./dev` puts it beside the build; says so if it is missing.
 fn tool(path: &str) -> Option<PathBuf> {
-    let program = Binaries::find().ok()?.directory().parent()?.join(path);
+    let program = Binaries::find().inspect_err(|error| eprintln!("SKIPPED: {error}")).ok()?.directory().with_file_name(path);
     if !program.is_file() {
         eprintln!("SKIPPED: `{}` is not installed; `./dev test` does that", program.display());
         return None;

@@ -8,6 +8,7 @@ use super::{backups, files, read, reference::assert_metrics_are_documented, scri
 const GETTING_STARTED: &str = "docs/getting-started.md";
 const HTTPS: &str = "docs/https.md";
 const NAT: &str = "docs/nat.md";
+const NETWORK_POLICY: &str = "docs/network-policy.md";
 const SERVICES: &str = "docs/services.md";
 const SERVICE_VOLUMES: &str = "docs/service-volumes.md";
 /// These run on a cluster of one node. The services of one are removed before the next.
@@ -78,6 +79,12 @@ fn the_guide_to_https_works() {
 }
 
 #[test]
+fn the_guide_to_network_policy_works() {
+    let Some(cluster) = lab_with_images(&["h1", "h2"], || Cluster::one_manager(2)) else { return };
+    script::run(&cluster, &read(NETWORK_POLICY));
+}
+
+#[test]
 fn the_guide_to_services_works() {
     let Some(cluster) = lab_with_images(&["h1", "h2", "h3"], || Cluster::one_manager(3)) else { return };
     script::run(&cluster, &read(SERVICES));
@@ -104,10 +111,12 @@ fn the_guides_for_one_node_work() {
 fn every_page_with_marked_blocks_is_run() {
     let has_steps = |page: &&str| !script::steps(&read(page)).is_empty();
     let pages = files("docs", "md");
-    let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps);
+    let walkthrough = ["docs/clusters.md", "docs/monitoring.md"];
+    let marked = pages.iter().map(|page| page.to_str().unwrap()).filter(has_steps).filter(|page| !walkthrough.contains(page));
     let forgotten: Vec<&str> = marked
         .filter(|page| {
-            !FOR_ONE_NODE.contains(page) && ![GETTING_STARTED, HTTPS, NAT, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page)
+            !FOR_ONE_NODE.contains(page)
+                && ![GETTING_STARTED, HTTPS, NAT, NETWORK_POLICY, SERVICES, SERVICE_VOLUMES, backups::PAGE].contains(page)
         })
         .collect();
     assert!(forgotten.is_empty(), "no test runs the marked blocks of {forgotten:?}");

@@ -57,6 +57,10 @@ struct Active {
     tasks: Vec<JoinHandle<()>>,
 }
 
+fn removed_from_cluster(kind: FailureKind) -> Failure {
+    Failure::new(kind, "this node was removed from the cluster").hint("`rconctl swarm leave --force`, then join again")
+}
+
 impl Membership {
     /// The membership of a host; call [`Membership::resume`] next.
     #[must_use]
@@ -101,12 +105,14 @@ impl Membership {
     #[must_use]
     pub fn error(&self) -> Option<Failure> {
         let Some(view) = self.view() else { return self.lost_place.load_full().as_deref().cloned().filter(|_| !self.is_locked()) };
-        let removed = Failure::new(FailureKind::PermissionDenied, "this node was removed from the cluster")
-            .hint("`rconctl swarm leave --force`, then join again");
         let is_removed = *view.removed.borrow();
         let stopped_manager = || self.manager_trouble().filter(|trouble| trouble.kind != FailureKind::Unavailable);
         let unserved = view.trouble.borrow().clone();
-        is_removed.then_some(removed).or_else(|| view.link.refusal()).or(unserved).or_else(stopped_manager)
+        is_removed
+            .then(|| removed_from_cluster(FailureKind::PermissionDenied))
+            .or_else(|| view.link.refusal())
+            .or(unserved)
+            .or_else(stopped_manager)
     }
 
     /// Why the manager of this node cannot do its work, while it cannot.
@@ -133,13 +139,21 @@ impl Membership {
             let hint = outside.hint.clone().unwrap_or_else(|| "`rconctl swarm init` or `rconctl swarm join`".to_owned());
             return outside.hint(hint);
         };
+        if *view.removed.borrow() {
+            return removed_from_cluster(FailureKind::FailedPrecondition);
+        }
         let unserved = view.trouble.borrow().clone();
         if let Some(trouble) = unserved.or_else(|| self.manager_trouble()) {
             return trouble.during("the manager on this node is not running");
         }
         let managers: Vec<String> = view.link.candidates().into_iter().map(|candidate| candidate.address).collect();
-        refused("this node is not a manager, and cannot administer the cluster")
-            .hint(format!("run the command on a manager ({}), or promote this node there", managers.join(", ")))
+        let refusal = refused("this node is not a manager, and cannot administer the cluster");
+        // No manager could promote a node that is cut off from them for good.
+        if let Some(cut_off) = view.link.refusal() {
+            return Failure { kind: refusal.kind, ..cut_off.during(refusal.message) };
+        }
+        let promote = format!("`rconctl node promote {}`", view.identity.own().node_id);
+        refusal.hint(format!("run the command on a manager ({}), or promote this node there: {promote}", managers.join(", ")))
     }
 
     /// Takes the place again that the host had before a restart. Whatever keeps it from that, the agent goes on: containers need it, and so

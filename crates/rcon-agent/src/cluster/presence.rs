@@ -26,6 +26,7 @@ pub struct Presence {
     net: HostNet,
     attributes: Attributes,
     version: &'static str,
+    policy_support: v1::PolicySupport,
 }
 
 /// What a host says of itself.
@@ -64,6 +65,7 @@ impl Presence {
             net: parts.net.clone(),
             attributes: parts.attributes.clone(),
             version: parts.version,
+            policy_support: parts.networking.policy_support.clone(),
         }
     }
 
@@ -165,6 +167,7 @@ impl Presence {
             says.routed_subnets = subnets.into_iter().map(convert::prefix_to_wire).collect();
         }
         says.engine_version = self.version.to_owned();
+        says.policy_support = Some(self.policy_support.clone());
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
         says.cdi_devices = devices::reported(&self.attributes.cdi_dirs).await?;

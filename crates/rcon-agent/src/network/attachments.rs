@@ -25,6 +25,7 @@ use crate::{
     network::{
         attachments::arrivals::Arrivals,
         name_settings::{Link, NameSettings},
+        stored_policy::StoredPolicy,
     },
 };
 
@@ -104,6 +105,9 @@ pub struct Notes {
     /// Flags as the user gave them, for `inspect`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub declared_options: Vec<String>,
+    /// The allow lists of a standalone container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<StoredPolicy>,
 }
 
 impl Notes {
@@ -233,6 +237,9 @@ pub struct ContainerNetworks {
     /// Whether its `/etc/resolv.conf` names our name server.
     #[serde(default = "yes")]
     pub asks: bool,
+    /// The allow lists of a standalone container. Those of a task are in its template.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<StoredPolicy>,
 }
 
 /// Before there were networks without names, every container with a network asked.
@@ -377,6 +384,7 @@ mod tests {
             asks: false,
             ports: Vec::new(),
             shared: false,
+            policy: None,
         };
         let attachments = Attachments::open(directory.path().to_owned()).unwrap();
         attachments.change(id, |entry| *entry = Some(networks.clone())).unwrap();

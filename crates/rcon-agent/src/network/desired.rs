@@ -345,6 +345,7 @@ mod tests {
             asks: true,
             ports: Vec::new(),
             shared: false,
+            policy: None,
         };
         Table::from([(ContainerId::from_bytes([5; 32]), networks.into())])
     }

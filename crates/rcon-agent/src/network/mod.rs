@@ -16,12 +16,14 @@ pub mod name_settings;
 pub mod names;
 pub mod networking;
 pub mod plugin;
+pub mod policies;
 pub mod ports;
 pub mod reconcile;
 pub mod relays;
 pub mod requests;
 mod service_names;
 mod shared_names;
+pub mod stored_policy;
 #[cfg(test)]
 mod test_worlds;
 pub mod tunnel_watch;

@@ -112,13 +112,36 @@ fn partial_snapshot(
             networks.insert(number, key.clone());
             snapshot.networks.insert(key, aliases);
         }
-        let own =
-            if held.names.servers.is_empty() { inherited_dns(&held.attached, set, locals).servers } else { held.names.servers.clone() };
+        let own = own_servers(held, set, locals);
         let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
         let (upstreams, inside) = upstreams(own, &external, &ipv6_overlays, locals, resolvers);
         snapshot.containers.insert(*container, DnsContainer { namespace: namespace(*container), networks, inside, upstreams });
     }
     snapshot
+}
+
+/// The upstream servers that are queried from the namespace of a container that is on overlays alone.
+pub(super) fn upstreams_inside(
+    held: &ContainerNetworks,
+    set: &v1::Assignments,
+    locals: &LocalTable,
+    resolvers: &Resolvers,
+) -> Vec<SocketAddr> {
+    let overlays = |has: fn(&v1::NetworkSpec) -> bool| -> BTreeSet<NetworkId> {
+        let networks = set.networks.iter().filter_map(|assignment| assignment.network.as_ref());
+        networks
+            .filter(|network| network.spec.as_ref().is_some_and(has))
+            .filter_map(|network| NetworkId::from_slice(&network.id).ok())
+            .collect()
+    };
+    let (internal, ipv6_overlays) = (overlays(|spec| spec.internal), overlays(|spec| spec.ipv6));
+    let external: Vec<&Attached> = held.attached.iter().filter(|attached| !internal.contains(&attached.network_id)).collect();
+    upstreams(own_servers(held, set, locals), &external, &ipv6_overlays, locals, resolvers).1
+}
+
+/// The servers that a container or one of its networks names in place of the host's.
+fn own_servers(held: &ContainerNetworks, set: &v1::Assignments, locals: &LocalTable) -> Vec<IpAddr> {
+    if held.names.servers.is_empty() { inherited_dns(&held.attached, set, locals).servers } else { held.names.servers.clone() }
 }
 
 /// A container as the others on a network of this host find it.

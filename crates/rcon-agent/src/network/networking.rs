@@ -6,6 +6,7 @@ mod joining;
 mod leases;
 mod local;
 mod plugged;
+mod policy;
 mod published;
 mod remote;
 mod renamed;
@@ -42,6 +43,7 @@ use crate::{
         ports::Ports,
         reconcile::{Pass, TunnelWish},
         requests,
+        stored_policy::StoredPolicy,
         tunnel_watch::TunnelWatch,
         turns::Turns,
         view::Holder,
@@ -99,6 +101,8 @@ pub struct NetworkingParts {
     pub journal: Journal,
     /// The MTU of bridges without the option; `None` follows the host.
     pub bridge_mtu: Option<BridgeMtu>,
+    /// The allow lists that this host can enforce.
+    pub policy_support: v1::PolicySupport,
 }
 
 /// The networks of this host's containers.
@@ -117,6 +121,7 @@ pub struct Networking {
     names: Arc<NameServer>,
     journal: Journal,
     bridge_mtu: Option<BridgeMtu>,
+    pub(crate) policy_support: v1::PolicySupport,
     link: ArcSwapOption<ManagerLink>,
     /// Why there is none, on a host that has a place in a cluster.
     why_no_link: ArcSwapOption<Failure>,
@@ -137,13 +142,23 @@ pub struct Guest<'a> {
     pub names: &'a NameSettings,
     /// Its kernel parameters, which may turn IPv6 off.
     pub sysctls: &'a BTreeMap<String, String>,
+    /// The allow lists of a standalone container.
+    pub policy: Option<&'a StoredPolicy>,
 }
 
 impl Guest<'_> {
     /// Its entry in the table before it is on any network.
     fn without_networks(&self) -> ContainerNetworks {
         let names = self.names.clone();
-        ContainerNetworks { name: self.name.clone(), attached: Vec::new(), names, asks: false, ports: Vec::new(), shared: false }
+        ContainerNetworks {
+            name: self.name.clone(),
+            attached: Vec::new(),
+            names,
+            asks: false,
+            ports: Vec::new(),
+            shared: false,
+            policy: self.policy.cloned(),
+        }
     }
 
     /// Removes the IPv6 address from the lease of an interface on which the container turns IPv6 off.
@@ -179,6 +194,7 @@ impl Networking {
             names,
             journal,
             bridge_mtu,
+            policy_support,
         } = parts;
         let (link, why_no_link, turns) = (ArcSwapOption::empty(), ArcSwapOption::empty(), Turns::default());
         Self {
@@ -196,6 +212,7 @@ impl Networking {
             names,
             journal,
             bridge_mtu,
+            policy_support,
             link,
             why_no_link,
             turns,
@@ -307,6 +324,7 @@ impl Networking {
         if !publications.is_empty() {
             set_up.warnings.extend(self.dead_end(way_out.map(String::as_str)));
         }
+        set_up.warnings.extend(self.policy_warnings(guest, !publications.is_empty()));
         set_up.files = self.files(guest).await;
         Ok(set_up)
     }

@@ -17,11 +17,12 @@ use std::{
 };
 
 use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
-use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK};
+use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK, Policies};
 use rcon_proto::{cluster_ports::ClusterPort, v1::Assignments};
 use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
     sync::{Notify, watch},
+    task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -37,7 +38,9 @@ use crate::{
         ingress::{Ingress, Wanted},
         lingering::Lingering,
         local::{LocalNetworks, LocalTable},
+        name_settings::Resolvers,
         names::NameServer,
+        policies::{Enforced, PolicyCache, have_same_lists},
         ports::{Ports, kept_from_mesh},
         relays::PathsControl,
     },
@@ -57,6 +60,8 @@ pub struct Pass {
     pub incomplete: Arc<BTreeSet<NetworkId>>,
     /// What does not work, for networks or the whole host.
     pub problems: Arc<Vec<Problem>>,
+    /// Those of the problems that the network thread reported. It also checks between passes, and a different report starts the next one.
+    pub reported: Arc<Vec<Problem>>,
     /// Whether the kernel has all that the cluster wants.
     pub applied: bool,
     /// Whether this host takes encrypted packets, so that a peer may begin a handshake.
@@ -127,14 +132,17 @@ enum Wake {
 }
 
 /// Waits until the hands have noticed damage: what they could not mend by themselves, and what they have mended since `mended` steps, of which
-/// the tunnel must know.
-async fn damaged(reports: &mut watch::Receiver<Report>, mended: usize) {
-    let has_mended = |reports: &watch::Receiver<Report>| reports.borrow().mended != mended;
-    if has_mended(reports) {
+/// the tunnel must know. Also until their problems differ from `reported`, as when another firewall's rules change.
+async fn damaged(reports: &mut watch::Receiver<Report>, mended: usize, reported: Arc<Vec<Problem>>) {
+    let has_news = |reports: &watch::Receiver<Report>| {
+        let report = reports.borrow();
+        report.mended != mended || report.problems != *reported
+    };
+    if has_news(reports) {
         return;
     }
     while reports.changed().await.is_ok() {
-        if !reports.borrow_and_update().applied || has_mended(reports) {
+        if !reports.borrow_and_update().applied || has_news(reports) {
             return;
         }
     }
@@ -175,6 +183,10 @@ pub struct Reconciler {
     pub tunnel_needed: Option<Instant>,
     /// The desired states of the last passes.
     pub desired: DesiredCache,
+    /// The parsed allow lists of tasks.
+    pub policies: PolicyCache,
+    /// The network policy that a restart would compute from the stored assignments.
+    pub stored_policies: Policies,
     /// Networks that were left a moment ago.
     pub lingering: Lingering,
     /// What the hands had mended by themselves when they were last told something.
@@ -235,7 +247,10 @@ impl Reconciler {
         while sets.changed().await.is_ok() {
             let set = sets.borrow_and_update().clone();
             let needs_no_pass = |(applied, table): (&Assignments, &Table)| {
-                (set.mesh_services.is_empty() && set.tasks != applied.tasks && only_tasks_differ(applied, &set))
+                (set.mesh_services.is_empty()
+                    && set.tasks != applied.tasks
+                    && only_tasks_differ(applied, &set)
+                    && have_same_lists(applied, &set))
                     || only_leases_were_released(applied, &set, table)
             };
             if !applied.is_some_and(needs_no_pass) {
@@ -256,13 +271,14 @@ impl Reconciler {
         stop: &CancellationToken,
     ) -> Option<Wake> {
         let Watches { sets, locals, tables, reports } = watches;
+        let reported = Arc::clone(&self.passes.borrow().reported);
         tokio::select! {
             () = stop.cancelled() => None,
             running = self.assignments_changed(sets, applied) => running.then_some(Wake::Changed),
             changed = tables.changed() => changed.is_ok().then_some(Wake::Changed),
             changed = locals.changed() => changed.is_ok().then_some(Wake::Changed),
             () = self.tunnel_wish.wake.notified() => Some(Wake::Recheck),
-            () = damaged(reports, self.mended) => Some(Wake::Recheck),
+            () = damaged(reports, self.mended, reported) => Some(Wake::Recheck),
             () = self.helper_ended() => Some(Wake::Recheck),
             () = sleep(wait) => Some(Wake::Recheck),
         }
@@ -282,7 +298,9 @@ impl Reconciler {
 
     /// Computes the desired state, and reserves the ports of the routing mesh for it.
     async fn prepare(&mut self, set: &Arc<Assignments>, table: &Arc<Table>, locals: &Arc<LocalTable>) -> Prepared {
-        let mut desired = self.desired.compute(set, table, locals, self.capabilities.backend);
+        let Enforced { policies, table: enforceable, refusals } = self.policies.compute(set, table, locals, Resolvers::of_host);
+        let mut desired = self.desired.compute(set, &enforceable, locals, self.capabilities.backend);
+        desired.network.policies = policies;
         // Reserved first: a port that a process of the host has must not be redirected.
         let cluster_ports = ClusterPort::of_assignments(set);
         let mesh_ports = self.ports.reserve_mesh(&desired.mesh_requests, &kept_from_mesh(&cluster_ports, &desired.network)).await;
@@ -300,6 +318,7 @@ impl Reconciler {
                 failure: Failure::from_error(FailureKind::Internal, &error).during(format!("assignment of `{name}`")),
             })
             .collect();
+        problems.extend(refusals.into_iter().map(|(network, failure)| Problem { network: Some(network), failure }));
         if wanted.has_encrypted() || self.tunnel_wish.take() {
             self.tunnel_needed = Some(Instant::now());
         }
@@ -327,24 +346,28 @@ impl Reconciler {
         sent: &mut Option<SentTables>,
     ) -> (bool, Option<Duration>) {
         let Prepared { wanted, routes, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
+        let storing = self.store_policies(&wanted.policies);
         let revision = Revision(set.revision);
         let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         let paths = self.paths.tables(set, tables.as_ref());
         let mut kernel = true;
         let mut incomplete: BTreeSet<NetworkId>;
         let (mut unruly, mut tunnel_listens) = (BTreeSet::new(), false);
-        match self.net.apply(Arc::clone(&wanted)).await {
+        let reported = match self.net.apply(Arc::clone(&wanted)).await {
             Ok(report) => {
                 whole &= report.applied;
                 self.mended = report.mended;
                 (incomplete, unruly, tunnel_listens) = (report.incomplete, report.endpoints, report.listens);
-                problems.extend(report.problems);
+                problems.extend(report.problems.iter().cloned());
+                Arc::new(report.problems)
             }
             Err(error) => {
                 (whole, kernel, incomplete) = (false, false, wanted.ids().collect());
                 problems.push(Problem { network: None, failure: error.failure() });
+                // A failed pass publishes no report, and the last one must not start the next pass at once.
+                Arc::new(self.net.watch().borrow().problems.clone())
             }
-        }
+        };
         let tunnelled = || wanted.networks.iter().filter(|(_, network)| network.encrypted).map(|(id, _)| *id);
         let is_userspace = wanted.node.backend == EncryptedBackend::Userspace;
         let waits_for_tunnel = AtomicBool::new(is_userspace);
@@ -389,12 +412,25 @@ impl Reconciler {
             whole = false;
             problems.extend(tunnelled().map(|network| Problem { network: Some(network), failure: failure.clone() }));
         }
-        let applied = kernel && !wanted.networks.keys().any(|id| incomplete.contains(id));
+        let mut applied = kernel && !wanted.networks.keys().any(|id| incomplete.contains(id));
         let (endpoints, networks) = self.in_kernel(&wanted, &incomplete, &unruly);
         let (incomplete, problems) = (Arc::new(incomplete), Arc::new(problems));
+        if let Some(storing) = storing {
+            if storing.await.unwrap_or(false) {
+                self.stored_policies = wanted.policies.clone();
+            } else {
+                (applied, whole) = (false, false);
+            }
+        }
         self.ingress.want(routes);
-        self.publish(Pass { revision, endpoints, networks, incomplete, problems, applied, tunnel_listens, names });
+        self.publish(Pass { revision, endpoints, networks, incomplete, problems, reported, applied, tunnel_listens, names });
         (whole, next)
+    }
+
+    /// Starts to store the assignments if a list has changed. Their revision counts as applied only after that: a restart must not
+    /// bring back what an earlier list allowed.
+    fn store_policies(&self, policies: &Policies) -> Option<JoinHandle<bool>> {
+        (policies.containers != self.stored_policies.containers).then(|| tokio::spawn(Arc::clone(&self.ledger).store_now()))
     }
 
     /// What is there now: all of the networks that are whole, and of the others what was there before. One that is broken is nobody

@@ -54,6 +54,7 @@ pub fn on(name: &str, attached: Attached) -> ContainerNetworks {
         asks: true,
         ports: Vec::new(),
         shared: false,
+        policy: None,
     }
 }
 

@@ -19,7 +19,7 @@ use std::{
 
 use rcon_compat::container::api::CreateOptions;
 use rcon_engine::{CreateRequest, Engine, StopRequest, WaitCondition};
-use rcon_proto::{mounts, v1};
+use rcon_proto::{mounts, policy, v1};
 use rcon_types::{ContainerId, Failure, FailureKind, TaskId};
 use tokio::sync::Semaphore;
 
@@ -32,7 +32,7 @@ use crate::{
     cluster::volume_inventory::VolumeInventory,
     events::EventLog,
     limits::STOP_DRAIN,
-    network::{attachments::NetworkMode, networking::Networking},
+    network::{attachments::NetworkMode, networking::Networking, stored_policy::StoredPolicy},
     session::withdrawals::Withdrawals,
 };
 
@@ -94,9 +94,13 @@ impl Containers {
     /// [`Containers::create`] with what only the Docker Engine API can express.
     pub async fn create_with(
         &self,
-        asked: v1::CreateContainerRequest,
+        mut asked: v1::CreateContainerRequest,
         options: CreateOptions,
     ) -> Result<v1::CreateContainerResponse, Failure> {
+        if asked.labels.keys().any(|key| policy::labels::is_reserved(key)) {
+            asked.policy = policy::normalise(asked.policy)?;
+            policy::labels::take(&mut asked.labels, &mut asked.policy)?;
+        }
         let names_volume = |mount: &v1::Mount| matches!(&mount.source, Some(v1::mount::Source::Volume(volume)) if !volume.name.is_empty());
         let has_named_volumes = asked.mounts.iter().any(names_volume);
         let created = Box::pin(self.create_for(None, asked, options)).await?;
@@ -114,10 +118,12 @@ impl Containers {
     ) -> Result<v1::CreateContainerResponse, Failure> {
         let mut notes = places::notes(&self.engine, asked.networks, asked.names)?;
         notes.networks.iter_mut().for_each(|network| network.ignores_foreign_options = options.ignores_foreign_options);
+        notes.policy = StoredPolicy::requested(asked.policy)?;
         match task {
             Some(_) => notes.networks.iter_mut().for_each(tasks::set_reach),
             None => self.networking.check(&mut notes.networks).await?,
         }
+        self.networking.check_new_policy(&notes)?;
         let security = rcon_request::security(asked.security, |name| self.resolve(name))?;
         (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
         notes.names.hostname.clone_from(&asked.hostname);

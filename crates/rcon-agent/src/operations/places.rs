@@ -13,6 +13,7 @@ use crate::{
         local::BRIDGE,
         name_settings::{Link, NameSettings},
         requests,
+        stored_policy::StoredPolicy,
     },
 };
 
@@ -64,6 +65,7 @@ pub fn show(view: &mut v1::ContainerView, notes: &Notes) {
     };
     view.networks = notes.networks.iter().map(wire).collect();
     view.names = Some(notes.names.to_wire());
+    view.policy = notes.policy.as_ref().map(StoredPolicy::to_wire);
 }
 
 /// The name that a container calls itself by: with somebody else's network it has their name, too, unless it was given one.

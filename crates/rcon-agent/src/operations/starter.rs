@@ -71,8 +71,15 @@ impl Starter {
     /// The container's networks, or the way into those of the host or of another container.
     async fn set_up(&self, record: &ContainerRecord) -> Result<SetUp, Failure> {
         let notes = Notes::parse(&record.notes);
-        let guest =
-            Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &notes.names, sysctls: &record.security.sysctls };
+        self.networking.check_policy(record.id, &notes)?;
+        let guest = Guest {
+            id: record.id,
+            name: &record.name,
+            hostname: &record.hostname,
+            names: &notes.names,
+            sysctls: &record.security.sysctls,
+            policy: notes.policy.as_ref(),
+        };
         match notes.mode {
             NetworkMode::Own => {
                 let users = self.engine.user_namespace(record.id)?;
@@ -112,6 +119,7 @@ impl Starter {
                     hostname: &owner.hostname,
                     names: &notes.names,
                     sysctls: &owner.security.sysctls,
+                    policy: notes.policy.as_ref(),
                 };
                 Ok(self.networking.beside(owner).await)
             }

@@ -288,11 +288,17 @@ impl Ledger {
         self.store(Mode::Checkpoint).await;
     }
 
-    async fn store(self: Arc<Self>, mode: Mode) {
-        let written = tokio::task::spawn_blocking(move || self.write(mode).map_err(|error| (self.path.clone(), error)));
-        if let Ok(Err((path, error))) = written.await {
+    /// Writes the set at hand without the usual delay. Returns whether it was on disk within [`limits::LEDGER_STORED`].
+    pub async fn store_now(self: Arc<Self>) -> bool {
+        timeout(limits::LEDGER_STORED, self.store(Mode::Append)).await.unwrap_or(false)
+    }
+
+    async fn store(self: Arc<Self>, mode: Mode) -> bool {
+        let written = tokio::task::spawn_blocking(move || self.write(mode).map_err(|error| (self.path.clone(), error))).await;
+        if let Ok(Err((path, error))) = &written {
             warn!(path = %path.display(), %error, "could not store the assignments; a restart without a manager would use older ones");
         }
+        matches!(written, Ok(Ok(())))
     }
 
     /// Keeps the files up with the set until the ledger is dropped; one write a change at most, fewer when they come quickly.
@@ -327,7 +333,7 @@ fn has_services(set: &Assignments) -> bool {
     !(set.tasks.is_empty() && set.service_addresses.is_empty() && set.mesh_services.is_empty())
 }
 
-/// Whether two sets differ in nothing but their revisions, tasks and templates, so that they ask for the same networks.
+/// Whether two sets differ in nothing but their revisions, tasks and templates, so that they ask for the same interfaces.
 #[must_use]
 pub fn only_tasks_differ(old: &Assignments, new: &Assignments) -> bool {
     only_networks_and_tasks_differ(old, new) && old.networks == new.networks

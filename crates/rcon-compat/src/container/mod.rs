@@ -15,4 +15,4 @@ mod view;
 
 pub use filter::{Filter, Selection};
 pub(crate) use health::check_object;
-pub use view::{is_up, object, row};
+pub use view::{is_up, object, row, state_text};

@@ -159,6 +159,9 @@ pub fn object(container: &v1::ContainerView) -> Value {
     for mount in container.mounts.iter().filter(|mount| is_anonymous(mount)) {
         object["Config"]["Volumes"][&mount.destination] = json!({});
     }
+    if let Some(policy) = &container.policy {
+        object["NetworkPolicy"] = crate::policy::object(policy);
+    }
     declared::add(&mut object, container);
     object
 }

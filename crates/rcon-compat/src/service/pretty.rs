@@ -1,7 +1,7 @@
 //! `service inspect --pretty`, in Docker's layout.
 
 use rcon_proto::{services::DEFAULT_UPDATE_DEADLINE_MS, v1};
-use rcon_types::ByteSize;
+use rcon_types::{ByteSize, policy::format_list};
 use serde_json::Value;
 
 use super::{service_object, spec::nanos, words};
@@ -44,6 +44,7 @@ pub fn pretty(view: &v1::ServiceView, now_ms: u64) -> String {
     page.section("Ports:", |page| items(&object["Endpoint"]["Ports"]).for_each(|port| page.port(port)));
     let routes = view.service.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.routes);
     page.section("Routes:", |page| routes.for_each(|route| page.line(" ", &route.to_string().into())));
+    page.section("Network Policy:", |page| page.policy(&spec["NetworkPolicy"]));
     page.section(" Healthcheck:", |page| page.health_check(&task["ContainerSpec"]["Healthcheck"]));
     page.0.join("\n")
 }
@@ -76,6 +77,15 @@ impl Page {
     fn pairs(&mut self, indent: &str, map: &Value, separator: &str) {
         for (key, value) in map.as_object().into_iter().flatten() {
             self.line(&format!("{indent}{}{}", printable(key), if value == "" { "" } else { separator }), value);
+        }
+    }
+
+    fn policy(&mut self, policy: &Value) {
+        self.optional(" Mode:\t\t", &policy["Mode"]);
+        for (label, key) in [(" Allow from:\t", "AllowFrom"), (" Allow to:\t", "AllowTo")] {
+            if policy[key].is_array() {
+                self.line(label, &format_list(items(&policy[key]).map(text)).into());
+            }
         }
     }
 

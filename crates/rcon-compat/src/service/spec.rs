@@ -1,7 +1,7 @@
 //! Docker's `ServiceSpec` and `TaskSpec`, with defaults filled in and durations in nanoseconds.
 //!
 //! Docker omits empty values from its JSON, yet its templates can read them; here they are present, so that both uses work.
-//! `Schedule`, `RescheduleAfter`, `StopDrain`, `Deadline`, `Routes`, `DeviceRequests` and a port's `HostIP` are additions.
+//! `Schedule`, `RescheduleAfter`, `StopDrain`, `Deadline`, `Routes`, `NetworkPolicy`, `DeviceRequests` and a port's `HostIP` are additions.
 
 use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_RESTART_DELAY_MS, DEFAULT_UPDATE_DEADLINE_MS},
@@ -39,6 +39,9 @@ pub fn service_spec(spec: &v1::ServiceSpec) -> Value {
     }
     if !spec.routes.is_empty() {
         object["Routes"] = spec.routes.iter().map(crate::route::object).collect();
+    }
+    if let Some(policy) = &spec.policy {
+        object["NetworkPolicy"] = crate::policy::object(policy);
     }
     if spec.mode().is_job() {
         object["Schedule"] = spec.schedule.as_str().into();

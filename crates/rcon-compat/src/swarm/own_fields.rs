@@ -24,7 +24,12 @@ pub(super) fn keep_own_fields(new: &mut v1::ServiceSpec, shown: v1::ServiceSpec,
         rollback,
         endpoint,
         task,
+        policy,
     } = stored;
+    // Otherwise `shown` has lists only from labels that an older release has stored without effect.
+    if policy.is_some() {
+        keep(&mut new.policy, &shown.policy, policy);
+    }
     (new.schedule, new.reschedule_after_ms, new.depends_on) = (schedule, reschedule_after_ms, depends_on);
     // The format does not tell a limit that equals the completions from none.
     if new.replicas == replicas {
@@ -98,6 +103,7 @@ fn keep_in_container(new: &mut v1::CreateContainerRequest, shown: v1::CreateCont
         volumes_from: _,
         publications: _,
         publish_all: _,
+        policy: _,
         // The format lacks these, or loses details of them.
         stdin_once,
         platform,

@@ -78,6 +78,7 @@ impl ServiceSpec {
         };
         set_mode(&mut spec, &mut self.mode)?;
         rcon_proto::routes::take_label(&mut spec)?;
+        rcon_proto::policy::labels::take_of_service(&mut spec)?;
         Ok(Converted { spec, warnings })
     }
 }

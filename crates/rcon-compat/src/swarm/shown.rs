@@ -32,6 +32,7 @@ impl ServiceSpec {
         if !spec.routes.is_empty() {
             shown.labels.insert(ROUTES_LABEL.to_owned(), routes::label(&spec.routes));
         }
+        shown.labels.extend(rcon_proto::policy::labels::of(spec.policy.as_ref()));
         let security = spec.task.as_ref().and_then(|task| task.container.as_ref()?.security.as_ref());
         if let (Some(container), Some(security)) = (&mut shown.task_template.container_spec, security) {
             container.privileges = privileges(security);

@@ -96,6 +96,31 @@ fn writing_back_what_was_read_changes_nothing_and_keeps_rcons_own_fields() {
 }
 
 #[test]
+fn allow_lists_are_labels_that_a_client_keeps_changes_or_removes() {
+    let list = |entries: &[&str]| Some(v1::AllowList { entries: entries.iter().map(|entry| (*entry).to_owned()).collect() });
+    let policy = v1::NetworkPolicy { allow_from: list(&["web:5432"]), allow_to: list(&[]), ..Default::default() };
+    let stored = v1::ServiceSpec { policy: Some(policy.clone()), ..own() };
+    let update = |body: &Value| request(body.clone()).update(&stored, &networks(), 50).unwrap().spec;
+    let mut body = inspect(&stored, false);
+    assert_eq!((&body["Labels"]["rcon.allow-from"], &body["Labels"]["rcon.allow-to"]), (&json!("web:5432"), &json!("none")));
+    assert_eq!(v1::ServiceSpec { docker_spec: String::new(), ..update(&body) }, stored);
+
+    body["Labels"]["rcon.allow-from"] = "api".into();
+    assert_eq!(update(&body).policy, Some(v1::NetworkPolicy { allow_from: list(&["api"]), ..policy.clone() }));
+    body["Labels"].as_object_mut().unwrap().remove("rcon.allow-from");
+    assert_eq!(update(&body).policy, Some(v1::NetworkPolicy { allow_from: None, ..policy }));
+    assert_eq!(crate::policy::dropped_lists(&stored, &update(&body)).len(), 1);
+}
+
+#[test]
+fn a_label_that_an_older_release_has_stored_becomes_a_list_with_the_next_update() {
+    let mut stored = own();
+    stored.labels.insert("rcon.allow-to".into(), "none".into());
+    let updated = request(inspect(&stored, false)).update(&stored, &networks(), 50).unwrap().spec;
+    assert_eq!(updated.policy.unwrap().allow_to, Some(v1::AllowList::default()));
+}
+
+#[test]
 fn a_monitor_time_of_0_survives_updates_that_do_not_name_another() {
     let monitors = |spec: &v1::ServiceSpec| [spec.update, spec.rollback].map(|config| config.unwrap().monitor_ms);
     let mut spec = own();

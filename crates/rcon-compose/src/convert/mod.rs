@@ -9,6 +9,7 @@ mod ignored;
 mod logging;
 mod mounts;
 mod networks;
+mod policy;
 mod secrets;
 mod security;
 
@@ -28,6 +29,8 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("--replicas", &["deploy", "replicas"]),
     ("--schedule", &["deploy", "x-rcon", "schedule"]),
     ("--route", &["deploy", "x-rcon", "routes"]),
+    ("--allow-from", &["deploy", "x-rcon", "allow_from"]),
+    ("--allow-to", &["deploy", "x-rcon", "allow_to"]),
     ("--max-concurrent", &["deploy", "x-rcon", "max_concurrent"]),
     ("--update", &["deploy", "update_config"]),
     ("--rollback", &["deploy", "rollback_config"]),
@@ -120,6 +123,7 @@ impl<'a> Converter<'a> {
         let mut spec = v1::ServiceSpec { name, labels, task: Some(task), endpoint, ..Default::default() };
         spec.depends_on = self.dependencies(service);
         deploy::apply(service, self.awaited.contains(key), &mut spec);
+        self.policy(service, &mut spec);
         let platform = spec.task.as_ref().and_then(|task| task.placement.as_ref()?.platforms.first());
         let build = built_image.map(|image| self.build(service.get("build"), image, platform));
         // These have had their effect when the files were loaded.

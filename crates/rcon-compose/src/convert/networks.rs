@@ -8,7 +8,7 @@ use rcon_proto::{
     convert::{ip_bytes, prefix_to_wire},
     v1::{self, EndpointMode, PublishMode},
 };
-use rcon_types::{ContainerName, Mtu, NetworkName};
+use rcon_types::{ContainerName, Mtu, NetworkName, network_options};
 
 use super::{Converter, field::Field};
 use crate::{Network, limits::MAX_PORTS};
@@ -104,6 +104,12 @@ impl<'a> Converter<'a> {
         spec.mtu = options.get(MTU_OPTION).parse(&expected, |text| text.parse().ok().filter(|mtu| range.contains(mtu))).unwrap_or(0);
         spec.options.extend(spec.encrypted.then(|| ("encrypted".to_owned(), String::new())));
         spec.options.extend((spec.mtu != 0).then(|| (MTU_OPTION.to_owned(), spec.mtu.to_string())));
+        let policy = options.get(network_options::POLICY);
+        match policy.text().and_then(network_options::policy_denies) {
+            Some(true) => drop(spec.options.insert(network_options::POLICY.to_owned(), "deny".to_owned())),
+            None if policy.is_present() => policy.error(format!("`{}` is not allowed here", policy.string()), "write deny or allow"),
+            _ => {}
+        }
         spec
     }
 }

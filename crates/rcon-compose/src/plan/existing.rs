@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use rcon_proto::{convert, v1};
+use rcon_proto::{convert, policy::denies_by_default, v1};
 
 use super::Cluster;
 use crate::{Diagnostics, Network, Position, Problem, STACK_LABEL, Stack};
@@ -63,11 +63,12 @@ fn foreign(stack: &Stack, noun: &str, name: &str, labels: &BTreeMap<String, Stri
     (labels.get(STACK_LABEL) != Some(&stack.name)).then(|| position.problem(message, "to use it, set `external: true`; or rename this one"))
 }
 
-/// Traffic must not stay in clear while the file says that it is encrypted, so that difference is an error.
+/// Traffic must not stay in clear while the file says that it is encrypted, nor open while it says `policy: deny`: those are errors.
 fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &mut Diagnostics) {
     let wanted = &network.spec;
     let differences = [
         ("encrypted", wanted.encrypted != current.encrypted),
+        ("policy", denies_by_default(wanted) != denies_by_default(current)),
         ("internal", wanted.internal != current.internal),
         ("attachable", wanted.attachable != current.attachable),
         ("enable_ipv6", wanted.ipv6 && !current.ipv6),
@@ -78,7 +79,8 @@ fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &m
     let differing: Vec<&str> = differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect();
     if !differing.is_empty() {
         let message = format!("network `{}` exists and cannot be changed; it differs in {}", wanted.name, differing.join(", "));
-        let problems = if wanted.encrypted && !current.encrypted { &mut diagnostics.errors } else { &mut diagnostics.warnings };
+        let is_weaker = (wanted.encrypted && !current.encrypted) || (denies_by_default(wanted) && !denies_by_default(current));
+        let problems = if is_weaker { &mut diagnostics.errors } else { &mut diagnostics.warnings };
         problems.insert(network.position.problem(message, "rename the network, or remove the stack and deploy it again"));
     }
 }

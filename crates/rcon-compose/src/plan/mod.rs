@@ -39,6 +39,8 @@ pub struct Plan {
     stack: String,
     /// The names of the services to prune.
     pub removals: Vec<String>,
+    /// The names of the services that the files no longer have, and that stay because the deploy does not prune.
+    pub orphans: Vec<String>,
     /// The networks to create, those with subnets of their own first.
     pub networks: Vec<v1::NetworkSpec>,
     /// The secrets and configs to create or change.
@@ -81,11 +83,14 @@ impl Plan {
         // A dependency comes first, or its old tasks would satisfy the condition. Updates come first, since they may free ports.
         stack.services.sort_by_cached_key(|service| (service.level, cluster.service(&service.spec.name).is_none()));
         let port_releases = ports::order(&mut stack.services, cluster);
-        let is_orphan = |spec: &&v1::ServiceSpec| prune && !stack.services.iter().any(|service| service.spec.name == spec.name);
+        let is_orphan = |spec: &&v1::ServiceSpec| !stack.services.iter().any(|service| service.spec.name == spec.name);
+        let orphans: Vec<String> = cluster.services.iter().filter(is_orphan).map(|spec| spec.name.clone()).collect();
+        let (removals, orphans) = if prune { (orphans, Vec::new()) } else { (Vec::new(), orphans) };
         existing::check_secrets(stack, cluster, diagnostics);
         Self {
             stack: stack.name.clone(),
-            removals: cluster.services.iter().filter(is_orphan).map(|spec| spec.name.clone()).collect(),
+            removals,
+            orphans,
             port_releases,
             networks: existing::missing_networks(stack, cluster, diagnostics),
             ..Self::default()

@@ -1,7 +1,7 @@
 //! The keys of the Compose Specification, with those of the formats 2 and 3 that it has dropped. Keys of one kind share a line.
 
 use super::{
-    Kind::{self, Any, Choice, Either, Hosts, List, Named, Names, Object, Pairs, Path, Ports, Scalar, Short, Variables, Volume},
+    Kind::{self, AllowList, Any, Choice, Either, Hosts, List, Named, Names, Object, Pairs, Path, Ports, Scalar, Short, Variables, Volume},
     scalars, short,
 };
 
@@ -119,6 +119,8 @@ const DEPLOY: Kind = Object(&[
         Object(&[
             ("schedule", TEXT),
             ("max_concurrent", INTEGER),
+            ("allow_from allow_to", AllowList),
+            ("policy_mode", Choice(&["enforce", "audit"])),
             ("routes", List(&Short(short::route, &Object(&[("host path protocol tls", TEXT), ("port", INTEGER)])))),
             ("stop_drain reschedule_after update_deadline rollback_deadline", DURATION),
         ]),

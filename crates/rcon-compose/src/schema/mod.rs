@@ -1,6 +1,7 @@
 //! Checks a document against the keys of the specification, and brings it into the long syntax, in which documents can be merged.
 
 mod keys;
+mod misplaced;
 mod scalars;
 mod short;
 
@@ -45,6 +46,8 @@ enum Kind {
     Ports(&'static Kind),
     /// An item of a service's `volumes`.
     Volume(&'static Kind),
+    /// A list of texts, of which `none` is the empty one. Null is refused: it could mean no list as well as an empty one.
+    AllowList,
 }
 
 pub struct Normaliser<'a> {
@@ -63,7 +66,7 @@ impl Normaliser<'_> {
     }
 
     fn check(&mut self, node: &mut Node, kind: &Kind) {
-        if node.tag == Tag::Reset || node.is_null() || self.awaits_interpolation(node) {
+        if node.tag == Tag::Reset || (node.is_null() && !matches!(kind, Kind::AllowList)) || self.awaits_interpolation(node) {
             return;
         }
         let result = self.normalise(node, kind);
@@ -110,6 +113,7 @@ impl Normaliser<'_> {
             }
             Kind::Ports(item) => self.ports(node, item)?,
             Kind::Volume(long) => self.volume(node, long)?,
+            Kind::AllowList => allow_list(node)?,
         }
         Ok(())
     }
@@ -203,13 +207,30 @@ impl Normaliser<'_> {
 
 fn unknown_key<'a>(key: &str, value: &Node, known: impl Iterator<Item = &'a str>, is_document: bool) -> Problem {
     let nearest = known.map(|name| (strsim::jaro_winkler(&key.to_lowercase(), name), name)).max_by(|a, b| a.0.total_cmp(&b.0));
-    let hint = match nearest.filter(|(similarity, _)| *similarity > 0.85) {
+    let hint = match (nearest.filter(|(similarity, _)| *similarity > 0.85), misplaced::hint(value)) {
         _ if key.contains('\u{a0}') => "it has a no-break space (U+00A0), as text from web pages does; use spaces".to_owned(),
-        Some((_, name)) => format!("did you mean `{name}`?"),
-        None if is_document && value.get("image").or(value.get("build")).is_some() => "services belong under `services:`".to_owned(),
-        None => "check its indentation or remove it; a key of your own must start with `x-`".to_owned(),
+        // `network` is a key of `build`, but more likely a slip for `networks`.
+        (Some((similarity, name)), place) if similarity > 0.95 || place.is_none() => format!("did you mean `{name}`?"),
+        (_, Some(place)) => place,
+        _ if is_document && value.get("image").or(value.get("build")).is_some() => "services belong under `services:`".to_owned(),
+        _ => "check its indentation or remove it; a key of your own must start with `x-`".to_owned(),
     };
     value.position.problem("unknown key", hint)
+}
+
+fn allow_list(node: &mut Node) -> Result<(), Problem> {
+    if node.is_null() {
+        return Err(node.position.problem("the list has no value", "write `none` to allow nothing, or remove the key to allow everything"));
+    }
+    let items = list(node)?;
+    if let Some(item) = items.iter().find(|item| item.text().is_none() && item.tag != Tag::Reset) {
+        let hint = "write the port without a space, as in web:5432, and put an entry with brackets in quotes";
+        return Err(item.position.problem("expected a single value", hint));
+    }
+    if items.iter().all(|item| item.text() == Some("none")) {
+        items.clear();
+    }
+    Ok(())
 }
 
 fn hosts(node: &mut Node) -> Result<(), Problem> {
@@ -236,7 +257,8 @@ fn scalar(node: &Node) -> Result<&str, Problem> {
 }
 
 fn map(node: &mut Node) -> Result<&mut Map, Problem> {
-    let problem = node.position.problem("expected a mapping", "write indented lines of KEY: VALUE below it, without dashes");
+    let hint = misplaced::of_setting_as_service(node).unwrap_or("write indented lines of KEY: VALUE below it, without dashes");
+    let problem = node.position.problem("expected a mapping", hint);
     node.map_mut().ok_or(problem)
 }
 

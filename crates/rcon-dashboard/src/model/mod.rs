@@ -8,9 +8,13 @@ pub mod events;
 pub mod links;
 pub mod logs;
 pub mod network;
+pub mod policy;
 pub mod problems;
 pub mod route;
 pub mod service;
+pub mod settings;
+pub mod standalone;
+pub mod storage;
 pub mod usage;
 
 use rcon_types::Failure;

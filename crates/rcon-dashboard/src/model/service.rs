@@ -10,6 +10,8 @@ use rcon_proto::v1;
 use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
 use serde::Serialize;
 
+use super::settings::{Placement, Schedule, Settings};
+
 /// A service, with the counts of `service ls`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -35,6 +37,11 @@ pub struct Service {
     pub exhausted: u64,
     pub updated_ms: u64,
     pub update: Option<Update>,
+    /// The TCP ports that the routing mesh publishes on all addresses of every node.
+    pub mesh_ports: Vec<u32>,
+    pub settings: Settings,
+    pub schedule: Option<Schedule>,
+    pub placement: Placement,
     #[serde(skip)]
     pub rolled_back_automatically: bool,
 }
@@ -49,14 +56,20 @@ pub struct Update {
     pub started_ms: u64,
 }
 
-impl From<&v1::ServiceView> for Service {
-    fn from(view: &v1::ServiceView) -> Self {
+impl Service {
+    /// Its constraints are checked against `nodes`.
+    pub fn new(view: &v1::ServiceView, nodes: &[v1::NodeView]) -> Self {
         let service = view.service.clone().unwrap_or_default();
+        let schedule = Schedule::of(&service);
         let rolled_back_automatically = service.change() == v1::ServiceChange::AutomaticRollback;
         let spec = service.spec.unwrap_or_default();
         let mode = spec.mode();
         let task = spec.task.unwrap_or_default();
+        let settings = Settings::from(&task);
         let container = task.container.unwrap_or_default();
+        let constraints = task.placement.unwrap_or_default().constraints;
+        let is_in_mesh =
+            |port: &&v1::ServicePort| port.protocol == "tcp" && port.mode() == v1::PublishMode::Ingress && port.address.is_empty();
         let update = service.status.and_then(|status| status.update).filter(|update| update.state() != v1::UpdateState::Unspecified);
         Self {
             id: id_text::<ServiceKind>(&service.id),
@@ -66,7 +79,11 @@ impl From<&v1::ServiceView> for Service {
             image: container.image,
             ports: ports::text(&service.ports),
             networks: container.networks.iter().filter_map(|attachment| view.network_names.get(&attachment.network).cloned()).collect(),
-            constraints: task.placement.unwrap_or_default().constraints,
+            mesh_ports: service.ports.iter().filter(is_in_mesh).map(|port| port.published).collect(),
+            settings,
+            schedule,
+            placement: Placement::new(&constraints, nodes),
+            constraints,
             labels: spec.labels,
             desired: view.desired_tasks,
             running: view.running_tasks,
@@ -110,6 +127,15 @@ pub struct Task {
     /// Why it failed or is pending, and the remedy.
     pub error: String,
     pub hint: String,
+    pub created_ms: u64,
+    pub exit_code: Option<i32>,
+    /// How often its slot was restarted since the service last changed.
+    pub restarts: u64,
+    /// The named volumes that it mounts.
+    pub volumes: Vec<String>,
+    /// Whether it is pending because of a volume. Its error then includes the remedy.
+    #[serde(skip)]
+    pub waits_for_volume: bool,
     /// How many tasks before it crashed in a row.
     #[serde(skip)]
     pub crashes: u32,
@@ -146,6 +172,11 @@ impl From<&v1::TaskView> for Task {
             has_log: has_started(&task),
             error: status.error,
             hint: status.hint,
+            created_ms: task.created_ms,
+            exit_code: status.exit_code,
+            restarts: task.origin.as_ref().map_or(0, |origin| origin.restarts) + u64::from(status.local_restarts),
+            volumes: task.volumes.iter().map(|volume| volume.name.clone()).collect(),
+            waits_for_volume: view.pending_reason() == v1::PendingReason::Volume,
             crashes: task.origin.map_or(0, |origin| origin.crashes),
         }
     }

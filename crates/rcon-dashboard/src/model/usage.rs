@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use serde::Serialize;
 
-use super::{Message, cluster::Cluster, rate};
+use super::{Message, cluster::Cluster, rate, standalone::Standalone};
 use crate::limits;
 
 /// The latest usage, by the ids of nodes and of containers.
@@ -14,9 +14,14 @@ use crate::limits;
 pub struct Usage {
     pub nodes: BTreeMap<String, NodeUsage>,
     pub containers: BTreeMap<String, ContainerUsage>,
+    /// By node id. A node that has not been asked yet is absent.
+    pub standalone: BTreeMap<String, Standalone>,
     /// The pairs of nodes without a path.
     #[serde(skip)]
     pub missing_paths: Vec<v1::MissingPath>,
+    /// Why the paths could not be checked, several times in a row.
+    #[serde(skip)]
+    pub path_error: Option<Message>,
 }
 
 /// The load of a whole host.

@@ -3,7 +3,9 @@
 pub mod cluster;
 mod logs;
 pub mod network;
+mod policy;
 pub mod service;
+pub mod storage;
 
 use std::convert::Infallible;
 

@@ -1,10 +1,10 @@
-//! The stream of the service view: the history of its usage, and its logs.
+//! The stream of the service view: the history of its usage, its logs and its network policy.
 
 use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::{Browser, json, logs};
+use super::{Browser, json, logs, policy};
 use crate::hub::Hub;
 
 /// A service by its id, and optionally the one task whose log is wanted.
@@ -18,6 +18,7 @@ pub async fn feed(hub: Arc<Hub>, browser: Browser, selection: Selection) -> Opti
     let Selection { service, task } = selection;
     tokio::select! {
         ended = history(&hub, &browser, &service) => ended,
+        ended = Box::pin(policy::feed(&hub, &browser, &service)) => ended,
         ended = logs::feed(&hub, &browser, &service, task.as_deref()) => ended,
     }
 }

@@ -1,6 +1,7 @@
 //! The loops that keep the [`Hub`] current. They run while the command does, so that plots and events have no gaps.
 
 mod cluster;
+mod standalone;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::{
     hub::Hub,
     limits,
     model::{
+        Message,
         cluster::Status,
         events::Event,
         usage::{Meter, Usage},
@@ -23,7 +25,13 @@ use crate::{
 
 /// Never returns.
 pub async fn run(hub: &Hub) {
-    tokio::join!(Box::pin(cluster::run(hub)), Box::pin(usage(hub)), Box::pin(paths(hub)), Box::pin(events(hub)));
+    tokio::join!(
+        Box::pin(cluster::run(hub)),
+        Box::pin(usage(hub)),
+        Box::pin(paths(hub)),
+        Box::pin(events(hub)),
+        Box::pin(standalone::run(hub))
+    );
 }
 
 /// Samples nodes, a bounded number at once. The answers are by node id, in any order.
@@ -46,7 +54,12 @@ async fn usage(hub: &Hub) {
         let (begin, nodes) = (Instant::now(), hub.cluster().ready_nodes());
         let interval = limits::SAMPLE_INTERVAL.max(limits::SAMPLE_SPACING * u32::try_from(nodes.len()).unwrap_or(u32::MAX));
         let samples = sample_nodes(&hub.daemon, nodes, v1::SampleRequest { containers: true, traffic: false }).await;
-        let usage = Usage { missing_paths: hub.missing_paths.borrow().clone(), ..meter.measure(samples) };
+        let usage = Usage {
+            missing_paths: hub.missing_paths.borrow().clone(),
+            path_error: hub.path_error.borrow().clone(),
+            standalone: hub.standalone.borrow().clone(),
+            ..meter.measure(samples)
+        };
         hub.history.send_modify(|history| history.record(now_ms(), &hub.cluster(), &usage));
         hub.usage.send_replace(Arc::new(usage));
         sleep_until(begin + interval).await;
@@ -54,10 +67,22 @@ async fn usage(hub: &Hub) {
 }
 
 async fn paths(hub: &Hub) {
-    let mut changes = hub.cluster.subscribe();
-    while changes.wait_for(|cluster| cluster.status == Status::Manager).await.is_ok() {
-        // The loop of the cluster reports a daemon or a quorum that does not answer.
-        hub.missing_paths.send_replace(hub.daemon.missing_paths().await.unwrap_or_default());
+    let (mut changes, mut failures) = (hub.cluster.subscribe(), 0_u32);
+    while changes.wait_for(|cluster| cluster.has_quorum()).await.is_ok() {
+        match hub.daemon.missing_paths().await {
+            Ok(missing) => {
+                failures = 0;
+                hub.missing_paths.send_replace(missing);
+                hub.path_error.send_replace(None);
+            }
+            Err(failure) => {
+                failures = failures.saturating_add(1);
+                if failures >= limits::PATH_FAILURES {
+                    hub.missing_paths.send_replace(Default::default());
+                    hub.path_error.send_replace(Some(Message::from(failure)));
+                }
+            }
+        }
         sleep(limits::PATH_INTERVAL).await;
     }
 }

@@ -24,15 +24,23 @@ import { byName, groupBy, matches } from "../model.js";
  * @property {string[]} reasons Why some of them have none.
  */
 
+/** Without those of tasks that do not run, which have their addresses from their assignment on. @param {Endpoint[]} endpoints @param {Index} cluster */
+export function inUse(endpoints, cluster) {
+  const idle = new Set(cluster.tasks.filter((task) => task.state !== "running").map((task) => task.container));
+  return endpoints.filter((endpoint) => !idle.has(endpoint.container));
+}
+
 /**
  * @param {ViewProps} props @param {Endpoint[]} endpoints
  * @param {Network | undefined} network The chosen one.
  * @returns {Host[]}
  */
 export function hostsOf({ cluster, usage, query }, endpoints, network) {
-  const tasks = new Map(cluster.tasks.filter((task) => task.container && !task.finished).map((task) => [task.container, task]));
+  const tasks = new Map(cluster.tasks.filter((task) => task.container && task.state === "running").map((task) => [task.container, task]));
   const attached = groupBy(endpoints, (endpoint) => endpoint.container);
-  const containers = [...new Set([...tasks.keys(), ...attached.keys(), ...Object.keys(usage.containers)])].map((id) => {
+  const ofTasks = new Set(cluster.tasks.map((task) => task.container));
+  const standalone = Object.keys(usage.containers).filter((id) => !ofTasks.has(id));
+  const containers = [...new Set([...tasks.keys(), ...attached.keys(), ...standalone])].map((id) => {
     const [task, own, load] = [tasks.get(id), attached.get(id) ?? [], usage.containers[id]];
     const node = task?.node ?? own[0]?.node ?? load?.node ?? "";
     const name = task?.name ?? own[0]?.name ?? load?.name ?? "";

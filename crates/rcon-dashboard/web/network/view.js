@@ -9,7 +9,7 @@ import { Fragment, h } from "../vendor/preact.js";
 import { Doctor } from "./doctor.js";
 import { Graph } from "./graph.js";
 import { RING } from "./layout.js";
-import { hostsOf, linksOf } from "./topology.js";
+import { hostsOf, inUse, linksOf } from "./topology.js";
 
 /** @import { Link } from "./topology.js" */
 
@@ -88,7 +88,7 @@ function Networks({ networks, endpoints, sampled, chosen, choose }) {
 /** @param {Service[]} services */
 function legend(services) {
   const lines = Object.entries(ENCRYPTION).map(([kind, word]) => h("span", { class: `key ${kind}` }, word));
-  lines.push(h("span", { class: "key encrypted relayed" }, "relayed"));
+  lines.push(h("span", { class: "key encrypted relayed" }, "relayed"), h("span", { class: "key broken" }, "no path or no answer"));
   const dots = services
     .slice(0, LEGEND)
     .map((service) => h("a", { class: "service-name", style: hue(service.id), href: serviceLink(service) }, service.name));
@@ -98,7 +98,8 @@ function legend(services) {
 /** @param {ViewProps} props */
 export function NetworkView(props) {
   const { cluster, usage, query } = props;
-  const [endpoints, setEndpoints] = useState(/** @type {Endpoint[]} */ ([]));
+  const [allocated, setEndpoints] = useState(/** @type {Endpoint[]} */ ([]));
+  const endpoints = useMemo(() => inUse(allocated, cluster), [allocated, cluster]);
   const [sampled, setSampled] = useState(/** @type {Links | null} */ (null));
   const [chosen, setChosen] = useState("");
   const [ends, setEnds] = useState(["", ""]);

@@ -29,8 +29,23 @@ export function append(known, lines) {
   return [...known, ...added].sort((a, b) => a.timeMs - b.timeMs).slice(-LINES);
 }
 
-/** @param {{ lines: NumberedLine[], query: string, tasks: Task[], only: string, setOnly: (task: string) => void }} props */
-export function Logs({ lines, query, tasks, only, setOnly }) {
+/** Says which logs are missing because their nodes are down. @param {Task[]} tasks @param {Index} cluster */
+function unreadable(tasks, cluster) {
+  const down = new Set(
+    tasks.flatMap((task) => (task.hasLog && cluster.node.get(task.node)?.down ? (cluster.node.get(task.node)?.name ?? []) : [])),
+  );
+  const nodes = down.size === 1 ? `node ${[...down][0]}, which is down` : `${down.size} nodes, which are down`;
+  return down.size > 0 && `The logs of tasks on ${nodes}, cannot be read.`;
+}
+
+/** Why there are no lines. @param {Task[]} tasks @param {Index} cluster */
+function silence(tasks, cluster) {
+  if (cluster.outdated) return "No line has arrived. The logs may be out of reach.";
+  return tasks.some((task) => task.hasLog) ? "No output yet." : "No task has started.";
+}
+
+/** @param {{ lines: NumberedLine[], query: string, cluster: Index, tasks: Task[], only: string, setOnly?: (task: string) => void }} props */
+export function Logs({ lines, query, cluster, tasks, only, setOnly }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
   const atEnd = useRef(true);
   const onScroll = () => {
@@ -58,10 +73,18 @@ export function Logs({ lines, query, tasks, only, setOnly }) {
     .filter(isOffered)
     .slice(0, CHOICES)
     .map((task) => [task.id, `${task.name} (${task.state}, ${task.id.slice(0, 6)})`]);
-  const content = rows.length > 0 ? rows : h("p", { class: "notice" }, lines.length > 0 ? "No line matches the search." : "No output yet.");
+  const followed = tasks.filter((task) => !only || task.id === only);
+  const missing = unreadable(followed, cluster);
+  const none = lines.length > 0 ? "No line matches the search." : !missing && silence(followed, cluster);
+  const content = rows.length > 0 ? rows : none && h("p", { class: "notice" }, none);
   return section(
     "Logs",
-    select("Of", only, [["", tasks.length > 32 ? "the first 32 tasks" : "all tasks"], ...choices], setOnly),
-    h("div", { class: "card log", ref: box, onScroll, tabIndex: 0, role: "region", "aria-label": "Log lines" }, content),
+    setOnly && select("Of", only, [["", tasks.length > 32 ? "the first 32 tasks" : "all tasks"], ...choices], setOnly),
+    h(
+      "div",
+      { class: "card log", ref: box, onScroll, tabIndex: 0, role: "region", "aria-label": "Log lines" },
+      content,
+      missing && h("p", { class: "notice" }, missing),
+    ),
   );
 }

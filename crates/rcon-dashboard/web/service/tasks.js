@@ -1,12 +1,13 @@
-// The tasks of a service, with why each is pending or has failed.
+// The tasks of a service or a node, with why each is pending or has failed.
 
-import { cell, checkbox, empty, prose, section, status, table, usePaged } from "../components.js";
-import { ago, bytes, image, percent, sentence, UNKNOWN } from "../format.js";
-import { groupBy, matches, taskState } from "../model.js";
+import { cell, checkbox, empty, nodeName, prose, section, status, table, usePaged } from "../components.js";
+import { ago, bytes, image, percent, reported, sentence } from "../format.js";
+import { groupBy, matches, taskLink } from "../model.js";
+import { taskSinceMs, taskState } from "../states.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 
-const HEADINGS = ["Task", "Node", "State", "Since|wide", "Image|wide", "CPU|number wide", "Memory|number wide"];
+const HEADINGS = ["Task", "Node", "State", "Since|wide", "Restarts|number wide", "Image|wide", "CPU|number wide", "Memory|number wide"];
 
 /**
  * The tasks of one slot that matter now: the newest, the unfinished, and the last failure while nothing runs in its place.
@@ -14,39 +15,47 @@ const HEADINGS = ["Task", "Node", "State", "Since|wide", "Image|wide", "CPU|numb
  */
 function relevant(slot) {
   const failure = slot[0].state !== "running" && slot.find((task) => task.finished);
-  return slot.filter((task, at) => at === 0 || !task.finished || (task === failure && task.error));
+  return slot.filter((task, at) => at === 0 || !task.finished || (task === failure && (task.error || task.state === "complete")));
+}
+
+/** Why a task has failed or is pending, and the remedy. @param {Task} task */
+export function explanation({ error, hint }) {
+  return h("p", null, h("span", null, sentence(reported(error))), hint && h("span", { class: "muted" }, prose(sentence(hint))));
 }
 
 /** @param {Task} task @param {ViewProps} props */
 function rows(task, { cluster, usage }) {
   const state = taskState(task, cluster);
   const load = usage.containers[task.container];
-  const why = task.error && [
-    h("span", null, prose(sentence(task.error))),
-    task.hint && h("span", { class: "muted" }, prose(sentence(task.hint))),
-  ];
   return [
     h(
       "tr",
       { key: task.id, class: task.finished ? "finished" : "" },
-      cell("strong", task.name, h("small", { class: "mono wide" }, task.id.slice(0, 12))),
-      cell("", cluster.node.get(task.node)?.name ?? UNKNOWN),
+      cell("strong", h("a", { href: taskLink(task) }, task.name), h("small", { class: "mono wide" }, task.id.slice(0, 12))),
+      cell("", nodeName(cluster.node.get(task.node))),
       cell("", status(state)),
-      cell("muted nowrap wide", ago(task.sinceMs)),
+      cell("muted nowrap wide", ago(taskSinceMs(task, cluster))),
+      cell("number wide", task.restarts),
       cell("mono wide", image(task.image), !task.current && !task.finished && h("small", null, "previous version")),
       cell("number wide", percent(load?.cpu)),
       cell("number wide", bytes(load?.memoryBytes)),
     ),
-    why && h("tr", { key: `why ${task.id}`, class: `why ${state.tone}` }, h("td", { colSpan: HEADINGS.length }, h("p", null, why))),
+    task.error && h("tr", { key: `why ${task.id}`, class: `why ${state.tone}` }, h("td", { colSpan: HEADINGS.length }, explanation(task))),
   ];
 }
 
-/** @param {ViewProps & { service: Service }} props */
+/**
+ * Without a title, earlier tasks are hidden until they are asked for: all with `onlyUnfinished`, or else those that do not matter now.
+ * @param {ViewProps & { tasks: Task[], title?: string, onlyUnfinished?: boolean }} props
+ */
 export function Tasks(props) {
-  const { cluster, service, query } = props;
-  const [withHistory, setWithHistory] = useState(false);
-  const all = cluster.tasksOfService.get(service.id) ?? [];
-  const tasks = withHistory ? all : [...groupBy(all, (task) => task.name).values()].flatMap(relevant);
+  const { cluster, tasks: all, title, onlyUnfinished, query } = props;
+  const [withHistory, setWithHistory] = useState(Boolean(title));
+  const tasks = withHistory
+    ? all
+    : onlyUnfinished
+      ? all.filter((task) => !task.finished)
+      : [...groupBy(all, (task) => task.name).values()].flatMap(relevant);
   const isFound = (/** @type {Task} */ task) =>
     matches(query, [task.name, task.id, cluster.node.get(task.node)?.name ?? "", taskState(task, cluster).word, task.error]);
   const found = query ? tasks.filter(isFound) : tasks;
@@ -58,8 +67,8 @@ export function Tasks(props) {
     more,
   );
   return section(
-    "Tasks",
-    checkbox("Earlier tasks", withHistory, setWithHistory),
+    title ?? "Tasks",
+    !title && checkbox("Earlier tasks", withHistory, setWithHistory),
     found.length > 0 ? list : empty(query ? "No task matches the search." : "No tasks."),
   );
 }

@@ -2,30 +2,19 @@
 
 import { useStream } from "../api.js";
 import { badge, empty, Problems } from "../components.js";
-import { ago, bytes, count, image, pairs, percent, sentence } from "../format.js";
-import { groupBy, hue, isRolling, replicas, serviceState, taskState } from "../model.js";
+import { ago, bytes, count, percent, reported, sentence } from "../format.js";
+import { groupBy, hue, replicas } from "../model.js";
+import { isRolling, serviceState, taskState } from "../states.js";
 import { useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { append, Logs } from "./logs.js";
 import { Plot } from "./plot.js";
+import { Policy } from "./policy.js";
+import { settings } from "./settings.js";
 import { Tasks } from "./tasks.js";
 
 /** More replicas than this are drawn as shares of a bar. */
 const SQUARES = 120;
-
-/** @param {Service} service */
-function facts(service) {
-  /** @type {[string, string[]][]} */
-  const rows = [
-    ["Image", [image(service.image)]],
-    ["Ports", [service.ports]],
-    ["Networks", service.networks],
-    ["Constraints", service.constraints],
-    ["Labels", pairs(service.labels).filter((label) => !label.startsWith("com.docker.stack."))],
-  ];
-  const row = (/** @type {[string, string[]]} */ [name, values]) => h("div", null, h("dt", null, name), h("dd", null, values.join(", ")));
-  return h("dl", { class: "service-facts" }, rows.filter(([, values]) => values.some(Boolean)).map(row));
-}
 
 /** One mark for each unfinished task, so that an update can be watched as it rolls. @param {Service} service @param {Index} cluster */
 function rollout(service, cluster) {
@@ -47,12 +36,14 @@ function rollout(service, cluster) {
   return h(
     "div",
     { class: "card rollout" },
-    h("header", null, h("h2", null, "Replicas"), h("strong", null, replicas(service)), h("div", { class: "legend" }, legend)),
+    h("header", null, h("h2", null, "Replicas"), h("strong", null, replicas(service, cluster)), h("div", { class: "legend" }, legend)),
     h("div", { class: "squares", "aria-hidden": true }, squares),
     h(
       "p",
       { class: "muted" },
-      update ? `${sentence(update.message || update.state)}${progress ? `: ${progress}` : ""}` : `Last changed ${ago(service.updatedMs)}`,
+      update
+        ? `${sentence(reported(update.message || update.state))}${progress ? `: ${progress}` : ""}`
+        : `Last changed ${ago(service.updatedMs)}`,
     ),
   );
 }
@@ -62,13 +53,26 @@ function Details(props) {
   const { service, cluster, problems, query } = props;
   const [points, setPoints] = useState(/** @type {Point[]} */ ([]));
   const [lines, setLines] = useState(/** @type {import("./logs.js").NumberedLine[]} */ ([]));
+  const [policy, setPolicy] = useState(/** @type {ServicePolicy | null} */ (null));
   const [only, setOnly] = useState("");
   useStream(`/api/services/${service.id}${only && `/${only}`}`, {
     state: (state) => state === "open" && setLines([]),
     history: setPoints,
+    policy: setPolicy,
     logs: (batch) => setLines((known) => append(known, batch)),
   });
-  const state = serviceState(service, problems);
+  const state = serviceState(service, props);
+  // The error and the logs of a failing service matter more than its plots.
+  const isFailing = state.tone === "bad";
+  const plots =
+    points.some((point) => point.memoryBytes !== null) &&
+    h(
+      "div",
+      { class: "plots" },
+      h(Plot, { title: "CPU", note: "all tasks; 100% is one processor", points, field: "cpu", format: percent }),
+      h(Plot, { title: "Memory", note: "all tasks", points, field: "memoryBytes", format: bytes }),
+    );
+  const tasks = cluster.tasksOfService.get(service.id) ?? [];
   const own = problems.filter((problem) => problem.service === service.name);
   return h(
     Fragment,
@@ -79,18 +83,15 @@ function Details(props) {
       h("h1", { class: "service-name", style: hue(service.id) }, service.name),
       badge(state.tone, state.word),
       badge("plain", service.mode.replace("-", " ")),
-      facts(service),
+      settings(service, cluster),
     ),
     own.length > 0 && h(Problems, { problems: own }),
     rollout(service, cluster),
-    h(
-      "div",
-      { class: "plots" },
-      h(Plot, { title: "CPU", note: "all tasks; 100% is one processor", points, field: "cpu", format: percent }),
-      h(Plot, { title: "Memory", note: "all tasks", points, field: "memoryBytes", format: bytes }),
-    ),
-    h(Tasks, props),
-    h(Logs, { lines, query, only, setOnly, tasks: cluster.tasksOfService.get(service.id) ?? [] }),
+    !isFailing && plots,
+    h(Tasks, { ...props, tasks }),
+    policy && h(Policy, { policy, name: service.name, query }),
+    h(Logs, { lines, query, only, setOnly, cluster, tasks }),
+    isFailing && plots,
   );
 }
 

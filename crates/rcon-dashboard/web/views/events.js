@@ -1,10 +1,20 @@
 // Events, newest first.
 
-import { badge, cell, empty, prose, section, select, status, table, usePaged } from "../components.js";
-import { clock, pairs } from "../format.js";
+import { badge, cell, empty, section, select, status, table, usePaged } from "../components.js";
+import { clock, pairs, reported } from "../format.js";
 import { matches } from "../model.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
+
+/** Docker's names of attributes that run words together. */
+const ATTRIBUTE_NAMES = new Map([
+  ["desiredrole", "role"],
+  ["updatestate", "update"],
+  ["exitCode", "exit code"],
+]);
+
+/** @param {string} key */
+const attributeName = (key) => ATTRIBUTE_NAMES.get(key) ?? key;
 
 /** @param {ClusterEvent} event @returns {Tone} */
 function tone({ action, attributes }) {
@@ -23,9 +33,9 @@ function details({ attributes }) {
       return h(
         "span",
         { class: "attribute" },
-        h("span", null, key.replace(/\.new$/, "")),
+        h("span", null, attributeName(key.replace(/\.new$/, ""))),
         " ",
-        old ? `${old} → ${value}` : key === "error" ? prose(value) : value,
+        old ? `${old} → ${value}` : key === "error" ? reported(value) : value,
       );
     });
 }

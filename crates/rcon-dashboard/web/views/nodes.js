@@ -1,8 +1,9 @@
 // The nodes with their load and tasks: as cards, or as tiles where there are many.
 
-import { badge, bar, empty, section, select } from "../components.js";
-import { ago, bytes, count, pairs, percent, sentence } from "../format.js";
-import { byName, groupBy, hue, matches, serviceLink, taskState } from "../model.js";
+import { badge, bar, empty, nodeName, section, select } from "../components.js";
+import { ago, bytes, count, pairs, percent, reported, sentence } from "../format.js";
+import { byName, groupBy, hue, matches, nodeLink, serviceLink } from "../model.js";
+import { containerState, nodeState, taskState, worstFirst } from "../states.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 
@@ -13,13 +14,11 @@ const CHIPS = 16;
 
 /** @param {ClusterNode} node */
 const role = (node) => (node.rank === "worker" ? "worker" : "manager");
-/** @param {ClusterNode} node */
-const condition = (node) => (node.down ? "down" : node.availability === "active" ? "ready" : node.availability);
 
-/** @param {string} grouping `role`, `status`, `version`, `label:KEY` or nothing. @param {ClusterNode} node */
-function groupOf(grouping, node) {
+/** @param {string} grouping `role`, `status`, `version`, `label:KEY` or nothing. @param {ClusterNode} node @param {Index} cluster */
+function groupOf(grouping, node, cluster) {
   if (grouping === "role") return `${sentence(role(node))}s`;
-  if (grouping === "status") return sentence(condition(node));
+  if (grouping === "status") return sentence(nodeState(node, cluster).word);
   if (grouping === "version") return `rcond ${node.version}`;
   const key = grouping.slice("label:".length);
   return grouping && (Object.hasOwn(node.labels, key) ? `${key}=${node.labels[key]}` : `Without ${key}`);
@@ -61,33 +60,38 @@ function chips(tasks, cluster) {
   );
 }
 
-/** @param {ClusterNode} node @param {Cluster} cluster */
-function badges(node, cluster) {
+/** @param {ClusterNode} node @param {Index} cluster @param {boolean} [withReady] Whether being ready gets a badge too. */
+export function badges(node, cluster, withReady) {
+  const state = nodeState(node, cluster);
   // Without a quorum nobody leads, whatever the manager remembers.
-  const word = cluster.error || node.down || node.rank === "reachable" ? role(node) : node.rank;
+  const word = cluster.outdated || node.down || node.rank === "reachable" ? role(node) : node.rank;
   return [
     badge(word === "leader" ? "good" : word === "unreachable" ? "warn" : "plain", word),
-    condition(node) !== "ready" && badge(node.down ? "bad" : "warn", condition(node)),
+    (withReady || state.word !== "ready") && badge(state.tone, state.word),
   ];
 }
 
-/** @param {ClusterNode} node @param {ViewProps} props @param {number} standalone Its containers that belong to no service. */
-function card(node, { cluster, usage }, standalone) {
+/** @param {ClusterNode} node @param {ViewProps} props */
+function card(node, { cluster, usage, problems }) {
+  const standalone = usage.standalone[node.id]?.containers.map((container) => containerState(container, problems)) ?? [];
+  const counts = [...groupBy(standalone.sort(worstFirst), ({ word }) => word.replace(/ \(.*/, ""))].map(
+    ([word, group]) => `${group.length} ${word}`,
+  );
   const load = usage.nodes[node.id];
   const tasks = cluster.tasksOfNode.get(node.id) ?? [];
   const meters = [meter("CPU", load?.cpu, count(node.cpus, "CPU")), meter("Memory", load?.memory, bytes(node.memoryBytes))];
   const silence = node.down
     ? `No heartbeat${node.sinceMs ? `; went down ${ago(node.sinceMs)}` : ""}`
-    : load?.error && `No load data: ${load.error}`;
+    : load?.error && `No load data: ${reported(load.error)}`;
   const facts = [node.address.replace(/:2377$/, ""), count(node.cpus, "CPU"), bytes(node.memoryBytes), ...pairs(node.labels)].join(" · ");
   return h(
     "li",
     { key: node.id, class: `card node ${node.down ? "down" : ""}`, "data-node": node.name },
-    h("header", null, h("h3", { title: node.name }, node.name), badges(node, cluster)),
+    h("header", null, h("h3", { title: node.name }, nodeName(node)), badges(node, cluster)),
     h("p", { class: "facts", title: facts }, facts),
     h("div", { class: "load" }, silence ? h("p", { title: silence }, silence) : meters),
     tasks.length > 0 ? chips(tasks, cluster) : h("p", { class: "chips muted" }, "No tasks"),
-    standalone > 0 && h("p", { class: "facts" }, `and ${count(standalone, "standalone container")}`),
+    counts.length > 0 && !node.down && h("a", { class: "facts", href: nodeLink(node) }, `Standalone containers: ${counts.join(", ")}`),
   );
 }
 
@@ -97,14 +101,15 @@ function tile(node, { cluster, usage }, isOpen, toggle) {
   const tasks = cluster.tasksOfNode.get(node.id) ?? [];
   const services = [...groupBy(tasks, (task) => task.service)].slice(0, CHIPS);
   const shares = services.map(([key, group]) => h("span", { key, style: { ...hue(key), flexGrow: group.length } }));
-  const note = condition(node) === "ready" ? count(tasks.length, "task") : condition(node);
+  const { word } = nodeState(node, cluster);
+  const note = word === "ready" ? count(tasks.length, "task") : word;
   return h(
     "li",
     { key: `tile ${node.id}` },
     h(
       "button",
       { class: `card tile ${node.down ? "down" : ""}`, onClick: toggle, "aria-expanded": isOpen },
-      h("strong", { title: node.name }, node.name, " ", node.rank === "leader" && !cluster.error && badge("good", "leader")),
+      h("strong", { title: node.name }, node.name, " ", node.rank === "leader" && !cluster.outdated && badge("good", "leader")),
       h("span", { class: "facts" }, note, load?.cpu != null && ` · ${percent(load.cpu)} CPU`),
       h("span", { class: "shares" }, shares),
     ),
@@ -113,23 +118,18 @@ function tile(node, { cluster, usage }, isOpen, toggle) {
 
 /** @param {ViewProps} props */
 export function Nodes(props) {
-  const { cluster, usage, query } = props;
+  const { cluster, query } = props;
   const [grouping, setGrouping] = useState(cluster.nodes.length > CARDS ? "role" : "");
   const [opened, setOpened] = useState("");
   const isFound = (/** @type {ClusterNode} */ node) => {
     const tasks = (cluster.tasksOfNode.get(node.id) ?? []).map((task) => task.name);
-    return matches(query, [node.name, node.address, node.rank, role(node), condition(node), ...pairs(node.labels), ...tasks]);
+    return matches(query, [node.name, node.address, node.rank, role(node), nodeState(node, cluster).word, ...pairs(node.labels), ...tasks]);
   };
   const nodes = query ? cluster.nodes.filter(isFound) : cluster.nodes;
-  const ofTasks = new Set(cluster.tasks.map((task) => task.container));
-  const standalone = groupBy(
-    Object.keys(usage.containers).filter((id) => !ofTasks.has(id)),
-    (id) => usage.containers[id]?.node ?? "",
-  );
 
-  const groups = [...groupBy(nodes, (node) => groupOf(grouping, node))].sort(([a], [b]) => byName(a, b));
+  const groups = [...groupBy(nodes, (node) => groupOf(grouping, node, cluster))].sort(([a], [b]) => byName(a, b));
   const lists = groups.map(([key, members]) => {
-    const asCard = (/** @type {ClusterNode} */ node) => card(node, props, standalone.get(node.id)?.length ?? 0);
+    const asCard = (/** @type {ClusterNode} */ node) => card(node, props);
     const asTile = (/** @type {ClusterNode} */ node) => [
       tile(node, props, node.id === opened, () => setOpened(node.id === opened ? "" : node.id)),
       node.id === opened && asCard(node),

@@ -68,5 +68,5 @@ export function banner(state, cluster) {
   if (cluster.status === "disconnected") {
     return show(`Connection to ${cluster.host.name} lost.`, `This is the last known state. Retrying: ${cluster.error?.text}`);
   }
-  return cluster.error && show("No quorum.", "Nodes, services and tasks are shown as they were last known.");
+  return cluster.error && show("No quorum.", "The state of nodes, services and tasks is unknown. The lists are the last known ones.");
 }

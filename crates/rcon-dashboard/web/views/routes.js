@@ -1,8 +1,9 @@
 // The routes of all services, and their certificates.
 
 import { cell, empty, prose, section, status, table, usePaged } from "../components.js";
-import { count, duration, sentence, UNKNOWN } from "../format.js";
+import { count, relative, reported, sentence, UNKNOWN } from "../format.js";
 import { matches } from "../model.js";
+import { certificateState, routeState, worstFirst } from "../states.js";
 import { Fragment, h } from "../vendor/preact.js";
 
 const ROUTE_HEADINGS = ["Route", "Status", "Service|wide", "Port|number wide", "Tasks|number wide", "Certificate expires|wide"];
@@ -11,35 +12,21 @@ const CERTIFICATE_HEADINGS = ["Certificate", "Status", "Source|wide", "Hosts|wid
 /** @param {number} timeMs 0 without a certificate. */
 function expiry(timeMs) {
   if (!timeMs) return UNKNOWN;
-  const left = timeMs - Date.now();
-  return h("time", { title: new Date(timeMs).toISOString() }, left > 0 ? `in ${duration(left)}` : `${duration(-left)} ago`);
-}
-
-/** @param {Route} route @returns {{ word: string, tone: Tone }} */
-function routeState({ tls, tasks, expiresMs, problem }) {
-  const works = tasks > 0 && (!tls || expiresMs > Date.now());
-  if (problem) return works ? { word: "degraded", tone: "warn" } : { word: "failing", tone: "bad" };
-  return works ? { word: "serving", tone: "good" } : { word: "pending", tone: "info" };
-}
-
-/** @param {Certificate} certificate @returns {{ word: string, tone: Tone }} */
-function certificateState({ state, problem }) {
-  if (state === "valid") return { word: state, tone: problem ? "warn" : "good" };
-  return { word: state, tone: state === "pending" ? "info" : problem ? "bad" : "plain" };
+  return h("time", { title: new Date(timeMs).toISOString() }, relative(timeMs));
 }
 
 /** @param {{ problem: string, hint: string }} found */
 function explanation({ problem, hint }) {
-  return problem && h("p", { class: "explanation" }, prose(`${sentence(problem)}. ${sentence(hint)}.`));
+  return problem && h("p", { class: "explanation" }, `${sentence(reported(problem))}. `, hint && prose(`${sentence(hint)}.`));
 }
 
-/** @param {Route} route */
-function routeRow(route) {
+/** @param {Route} route @param {Index} cluster */
+function routeRow(route, cluster) {
   return h(
     "tr",
     { key: route.location },
     cell("name", h("span", { class: "mono" }, `${route.tls ? "https" : "http"}://${route.location}`), explanation(route)),
-    cell("", status(routeState(route))),
+    cell("", status(routeState(route, cluster))),
     cell("wide", h("a", { href: `#/services/${route.service}` }, route.service)),
     cell("number wide", route.port),
     cell("number wide", route.tasks),
@@ -47,13 +34,13 @@ function routeRow(route) {
   );
 }
 
-/** @param {Certificate} certificate */
-function certificateRow(certificate) {
+/** @param {Certificate} certificate @param {Index} cluster */
+function certificateRow(certificate, cluster) {
   return h(
     "tr",
     { key: certificate.name },
     cell("name", h("span", { class: "mono" }, certificate.name), !certificate.routed && explanation(certificate)),
-    cell("", status(certificateState(certificate))),
+    cell("", status(certificateState(certificate, cluster))),
     cell("wide", certificate.source === "acme" ? "ACME" : "uploaded"),
     cell("name mono wide", certificate.hosts.join(", ") || UNKNOWN),
     cell("name wide", certificate.issuer || UNKNOWN),
@@ -63,8 +50,12 @@ function certificateRow(certificate) {
 
 /** @param {ViewProps} props */
 export function Routes({ cluster, query }) {
-  const routes = cluster.routes.filter((route) => matches(query, [route.location, route.service, routeState(route).word]));
-  const certificates = cluster.certificates.filter(({ name, state, hosts }) => matches(query, [name, state, ...hosts]));
+  const routes = cluster.routes
+    .filter((route) => matches(query, [route.location, route.service, routeState(route, cluster).word]))
+    .sort((a, b) => worstFirst(routeState(a, cluster), routeState(b, cluster)));
+  const certificates = cluster.certificates
+    .filter(({ name, state, hosts }) => matches(query, [name, state, ...hosts]))
+    .sort((a, b) => worstFirst(certificateState(a, cluster), certificateState(b, cluster)));
   const [shownRoutes, moreRoutes] = usePaged(routes, 100);
   const [shownCertificates, moreCertificates] = usePaged(certificates, 100);
   const none =
@@ -77,13 +68,23 @@ export function Routes({ cluster, query }) {
     section(
       "Routes",
       h("span", { class: "muted" }, count(routes.length, "route")),
-      routes.length > 0 ? table(ROUTE_HEADINGS, shownRoutes.map(routeRow), moreRoutes) : empty(none),
+      routes.length > 0
+        ? table(
+            ROUTE_HEADINGS,
+            shownRoutes.map((route) => routeRow(route, cluster)),
+            moreRoutes,
+          )
+        : empty(none),
     ),
     certificates.length > 0 &&
       section(
         "Certificates",
         h("span", { class: "muted" }, count(certificates.length, "certificate")),
-        table(CERTIFICATE_HEADINGS, shownCertificates.map(certificateRow), moreCertificates),
+        table(
+          CERTIFICATE_HEADINGS,
+          shownCertificates.map((certificate) => certificateRow(certificate, cluster)),
+          moreCertificates,
+        ),
       ),
   );
 }

@@ -2,7 +2,9 @@
 
 import { bar, cell, empty, section, status, table, usePaged } from "../components.js";
 import { bytes, count, image, pairs, percent } from "../format.js";
-import { byName, groupBy, hue, matches, replicas, serviceLink, serviceState, sum } from "../model.js";
+import { byName, groupBy, hue, matches, replicas, serviceLink, sum } from "../model.js";
+import { nextRun } from "../service/settings.js";
+import { serviceState, worstFirst } from "../states.js";
 import { h } from "../vendor/preact.js";
 
 const HEADINGS = ["Service", "Status", "Replicas", "Image|wide", "Ports|wide", "CPU|number wide", "Memory|number wide"];
@@ -11,22 +13,24 @@ const HEADINGS = ["Service", "Status", "Replicas", "Image|wide", "Ports|wide", "
 const stackOf = (service) => service.labels["com.docker.stack.namespace"] ?? "";
 
 /** @param {Service} service @param {ViewProps} props */
-function row(service, { cluster, usage, problems }) {
-  const state = serviceState(service, problems);
+function row(service, props) {
+  const { cluster, usage } = props;
+  const state = serviceState(service, props);
   const loads = (cluster.tasksOfService.get(service.id) ?? []).map((task) => usage.containers[task.container]);
+  const next = nextRun(service, cluster);
   const share = service.job ? service.completed / service.completions : service.running / service.desired;
   return h(
     "tr",
     { key: service.id },
     cell("", h("a", { class: "service-name", style: hue(service.id), href: serviceLink(service) }, service.name)),
-    cell("", status(state)),
+    cell("", status(state), next && h("small", { class: "wide", title: `${service.schedule?.expression} (UTC)` }, `next run ${next}`)),
     cell(
       "",
       h(
         "span",
         { class: "replicas" },
-        bar(share || 0, state.tone),
-        replicas(service),
+        bar((!cluster.outdated && share) || 0, state.tone),
+        replicas(service, cluster),
         service.mode === "global" && h("small", null, "global"),
       ),
     ),
@@ -39,19 +43,21 @@ function row(service, { cluster, usage, problems }) {
 
 /** @param {ViewProps} props */
 export function Services(props) {
-  const { cluster, problems, query } = props;
+  const { cluster, query } = props;
   const found = cluster.services.filter((service) =>
     matches(query, [
       service.name,
       image(service.image),
       service.mode,
       service.ports,
-      serviceState(service, problems).word,
+      serviceState(service, props).word,
       ...pairs(service.labels),
     ]),
   );
   const [shown, more] = usePaged(
-    found.sort((a, b) => byName(stackOf(a), stackOf(b)) || byName(a.name, b.name)),
+    found.sort(
+      (a, b) => byName(stackOf(a), stackOf(b)) || worstFirst(serviceState(a, props), serviceState(b, props)) || byName(a.name, b.name),
+    ),
     100,
   );
   const stacks = groupBy(shown, stackOf);

@@ -6,6 +6,7 @@ use axum::{
 };
 use rcon_compat::{
     image::api::AuthConfig,
+    policy,
     swarm::{Converted, ServiceSpec, service_document},
     text::id_text,
 };
@@ -87,8 +88,9 @@ pub async fn update(
         }
         Some("previous") => {
             require_version(based_on, service.spec_version)?;
-            api.cluster.services_client()?.rollback(v1::ServiceReference { service: id }).await.map_err(refused)?;
-            return Ok(json(&json!({"Warnings": null})));
+            let view = api.cluster.services_client()?.rollback(v1::ServiceReference { service: id }).await.map_err(refused)?.into_inner();
+            let warnings = Box::pin(await_policy(&api, &current, &view)).await;
+            return Ok(json(&json!({"Warnings": (!warnings.is_empty()).then_some(warnings)})));
         }
         Some(other) => return Err(ApiError::bad_request(format!("unrecognized rollback option {other}"))),
     }
@@ -100,6 +102,7 @@ pub async fn update(
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "service mode change is not allowed"));
     }
     require_version(based_on, service.spec_version)?;
+    warnings.extend(policy::dropped_lists(&current, &spec));
     let request = v1::UpdateServiceRequest {
         service: id,
         spec_version: based_on,
@@ -108,8 +111,26 @@ pub async fn update(
         spec: Some(spec),
         ..Default::default()
     };
-    warnings.extend(api.cluster.services_client()?.update(request).await.map_err(refused)?.into_inner().warnings);
+    let view = api.cluster.services_client()?.update(request).await.map_err(refused)?.into_inner();
+    warnings.extend(Box::pin(await_policy(&api, &current, &view)).await);
+    warnings.extend(view.warnings);
     Ok(json(&json!({"Warnings": (!warnings.is_empty()).then_some(warnings)})))
+}
+
+/// Waits for the nodes if the allow lists have changed. The change is stored by now, so what goes wrong is a warning.
+async fn await_policy(api: &Api, before: &v1::ServiceSpec, after: &v1::ServiceView) -> Vec<String> {
+    let Some(spec) = after.service.as_ref().and_then(|service| service.spec.as_ref()).filter(|spec| spec.policy != before.policy) else {
+        return Vec::new();
+    };
+    let request = v1::AwaitPolicyRequest { services: vec![spec.name.clone()] };
+    let nodes = match api.cluster.services_client().ok() {
+        Some(mut client) => client.await_policy(request).await.ok().map(|response| response.into_inner()),
+        None => None,
+    };
+    let Some(nodes) = nodes else { return vec!["could not check that the nodes enforce the allow lists".to_owned()] };
+    let pending =
+        policy::pending_causes(&nodes).into_iter().map(|cause| format!("the allow lists are not enforced everywhere yet: {cause}"));
+    pending.chain(policy::down_warning(&nodes)).collect()
 }
 
 pub async fn remove(State(api): State<Api>, Path(id): Path<String>) -> ApiResult<StatusCode> {

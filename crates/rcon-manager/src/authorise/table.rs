@@ -121,6 +121,8 @@ pub const REBALANCE_SERVICE: Rule = rule("Services", "Rebalance", ADMINISTRATORS
 pub const REMOVE_SERVICE: Rule = rule("Services", "Remove", ADMINISTRATORS);
 /// Shows one service.
 pub const INSPECT_SERVICE: Rule = rule("Services", "Inspect", ADMINISTRATORS);
+/// Waits until nodes enforce the allow lists of services.
+pub const AWAIT_POLICY: Rule = rule("Services", "AwaitPolicy", ADMINISTRATORS);
 /// Predicts which paths between nodes services lack.
 pub const PREDICT_PATHS: Rule = rule("Services", "PredictPaths", ADMINISTRATORS);
 /// Lists services in batches.
@@ -232,6 +234,7 @@ pub const TABLE: &[Rule] = &[
     REBALANCE_SERVICE,
     REMOVE_SERVICE,
     INSPECT_SERVICE,
+    AWAIT_POLICY,
     PREDICT_PATHS,
     LIST_SERVICES,
     LIST_TASKS,

@@ -40,6 +40,7 @@ const EXPECTED: &str = "
     Services.Rebalance              x x - - - - - - - -
     Services.Remove                 x x - - - - - - - -
     Services.Inspect                x x - - - - - - - -
+    Services.AwaitPolicy            x x - - - - - - - -
     Services.PredictPaths           x x - - - - - - - -
     Services.List                   x x - - - - - - - -
     Services.ListTasks              x x - - - - - - - -

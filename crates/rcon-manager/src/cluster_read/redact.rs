@@ -87,6 +87,7 @@ fn service_spec(spec: &mut v1::ServiceSpec) {
         reschedule_after_ms: _,
         depends_on: _,
         routes: _,
+        policy: _,
     } = spec;
     docker_spec.clear();
     task.iter_mut().for_each(task_spec);
@@ -170,6 +171,7 @@ fn template(template: &mut v1::Template) {
         network_ids: _,
         mode: _,
         routes: _,
+        policy: _,
     } = template;
     task.iter_mut().for_each(task_spec);
 }
@@ -216,6 +218,7 @@ fn container(container: &mut v1::CreateContainerRequest) {
         exposed_ports: _,
         names: _,
         domainname: _,
+        policy: _,
     } = container;
     command.clear();
     env.clear();
@@ -326,6 +329,7 @@ fn network_spec(spec: &mut v1::NetworkSpec) {
         dns_options: _,
         ipam_driver: _,
     } = spec;
-    options.clear();
+    // Part of the network policy, which a reader sees in full.
+    options.retain(|key, _| key == "policy");
     ipam_options.clear();
 }

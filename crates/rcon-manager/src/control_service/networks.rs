@@ -12,7 +12,7 @@ use rcon_types::{Failure, FailureKind, NetworkId, NodeId, network_options::VXLAN
 use crate::{
     assignments::Underlay,
     feature_level::require_level,
-    network_spec::{normalise, take_unknown_options, warnings},
+    network_spec::{normalise, require_policy_level, take_unknown_options, warnings},
     random::{self, RandomError},
     replica::Change,
     reports::heard_everywhere,
@@ -25,6 +25,7 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let ignored = spec.as_mut().filter(|_| request.ignore_unknown_options).map(take_unknown_options).unwrap_or_default();
     let mut spec = normalise(spec)?;
     ignored.restore(&mut spec.options, &mut spec.ipam_options);
+    require_policy_level(&shared.replica.state(), &spec)?;
     let requested_vni = spec.options.get(VXLAN_ID).cloned();
     if shared.replica.state().feature_level() < NETWORK_OPTIONS_LEVEL {
         spec.options.remove(VXLAN_ID);

@@ -133,6 +133,7 @@ fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId)
     let mut warnings = spec.map(|spec| rcon_planner::volumes::warnings(state, before, spec)).unwrap_or_default();
     warnings.extend(spec.into_iter().flat_map(|spec| super::cluster_ports::warnings(state, spec)));
     warnings.extend(super::routes::warnings(state, id));
+    warnings.extend(super::policy_warnings::after_change(state, before, id));
     Ok(v1::ServiceView { warnings, ..views::of(state, &id.to_string())? })
 }
 

@@ -2,7 +2,9 @@
 
 mod changes;
 pub(crate) mod cluster_ports;
+mod enforcement;
 mod older_clients;
+mod policy_warnings;
 mod preview;
 pub(crate) mod routes;
 mod spec;
@@ -71,6 +73,11 @@ impl Services for ServicesApi {
     async fn inspect(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
         let at = self.gate.admit(&table::INSPECT_SERVICE, &request).await?;
         reply(views::inspect(&at.shared, &request.into_inner().service).await)
+    }
+
+    async fn await_policy(&self, request: Request<v1::AwaitPolicyRequest>) -> Result<Response<v1::AwaitPolicyResponse>, Status> {
+        let at = self.gate.admit(&table::AWAIT_POLICY, &request).await?;
+        reply(enforcement::wait(&at.shared, &request.into_inner().services).await)
     }
 
     async fn predict_paths(&self, request: Request<v1::CheckPathsRequest>) -> Result<Response<v1::PathPrediction>, Status> {

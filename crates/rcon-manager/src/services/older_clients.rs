@@ -3,12 +3,15 @@
 //! An update replaces the specification as a whole, and a client drops unknown fields from the one that it has read.
 
 use rcon_compat::log_driver::LOG_OPTIONS_LEVEL;
-use rcon_proto::{devices::DEVICES_LEVEL, routes::ROUTES_LEVEL, v1};
+use rcon_proto::{devices::DEVICES_LEVEL, policy::POLICY_LEVEL, routes::ROUTES_LEVEL, v1};
 
 /// Fills the fields of levels above `client_level` from `current`, where `asked` leaves them empty.
 pub(super) fn keep_unknown_fields(asked: &mut v1::ServiceSpec, current: &v1::ServiceSpec, client_level: u32) {
     if client_level < ROUTES_LEVEL && asked.routes.is_empty() {
         asked.routes.clone_from(&current.routes);
+    }
+    if client_level < POLICY_LEVEL && asked.policy.is_none() {
+        asked.policy.clone_from(&current.policy);
     }
     let (Some(asked), Some(current)) = (&mut asked.task, &current.task) else { return };
     if client_level < DEVICES_LEVEL {
@@ -56,6 +59,8 @@ mod tests {
     fn with_level_6(value: &str) -> v1::ServiceSpec {
         let mut spec = without_level_6("syslog");
         spec.routes = vec![v1::Route { host: value.to_owned(), ..Default::default() }];
+        let allow_from = Some(v1::AllowList { entries: vec![value.to_owned()] });
+        spec.policy = Some(v1::NetworkPolicy { allow_from, ..Default::default() });
         let request =
             |driver: &str| vec![v1::DeviceRequest { driver: driver.to_owned(), device_ids: vec![value.to_owned()], ..Default::default() }];
         let task = spec.task.as_mut().unwrap();

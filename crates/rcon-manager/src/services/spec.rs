@@ -2,6 +2,7 @@
 //!
 //! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
 
+mod policy;
 mod process;
 mod routes;
 mod secrets;
@@ -49,6 +50,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
         crate::feature_level::require_level(state, HOST_NETWORK_PORTS_LEVEL, "publish ports of tasks on network `host`")?;
     }
     routes::normalise(state, &mut spec)?;
+    policy::normalise(state, &mut spec)?;
     super::cluster_ports::check_service(state, &spec)?;
     process::validate(state, &spec)?;
     rcon_planner::validate(&spec)?;
@@ -152,6 +154,7 @@ fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), 
         ("auto_remove", container.auto_remove),
         ("restart", container.restart.is_some()),
         ("publications", !container.publications.is_empty() || container.publish_all),
+        ("allow lists of its own; they belong to the service", container.policy.is_some()),
         ("volumes_from", !container.volumes_from.is_empty()),
         ("links", container.names.iter().any(|names| !names.links.is_empty())),
         ("namespaces of other containers", container.security.iter().any(|security| shares(&security.pid) || shares(&security.ipc))),

@@ -32,13 +32,20 @@ pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> R
     }
     request.planned_networks.iter().try_for_each(|spec| plan_network(&mut preview, spec))?;
     request.planned_secrets.iter().try_for_each(|secret| plan_secret(&mut preview, secret))?;
-    Ok(v1::ValidateServicesResponse { services: request.specs.into_iter().map(|spec| validate_one(state, &mut preview, spec)).collect() })
+    let mut services: Vec<_> = request.specs.into_iter().map(|spec| validate_one(state, &mut preview, spec)).collect();
+    // Only now: an allow list may name a service that comes later in the request.
+    for validated in &mut services {
+        let id = validated.spec.as_ref().and_then(|spec| preview.state.service_by_name(&spec.name));
+        validated.warnings.extend(id.into_iter().flat_map(|id| super::policy_warnings::of_service(&preview.state, id)));
+    }
+    Ok(v1::ValidateServicesResponse { services })
 }
 
 fn plan_network(preview: &mut Preview, spec: &v1::NetworkSpec) -> Result<(), Failure> {
     if preview.state.network_by_name(&spec.name).is_some() {
         return Ok(());
     }
+    crate::network_spec::require_policy_level(&preview.state, spec)?;
     let network = v1::Network { id: random_id()?, spec: Some(crate::network_spec::normalise(Some(spec.clone()))?), ..Default::default() };
     preview.apply(Op::CreateNetwork(network)).map_err(|failure| failure.during(format!("network `{}` cannot be created", spec.name)))
 }
@@ -136,6 +143,20 @@ mod tests {
         let normal =
             v1::SecretReference { name: "key".into(), target: "key".into(), data_version: 1, mode: Some(0o444), ..Default::default() };
         assert_eq!((task.container.unwrap().networks[0].network.as_str(), task.secrets), ("back", vec![normal]));
+    }
+
+    #[test]
+    fn an_allow_list_may_name_a_later_service_of_the_same_request() {
+        let mut fixture = Fixture::new();
+        let network = fixture.add_network("app", false);
+        let mut db = service_spec("db", &[network], None);
+        let allow_from = Some(v1::AllowList { entries: vec!["web".to_owned()] });
+        db.policy = Some(v1::NetworkPolicy { allow_from, ..Default::default() });
+        let warnings = |specs| {
+            validate(&fixture.state, v1::ValidateServicesRequest { specs, ..Default::default() }).unwrap().services.remove(0).warnings
+        };
+        assert_eq!(warnings(vec![db.clone(), service_spec("web", &[network], None)]), [""; 0]);
+        assert!(warnings(vec![db]).concat().contains("no service matches `web`"));
     }
 
     #[test]

@@ -8,6 +8,8 @@ use std::{net::IpAddr, time::SystemTime};
 use rcon_proto::{
     convert::{self, Malformed},
     limits::DETACH_BATCH,
+    policy::denies_by_default,
+    policy_support::{self, PolicyNeeds},
     v1,
 };
 use rcon_state::{ObjectKey, State, limits::ADDRESSING_LEVEL};
@@ -40,6 +42,7 @@ pub(super) async fn attach(shared: &Shared, node: NodeId, request: v1::AttachReq
         ipv6: request.ipv6.clone(),
         mac: request.mac.clone(),
         without_ipv6: request.without_ipv6,
+        has_allow_from: request.has_allow_from,
         ..v1::Endpoint::default()
     };
     let created = match shared.replica.propose(Change::new(vec![v1::op::Op::CreateEndpoint(endpoint.clone())]), &state).await {
@@ -139,6 +142,11 @@ fn check(network: &v1::Network, node: Option<&v1::Node>, translated: Option<IpAd
         );
         return refuse(message, "upgrade rcond there");
     }
+    let support = description.policy_support.as_ref();
+    if !PolicyNeeds::of(None, denies_by_default(&spec)).are_met_by(support) {
+        let message = format!("network `{}` has the option policy=deny, which node `{}` cannot enforce", spec.name, description.hostname);
+        return refuse(message, &policy_support::remedy(&description.hostname, support));
+    }
     if spec.encrypted && description.wireguard_public_key.len() != 32 {
         let message = format!("network `{}` is encrypted, and node `{}` has no tunnel key", spec.name, description.hostname);
         return refuse(message, "restart rcond there; it generates its key and reports it to the cluster");
@@ -236,6 +244,18 @@ mod tests {
         let after = fixture.state.endpoint(id).unwrap().clone();
         assert_eq!(after, v1::Endpoint { name: "www".into(), aliases: vec!["web".into()], version: after.version, ..before });
         assert_eq!(renamed(&fixture.state, id, "www", &["web".into()]).unwrap(), None);
+    }
+
+    #[test]
+    fn a_network_that_denies_by_default_takes_containers_only_on_nodes_that_enforce_it() {
+        let options = [("policy".to_owned(), "deny".to_owned())].into();
+        let network = v1::Network { spec: Some(v1::NetworkSpec { attachable: true, options, ..Default::default() }), ..Default::default() };
+        let attach = |allow_from: Option<bool>| {
+            let policy_support = allow_from.map(|allow_from| v1::PolicySupport { allow_from, ..Default::default() });
+            let description = Some(v1::NodeDescription { policy_support, ..crate::fixture::description(2) });
+            check(&network, Some(&v1::Node { description, ..Default::default() }), None).is_ok()
+        };
+        assert_eq!([None, Some(false), Some(true)].map(attach), [false, false, true]);
     }
 
     #[test]

@@ -79,6 +79,7 @@ async fn serve(
         dirty: true,
         applied: 0,
         confirmed: 0,
+        templates_revision: 0,
         last_flush: None,
         last_beat: Instant::now(),
         next_tick: Instant::now(),
@@ -128,6 +129,8 @@ struct Session<'a> {
     applied: u64,
     /// The revision up to which it is known to follow the state.
     confirmed: u64,
+    /// The revision of the last delta with templates, which carry the allow lists.
+    templates_revision: u64,
     /// When the last flush would have been, had all been [`FLUSH_INTERVAL`] apart.
     last_flush: Option<Instant>,
     last_beat: Instant,
@@ -190,11 +193,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Notes how far the node follows the state. A withdrawn task waits for that, so then the leader is told at once.
+    /// Notes how far the node follows the state. A withdrawn task and a change of allow lists wait for that, so then the leader is told at once.
     fn confirm(&mut self) {
         let follows = self.outbox.follows(self.applied);
         self.registration.applied(follows);
-        if std::mem::replace(&mut self.confirmed, follows) < follows && self.shared.replica.state().withdrawn_tasks().next().is_some() {
+        let before = std::mem::replace(&mut self.confirmed, follows);
+        if before < follows && (before < self.templates_revision || self.shared.replica.state().withdrawn_tasks().next().is_some()) {
             self.shared.sessions.report_soon();
         }
     }
@@ -215,7 +219,11 @@ impl Session<'_> {
         self.dirty = false;
         self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
         if state.node(self.node).is_some() {
-            self.pieces = self.outbox.next(state, changed.as_ref()).map(pieces::cut).unwrap_or_default();
+            let next = self.outbox.next(state, changed.as_ref());
+            if matches!(&next, Some(v1::SessionDown { down: Some(Down::Delta(delta)) }) if !delta.templates.is_empty()) {
+                self.templates_revision = self.outbox.complete();
+            }
+            self.pieces = next.map(pieces::cut).unwrap_or_default();
             if let Some(first) = self.pieces.pop_front() {
                 permit.send(Ok(first));
             }

@@ -13,6 +13,6 @@ const KERNEL_DEFAULT_SECONDS: &str = "60";
 const SECONDS: &str = "3600";
 
 /// Raises the timeout in the calling thread's namespace, unless somebody has chosen another one there.
-pub(super) fn keep() -> io::Result<()> {
+pub(crate) fn keep() -> io::Result<()> {
     if sysctl::read(SETTING).as_deref() == Some(KERNEL_DEFAULT_SECONDS) { sysctl::write(SETTING, SECONDS) } else { Ok(()) }
 }

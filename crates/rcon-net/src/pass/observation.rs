@@ -121,6 +121,7 @@ impl Network {
         match namespace {
             Namespace::Host => state.tables = hands.firewall.observe(namespace, &mut hands.host, target)?,
             Namespace::Overlay => {
+                state.policy = hands.observe_policy().map_err(|source| NetError::Observe { what: "the network policy", source })?;
                 if let Some(handle) = &mut hands.overlay {
                     state.tables = hands.firewall.observe(namespace, handle, target)?;
                 }

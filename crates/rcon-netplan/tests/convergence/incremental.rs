@@ -39,6 +39,7 @@ fn blend(from: &HostNetwork, to: &HostNetwork, aspects: u32) -> HostNetwork {
             copy_entry(&mut next.ports, &to.ports, container);
         }
     }
+    next.policies = pick().policies.clone();
     next
 }
 

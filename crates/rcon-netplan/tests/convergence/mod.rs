@@ -4,6 +4,7 @@
 mod damage;
 mod incremental;
 mod model;
+mod policy;
 mod worlds;
 
 use proptest::prelude::*;
@@ -28,6 +29,7 @@ fn converge(kernel: &mut Model, world: &World) -> Result<(), TestCaseError> {
     kernel.start_containers(&desired.containers());
     let steps = plan(&wanted, &kernel.state);
     for step in &steps {
+        prop_assert!(policy::is_safe(step, &kernel.state, &wanted.state), "`{step}` comes too early:\n{}", text(&steps));
         kernel.carry_out(step).map_err(|why| TestCaseError::fail(format!("`{step}` cannot be carried out: {why}\n{}", text(&steps))))?;
     }
     let left = plan(&wanted, &kernel.state);

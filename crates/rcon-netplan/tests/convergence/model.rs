@@ -12,6 +12,7 @@ use rcon_netplan::{
     firewall,
     kernel::{Link, LinkKind, NamespaceState, Port, Route, Table},
     names::OVERLAY_LINK,
+    policy::PolicyTables,
 };
 use rcon_types::{ContainerId, MacAddr};
 
@@ -61,6 +62,9 @@ impl Model {
             Action::AddEgressPolicy(policy) => drop(self.namespace(namespace)?.egress.insert(policy.clone())),
             Action::DeleteEgressPolicy(policy) => drop(self.namespace(namespace)?.egress.remove(policy)),
             Action::Balance(balancer) => self.namespace(namespace)?.balancer = balancer.clone(),
+            Action::FilterBridge { name, on } => self.link(namespace, name)?.filtered = *on,
+            Action::RevokeClients { .. } => self.namespace(namespace)?.policy = PolicyTables::Unknown,
+            Action::EnforcePolicy { tables, .. } => self.namespace(namespace)?.policy = tables.clone(),
             Action::SetPort { name, port } => self.set_port(namespace, name, port)?,
             action => self.change_link(namespace, action)?,
         }
@@ -341,6 +345,7 @@ fn leaked(name: &str) -> &'static str {
         "managers_v4",
         "managers_v6",
         "route_ports",
+        "filtered",
     ];
     ours.into_iter().chain(bridge_rules::SETS).find(|known| *known == name).expect("a set that the model knows")
 }

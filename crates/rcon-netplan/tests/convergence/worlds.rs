@@ -35,6 +35,8 @@ pub struct World {
     vip: Option<u8>,
     /// The peers in the routing mesh, one bit each, and whether it carries IPv6.
     mesh: Option<(u8, bool)>,
+    /// The containers with `allow_from`, those with `allow_to`, and the networks with `policy=deny`, one bit each.
+    policies: Option<[u8; 3]>,
 }
 
 /// A network of the host alone, which is there without containers, too.
@@ -78,8 +80,9 @@ prop_compose! {
         ports in prop::array::uniform3(0..8_u8),
         vip in prop::option::of(0..1_u8 << CONTAINERS),
         mesh in prop::option::of((0..1_u8 << CONTAINERS, any::<bool>())),
+        policies in prop::option::of(prop::array::uniform3(0..8_u8)),
     ) -> World {
-        World { has_address, has_vtep, kernel_wireguard, networks, bridges, wire, ports, vip, mesh }
+        World { has_address, has_vtep, kernel_wireguard, networks, bridges, wire, ports, vip, mesh, policies }
     }
 }
 
@@ -112,6 +115,7 @@ impl World {
         desired.macvlans.insert(NetworkId::from_bytes([WIRE; 16]), self.wire());
         desired.askers = desired.containers().into_iter().filter(|container| container.to_string().starts_with("00")).collect();
         self.add_services(&mut desired);
+        desired.policies = super::policy::policies(self.policies.unwrap_or_default(), &desired);
         desired
     }
 

@@ -129,9 +129,10 @@ impl SlotPlanner<'_> {
             // A paused node keeps its tasks, so it is the update that has taken this one away.
             let was_stopped = old.running_ms != 0 && task::end(old).is_some_and(|end| !end.by_itself);
             if was_stopped && node.availability() == Availability::Pause {
-                return check_node(template, &v1::Node { availability: Availability::Active.into(), ..node.clone() }).is_err();
+                return check_node(context.state, template, &v1::Node { availability: Availability::Active.into(), ..node.clone() })
+                    .is_err();
             }
-            check_node(template, node).is_err()
+            check_node(context.state, template, node).is_err()
         };
         // One that waits for its predecessor's address has a node to go to.
         let has_no_node = newest.state() == TaskState::Pending && !lacks_address(newest);

@@ -1,6 +1,6 @@
 //! What all decisions about one service read: its specification, the state and the time.
 
-use std::{cell::OnceCell, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use rcon_proto::{
     services::{DEFAULT_RESCHEDULE_AFTER_MS, SAFE_UPDATES_LEVEL, SERVICES_LEVEL},
@@ -10,7 +10,7 @@ use rcon_state::{Slot, State};
 use rcon_types::{ServiceId, TemplateId};
 
 use crate::{
-    constraint, dependencies,
+    constraint,
     spec::{self, Rollout},
     volumes,
 };
@@ -42,23 +42,15 @@ pub(crate) struct Context<'a> {
     pub template: &'a v1::Template,
     pub rollout: Rollout,
     pub clock: Clock,
-    held: OnceCell<bool>,
+    /// Why the current specification waits for its dependencies, if it does.
+    pub waiting_reason: Option<String>,
 }
 
 impl<'a> Context<'a> {
-    pub fn new(state: &'a State, service: &'a v1::Service, clock: Clock) -> Option<Self> {
+    pub fn new(state: &'a State, service: &'a v1::Service, clock: Clock, waiting_reason: Option<String>) -> Option<Self> {
         let id = ServiceId::from_slice(&service.id).ok()?;
         let template = state.template(TemplateId::from_slice(&service.template_id).ok()?)?;
-        Some(Self {
-            state,
-            id,
-            service,
-            spec: service.spec.as_ref()?,
-            template,
-            rollout: Rollout::of(service),
-            clock,
-            held: OnceCell::new(),
-        })
+        Some(Self { state, id, service, spec: service.spec.as_ref()?, template, rollout: Rollout::of(service), clock, waiting_reason })
     }
 
     /// All slots that have tasks or may ask for one. The empty slots of a replicated service are left to scaling.
@@ -97,7 +89,7 @@ impl<'a> Context<'a> {
     /// Whether the current specification waits for its dependencies, so that the slots go on with earlier ones.
     pub fn is_held(&self) -> bool {
         let may_be_held = self.state.feature_level() >= SAFE_UPDATES_LEVEL && !self.spec.mode().is_job();
-        may_be_held && *self.held.get_or_init(|| dependencies::waiting_reason(self.state, self.template).is_some())
+        may_be_held && self.waiting_reason.is_some()
     }
 
     /// When the update has failed if it is still held. `None` if it is not held, or has no deadline.

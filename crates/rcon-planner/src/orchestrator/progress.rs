@@ -3,7 +3,7 @@
 use rcon_proto::v1::{self, FailureAction, ServiceChange, TaskState, UpdateState, op::Op};
 
 use super::{Context, attempt::Attempt, census::Census, task};
-use crate::{Schedule, dependencies, spec::update_state, volumes};
+use crate::{cron::Schedule, scheduler::explain_unplaced, spec::update_state, volumes};
 
 /// The operation that pauses or rolls back an update with too many failed slots.
 pub(super) fn halt(context: &Context<'_>, census: &Census) -> Option<Op> {
@@ -108,7 +108,7 @@ fn next_update_status(context: &Context<'_>, state: UpdateState, verb: &str, det
 /// Names the task that failed last, and quotes its error.
 fn describe_failure(context: &Context<'_>, census: &Census) -> String {
     let deadline_s = context.rollout.deadline_ms.unwrap_or(0).div_ceil(1_000);
-    if let Some(reason) = dependencies::waiting_reason(context.state, context.template).filter(|_| context.is_held()) {
+    if let Some(reason) = context.waiting_reason.as_ref().filter(|_| context.is_held()) {
         return format!("no new task could start within the deadline of {deadline_s} s: {reason}");
     }
     let tasks = census.failed.iter().flat_map(|slot| context.state.tasks_of_slot(context.id, *slot)).map(|(_, task)| task);
@@ -120,7 +120,8 @@ fn describe_failure(context: &Context<'_>, census: &Census) -> String {
     }
     let late = format!("task {name} was not running within the deadline of {deadline_s} s");
     let pending = rcon_types::TaskId::from_slice(&task.id).ok().filter(|_| task.state() == TaskState::Pending);
-    match pending.and_then(|id| crate::pending_reasons(context.state, &[id]).remove(&id)) {
+    let unplaced = |id| explain_unplaced(context.state, &[id]).remove(&id).map(|(_, text)| text);
+    match pending.and_then(|id| context.waiting_reason.clone().or_else(|| unplaced(id))) {
         Some(reason) => format!("{late}: {reason}"),
         None => late,
     }

@@ -49,6 +49,6 @@ impl SlotPlanner<'_> {
         let is_repeated = tries.iter().skip(1).any(|earlier| earlier.node_id == task.node_id);
         !is_repeated
             && task.sequence - before <= MAX_RELOCATIONS
-            && context.state.nodes().any(|(id, node)| is_untried(id) && check_node(context.template, node).is_ok())
+            && context.state.nodes().any(|(id, node)| is_untried(id) && check_node(context.state, context.template, node).is_ok())
     }
 }

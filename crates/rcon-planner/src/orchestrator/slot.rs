@@ -8,7 +8,7 @@ use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 
 use super::{Context, Summary, task};
-use crate::{batch::Batch, constraint, scheduler::takes_tasks, volumes};
+use crate::{batch::Batch, constraint, enforces_policy, scheduler::takes_tasks, volumes};
 
 /// A stored task with its id.
 pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);
@@ -177,10 +177,14 @@ impl<'a> SlotPlanner<'a> {
             return true;
         }
         let Some(node) = context.node_of(task) else { return false };
+        let template = context.state.template_of(task);
+        // The pending task of a global service stays, to say why the node has none.
+        if task.assigned_ms != 0 && template.is_some_and(|template| !enforces_policy(context.state, template, node)) {
+            return true;
+        }
         if context.spec.mode().is_global() {
             return !context.belongs_on(node);
         }
-        let template = context.state.template_of(task);
         // A node that satisfies only the task's own constraints loses it to the rolling update instead.
         let is_excluded = !constraint::satisfied(context.spec.task.as_ref(), node)
             && !constraint::satisfied(template.and_then(|template| template.task.as_ref()), node);

@@ -16,31 +16,17 @@ use super::{
 };
 use crate::volumes::{Advice, Needs, Resolver};
 
-/// Why each of these tasks has no node, such as `no suitable node (insufficient resources on 3 nodes)`, followed by what to do about it.
-///
-/// Tasks that are not pending are left out, and so are those that the leader is about to place.
-#[must_use]
-pub fn pending_reasons(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, String> {
-    explain_pending(state, tasks).into_iter().map(|(id, (_, text))| (id, text)).collect()
-}
-
-/// The texts of [`pending_reasons`], each with its kind.
-#[must_use]
-pub fn explain_pending(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (PendingReason, String)> {
+/// Why no node is found for each of these pending tasks, and what to do about it. Those that are about to be placed are left out.
+pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (PendingReason, String)> {
     let pending = tasks.iter().filter_map(|id| Some((*id, state.task(*id).filter(|task| task.state() == TaskState::Pending)?)));
     let mut tables = None;
     let mut by_template: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
     let mut address_remedies = BTreeMap::new();
     let mut resolvers = BTreeMap::new();
     let mut fitting: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
-    let mut held = BTreeMap::new();
     let mut reasons = BTreeMap::new();
     for (id, task) in pending {
         let Some(template) = state.template_of(task) else { continue };
-        if let Some(reason) = held.entry(&task.template_id).or_insert_with(|| crate::dependencies::waiting_reason(state, template)) {
-            reasons.insert(id, (PendingReason::Dependency, reason.clone()));
-            continue;
-        }
         let explainer = Explainer {
             state,
             tables: tables.get_or_insert_with(|| active_tasks(state)),
@@ -145,6 +131,9 @@ impl Explainer<'_> {
     }
 
     fn first_failure(&self, node: &v1::Node, load: &Load) -> Option<Filter> {
-        [filter::check_node(self.template, node), filter::check_load(self.template, node, load)].into_iter().filter_map(Result::err).min()
+        [filter::check_node(self.state, self.template, node), filter::check_load(self.state, self.template, node, load)]
+            .into_iter()
+            .filter_map(Result::err)
+            .min()
     }
 }

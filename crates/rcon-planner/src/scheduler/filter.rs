@@ -5,11 +5,12 @@ use rcon_proto::{
     services::SERVICES_LEVEL,
     v1::{self, Availability, NodeState},
 };
+use rcon_state::State;
 use rcon_types::device::Unavailable;
 
 use super::usage::Load;
 use crate::{
-    constraint,
+    constraint, enforces_policy,
     spec::{host_ports, ports_conflict, supports_platform},
 };
 
@@ -26,17 +27,26 @@ pub(crate) enum Filter {
     Drivers,
     Constraints,
     Platform,
+    Policy,
     HostPorts,
     ReplicasPerNode,
 }
 
-const OF_NODE: [Filter; 7] =
-    [Filter::Available, Filter::FeatureLevel, Filter::Secrets, Filter::Routes, Filter::Drivers, Filter::Constraints, Filter::Platform];
+const OF_NODE: [Filter; 8] = [
+    Filter::Available,
+    Filter::FeatureLevel,
+    Filter::Secrets,
+    Filter::Routes,
+    Filter::Drivers,
+    Filter::Constraints,
+    Filter::Platform,
+    Filter::Policy,
+];
 const OF_LOAD: [Filter; 5] =
     [Filter::Resources, Filter::MissingDevices, Filter::ReservedDevices, Filter::HostPorts, Filter::ReplicasPerNode];
 
 impl Filter {
-    fn passes(self, template: &v1::Template, node: &v1::Node, load: &Load) -> bool {
+    fn passes(self, state: &State, template: &v1::Template, node: &v1::Node, load: &Load) -> bool {
         let (task, description) = (template.task.as_ref(), node.description.as_ref());
         match self {
             Self::Available => description.is_some() && takes_tasks(node),
@@ -55,6 +65,7 @@ impl Filter {
             }
             Self::Constraints => constraint::satisfied(task, node),
             Self::Platform => supports_platform(task, node),
+            Self::Policy => description.is_none() || enforces_policy(state, template, node),
             Self::HostPorts => !host_ports(template).any(|port| load.usage.ports.iter().any(|taken| ports_conflict(port, taken))),
             Self::ReplicasPerNode => {
                 let limit = task.and_then(|task| task.placement.as_ref()).map_or(0, |placement| placement.max_replicas_per_node);
@@ -77,6 +88,7 @@ impl Filter {
             Self::Drivers => format!("missing plugin on {nodes}"),
             Self::Constraints => format!("scheduling constraints not satisfied on {nodes}"),
             Self::Platform => format!("unsupported platform on {nodes}"),
+            Self::Policy => format!("network policy cannot be enforced on {nodes}"),
             Self::HostPorts => format!("host-mode port already in use on {nodes}"),
             Self::ReplicasPerNode => "max replicas per node limit exceed".to_owned(),
         }
@@ -89,18 +101,18 @@ pub(crate) fn takes_tasks(node: &v1::Node) -> bool {
 }
 
 /// The filters that do not depend on the node's tasks.
-pub(crate) fn check_node(template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
-    OF_NODE.into_iter().find(|filter| !filter.passes(template, node, &Load::default())).map_or(Ok(()), Err)
+pub(crate) fn check_node(state: &State, template: &v1::Template, node: &v1::Node) -> Result<(), Filter> {
+    OF_NODE.into_iter().find(|filter| !filter.passes(state, template, node, &Load::default())).map_or(Ok(()), Err)
 }
 
 /// The filters that depend on the node's tasks.
-pub(super) fn check_load(template: &v1::Template, node: &v1::Node, load: &Load) -> Result<(), Filter> {
-    OF_LOAD.into_iter().find(|filter| !filter.passes(template, node, load)).map_or(Ok(()), Err)
+pub(super) fn check_load(state: &State, template: &v1::Template, node: &v1::Node, load: &Load) -> Result<(), Filter> {
+    OF_LOAD.into_iter().find(|filter| !filter.passes(state, template, node, load)).map_or(Ok(()), Err)
 }
 
 /// All filters that a node fails.
-pub(super) fn failures(template: &v1::Template, node: &v1::Node, load: &Load) -> Vec<Filter> {
-    OF_NODE.into_iter().chain(OF_LOAD).filter(|filter| !filter.passes(template, node, load)).collect()
+pub(super) fn failures(state: &State, template: &v1::Template, node: &v1::Node, load: &Load) -> Vec<Filter> {
+    OF_NODE.into_iter().chain(OF_LOAD).filter(|filter| !filter.passes(state, template, node, load)).collect()
 }
 
 /// Why a task cannot get its CDI devices on a node.

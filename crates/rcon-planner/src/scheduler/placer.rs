@@ -47,7 +47,7 @@ impl<'a> Scorer<'a> {
         recoveries.set(id, failing_until_ms);
         let score =
             Score { failing: failing_until_ms.is_some(), service_tasks: (self.tasks_on)(id), all_tasks: self.tables.task_count(id) };
-        (score, filter::check_node(self.template, node).is_ok())
+        (score, filter::check_node(self.state, self.template, node).is_ok())
     }
 
     fn rank_all(&self, recoveries: &mut Timers<NodeId>) -> Ranking {
@@ -108,7 +108,7 @@ impl<'a> Placer<'a> {
     pub fn best(&mut self, tables: &Tables) -> Option<NodeId> {
         loop {
             let id = self.ranking.best()?;
-            if filter::check_load(self.template, self.state.node(id)?, &tables.load_without(id, self.template, &[])).is_ok() {
+            if filter::check_load(self.state, self.template, self.state.node(id)?, &tables.load_without(id, self.template, &[])).is_ok() {
                 return Some(id);
             }
             self.ranking.update(id, |_, open| *open = false);

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use rcon_proto::{
     devices::DEVICES_LEVEL,
+    policy_support,
     v1::{self, Availability, NodeState},
 };
 use rcon_state::State;
@@ -49,11 +50,17 @@ impl Remedies<'_> {
         let mut candidates = BTreeMap::new();
         for (id, load) in nodes {
             let Some(node) = self.state.node(id) else { continue };
-            let obstacles = filter::failures(self.template, node, &load);
+            let obstacles = filter::failures(self.state, self.template, node, &load);
             let is_hard = |filter: &Filter| {
                 matches!(
                     filter,
-                    Filter::FeatureLevel | Filter::Secrets | Filter::Routes | Filter::MissingDevices | Filter::Drivers | Filter::Platform
+                    Filter::FeatureLevel
+                        | Filter::Secrets
+                        | Filter::Routes
+                        | Filter::MissingDevices
+                        | Filter::Drivers
+                        | Filter::Platform
+                        | Filter::Policy
                 )
             };
             let effort = (node.state() != NodeState::Ready || obstacles.iter().any(is_hard), obstacles.len());
@@ -106,6 +113,12 @@ impl Remedies<'_> {
                 Filter::Routes if obstacles.contains(&Filter::Secrets) => {}
                 Filter::Secrets | Filter::Routes => {
                     steps.push(format!("upgrade rcond on node {host} (`rconctl node ls` shows its version)"))
+                }
+                Filter::Policy => {
+                    let step = policy_support::remedy(&host, node.description.as_ref().and_then(|node| node.policy_support.as_ref()));
+                    if !steps.contains(&step) {
+                        steps.push(step);
+                    }
                 }
                 Filter::Drivers => {
                     let Some((container, description)) = task.and_then(|task| task.container.as_ref()).zip(node.description.as_ref())

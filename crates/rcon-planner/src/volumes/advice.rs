@@ -177,7 +177,7 @@ impl Advice<'_> {
             state.claims_on(name, Some(node)).map(|claim| claim.service.as_str()).filter(|other| other != service).collect();
         let suits_others = |target: &NodeId| {
             let templates = others.iter().filter_map(|other| super::mounts::current_template(state, other));
-            state.node(*target).is_some_and(|target| templates.into_iter().all(|template| check_node(template, target).is_ok()))
+            state.node(*target).is_some_and(|target| templates.into_iter().all(|template| check_node(state, template, target).is_ok()))
         };
         let is_movable = state.claims_on(name, Some(node)).all(|claim| claim.pattern.is_empty());
         // The move takes the slot's other volumes along, and any of them may be a reason to refuse it.

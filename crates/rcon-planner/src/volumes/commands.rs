@@ -163,7 +163,8 @@ impl<'a> Change<'a> {
         let (state, name, edit) = (self.state, self.name, &self.decision.edit);
         let services: BTreeSet<&str> = edit.claims.iter().map(|claim| claim.service.as_str()).collect();
         for template in services.into_iter().filter_map(|service| mounts::current_template(state, service)) {
-            let fitting: Vec<NodeId> = state.nodes().filter(|(_, node)| check_node(template, node).is_ok()).map(|(id, _)| id).collect();
+            let fitting: Vec<NodeId> =
+                state.nodes().filter(|(_, node)| check_node(state, template, node).is_ok()).map(|(id, _)| id).collect();
             let is_given_up = |node: &&NodeId| edit.copies.iter().any(|copy| copy.node() == Some(**node));
             let is_taken = |node: &NodeId| {
                 state.reported_volume(name, *node).is_some() && (is_given_up(&node) || state.volume_copy(name, *node).is_some())

@@ -228,7 +228,7 @@ fn check_destination(state: &State, copy: &v1::VolumeCopy, to: NodeId) -> Result
 
 /// Why the slot of a claim cannot run on a node.
 fn unfit(state: &State, claim: &v1::VolumeClaim, node: NodeId) -> Option<String> {
-    let filter = check_node(mounting_template(state, claim)?, state.node(node)?).err()?;
+    let filter = check_node(state, mounting_template(state, claim)?, state.node(node)?).err()?;
     Some(format!("slot {} cannot run on node {} ({})", claim.slot_name(), node_name(state, &claim.name, node), filter.explain(1)))
 }
 

@@ -35,10 +35,20 @@ pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::Serv
                 volume.name.escape_debug()
             ));
         }
+        if is_local && replicas_write_to(spec, &volume.name) && !before.is_some_and(|before| replicas_write_to(before, &volume.name)) {
+            warnings.insert(format!(
+                "the replicas of service `{}` write to the local volume `{}`, which nodes do not share: each node has its own copy, for all \
+                 replicas on it. For common data, use one replica or a network volume; for a new volume per replica, put {{{{.Task.Slot}}}} \
+                 into its name",
+                spec.name,
+                volume.name.escape_debug()
+            ));
+        }
         warnings.extend(unchanged_volume(state, before, volume, &existing));
     }
     let template = v1::Template { task: spec.task.clone(), ..template };
-    let has_work = |(_, node): (NodeId, &v1::Node)| check_node(&template, node).is_ok() && has_recorded_volumes(state, &template, node);
+    let has_work =
+        |(_, node): (NodeId, &v1::Node)| check_node(state, &template, node).is_ok() && has_recorded_volumes(state, &template, node);
     if spec.mode() == v1::ServiceMode::GlobalJob && uses_recorded_volumes(state, &template) && !state.nodes().any(has_work) {
         warnings.insert(format!(
             "job `{}` runs nowhere, because no node that it may use has its volumes; `rconctl volume ls --cluster` shows where they are",
@@ -46,6 +56,18 @@ pub fn warnings(state: &State, before: Option<&v1::ServiceSpec>, spec: &v1::Serv
         ));
     }
     warnings.into_iter().collect()
+}
+
+/// Whether several replicas, which may run on different nodes, write to a volume of this one name.
+fn replicas_write_to(spec: &v1::ServiceSpec, name: &str) -> bool {
+    let Some(task) = &spec.task else { return false };
+    let names_node =
+        |constraint: &String| constraint.split_once("==").is_some_and(|(key, _)| matches!(key.trim(), "node.id" | "node.hostname"));
+    spec.mode() == v1::ServiceMode::Replicated
+        && spec.replicas.is_some_and(|replicas| replicas > 1)
+        && !name.contains("{{")
+        && task.named_volumes().any(|(mount, volume)| volume.name == name && !mount.read_only)
+        && !task.placement.iter().flat_map(|placement| &placement.constraints).any(names_node)
 }
 
 /// A mount's driver and options count only where the volume has to be created.

@@ -1,6 +1,6 @@
 //! Every way in which a log can be cut or a bit of it can flip, and what opening it must then say.
 //!
-//! The short run samples; `RCON_LONG=1` takes every byte and every bit.
+//! The short run samples; `RCON_TEST_LONG=1` takes every byte and every bit.
 
 use std::{
     fs,
@@ -37,7 +37,7 @@ struct Written {
 const ENTRIES: u64 = 10;
 
 fn is_long() -> bool {
-    std::env::var_os("RCON_LONG").is_some()
+    std::env::var_os("RCON_TEST_LONG").is_some()
 }
 
 fn log_id(index: u64) -> LogId {

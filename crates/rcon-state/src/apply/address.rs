@@ -36,7 +36,7 @@ impl Transition {
             };
             let (name, aliases, ports) = (spec.name.clone(), attachment.aliases.clone(), service.ports.clone());
             let (service_id, network_id) = (service.id.clone(), convert::id_bytes(network));
-            addresses.push(v1::ServiceAddress { service_id, network_id, name, aliases, ipv4, ipv6, ports });
+            addresses.push(v1::ServiceAddress { service_id, network_id, name, aliases, ipv4, ipv6, ports, stack: String::new() });
         }
         Ok(addresses)
     }

@@ -34,9 +34,13 @@ impl Transition {
         let ipv6: Option<IpAddr> = convert::ipv6("endpoint.ipv6", &endpoint.ipv6)?.map(Into::into);
         let ipv4 = self.address(ids.network, &network, Family::V4(ipv4))?;
         let ipv6 = if endpoint.without_ipv6 { None } else { self.address(ids.network, &network, Family::V6(ipv6))? };
-        let derived = MacAddr::for_ip(ipv4.or(ipv6).ok_or_else(|| Refusal::exhausted("the network has no addresses"))?);
-        let mac = if endpoint.mac.is_empty() { derived } else { convert::mac("endpoint.mac", &endpoint.mac)? };
-        if mac != derived {
+        let first = ipv4.or(ipv6).ok_or_else(|| Refusal::exhausted("the network has no addresses"))?;
+        if endpoint.has_allow_from {
+            self.use_mac_serials(ids.network);
+        }
+        let derived = MacAddr::for_ip(first);
+        let mac = if endpoint.mac.is_empty() { self.next_mac(ids.network, first) } else { convert::mac("endpoint.mac", &endpoint.mac)? };
+        if !endpoint.mac.is_empty() && mac != derived {
             if !self.has_level(ADDRESSING_LEVEL) {
                 let refusal = Refusal::invalid("the MAC address on an overlay network is derived from the IP address");
                 return Err(refusal.hint(format!("leave it out; here it is {derived}")).into());
@@ -75,7 +79,7 @@ impl Transition {
     pub(super) fn free_addresses(&mut self, id: NetworkId) -> Result<v1::Endpoint, Refusal> {
         let network = self.state.networks.get(&id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no network {id}")))?;
         let (ipv4, ipv6) = (self.address(id, &network, Family::V4(None))?, self.address(id, &network, Family::V6(None))?);
-        let mac = MacAddr::for_ip(ipv4.or(ipv6).ok_or_else(|| Refusal::exhausted("the network has no addresses"))?);
+        let mac = self.next_mac(id, ipv4.or(ipv6).ok_or_else(|| Refusal::exhausted("the network has no addresses"))?);
         let [ipv4, ipv6] = [ipv4, ipv6].map(|address| address.map_or_else(Bytes::new, convert::ip_bytes));
         Ok(v1::Endpoint { ipv4, ipv6, mac: Bytes::copy_from_slice(&mac.0), ..v1::Endpoint::default() })
     }

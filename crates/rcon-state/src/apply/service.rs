@@ -177,6 +177,8 @@ impl Transition {
         let earlier = std::mem::replace(&mut service.addresses, addresses);
         service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
         self.update_template_routes(id, &spec);
+        self.update_template_policies(id, &spec);
+        self.use_mac_serials_for(&spec, service.addresses.iter().chain(&earlier));
         let is_held = |network: &[u8]| service.addresses.iter().any(|address| address.network_id == network && !address.ipv4.is_empty());
         let previous = service.previous_spec.iter().flat_map(|spec| &spec.task).flat_map(|task| &task.container);
         let rollback_networks: Vec<NetworkId> =
@@ -212,7 +214,9 @@ impl Transition {
         }
         let template_id = TemplateId::from_slice(&digest.finalize()[..16]).map_err(|e| Refusal::invalid(e.to_string()))?;
         match self.state.template(template_id) {
-            Some(known) if known.service_labels == spec.labels && known.routes == spec.routes => return Ok(template_id),
+            Some(known) if known.service_labels == spec.labels && known.routes == spec.routes && known.policy == spec.policy => {
+                return Ok(template_id);
+            }
             Some(_) => {
                 let nodes = self.state.tasks_of_service(id).filter_map(|(_, task)| task.node());
                 self.dirty.nodes.extend(nodes);
@@ -222,6 +226,7 @@ impl Transition {
         (template.id, template.version, template.mode) = (convert::id_bytes(template_id), self.index, spec.mode);
         (template.service_name, template.service_labels) = (spec.name.clone(), spec.labels.clone());
         template.routes.clone_from(&spec.routes);
+        template.policy.clone_from(&spec.policy);
         self.state.workloads.templates.insert(template_id, Arc::new(template));
         self.dirty.keys.insert(ObjectKey::Template(template_id));
         Ok(template_id)

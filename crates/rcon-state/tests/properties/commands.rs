@@ -188,7 +188,9 @@ fn spec(state: &State, name: u8, replicas: u64, mounts: &[Mount], secret: Option
     };
     let container = Some(v1::CreateContainerRequest { mounts: mounts.iter().map(mount).collect(), ..Default::default() });
     let task = Some(v1::TaskSpec { container, secrets: secret.map(reference).into_iter().collect(), ..Default::default() });
-    v1::ServiceSpec { name: format!("s{name}"), replicas: Some(replicas), task, ..Default::default() }
+    let allow_from = Some(v1::AllowList { entries: vec![format!("s{replicas}")] });
+    let policy = (replicas > 0).then(|| v1::NetworkPolicy { allow_from, ..Default::default() });
+    v1::ServiceSpec { name: format!("s{name}"), replicas: Some(replicas), task, policy, ..Default::default() }
 }
 
 fn update(old: &v1::Service, change: ServiceChange, spec: Option<v1::ServiceSpec>) -> Op {

@@ -53,6 +53,9 @@ fn check_workloads(state: &State) -> Result<(), TestCaseError> {
         prop_assert!(!task.is_active() || task.node().is_some_and(|node| state.node(node).is_some()), "no task outlives its node");
     }
     for (_, service) in state.services() {
+        for template in state.templates().filter(|template| template.service_id == service.id) {
+            prop_assert_eq!(&template.policy, &service.spec.as_ref().unwrap().policy, "every template has the current allow lists");
+        }
         for used in [&service.spec, &service.previous_spec].into_iter().flatten().flat_map(v1::ServiceSpec::secrets) {
             let (id, is_current) = (used.id().unwrap(), service.spec.as_ref().unwrap().secrets().contains(used));
             let may_be_gone = !is_current && state.secret(id).is_none_or(|secret| secret.created_ms >= service.updated_ms);

@@ -12,6 +12,7 @@ pub mod kind;
 pub mod login;
 pub mod network;
 pub mod node;
+pub mod policy;
 pub mod port_forward;
 pub mod route;
 pub mod secret;

@@ -40,6 +40,8 @@ impl Daemon {
             let info = info.map_err(status_to_failure).map_err(|mut failure| failure.causes.pop().unwrap_or(failure.message))?;
             let check = DoctorClient::new(channel).check_host(v1::CheckHostRequest {}).await;
             let check = check.map(|check| Box::new(check.into_inner())).map_err(|status| status_to_failure(status).message);
+            // The check brings the daemon's warnings up to date.
+            let info = timeout(ANSWER, system.info(v1::InfoRequest {})).await.ok().and_then(Result::ok).unwrap_or(info);
             Ok::<_, String>(Self::Running(Box::new(info.into_inner()), check))
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

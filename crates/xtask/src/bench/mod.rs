@@ -22,6 +22,7 @@ mod node_scale;
 mod overlay;
 mod path;
 mod peer;
+mod policy;
 mod probe;
 mod raft;
 mod remote;
@@ -102,6 +103,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "services.lifecycle", run: services::lifecycle },
     Bench { name: "services.balancing", run: services::balancing },
     Bench { name: "services.scheduling", run: services::scheduling },
+    Bench { name: "policy", run: policy::run },
     Bench { name: "stacks", run: stacks::run },
     Bench { name: "stacks.remote", run: remote::run },
     Bench { name: "build", run: build::run },

@@ -90,6 +90,7 @@ mod tests {
             names: NameSettings::default(),
             shared: false,
             asks: true,
+            policy: None,
         };
         Table::from([(ContainerId::from_bytes([5; 32]), networks.into())])
     }

@@ -116,7 +116,15 @@ fn container(number: u8) -> ContainerNetworks {
         lease: None,
     };
     let name = "web".parse().unwrap();
-    ContainerNetworks { name, attached: vec![attached], names: Default::default(), asks: true, ports: Vec::new(), shared: false }
+    ContainerNetworks {
+        name,
+        attached: vec![attached],
+        names: Default::default(),
+        asks: true,
+        ports: Vec::new(),
+        shared: false,
+        policy: None,
+    }
 }
 
 fn texts(addresses: &[SocketAddr]) -> Vec<String> {

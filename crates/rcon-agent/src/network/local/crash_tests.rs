@@ -93,8 +93,15 @@ impl Host {
                 lease: Some(lease),
             };
             let name = format!("c{container}").parse().unwrap();
-            let fresh =
-                ContainerNetworks { name, attached: Vec::new(), names: Default::default(), asks: false, ports: Vec::new(), shared: false };
+            let fresh = ContainerNetworks {
+                name,
+                attached: Vec::new(),
+                names: Default::default(),
+                asks: false,
+                ports: Vec::new(),
+                shared: false,
+                policy: None,
+            };
             let held = entry.get_or_insert(fresh);
             if held.attached.iter().all(|other| other.network_id != network.id) {
                 held.attached.push(attached);

@@ -279,6 +279,7 @@ mod tests {
             asks: false,
             ports: Vec::new(),
             shared: false,
+            policy: None,
         };
         Table::from([(ContainerId::from_bytes([1; 32]), held.into())])
     }

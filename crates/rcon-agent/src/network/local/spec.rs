@@ -12,7 +12,10 @@ use rcon_proto::{
     network_dns::NetworkDns,
     v1,
 };
-use rcon_types::{Failure, FailureKind, NetworkId, NetworkName, network_options::IgnoredOptions};
+use rcon_types::{
+    Failure, FailureKind, NetworkId, NetworkName,
+    network_options::{self, IgnoredOptions},
+};
 
 use super::{
     BRIDGE, BridgeOptions, Driver, LocalNetwork, LocalTable, MacvlanOptions, Remote,
@@ -62,6 +65,10 @@ pub fn network(spec: v1::NetworkSpec, id: NetworkId, created_ms: u64, around: Su
             return Err(failure.hint("the local drivers are `bridge`, `macvlan`, `cni`, and network plugins with a socket in /run/docker/plugins; `overlay` spans the hosts of a cluster"));
         }
     };
+    if driver != Driver::Plugin && spec.options.get(network_options::POLICY).is_some_and(|value| is_deny(value)) {
+        let failure = Failure::new(FailureKind::InvalidArgument, "the option policy=deny is enforced only on overlay networks");
+        return Err(failure.hint("add `--driver overlay`"));
+    }
     let (makes_parent, taken) = match driver {
         Driver::Bridge => {
             check_bridge(&spec, around)?;
@@ -107,10 +114,14 @@ pub fn take_unknown_options(spec: &mut v1::NetworkSpec) -> IgnoredOptions {
             "macvlan" => MacvlanOptions::parse(&alone).err(),
             _ => None,
         };
-        !matches!(error, Some(OptionError::Unknown { .. }))
+        !matches!(error, Some(OptionError::Unknown { .. })) || (key == network_options::POLICY && is_deny(value))
     });
     ignored.take_ipam_options(&spec.ipam_driver, &mut spec.ipam_options, false);
     ignored
+}
+
+fn is_deny(value: &str) -> bool {
+    network_options::policy_denies(value) == Some(true)
 }
 
 fn is_ipv4(subnet: &v1::Subnet) -> bool {
@@ -289,6 +300,13 @@ mod tests {
         );
         make(spec("asked", &["10.1.0.0/24"]), &table).unwrap();
         assert_eq!(second.pools[1].prefix.to_string(), "fd09:909:909:909::/64");
+    }
+
+    #[test]
+    fn a_local_network_that_should_deny_by_default_is_refused_and_never_left_open() {
+        let mut sent = v1::NetworkSpec { options: [("policy".to_owned(), "deny".to_owned())].into(), ..spec("one", &[]) };
+        assert!(take_unknown_options(&mut sent).is_empty());
+        assert!(make(sent, &LocalTable::new()).unwrap_err().message.contains("only on overlay networks"));
     }
 
     #[test]

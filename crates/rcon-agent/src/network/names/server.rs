@@ -1,6 +1,7 @@
 //! Keeps `rcond dns` up to date: with updates while it runs, and with the snapshot's file when it starts or an update is not enough.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     sync::Arc,
@@ -98,7 +99,7 @@ impl NameServer {
     ) -> Result<(), Failure> {
         let mut served = self.served.lock().await;
         // A slow pass must not bring back a name that was withdrawn since it read the table.
-        let ended: Vec<ContainerId> = self
+        let ended: BTreeSet<ContainerId> = self
             .attachments
             .read(|now| differing_keys(table, now).into_iter().filter(|id| table.contains_key(id) && !now.contains_key(id)).collect());
         let remaining: Option<Arc<Table>> = (!ended.is_empty())

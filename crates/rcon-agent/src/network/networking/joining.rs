@@ -62,6 +62,7 @@ impl Networking {
         let held = self.attachments.get(&container).map(|networks| networks.attached).unwrap_or_default();
         let asked = v1::AttachRequest {
             without_ipv6: disables_ipv6(joining.guest.sysctls, &interface_name(None, Attached::next_interface(&held))),
+            has_allow_from: joining.guest.policy.is_some_and(|policy| policy.lists().policy().allow_from.is_some()),
             network: requested.network.clone(),
             endpoint_id: convert::id_bytes(endpoint_id),
             container_id: container.to_string(),

@@ -99,6 +99,7 @@ impl Networking {
             ipv4: lease.ipv4.clone(),
             ipv6: lease.ipv6.clone(),
             without_ipv6: lease.without_ipv6,
+            has_allow_from: lease.has_allow_from,
             mac: requested.mac.map(|mac| mac.0.to_vec().into()).unwrap_or_default(),
         };
         let any = v1::AttachRequest {

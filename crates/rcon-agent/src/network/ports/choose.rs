@@ -137,6 +137,7 @@ mod tests {
                     asks: false,
                     ports,
                     shared: false,
+                    policy: None,
                 }
                 .into(),
             );

@@ -130,7 +130,8 @@ mod tests {
         let address = Some([127, 0, 0, 1].into());
         let ports = vec![PublishedPort { protocol: Protocol::Tcp, address, port: 8080, container_port: 80, own_number: 8080 }];
         let name = "web".parse().unwrap();
-        let container = ContainerNetworks { name, attached: Vec::new(), names: Default::default(), asks: false, ports, shared: false };
+        let container =
+            ContainerNetworks { name, attached: Vec::new(), names: Default::default(), asks: false, ports, shared: false, policy: None };
         Table::from([(ContainerId::from_bytes([1; 32]), container.into())])
     }
 

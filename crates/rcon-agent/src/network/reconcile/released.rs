@@ -59,8 +59,15 @@ mod tests {
             lease: None,
         };
         let name = "web".parse().unwrap();
-        let held =
-            ContainerNetworks { name, attached: vec![attached], ports: Vec::new(), names: Default::default(), shared: false, asks: true };
+        let held = ContainerNetworks {
+            name,
+            attached: vec![attached],
+            ports: Vec::new(),
+            names: Default::default(),
+            shared: false,
+            asks: true,
+            policy: None,
+        };
         let table = Table::from([(ContainerId::from_bytes([5; 32]), held.into())]);
         let from_all = |new: &Assignments| only_leases_were_released(&set(&[HELD, UNHELD, REMOTE, TASK]), new, &table);
         let released = set(&[HELD, REMOTE, TASK]);

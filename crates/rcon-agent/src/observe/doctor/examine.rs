@@ -17,12 +17,16 @@ use rcon_types::{Failure, FailureKind};
 use super::{
     colleagues::{Client, Colleagues, Found},
     from_node,
-    host_check::check_host,
-    judge::{Case, Common, OWN_SETTINGS_HINT, Side, Way, judge},
+    host_check::{check_host, refresh_warnings},
+    judge::{Case, Common, Side, Way, judge},
     party::{self, Pair, Party, Seat},
     path_check::PathChecker,
+    policy_probe,
+    policy_verdict::{self, Question, Restriction},
+    remedy,
     service::since,
     tasks::{self, Lookup},
+    unconnected,
     way::{End, probe},
 };
 use crate::{network::view::addresses, observe::figures::Figures, peers::client::Peers};
@@ -45,30 +49,39 @@ impl DoctorService {
 
     async fn examined(&self, asked: v1::ExamineRequest) -> Result<Vec<v1::ExaminedPair>, Failure> {
         let (from, to) = (asked.from, asked.to);
-        let names: Vec<String> = [&from, &to].into_iter().filter(|name| !name.is_empty()).cloned().collect();
-        let found = self.colleagues.find(names).await;
+        let found = self.colleagues.find(party::search_terms([&from, &to])).await;
         if to.is_empty() {
             return whole_network(&found, &from).await;
         }
-        let a = party::party(&from, &found.answers)?;
+        let a = party::party(&from, &found.answers)?.sampled();
         if let Some((address, port)) = party::outside(&to) {
             return Ok(vec![way_out(&found, &a, &to, (address, port)).await?]);
         }
+        // `web.3` is a slot.
+        let is_domain = to.rsplit_once('.').is_some_and(|(_, last)| last.parse::<u64>().is_err());
         let b = match party::party(&to, &found.answers) {
-            Err(failure) if failure.kind == FailureKind::NotFound && to.contains('.') => {
+            Err(failure) if failure.kind == FailureKind::NotFound && is_domain => {
                 let address = resolved(&found, &a, &to).await?;
                 return Ok(vec![way_out(&found, &a, &to, (address, None)).await?]);
             }
-            Err(failure) if failure.kind == FailureKind::NotFound => {
-                return to_service(&found, &a, &tasks::running(&to, &found.answers).ok_or(failure)?).await;
-            }
             b => b?,
         };
-        let mut examined = Vec::new();
+        if b.is_service() {
+            if !a.is_node && a.seats.iter().all(|one| b.seats.iter().all(|other| one.container.id == other.container.id)) {
+                let same = Failure::new(FailureKind::InvalidArgument, format!("`{from}` and `{to}` are the same container"));
+                return Err(same.hint("name two different containers or services"));
+            }
+            return to_service(&found, &a, &b).await;
+        }
+        let (mut examined, question) = (Vec::new(), if a.is_node || b.is_node { Question::Path } else { Question::Connection });
         for pair in party::pairs(&a, &b) {
             // A name leads to the first network.
             let by_name = !b.is_node && examined.is_empty();
-            examined.push(examine(&found, pair, by_name).await);
+            let mut verdict = examine(&found, pair, by_name, question).await;
+            if by_name && !a.is_node && !party::has_dns(pair.to.1) {
+                unconnected::note_missing_dns(&found.answers, pair, &mut verdict);
+            }
+            examined.push(verdict);
         }
         Ok(if examined.is_empty() { vec![without_common_network(&found, &a, &b).await?] } else { examined })
     }
@@ -89,7 +102,7 @@ async fn whole_network(found: &Found, name: &str) -> Result<Vec<v1::ExaminedPair
         Err(_) if !unexamined.is_empty() => Vec::new(),
         pairs => pairs?,
     };
-    let examined: Vec<_> = pairs.into_iter().map(|pair| examine(found, pair, false).boxed()).collect();
+    let examined: Vec<_> = pairs.into_iter().map(|pair| examine(found, pair, false, Question::Path).boxed()).collect();
     let mut examined: Vec<v1::ExaminedPair> = stream::iter(examined).buffered(AT_ONCE).collect().await;
     examined.extend(unexamined);
     Ok(examined)
@@ -129,28 +142,48 @@ async fn to_service(found: &Found, client: &Party<'_>, service: &Party<'_>) -> R
         return Ok(examined);
     }
     let paths = tasks::paths(client, service);
-    let Some(seat) = paths.first().map(|path| path.from.0) else {
+    let Some(first) = paths.first().copied() else {
         let why = "the service has no port in the routing mesh, and the node has no container on its networks";
         let of_node = from_node::unprobed(client.name, service.name, why, "give a container on a network of the service");
         return Ok(vec![if client.is_node { of_node } else { strangers(found, client, service) }]);
     };
-    let client = Party { name: client.name, is_node: false, seats: vec![seat] };
-    let lookup = match resolved(found, &client, service.name).await {
-        Ok(address) => {
-            let request =
-                v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(address), ..Default::default() };
-            Lookup::Pinged(address, caller(found, &client)?.1.reach(request).await.map_err(status_to_failure)?.into_inner())
-        }
-        Err(failure) => Lookup::Failed(failure.message),
-    };
-    let paths: Vec<_> = paths.into_iter().map(|pair| examine(found, pair, false).boxed()).collect();
-    examined.push(tasks::judge_lookup(&seat.container.name, service.name, &lookup));
+    if !party::has_dns(first.to.1) {
+        return Ok(vec![unconnected::service_without_dns(&found.answers, first, service.name)]);
+    }
+    let question = if client.is_node { Question::Path } else { Question::Connection };
+    let client = Party { name: client.name, is_node: false, seats: vec![first.from.0] };
+    examined.push(Box::pin(through_vip(found, &client, service.name, first)).await?);
+    let paths: Vec<_> = paths.into_iter().map(|pair| examine(found, pair, false, question).boxed()).collect();
     examined.extend(stream::iter(paths).buffered(AT_ONCE).collect::<Vec<_>>().await);
     Ok(examined)
 }
 
+/// The verdict on the name and the VIP of a service, one of whose tasks is at the end of `path`.
+async fn through_vip(found: &Found, client: &Party<'_>, service: &str, path: Pair<'_>) -> Result<v1::ExaminedPair, Failure> {
+    let seat = path.from.0;
+    let address = match resolved(found, client, service).await {
+        Ok(address) => address,
+        Err(failure) => return Ok(tasks::judge_lookup(&seat.container.name, service, &Lookup::Failed(failure.message))),
+    };
+    let [from, to] = [path.from.1, path.to.1].map(|place| place.endpoint.clone().unwrap_or_default());
+    let asked = v1::LookRequest {
+        container_id: path.to.0.container.id.clone(),
+        network_id: to.network_id,
+        other_addresses: addresses(&from).map(convert::ip_bytes).collect(),
+        ..Default::default()
+    };
+    let policy = look(found, path.to.0, asked).await.ok().and_then(|facts| facts.policy);
+    let mut node = caller(found, client)?.1;
+    if let Some(list) = policy.as_ref().and_then(Restriction::inbound) {
+        return policy_probe::judge_vip(&node, seat, (service, address), &list).await;
+    }
+    let request = v1::ReachRequest { container_id: seat.container.id.clone(), address: convert::ip_bytes(address), ..Default::default() };
+    let reply = node.reach(request).await.map_err(status_to_failure)?.into_inner();
+    Ok(tasks::judge_lookup(&seat.container.name, service, &Lookup::Pinged(address, reply)))
+}
+
 /// The way between two containers.
-async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPair {
+async fn examine(found: &Found, pair: Pair<'_>, by_name: bool, question: Question) -> v1::ExaminedPair {
     let ends = [pair.from, pair.to];
     let places = ends.map(|(_, place)| place.endpoint.clone().unwrap_or_default());
     let other_name = if by_name && !places[1].names.is_empty() { ends[1].0.container.name.clone() } else { String::new() };
@@ -185,6 +218,8 @@ async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPa
         whole_families += 1;
     }
     let after = both().await;
+    let policies = [&after.0, &after.1].map(|facts| facts.as_ref().ok().and_then(|facts| facts.policy.clone()));
+    let changed = [&before.0, &before.1].into_iter().position(|facts| facts.as_ref().is_ok_and(|facts| !facts.own_settings.is_empty()));
     let side = |at: usize, before: Result<NodeFacts, String>, after: Result<NodeFacts, String>| {
         let node = found.answers[ends[at].0.node].hostname.clone();
         let mut dropped = Default::default();
@@ -197,7 +232,7 @@ async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPa
         Side { node, container: ends[at].0.container.name.clone(), facts, dropped }
     };
     let network = Common { name: places[0].network.clone(), encrypted: pair.from.1.encrypted, silent: pair.from.1.silent, mtu };
-    judge(&Case {
+    let mut verdict = judge(&Case {
         network,
         from: side(0, before.0, after.0),
         to: side(1, before.1, after.1),
@@ -206,7 +241,13 @@ async fn examine(found: &Found, pair: Pair<'_>, by_name: bool) -> v1::ExaminedPa
         there,
         back,
         is_ipv6_alone: (whole_families, families.len()) == (1, 2),
-    })
+    });
+    if let Some(at) = changed.filter(|_| verdict.code == "own-settings") {
+        verdict.hint = remedy::restore_settings(ends[at].0.container);
+    }
+    let names = ends.map(|(seat, _)| seat.container.name.as_str());
+    policy_verdict::amend(&mut verdict, names, policies.each_ref().map(Option::as_ref), question);
+    verdict
 }
 
 fn unprobed(why: &str) -> (Way, Way) {
@@ -222,32 +263,14 @@ fn meetings(places: &[v1::EndpointView; 2]) -> Vec<[IpAddr; 2]> {
 
 /// Who is on no network with the other.
 fn strangers(found: &Found, a: &Party<'_>, b: &Party<'_>) -> v1::ExaminedPair {
-    let mut pair = v1::ExaminedPair { from: a.name.to_owned(), to: b.name.to_owned(), ..Default::default() };
-    let networks = |party: &Party<'_>| {
-        let places = party.seats.iter().flat_map(|seat| &seat.container.places);
-        let mut names: Vec<String> = places.filter_map(|place| Some(place.endpoint.as_ref()?.network.clone())).collect();
-        names.sort();
-        names.dedup();
-        if names.is_empty() { "none".to_owned() } else { names.join(", ") }
-    };
-    let detail = format!("networks of `{}`: {}; of `{}`: {}", a.name, networks(a), b.name, networks(b));
     let silent = |party: &Party<'_>| {
         let node = found.answers.iter().position(|answer| party.is_node && answer.hostname == party.name)?;
         Some((party.name.to_owned(), found.nodes[node].as_ref().err()?.clone()))
     };
-    if let Some((node, why)) = silent(a).or_else(|| silent(b)) {
-        pair = v1::ExaminedPair { from: pair.from, to: pair.to, ..from_node::silent(&node, &why) };
-    } else if a.is_node && b.is_node {
-        pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Skipped.into(), detail });
-        pair.code = "ok".into();
-        pair.verdict = format!("nodes {} and {} answer, but their containers share no network, so no overlay was probed", a.name, b.name);
-    } else {
-        pair.checks.push(v1::Check { what: "policy".into(), outcome: Outcome::Bad.into(), detail });
-        pair.code = "no-common-network".into();
-        pair.verdict = format!("`{}` and `{}` do not reach each other: they share no network", a.name, b.name);
-        pair.hint = "connect one of them to a network of the other: `rconctl network connect NETWORK CONTAINER`".into();
+    match silent(a).or_else(|| silent(b)) {
+        Some((node, why)) => v1::ExaminedPair { from: a.name.to_owned(), to: b.name.to_owned(), ..from_node::silent(&node, &why) },
+        None => unconnected::no_common_network(&found.answers, a, b),
     }
-    pair
 }
 
 /// The container that calls somebody outside, and how its node is asked.
@@ -268,7 +291,7 @@ async fn resolved(found: &Found, party: &Party<'_>, name: &str) -> Result<IpAddr
     first.ok_or_else(|| {
         let why = if facts.resolve_error.is_empty() { "no such name (NXDOMAIN)".to_owned() } else { facts.resolve_error };
         let failure = Failure::new(FailureKind::NotFound, why).during(format!("`{}` cannot resolve `{name}`", seat.container.name));
-        failure.hint("check `/etc/resolv.conf` of its host, or set the container's DNS servers with `--dns`")
+        failure.hint(remedy::set_dns(seat.container))
     })
 }
 
@@ -285,13 +308,22 @@ fn look_out(seat: Seat<'_>, name: &str) -> v1::LookRequest {
 /// The way of a container to somebody outside.
 async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Option<u16>)) -> Result<v1::ExaminedPair, Failure> {
     let (seat, mut client) = caller(found, party)?;
+    let facts = look(found, seat, look_out(seat, "")).await;
+    let (address, mut port) = to;
+    let policy = facts.as_ref().ok().and_then(|facts| facts.policy.as_ref()).filter(|_| policy_probe::leaves_overlays(seat, address));
+    let restriction = policy.and_then(|policy| Restriction::outbound(policy, address, port));
+    if let Some(list) = &restriction {
+        port = if port.is_none() { policy_probe::open_port(&client, seat, address, &list.ports).await? } else { None };
+        if port.is_none() {
+            return Ok(list.unprobed_way_out(&seat.container.name, &found.answers[seat.node].hostname, name));
+        }
+    }
     let asked = v1::ReachRequest {
         container_id: seat.container.id.clone(),
-        address: convert::ip_bytes(to.0),
-        port: to.1.map_or(0, u32::from),
+        address: convert::ip_bytes(address),
+        port: port.map_or(0, u32::from),
         from_host: false,
     };
-    let facts = look(found, seat, look_out(seat, "")).await;
     let reached = client.reach(asked).await.map_err(status_to_failure)?.into_inner();
     let (who, node) = (&seat.container.name, &found.answers[seat.node].hostname);
     let mut pair = v1::ExaminedPair { from: format!("{who} on {node}"), to: name.to_owned(), ..Default::default() };
@@ -301,6 +333,9 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
         pair.checks.push(v1::Check { what: what.into(), outcome: outcome.into(), detail });
         well
     };
+    if let Some(list) = &restriction {
+        check("policy", true, list.text());
+    }
     let has_gateway = seat.container.places.iter().any(open);
     check(
         "route",
@@ -329,12 +364,12 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
     (pair.code, pair.verdict, pair.hint) = if answered {
         ("ok".into(), format!("`{who}` reaches {name}"), String::new())
     } else if !has_gateway {
-        let hint = "its networks are internal, or have no gateway: `rconctl network connect` it to one that has".to_owned();
+        let hint = remedy::add_gateway(seat.container);
         ("no-way-out".into(), format!("`{who}` does not reach {name}: none of its networks has external access"), hint)
     } else if !facts.own_settings.is_empty() {
         let verdict =
             format!("`{who}` does not reach {name}, and has changed its own network configuration: {}", facts.own_settings.join(", "));
-        ("own-settings".into(), verdict, OWN_SETTINGS_HINT.to_owned())
+        ("own-settings".into(), verdict, remedy::restore_settings(seat.container))
     } else if let Some(trouble) = trouble {
         ("trouble".into(), format!("`{who}` does not reach {name}: node {node} reports: {}", trouble.text), trouble.hint.clone())
     } else {
@@ -352,7 +387,9 @@ impl Doctor for DoctorService {
     }
 
     async fn check_host(&self, _: Request<v1::CheckHostRequest>) -> Result<Response<v1::HostCheck>, Status> {
-        let (check, paths) = join(check_host(&self.figures.net, &self.colleagues.peers), self.figures.paths.explained()).await;
+        let refresh = refresh_warnings(&self.figures.net, self.figures.networking.passes.clone());
+        let (check, paths, ()) =
+            tokio::join!(check_host(&self.figures.net, &self.colleagues.peers), self.figures.paths.explained(), refresh);
         let relay_port = rcon_proto::relays::served_port(&self.figures.networking.ledger.current()).map_or(0, u32::from);
         let relay_failure = self.figures.paths.relay_failure().await;
         let is_ingress = self.figures.networking.ledger.current().ingress.is_some();

@@ -11,9 +11,10 @@ use rcon_rpc::{
     v1::diagnosis_client::DiagnosisClient,
 };
 use rcon_types::Failure;
+use tokio::{sync::watch, time::timeout};
 
 use super::colleagues::ip_of;
-use crate::{cluster::members::Member, peers::client::Peers};
+use crate::{cluster::members::Member, network::reconcile::Pass, peers::client::Peers};
 
 /// How many other nodes are asked to connect to this one.
 const PROBED_PEERS: usize = 3;
@@ -21,6 +22,22 @@ const PROBED_PEERS: usize = 3;
 const CALL_BACK: Duration = Duration::from_secs(5);
 /// How many addresses of other nodes are returned.
 const LISTED_PEERS: usize = 16;
+/// How long the check waits for the daemon's warnings to be current.
+const REFRESH: Duration = Duration::from_secs(3);
+
+/// Has the problems of the host's network checked again, and waits until the daemon's warnings follow.
+/// The kernel announces no change of legacy iptables, so without this a warning would outlast its cause by up to half a minute.
+pub async fn refresh_warnings(net: &HostNet, mut passes: watch::Receiver<Pass>) {
+    if passes.borrow().reported.is_empty() {
+        return;
+    }
+    let refresh = async {
+        let Ok(report) = net.resync().await else { return };
+        let _ = passes.wait_for(|pass| *pass.reported == report.problems).await;
+    };
+    // A daemon that is too busy keeps its last warnings.
+    let _ = timeout(REFRESH, refresh).await;
+}
 
 /// Checks this host.
 pub async fn check_host(net: &HostNet, peers: &Peers) -> Result<v1::HostCheck, Failure> {

@@ -12,10 +12,17 @@ mod mesh_probe;
 mod mesh_verdict;
 mod party;
 mod path_check;
+mod policy_facts;
+mod policy_probe;
+mod policy_service;
+mod policy_verdict;
+mod remedy;
 mod service;
 mod tasks;
+mod unconnected;
 mod visible;
 mod way;
 
 pub use examine::DoctorService;
-pub use service::{DiagnosisParts, DiagnosisService};
+pub use policy_service::DiagnosisService;
+pub use service::DiagnosisParts;

@@ -1,10 +1,10 @@
-//! Whom people mean: a container, a node or a network, out of what all nodes found under a name. Pure.
+//! Whom people mean: a container, a node, a slot, a service or a network, out of what all nodes found under a name. Pure.
 
 use std::net::{IpAddr, SocketAddr};
 
 use rcon_proto::v1::{FindResponse, FoundContainer, Place};
 use rcon_types::{
-    Failure, FailureKind,
+    ContainerId, Failure, FailureKind,
     lookup::{Match, best_matches},
 };
 
@@ -48,6 +48,26 @@ pub fn is_called(container: &FoundContainer, name: &str) -> bool {
     container.name == name || (name.len() >= SHORTEST_ID && container.id.starts_with(name))
 }
 
+/// The service whose task a container is.
+#[must_use]
+pub fn service_of(container: &FoundContainer) -> Option<&str> {
+    let (service, _) = container.name.split_once('.')?;
+    container.id.parse::<ContainerId>().is_ok_and(|id| id.task().is_some()).then_some(service)
+}
+
+/// Whether containers resolve each other's names on a place's network. The default bridge has no DNS names.
+#[must_use]
+pub fn has_dns(place: &Place) -> bool {
+    place.driver != "bridge" || place.endpoint.as_ref().is_some_and(|endpoint| !endpoint.names.is_empty())
+}
+
+/// What the nodes are asked to find for these arguments. They know no slots, so the service of each possible slot is added.
+#[must_use]
+pub fn search_terms(arguments: [&str; 2]) -> Vec<String> {
+    let services = arguments.into_iter().filter(|name| outside(name).is_none()).filter_map(|name| Some(name.split_once('.')?.0));
+    arguments.into_iter().chain(services).filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
 /// Whether a place is on the network of this name or id.
 #[must_use]
 pub fn is_on(place: &Place, network: &str) -> bool {
@@ -68,37 +88,70 @@ pub fn seats(found: &[FindResponse]) -> impl Iterator<Item = Seat<'_>> {
     found.iter().enumerate().flat_map(|(node, answer)| answer.containers.iter().map(move |container| Seat { node, container }))
 }
 
-/// The container or the node of this name.
+/// The container, node, slot or service of this name, in this order. A slot is `SERVICE.NUMBER` or `SERVICE.NODE`.
 ///
 /// # Errors
-/// When nobody has it, or the container does not run.
+/// When nobody has it, or none of its containers runs.
 pub fn party<'a>(name: &'a str, found: &'a [FindResponse]) -> Result<Party<'a>, Failure> {
     let called = seats(found).filter(|seat| is_called(seat.container, name));
-    let named: Vec<Seat<'a>> = best_matches(called, |seat| Match::of(name, &seat.container.id, &seat.container.name));
-    let running: Vec<Seat<'a>> = named.iter().copied().filter(|seat| seat.container.running).collect();
-    if let (Some(seat), true) = (named.first(), running.is_empty()) {
-        let failure = Failure::new(FailureKind::FailedPrecondition, format!("container `{}` is not running", seat.container.name));
-        return Err(failure.hint(format!("`rconctl start {}` on {}", seat.container.name, found[seat.node].hostname)));
+    let mut named: Vec<Seat<'a>> = best_matches(called, |seat| Match::of(name, &seat.container.id, &seat.container.name));
+    if named.is_empty() {
+        if let Some(node) = found.iter().position(|answer| answer.hostname == name) {
+            let seats = seats(found).filter(|seat| seat.node == node && seat.container.running).collect();
+            return Ok(Party { name, is_node: true, seats });
+        }
+        named = seats(found).filter(|seat| is_task_for(seat.container, &found[seat.node].hostname, name)).collect();
     }
-    if !running.is_empty() {
-        return Ok(Party { name, is_node: false, seats: running });
+    let Some(first) = named.first().copied() else {
+        let failure = Failure::new(FailureKind::NotFound, format!("`{name}` is neither a reachable node nor a container on one"));
+        return Err(failure.hint(
+            "a service or a slot needs a running task: see `rconctl service ls`. Containers of other nodes are found from a manager, or from a \
+             node on the same network: see `rconctl node ls`",
+        ));
+    };
+    named.retain(|seat| seat.container.running);
+    if !named.is_empty() {
+        return Ok(Party { name, is_node: false, seats: named });
     }
-    if let Some(node) = found.iter().position(|answer| answer.hostname == name) {
-        let seats = seats(found).filter(|seat| seat.node == node && seat.container.running).collect();
-        return Ok(Party { name, is_node: true, seats });
-    }
-    let failure = Failure::new(FailureKind::NotFound, format!("`{name}` is neither a reachable node nor a container on one"));
-    Err(failure.hint("containers of other nodes are found from a manager, or from a node on the same network; see `rconctl node ls`"))
+    let (container, node) = (&first.container.name, &found[first.node].hostname);
+    let (message, hint) = match service_of(first.container) {
+        Some(service) => (format!("no task of `{name}` is running"), format!("`rconctl service ps --no-trunc {service}` shows why")),
+        None => (format!("container `{container}` is not running"), format!("`rconctl start {container}` on {node}")),
+    };
+    Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint))
 }
 
-/// Two containers of these parties on one network, those on different nodes first; and two more where they share both a plain network and an
+/// Whether a container of the node `hostname` is a task of the service or slot `name`.
+fn is_task_for(container: &FoundContainer, hostname: &str, name: &str) -> bool {
+    let (service, slot) = name.split_once('.').map_or((name, None), |(service, slot)| (service, Some(slot)));
+    service_of(container) == Some(service) && slot.is_none_or(|slot| slot == hostname || container.name.split('.').nth(1) == Some(slot))
+}
+
+impl Party<'_> {
+    /// Whether all tasks of a service are meant.
+    #[must_use]
+    pub fn is_service(&self) -> bool {
+        !self.is_node && self.seats.iter().all(|seat| service_of(seat.container) == Some(self.name))
+    }
+
+    /// Keeps one task on each node if this is a service, which bounds the pairs of two large services.
+    #[must_use]
+    pub fn sampled(mut self) -> Self {
+        if self.is_service() {
+            self.seats.dedup_by_key(|seat| seat.node);
+        }
+        self
+    }
+}
+
+/// Two containers of these parties on one network, first those on different nodes, then those with DNS names; and two more where they share both a plain network and an
 /// encrypted one, which go different ways.
 #[must_use]
 pub fn pairs<'a>(from: &Party<'a>, to: &Party<'a>) -> Vec<Pair<'a>> {
     let ends = from.seats.iter().flat_map(|a| to.seats.iter().map(move |b| (a, b))).filter(|(a, b)| a.container.id != b.container.id);
     let joined = ends.flat_map(|(a, b)| common(a.container, b.container).map(|(here, there)| Pair { from: (*a, here), to: (*b, there) }));
     let mut joined: Vec<Pair<'a>> = joined.collect();
-    joined.sort_by_key(|pair| pair.from.0.node == pair.to.0.node);
+    joined.sort_by_key(|pair| (pair.from.0.node == pair.to.0.node, !has_dns(pair.to.1)));
     let mut kinds = std::collections::BTreeSet::new();
     joined.retain(|pair| kinds.insert(pair.from.1.encrypted));
     joined
@@ -139,10 +192,62 @@ pub fn whole_network<'a>(name: &str, found: &'a [FindResponse]) -> Result<Vec<Pa
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use rcon_proto::v1::EndpointView;
+    use rcon_types::TaskId;
 
     use super::*;
+
+    /// A place on the network `name`, which has DNS names unless it is `bridge`.
+    pub(crate) fn on(name: &str, driver: &str) -> Place {
+        let names = if name == "bridge" { Vec::new() } else { vec!["name".to_owned()] };
+        let endpoint = EndpointView { network: name.into(), network_id: name.as_bytes().to_vec().into(), names, ..Default::default() };
+        Place { endpoint: Some(endpoint), driver: driver.into(), ..Default::default() }
+    }
+
+    /// A running container.
+    pub(crate) fn standalone(name: &str, places: &[Place]) -> FoundContainer {
+        FoundContainer { running: true, places: places.to_vec(), ..container(name, &[]) }
+    }
+
+    /// A running task in a slot such as `web.1`.
+    pub(crate) fn task(slot: &str, places: &[Place]) -> FoundContainer {
+        let mut bytes = [7; 16];
+        bytes[..slot.len()].copy_from_slice(slot.as_bytes());
+        let id = TaskId::from_bytes(bytes);
+        FoundContainer { id: ContainerId::of_task(id).to_string(), ..standalone(&format!("{slot}.{id}"), places) }
+    }
+
+    /// A node's answer.
+    pub(crate) fn node(name: &str, containers: Vec<FoundContainer>) -> FindResponse {
+        FindResponse { hostname: name.into(), containers, ..Default::default() }
+    }
+
+    #[test]
+    fn a_slot_or_a_service_means_its_running_tasks() {
+        let ended = |slot| FoundContainer { running: false, ..task(slot, &[]) };
+        let found = [
+            node("h1", vec![ended("web.1"), task("web.10", &[]), ended("web.2"), standalone("web.3.x", &[])]),
+            node("h2.example", vec![task("web.1", &[]), task("web.4", &[])]),
+        ];
+        let nodes = |name| party(name, &found).unwrap().seats.iter().map(|seat| seat.node).collect::<Vec<_>>();
+        assert_eq!([nodes("web.1"), nodes("web.h1"), nodes("web.h2.example"), nodes("web")], [vec![1], vec![0], vec![1, 1], vec![0, 1, 1]]);
+        assert!(party("web", &found).unwrap().is_service() && !party("web.1", &found).unwrap().is_service());
+        assert_eq!(party("web", &found).unwrap().sampled().seats.len(), 2);
+        for name in ["web.2", found[0].containers[2].name.as_str()] {
+            assert_eq!(party(name, &found).unwrap_err().hint.unwrap(), "`rconctl service ps --no-trunc web` shows why");
+        }
+        assert_eq!(party("web.3", &found).unwrap_err().kind, FailureKind::NotFound, "a container that is only named like a task");
+        assert_eq!(search_terms(["web.1", "192.0.2.1"]), ["web.1", "192.0.2.1", "web"]);
+    }
+
+    #[test]
+    fn a_network_with_dns_names_is_preferred_to_the_default_bridge() {
+        let places = [on("bridge", "bridge"), on("own", "bridge")];
+        let found = [node("h1", vec![standalone("a", &places), standalone("b", &places)])];
+        let chosen = pairs(&party("a", &found).unwrap(), &party("b", &found).unwrap());
+        assert_eq!(chosen.iter().map(|pair| pair.to.1).collect::<Vec<_>>(), [&places[1]]);
+    }
 
     fn container(name: &str, networks: &[u8]) -> FoundContainer {
         let place = |id: &u8| Place {
@@ -160,7 +265,6 @@ mod tests {
     }
 
     fn cluster() -> Vec<FindResponse> {
-        let node = |name: &str, containers| FindResponse { hostname: name.into(), containers, ..Default::default() };
         vec![
             node("h1", vec![container("web", &[1, 2]), container("old", &[])]),
             node("h2", vec![container("db", &[2]), container("web2", &[1])]),

@@ -399,6 +399,7 @@ impl Diagnosis for DiagnosisService {
         let busy = |_| refused(FailureKind::ResourceExhausted, "too many diagnoses are already running on this node");
         let ear = self.ears.clone().try_acquire_owned().map_err(busy)?;
         let socket = parts.socket(&subject, &asked.address, &asked.secret).await?;
+        parts.net.admit_probes(&socket).await.map_err(|error| failure_to_status(error.failure()))?;
         let (sender, heard) = mpsc::channel(PACKETS);
         tokio::spawn(async move {
             let _ear = ear;

@@ -2,23 +2,14 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use rcon_proto::v1::{self, FindResponse, FoundContainer, check::Outcome};
-use rcon_types::ContainerId;
+use rcon_proto::v1::{self, FoundContainer, check::Outcome};
 
 use super::party::{self, MOST_PAIRS, Pair, Party, Seat};
 
 /// Whether a container is a task of the service `name`.
 #[must_use]
 pub fn is_task_of(container: &FoundContainer, name: &str) -> bool {
-    let is_task = || container.id.parse::<ContainerId>().is_ok_and(|id| id.task().is_some());
-    container.name.split_once('.').is_some_and(|(service, _)| service == name) && is_task()
-}
-
-/// The running tasks of the service `name`; `None` if it has none.
-#[must_use]
-pub fn running<'a>(name: &'a str, found: &'a [FindResponse]) -> Option<Party<'a>> {
-    let seats: Vec<Seat<'a>> = party::seats(found).filter(|seat| seat.container.running && is_task_of(seat.container, name)).collect();
-    (!seats.is_empty()).then_some(Party { name, is_node: false, seats })
+    party::service_of(container) == Some(name)
 }
 
 /// The paths from `client` to one task on each node. A VIP hides a broken path among those that work, so each is probed directly.

@@ -3,6 +3,7 @@
 mod ingress_metrics;
 mod page;
 mod path_metrics;
+mod policy_metrics;
 mod server;
 
 use std::{
@@ -26,7 +27,7 @@ use tokio::{net::TcpStream, time::timeout};
 pub use page::sample_metrics;
 pub use server::{listen, serve};
 
-use super::paths::PathReporter;
+use super::{denials::Collector, paths::PathReporter};
 use crate::{cluster::cluster_side::ClusterSide, network::networking::Networking};
 
 /// A host that takes longer has no round trip time.
@@ -51,6 +52,8 @@ pub struct Figures {
     pub side: Arc<dyn ClusterSide>,
     /// The path to each peer.
     pub paths: PathReporter,
+    /// What network policy has denied.
+    pub denials: Arc<Collector>,
 }
 
 impl Figures {
@@ -130,7 +133,9 @@ impl Figures {
             Some(_) => ingress_metrics::text(&self.networking.ingress.status().await.unwrap_or_default()),
             None => String::new(),
         };
-        Ok(page::text(&host, &traffic) + &page::log_drivers(&self.logs.read()) + &ingress + &self.side.manager_metrics())
+        let (totals, overflowed) = self.denials.with_tally(|tally| tally.totals());
+        let denials = policy_metrics::text(&totals, overflowed);
+        Ok(page::text(&host, &traffic) + &denials + &page::log_drivers(&self.logs.read()) + &ingress + &self.side.manager_metrics())
     }
 }
 

@@ -114,6 +114,7 @@ pub fn sample_metrics() -> String {
     let paths = Some(super::path_metrics::sample());
     let traffic = HostTraffic { networks: vec![network], peers: vec![peer], tunnel_dropped, paths, ..Default::default() };
     text(&Host { version: "", revision: 0, applied: 0, containers: 0, running: 0 }, &traffic)
+        + &super::policy_metrics::sample()
         + &log_drivers(&[DriverCounts::default()])
         + &super::ingress_metrics::text(&super::ingress_metrics::sample())
 }

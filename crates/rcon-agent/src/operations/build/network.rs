@@ -33,7 +33,8 @@ pub fn requested(engine: &Engine, head: &v1::BuildHead) -> Result<Notes, Failure
 /// which keeps the periodic cleanup away. After a crash, that cleanup removes it.
 pub async fn join(networking: &Networking, id: ContainerId, notes: &Notes) -> Result<(Network, Vec<String>), Failure> {
     let name: ContainerName = format!("build-{}", id.short()).parse().map_err(internal("could not name the build"))?;
-    let guest = Guest { id, name: &name, hostname: name.as_str(), names: &notes.names, sysctls: &BTreeMap::new() };
+    let guest =
+        Guest { id, name: &name, hostname: name.as_str(), names: &notes.names, sysctls: &BTreeMap::new(), policy: notes.policy.as_ref() };
     let (set_up, namespace, base_hosts) = if notes.mode == NetworkMode::Host {
         (networking.in_host(guest).await, "host".to_owned(), std::fs::read("/etc/hosts").unwrap_or_default())
     } else {

@@ -6,7 +6,10 @@ use rcon_types::{Failure, FailureKind};
 
 use super::Containers;
 use crate::{
-    network::{attachments::Notes, networking::Guest},
+    network::{
+        attachments::Notes,
+        networking::{Guest, Networking},
+    },
     operations::places,
 };
 
@@ -33,15 +36,23 @@ impl Containers {
         places::refuse_shared(&record, &notes)?;
         let mut answer = v1::NetworkConnectResponse::default();
         if record.is_alive() {
-            let guest =
-                Guest { id, name: &record.name, hostname: &record.hostname, names: &notes.names, sysctls: &record.security.sysctls };
+            let guest = Guest {
+                id,
+                name: &record.name,
+                hostname: &record.hostname,
+                names: &notes.names,
+                sysctls: &record.security.sysctls,
+                policy: notes.policy.as_ref(),
+            };
             wanted.reach = Some(self.networking.reach(&wanted.network).await?);
+            Networking::check_policy_on(&notes, &wanted)?;
             let before = self.networking.files(guest).await;
             let joined = self.networking.connect(guest, &wanted).await?;
             (answer.endpoint, answer.warnings) = (Some(joined.endpoint), joined.warnings);
             self.engine.set_network_files(id, changed(&before, self.networking.files(guest).await)).await?;
         } else {
             self.networking.check(std::slice::from_mut(&mut wanted)).await?;
+            Networking::check_policy_on(&notes, &wanted)?;
         }
         notes.networks.retain(|network| network.network != wanted.network);
         notes.networks.push(wanted);
@@ -58,8 +69,15 @@ impl Containers {
         let record = self.engine.inspect(id)?;
         let mut notes = Notes::parse(&record.notes);
         let names = notes.names.clone();
-        let guest =
-            Guest { id: record.id, name: &record.name, hostname: &record.hostname, names: &names, sysctls: &record.security.sysctls };
+        let policy = notes.policy.clone();
+        let guest = Guest {
+            id: record.id,
+            name: &record.name,
+            hostname: &record.hostname,
+            names: &names,
+            sysctls: &record.security.sysctls,
+            policy: policy.as_ref(),
+        };
         let files = self.networking.files(guest).await;
         let left = self.networking.disconnect(record.id, &asked.network).await?;
         let before = notes.networks.len();

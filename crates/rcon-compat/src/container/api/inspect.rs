@@ -15,7 +15,7 @@ use super::{
     summary::{mount_points, network_mode},
     to_value,
 };
-use crate::{container::object, text::mac_text};
+use crate::{container::object, policy::container_labels, text::mac_text};
 
 /// Fields of `HostConfig` that the daemon fills in or resolves.
 const RESOLVED: [&str; 5] = ["CgroupnsMode", "IpcMode", "PidMode", "Runtime", "ShmSize"];
@@ -73,6 +73,9 @@ fn config(mut config: Map<String, Value>, container: &v1::ContainerView, submitt
     let variables = environment(&container.env, submitted.map_or(&[][..], |submitted| &submitted.variables));
     config.insert("Env".into(), json!(Some(variables).filter(|variables| !variables.is_empty())));
     config.insert("OnBuild".into(), Value::Null);
+    if container.policy.is_some() {
+        config.insert("Labels".into(), json!(container_labels(container)));
+    }
     if let Some(first) = container.networks.first().filter(|first| !first.mac.is_empty()) {
         config.insert("MacAddress".into(), mac_text(&first.mac).into());
     }

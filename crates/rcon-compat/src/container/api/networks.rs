@@ -70,8 +70,9 @@ impl EndpointSettings {
 
     /// A MAC address that was derived from the endpoint's IP address is no request: the next holder of that IP address gets it too.
     fn requested_mac(&self) -> Result<Bytes, Failure> {
-        let (sent, derived) = (mac(&self.mac_address)?, self.ip_address.parse::<IpAddr>().ok().map(MacAddr::for_ip));
-        Ok(if derived.is_some_and(|derived| derived.0[..] == sent[..]) { Bytes::new() } else { sent })
+        let sent = mac(&self.mac_address)?;
+        let both = sent[..].try_into().ok().map(MacAddr).zip(self.ip_address.parse::<IpAddr>().ok());
+        Ok(if both.is_some_and(|(mac, address)| mac.is_derived_from(address)) { Bytes::new() } else { sent })
     }
 }
 

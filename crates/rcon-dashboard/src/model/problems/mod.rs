@@ -1,6 +1,8 @@
 //! What is wrong now, each with its remedy. Text between backticks is a command.
 
+mod containers;
 mod nodes;
+mod pending;
 mod routes;
 mod services;
 #[cfg(test)]
@@ -9,7 +11,7 @@ mod tests;
 use serde::Serialize;
 
 use super::{
-    cluster::{Cluster, Status},
+    cluster::{Cluster, Node, Status},
     usage::Usage,
 };
 
@@ -17,8 +19,13 @@ use super::{
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Problem {
     pub severity: Severity,
+    pub kind: Kind,
+    /// The ids of the nodes that it is about.
+    pub nodes: Vec<String>,
     /// The name of the service that it is about, if any.
     pub service: Option<String>,
+    /// The id of the standalone container that it is about, if any.
+    pub container: Option<String>,
     pub title: String,
     pub detail: String,
     pub remedy: String,
@@ -31,13 +38,43 @@ pub enum Severity {
     Warning,
 }
 
+/// What a problem is about. Within a severity problems are listed in this order, which puts causes before their consequences.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Quorum,
+    Node,
+    Path,
+    /// Tasks fail, do not start, or are on a node that is down.
+    Tasks,
+    /// Tasks have no node.
+    Pending,
+    Update,
+    Route,
+    /// A standalone container.
+    Container,
+}
+
 impl Problem {
-    fn new(severity: Severity, title: impl Into<String>, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { severity, service: None, title: title.into(), detail: detail.into(), remedy: remedy.into() }
+    fn new(kind: Kind, severity: Severity, title: impl Into<String>, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            severity,
+            kind,
+            nodes: Vec::new(),
+            service: None,
+            container: None,
+            title: title.into(),
+            detail: detail.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    fn on(self, nodes: &[&Node]) -> Self {
+        Self { nodes: nodes.iter().map(|node| node.id.clone()).collect(), ..self }
     }
 }
 
-/// The problems of a cluster, errors first.
+/// The problems of a cluster, the worst first.
 pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
     if cluster.status != Status::Manager {
         return Vec::new();
@@ -49,7 +86,8 @@ pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
     let mut problems = nodes::find(cluster, usage);
     problems.extend(services::find(cluster, now_ms));
     problems.extend(routes::find(cluster, now_ms));
-    problems.sort_by_key(|problem| problem.severity);
+    problems.extend(containers::find(cluster, usage, now_ms));
+    problems.sort_by_key(|problem| (problem.severity, problem.kind));
     problems
 }
 

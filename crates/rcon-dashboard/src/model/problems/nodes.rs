@@ -3,7 +3,7 @@
 use rcon_proto::reachability::summarize;
 
 use super::{
-    Problem,
+    Kind, Problem,
     Severity::{Error, Warning},
     or,
 };
@@ -28,7 +28,7 @@ pub fn no_quorum(cluster: &Cluster, error: &Message) -> Problem {
         error.text
     );
     let remedy = "Start the missing managers, or repair the network between them. If they are lost for good, run `rconctl swarm recover` on this one.";
-    Problem::new(Error, "The managers have no quorum", detail, remedy)
+    Problem::new(Kind::Quorum, Error, "The managers have no quorum", detail, remedy)
 }
 
 pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
@@ -38,20 +38,25 @@ pub fn find(cluster: &Cluster, usage: &Usage) -> Vec<Problem> {
         [down_nodes(&down), unreachable_managers(cluster), silent_nodes(&sampled)].into_iter().flatten().collect();
     for node in cluster.nodes.iter().filter(|node| !node.warning.is_empty()) {
         let title = format!("The managers refused a session of node {}", node.name);
-        problems.push(Problem::new(Warning, title, &node.warning, "Run `rconctl doctor` on that host."));
+        problems.push(Problem::new(Kind::Node, Warning, title, &node.warning, "Run `rconctl doctor` on that host.").on(&[node]));
     }
     for missing in summarize(&usage.missing_paths) {
-        problems.push(Problem::new(Error, "Some nodes cannot reach each other", missing.text, missing.hint));
+        problems.push(Problem::new(Kind::Path, Error, "Some nodes cannot reach each other", missing.text, missing.hint));
+    }
+    if let Some(error) = &usage.path_error {
+        let remedy = or(&error.hint, "Check two containers with `rconctl network doctor`.");
+        problems.push(Problem::new(Kind::Path, Warning, "The paths between nodes are unknown", &error.text, remedy));
     }
     for (node, load) in sampled {
         for problem in &load.problems {
             let remedy = or(&problem.hint, "Run `rconctl doctor` on that host.");
-            problems.push(Problem::new(Error, format!("Node {} reports a problem", node.name), &problem.text, remedy));
+            problems
+                .push(Problem::new(Kind::Node, Error, format!("Node {} reports a problem", node.name), &problem.text, remedy).on(&[node]));
         }
         if load.memory.is_some_and(|share| share >= MEMORY_PRESSURE) {
             let remedy = "Set `--reserve-memory` and `--limit-memory` on its services, or add a node and run `rconctl service rebalance`.";
             let detail = "Less than 5% is available. The kernel kills processes when it runs out.";
-            problems.push(Problem::new(Warning, format!("Node {} is low on memory", node.name), detail, remedy));
+            problems.push(Problem::new(Kind::Node, Warning, format!("Node {} is low on memory", node.name), detail, remedy).on(&[node]));
         }
     }
     problems
@@ -67,30 +72,31 @@ fn down_nodes(down: &[&Node]) -> Option<Problem> {
         [node] => (format!("Node {} is down", node.name), node.name.as_str()),
         _ => (format!("{} nodes are down: {}", down.len(), names(down)), "NODE"),
     };
-    let demote =
-        if down.iter().any(|node| node.rank != Rank::Worker) { format!("`rconctl node demote {reference}` and ") } else { String::new() };
-    let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: {demote}`rconctl node rm {reference}`.");
-    Some(Problem::new(Error, title, "The managers get no heartbeat. Replicas move to the other nodes.", remedy))
+    let force = if down.iter().any(|node| node.rank != Rank::Worker) { "--force " } else { "" };
+    let remedy = format!("Start the host and run `rconctl doctor` there. If it is gone for good: `rconctl node rm {force}{reference}`.");
+    let detail = "The managers get no heartbeat. Replicas move to other nodes, unless a volume or a constraint binds them.";
+    Some(Problem::new(Kind::Node, Error, title, detail, remedy).on(down))
 }
 
 fn unreachable_managers(cluster: &Cluster) -> Option<Problem> {
     let lost: Vec<&Node> = cluster.nodes.iter().filter(|node| node.rank == Rank::Unreachable).collect();
     let voters = voters(cluster);
     let (reachable, needed) = (voters - lost.len(), voters / 2 + 1);
-    let title = if reachable <= needed { "One more failed manager would end the quorum" } else { "A manager is unreachable" };
+    let (severity, title) =
+        if reachable <= needed { (Error, "One more failed manager would end the quorum") } else { (Warning, "A manager is unreachable") };
     let detail = format!("{reachable} of {voters} managers are reachable, and {needed} are needed. Unreachable: {}.", names(&lost));
     let remedy = "Bring the manager back, or replace it: `rconctl node demote` it, then `rconctl node promote` a worker.";
-    (!lost.is_empty()).then(|| Problem::new(Warning, title, detail, remedy))
+    (!lost.is_empty()).then(|| Problem::new(Kind::Quorum, severity, title, detail, remedy).on(&lost))
 }
 
 fn silent_nodes(sampled: &[(&Node, &NodeUsage)]) -> Option<Problem> {
     let (silent, loads): (Vec<&Node>, Vec<&NodeUsage>) = sampled.iter().copied().filter(|(_, load)| load.misses >= MISSES).unzip();
     let detail = format!("Heartbeats arrive, but load and logs cannot be read. ({})", loads.first()?.error);
     let remedy = "Allow the managers to reach 2377/tcp there; `rconctl doctor` on that host checks its firewall.";
-    Some(Problem::new(Warning, format!("The manager cannot connect to {}", names(&silent)), detail, remedy))
+    Some(Problem::new(Kind::Node, Warning, format!("The manager cannot connect to {}", names(&silent)), detail, remedy).on(&silent))
 }
 
-fn names(nodes: &[&Node]) -> String {
+pub fn names(nodes: &[&Node]) -> String {
     let named = nodes.iter().take(NAMED).map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
     if nodes.len() > NAMED { format!("{named} and {} more", nodes.len() - NAMED) } else { named }
 }

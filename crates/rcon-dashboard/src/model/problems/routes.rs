@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Problem, Severity};
+use super::{Kind, Problem, Severity};
 use crate::model::{cluster::Cluster, route::Route};
 
 pub(super) fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
@@ -20,12 +20,18 @@ pub(super) fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
         } else {
             (Severity::Warning, format!("Problem with route {}{more}", first.location))
         };
-        Problem { service: Some(first.service.clone()), ..Problem::new(severity, title, &first.problem, &first.hint) }
+        Problem { service: Some(first.service.clone()), ..Problem::new(Kind::Route, severity, title, &first.problem, &first.hint) }
     });
     let mounted = cluster.certificates.iter().filter(|certificate| !certificate.routed && !certificate.problem.is_empty());
     let of_certificates = mounted.map(|certificate| {
         let severity = if certificate.expires_ms <= now_ms { Severity::Error } else { Severity::Warning };
-        Problem::new(severity, format!("Certificate {} is not renewed", certificate.name), &certificate.problem, &certificate.hint)
+        Problem::new(
+            Kind::Route,
+            severity,
+            format!("Certificate {} is not renewed", certificate.name),
+            &certificate.problem,
+            &certificate.hint,
+        )
     });
     of_routes.chain(of_certificates).collect()
 }

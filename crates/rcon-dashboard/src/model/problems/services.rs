@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{
-    Problem,
+    Kind, Problem,
     Severity::{Error, Warning},
-    or,
+    or, pending,
 };
 use crate::model::{
     cluster::Cluster,
@@ -13,23 +13,9 @@ use crate::model::{
 };
 
 /// How long a task may take to start, and how long one must run to end a crash loop.
-const SETTLING_MS: u64 = 60_000;
+pub const SETTLING_MS: u64 = 60_000;
 /// Crashes in a row that are a loop.
-const CRASH_LOOP: u32 = 2;
-
-/// Parts of the scheduler's reasons, and what helps against each.
-const PENDING_REMEDIES: [(&str, &str); 7] = [
-    (
-        "constraints",
-        "Label a node with `rconctl node update --label-add`, or drop the constraint with `rconctl service update --constraint-rm`.",
-    ),
-    ("insufficient resources", "Lower `--reserve-cpu` or `--reserve-memory` with `rconctl service update`, or add a node."),
-    ("port already in use", "A host-mode port allows one task on each node: lower the replicas, or publish it through the routing mesh."),
-    ("max replicas", "Raise `--replicas-max-per-node` with `rconctl service update`, or add a node."),
-    ("missing plugin", "Install the service's volume or log driver on a node."),
-    ("waiting for service", "Check the service that it depends on."),
-    ("not available", "Start a node, or make one active with `rconctl node update --availability active`."),
-];
+pub const CRASH_LOOP: u32 = 2;
 
 pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     let down: HashSet<&str> = cluster.nodes.iter().filter(|node| node.down).map(|node| node.id.as_str()).collect();
@@ -39,7 +25,7 @@ pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     }
     let of_service = |service: &Service| {
         let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
-        let found = [update(service), replicas(service, tasks, &down, now_ms)];
+        let found = [update(service), replicas(cluster, service, tasks, &down, now_ms)];
         found.map(|problem| problem.map(|problem| Problem { service: Some(service.name.clone()), ..problem }))
     };
     cluster.services.iter().flat_map(of_service).flatten().collect()
@@ -56,6 +42,7 @@ fn update(service: &Service) -> Option<Problem> {
         _ => return None,
     };
     Some(Problem::new(
+        Kind::Update,
         severity,
         title,
         &update.message,
@@ -63,47 +50,82 @@ fn update(service: &Service) -> Option<Problem> {
     ))
 }
 
-fn replicas(service: &Service, tasks: &[&Task], down: &HashSet<&str>, now_ms: u64) -> Option<Problem> {
+fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSet<&str>, now_ms: u64) -> Option<Problem> {
     let name = &service.name;
     let wanted = || tasks.iter().filter(|task| !task.finished && !task.stopping);
-    let is_recent = |task: &Task| now_ms.saturating_sub(task.since_ms) < SETTLING_MS;
-    let severity = if service.running == 0 { Error } else { Warning };
+    let slots = || tasks.chunk_by(|a, b| a.name == b.name);
+    let loops: Vec<(&Task, &Task)> = slots()
+        .filter_map(|slot| crash_loop(slot, down, now_ms))
+        .filter(|(_, ended)| service.desired > 0 && (ended.has_failed() || !service.job))
+        .collect();
+    // The moments in which a crashing task runs do not make its service any better.
+    let running_briefly = loops.iter().filter(|(newest, _)| newest.state == "running").count() as u64;
+    let severity = if service.running <= running_briefly { Error } else { Warning };
+    let problem = |title: String, detail: String, remedy: String| Some(Problem::new(Kind::Tasks, severity, title, detail, remedy));
     let short = format!("Service {name} runs {} of {} tasks", service.running, service.desired);
-    let failure = tasks.iter().filter(|task| task.has_failed() && task.current).max_by_key(|task| task.since_ms);
     let logs = format!("Read its output with `rconctl service logs {name}`.");
 
     if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty()) {
-        let known = PENDING_REMEDIES.iter().find(|(reason, _)| task.error.contains(reason)).map(|(_, remedy)| (*remedy).to_owned());
-        let remedy =
-            or(&task.hint, known.unwrap_or_else(|| format!("Compare `rconctl service inspect --pretty {name}` with `rconctl node ls`.")));
-        return Some(Problem::new(severity, short, format!("{} is pending: {}", task.name, task.error), remedy));
+        let (reason, remedy) = pending::explain(cluster, service, task);
+        return Some(Problem::new(Kind::Pending, severity, short, format!("{} is pending: {reason}", task.name), remedy));
     }
     if service.exhausted > 0 {
+        let failure = tasks.iter().filter(|task| task.has_failed() && task.current).max_by_key(|task| task.since_ms);
         let why = failure.map(|task| format!(" {}: {}", task.name, task.error)).unwrap_or_default();
         let title = if service.job { format!("Job {name} has failed") } else { short };
         let remedy = format!("{logs} Then start it again with `rconctl service update --force {name}`.");
-        return Some(Problem::new(severity, title, format!("Its restart policy allows no further attempt.{why}"), remedy));
+        return problem(title, format!("Its restart policy allows no further attempt.{why}"), remedy);
     }
-    let is_looping = wanted().any(|task| task.crashes >= CRASH_LOOP && (task.state != "running" || is_recent(task)));
-    let unreplaced = tasks.chunk_by(|a, b| a.name == b.name).find_map(unreplaced_failure).filter(|_| service.running < service.desired);
-    if let Some(failed) = unreplaced.or(failure.copied().filter(|_| is_looping)) {
-        let title = if is_looping { format!("Service {name} keeps failing") } else { short };
-        return Some(Problem::new(severity, title, format!("{}: {}", failed.name, failed.error), or(&failed.hint, logs)));
+    if let Some((_, ended)) = loops.first() {
+        if ended.has_failed() {
+            return problem(format!("Service {name} keeps failing"), format!("{}: {}", ended.name, ended.error), or(&ended.hint, logs));
+        }
+        let remedy = format!("{logs} Keep its command in the foreground, or create it with `--mode replicated-job` if it is meant to end.");
+        return problem(
+            format!("Service {name} keeps exiting"),
+            format!("{} exits with 0, and is restarted each time.", ended.name),
+            remedy,
+        );
     }
     if service.running >= service.desired {
         return None;
     }
-    if let Some(task) = wanted().find(|task| down.contains(task.node.as_str())) {
-        let remedy = "Bring the node back, or wait: its replicas are replaced after the service's `--reschedule-after`.";
-        return Some(Problem::new(severity, short, format!("{} is on a node that is down.", task.name), remedy));
+    if let Some(failed) = slots().find_map(unreplaced_failure) {
+        return problem(short, format!("{}: {}", failed.name, failed.error), or(&failed.hint, logs));
     }
-    let stuck = wanted().find(|task| task.is_starting() && !is_recent(task))?;
+    if let Some(task) = wanted().find(|task| down.contains(task.node.as_str())) {
+        let remedy = match task.volumes.first() {
+            Some(volume) => format!("Bring the node back: the task uses its volume {volume}, whose data does not move to another node."),
+            None => "Bring the node back, or wait: its replicas are replaced after the service's `--reschedule-after`.".to_owned(),
+        };
+        return problem(short, format!("{} is on a node that is down.", task.name), remedy);
+    }
+    let stuck = wanted().find(|task| task.is_starting() && !is_recent(task, now_ms))?;
     let remedy = if stuck.state == "starting" {
         format!("Its health check has not passed yet. {logs}")
     } else {
         "Check that its node can pull the image.".to_owned()
     };
-    Some(Problem::new(severity, short, format!("{} has not started for over a minute: it is {}.", stuck.name, stuck.state), remedy))
+    problem(short, format!("{} has not started for over a minute: it is {}.", stuck.name, stuck.state), remedy)
+}
+
+fn is_recent(task: &Task, now_ms: u64) -> bool {
+    now_ms.saturating_sub(task.since_ms) < SETTLING_MS
+}
+
+/// If a slot's tasks keep ending by themselves: its newest task, and the last one that has ended.
+fn crash_loop<'a>(slot: &[&'a Task], down: &HashSet<&str>, now_ms: u64) -> Option<(&'a Task, &'a Task)> {
+    let newest = *slot.first()?;
+    let is_unsettled = match newest.state {
+        "running" => is_recent(newest, now_ms) && !down.contains(newest.node.as_str()),
+        // Its successor is about to be created; that of a rejected task only after the backoff.
+        "rejected" => true,
+        "failed" | "complete" => is_recent(newest, now_ms),
+        _ => !newest.finished,
+    };
+    let ended = slot.iter().copied().find(|task| task.finished)?;
+    let has_crashed = ended.current && (ended.has_failed() || ended.state == "complete");
+    (newest.crashes >= CRASH_LOOP && is_unsettled && (newest.finished || !newest.stopping) && has_crashed).then_some((newest, ended))
 }
 
 /// The last task of a slot to finish, if it has failed and none runs in its place. A rejected one has no successor during its backoff.

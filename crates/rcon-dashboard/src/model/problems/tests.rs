@@ -5,6 +5,7 @@ use crate::model::{
     Message,
     cluster::{Node, Rank},
     service::{Service, Task, Update},
+    standalone::{Container, Standalone},
     usage::NodeUsage,
 };
 
@@ -65,8 +66,8 @@ fn a_lost_manager_is_a_down_node_a_risk_to_the_quorum_and_a_missing_replica() {
     let mut cluster = with_third_task("running", "");
     (cluster.nodes[2].down, cluster.nodes[2].rank) = (true, Rank::Unreachable);
     let expected = [
-        ("Node h3 is down", "`rconctl node demote h3` and `rconctl node rm h3`"),
         ("One more failed manager would end the quorum", "promote"),
+        ("Node h3 is down", "`rconctl node rm --force h3`"),
         ("Service web runs 2 of 3 tasks", "--reschedule-after"),
     ];
     expect(&cluster, &Usage::default(), &expected);
@@ -147,4 +148,69 @@ fn an_update_is_a_problem_when_it_has_paused_or_was_rolled_back_by_the_cluster()
     expect(&with_update("rollback_completed", false), &none, &[]);
     expect(&with_update("paused", false), &none, &[("The update of web is paused", "service rollback web")]);
     expect(&with_update("rollback_completed", true), &none, &[("The update of web failed and was rolled back", "service update web")]);
+}
+
+#[test]
+fn a_crash_loop_is_the_same_error_in_each_of_its_phases_whatever_the_exit_code() {
+    for (end, title) in [("failed", "Service web keeps failing"), ("complete", "Service web keeps exiting")] {
+        for phase in ["ready", "starting", "running", end] {
+            let mut cluster = with_third_task(phase, "");
+            let newest = Task { crashes: 2, finished: phase == end, ..cluster.tasks[2].clone() };
+            cluster.tasks = vec![newest.clone(), Task { state: end, finished: true, ..newest }];
+            (cluster.services[0].desired, cluster.services[0].running) = (1, u64::from(phase == "running"));
+            expect(&cluster, &Usage::default(), &[(title, "service logs web")]);
+            assert_eq!(find(&cluster, &Usage::default(), NOW_MS)[0].severity, Severity::Error, "{phase}");
+        }
+    }
+}
+
+#[test]
+fn a_job_that_has_completed_after_failures_is_no_problem() {
+    let mut cluster = with_third_task("complete", "");
+    (cluster.tasks[2].crashes, cluster.tasks[2].finished) = (2, true);
+    (cluster.services[0].job, cluster.services[0].desired) = (true, 2);
+    expect(&cluster, &Usage::default(), &[]);
+}
+
+#[test]
+fn a_task_that_is_bound_to_a_down_node_is_told_to_start_that_node() {
+    let last = |cluster: &Cluster| find(cluster, &Usage::default(), NOW_MS).pop().unwrap();
+    let mut cluster = with_third_task("running", "");
+    (cluster.nodes[2].down, cluster.tasks[2].volumes) = (true, vec!["data".to_owned()]);
+    assert!(last(&cluster).remedy.contains("its volume data"));
+
+    (cluster.tasks[2].state, cluster.tasks[2].waits_for_volume) = ("pending", true);
+    cluster.tasks[2].error = "no suitable node (volume `data` is on node h3, which is down); start that node".to_owned();
+    assert_eq!(last(&cluster).remedy, "start that node");
+
+    cluster.tasks[2].waits_for_volume = false;
+    cluster.tasks[2].error = "no suitable node (scheduling constraints not satisfied on 2 nodes)".to_owned();
+    cluster.services[0].placement.allowed_nodes = vec!["id-h3".to_owned()];
+    assert!(last(&cluster).remedy.starts_with("Start h3"));
+
+    cluster.services[0].placement.unmet_constraints = vec!["node.labels.disk==ssd".to_owned()];
+    assert!(last(&cluster).detail.ends_with("the constraint node.labels.disk==ssd"));
+}
+
+#[test]
+fn paths_that_cannot_be_checked_are_a_problem() {
+    let usage = Usage { path_error: Some(Message::default()), ..Usage::default() };
+    expect(&healthy(), &usage, &[("The paths between nodes are unknown", "network doctor")]);
+}
+
+#[test]
+fn a_standalone_container_is_a_problem_while_it_keeps_restarting_or_is_unhealthy() {
+    let looping = [("Container c on h1 keeps restarting", "logs --node h1 c")];
+    let unhealthy = [("Container c on h1 is unhealthy", "inspect --node h1 c")];
+    for (state, since_ms, health, expected) in [
+        ("restarting", 0, "", &looping[..]),
+        ("running", NOW_MS, "", &looping[..]),
+        ("running", 0, "unhealthy", &unhealthy[..]),
+        ("running", 0, "healthy", &[][..]),
+        ("exited", NOW_MS, "unhealthy", &[][..]),
+    ] {
+        let container = Container { name: "c".to_owned(), state, since_ms, health: health.to_owned(), restarts: 5, ..Default::default() };
+        let standalone = [("id-h1".to_owned(), Standalone { containers: vec![container], ..Default::default() })].into();
+        expect(&healthy(), &Usage { standalone, ..Usage::default() }, expected);
+    }
 }

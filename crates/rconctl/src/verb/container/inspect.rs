@@ -48,17 +48,24 @@ pub async fn any(args: Args, agent: &Agent) -> Outcome {
         None => match Kind::any(name.clone(), agent).await {
             Ok(object) => with_size(args.size, object, agent).await,
             // The name of an image has slashes too, so NODE/NAME comes last, and only where there is such a node.
-            Err(missing) if split(&name).is_some() => with_container(agent, &name, &container).await.map_err(|report| {
-                if report.kind() == FailureKind::FailedPrecondition || report.summary().starts_with("there is no node") {
-                    missing
-                } else {
-                    report
-                }
-            }),
+            Err(missing) if split(&name).is_some() => match with_container(agent, &name, &container).await {
+                Err(report) => Err(if Box::pin(names_no_node(&report, &name, agent)).await { missing } else { report }),
+                found => found,
+            },
             Err(missing) => Err(with_whereabouts(missing, agent, &name).await),
         },
     })
     .await
+}
+
+/// Whether the lookup of `NODE/NAME` failed because this host knows no such node.
+async fn names_no_node(report: &Report, reference: &str, agent: &Agent) -> bool {
+    match (report.kind(), split(reference)) {
+        (FailureKind::NotFound, Some((node, _))) => {
+            Kind::Node.object(node.to_owned(), agent).await.is_err_and(|lookup| lookup.kind() == FailureKind::NotFound)
+        }
+        (kind, _) => kind == FailureKind::FailedPrecondition,
+    }
 }
 
 /// With Docker's fields for what a container has written itself, and for that and its image together. Other things have no such fields.

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use clap::{ArgAction, Args};
-use rcon_proto::v1;
+use rcon_proto::{policy, v1};
 use rcon_types::{
     ByteSize, MacAddr,
     text::{Comments, FILE_LIMIT_BYTES, read_text},
@@ -17,6 +17,7 @@ use crate::{
     credentials::proxies,
     reference::{optional_ip, optional_mac, parse_pairs},
     report::{Report, invalid, local},
+    verb::policy::PolicyFlags,
 };
 
 /// The network of containers that name none.
@@ -54,6 +55,8 @@ pub struct ContainerFlags {
     link_local_ip: Vec<std::net::IpAddr>,
     #[command(flatten)]
     names: NameFlags,
+    #[command(flatten)]
+    policy: PolicyFlags,
     /// Set an environment variable: KEY=VALUE, or KEY for this shell's value (repeatable)
     #[arg(short, long)]
     env: Vec<String>,
@@ -182,6 +185,8 @@ impl ContainerFlags {
         self.ports.apply(&mut request)?;
         self.life.apply(&mut request)?;
         self.security.apply(&mut request)?;
+        policy::labels::take(&mut request.labels, &mut request.policy)?;
+        self.policy.apply(&mut request.policy)?;
         Ok(request)
     }
 }

@@ -2,6 +2,7 @@
 
 mod connect;
 mod create;
+mod denied;
 mod disconnect;
 mod doctor;
 pub mod inspect;
@@ -36,6 +37,8 @@ pub enum Network {
     Disconnect(disconnect::Args),
     /// Diagnose connectivity between containers
     Doctor(doctor::Args),
+    /// List the connections that network policy has denied, and suggest rules for them
+    Denied(denied::Args),
     /// Show the traffic of this host's networks, and the latency to other nodes
     Top(top::Args),
 }
@@ -52,6 +55,7 @@ impl Network {
             Self::Connect(args) => connect::run(args, agent).await,
             Self::Disconnect(args) => disconnect::run(args, agent).await,
             Self::Doctor(args) => doctor::run(args, agent).await,
+            Self::Denied(args) => denied::run(args, agent).await,
             Self::Top(args) => top::run(args, agent).await,
         }
     }

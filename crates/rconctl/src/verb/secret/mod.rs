@@ -17,7 +17,7 @@ use crate::{connect::Agent, report::Outcome};
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub enum Secret {
-    /// Create a secret or config from a file or standard input
+    /// Create one from a file or standard input
     Create(create::Args),
     /// List secrets or configs
     #[command(alias = "list")]

@@ -76,13 +76,16 @@ pub async fn require_support(agent: &Agent) -> Result<(), Report> {
     }
 }
 
-/// Fails if the specifications have CDI devices or routes, and the daemon would ignore that.
+/// Fails if the specifications have CDI devices, routes or allow lists, and the daemon would ignore that.
 pub async fn require_features(agent: &Agent, specs: &[v1::ServiceSpec]) -> Result<(), Report> {
     if specs.iter().filter_map(|spec| spec.task.as_ref()).any(v1::TaskSpec::requests_devices) {
         crate::older_daemon::require_cdi(agent).await?;
     }
     if specs.iter().any(|spec| !spec.routes.is_empty() || spec.labels.contains_key(ROUTES_LABEL)) {
         crate::verb::route::require_support(agent).await?;
+    }
+    if specs.iter().any(|spec| spec.policy.is_some()) {
+        crate::verb::policy::support::require_for_services(agent).await?;
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! `rconctl service create`
 
 use clap::{Arg, Args as ClapArgs};
-use rcon_proto::v1;
+use rcon_proto::{policy::labels, v1};
 
 use super::{
     client,
@@ -13,7 +13,7 @@ use crate::{
     connect::Agent,
     output::{line, warnings},
     report::{Outcome, Report},
-    verb::secret,
+    verb::{policy::PolicyFlags, secret},
 };
 
 /// Example: rconctl service create --name web --replicas 3 -p 8080:80 nginx
@@ -39,12 +39,15 @@ pub struct Args {
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
+    policy: PolicyFlags,
+    #[command(flatten)]
     settings: Settings,
 }
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut spec = args.spec()?;
+    warnings(misplaced_flag(&args.command).as_slice());
     client::require_support(agent).await?;
     client::require_features(agent, std::slice::from_ref(&spec)).await?;
     secret::client::require_support(agent, &spec).await?;
@@ -68,9 +71,20 @@ impl Args {
         };
         self.settings.apply(&mut spec)?;
         self.lists.add_to(&mut spec, &Default::default())?;
+        labels::take_of_service(&mut spec)?;
+        self.policy.apply(&mut spec.policy)?;
         check(&spec, None)?;
         Ok(spec)
     }
+}
+
+/// A warning for a flag of this verb that follows the image. Programs have flags such as `--name` and `--config` too, so only those
+/// count that are about the cluster, and only where the command names no program.
+fn misplaced_flag(command: &[String]) -> Option<String> {
+    const FLAGS: [&str; 6] = ["--replicas", "--constraint", "--publish", "--mount", "--restart-condition", "--with-registry-auth"];
+    command.first().filter(|word| word.starts_with('-'))?;
+    let flag = command.iter().filter_map(|word| word.split('=').next()).find(|word| FLAGS.contains(word))?;
+    Some(format!("`{flag}` follows the image, so it is passed to the container's command; the flags of a service go before the image"))
 }
 
 /// Here `--host` adds a line to `/etc/hosts`, as in Docker, so the daemon's socket has only `-H`.

@@ -9,7 +9,7 @@ use rcon_types::{Failure, FailureKind};
 use super::{client, wait::WaitFlags};
 use crate::{
     connect::Agent,
-    output::line,
+    output::{line, warnings},
     report::{Outcome, Report},
 };
 
@@ -29,6 +29,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     for (service, replicas) in &args.services {
         match Box::pin(scale(agent, service, *replicas)).await {
             Ok(view) => {
+                warnings(&view.warnings);
                 line(format_args!("{service} scaled to {replicas}"))?;
                 scaled.push(view);
             }

@@ -1,7 +1,7 @@
 //! `rconctl service update`
 
 use clap::Args as ClapArgs;
-use rcon_proto::v1;
+use rcon_proto::{policy::labels, v1};
 
 use super::{
     client,
@@ -14,7 +14,7 @@ use crate::{
     connect::Agent,
     output::line,
     report::{Outcome, Report, invalid},
-    verb::secret,
+    verb::{policy::PolicyEdits, secret},
 };
 
 /// Example: rconctl service update --image nginx:1.27 --update-order start-first web
@@ -40,6 +40,8 @@ pub struct Args {
     resolution: ImageFlags,
     #[command(flatten)]
     lists: ListEdits,
+    #[command(flatten)]
+    policy: PolicyEdits,
     #[command(flatten)]
     settings: Settings,
 }
@@ -88,6 +90,8 @@ impl Args {
         let mut spec = client::spec(view);
         self.settings.apply(&mut spec)?;
         self.lists.apply(&mut spec, &view.network_names)?;
+        labels::take_of_service(&mut spec)?;
+        self.policy.apply(&mut spec.policy)?;
         let task = spec.task.get_or_insert_default();
         if let Some(arguments) = &self.arguments {
             task.container.get_or_insert_default().command.clone_from(arguments);

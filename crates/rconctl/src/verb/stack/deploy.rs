@@ -18,10 +18,11 @@ use super::{
 use crate::{
     connect::{Agent, answer},
     listing,
-    output::print,
+    output::{print, warnings},
     report::{Outcome, Report},
     verb::{
         each::MANY,
+        policy::wait::until_enforced,
         secret,
         service::{client, image::Image, wait::WaitFlags},
     },
@@ -47,7 +48,7 @@ pub struct Args {
     /// Check everything and show what would change, but build and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Return at once (default); with --detach=false, wait for the services to converge
+    /// Return at once; with --detach=false, wait for the services to converge. By default only changed allow lists are waited for
     #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]
     detach: Option<bool>,
@@ -75,6 +76,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let planner = Planner { agent, args: &args, builds: &builds, is_trial: false };
     let (plan, images) = Box::pin(planner.plan(&mut stack, secrets)).await?;
     let logins = Box::pin(args.images.logins(&stack, &builds)).await?;
+    let orphan = |name| {
+        let remedy = format!("unless a file or a profile is missing, add --prune, or run `rconctl service rm {name}`");
+        format!("service `{name}` is not in this deploy and keeps running; {remedy}")
+    };
+    warnings(&plan.orphans.iter().map(orphan).collect::<Vec<_>>());
     if args.dry_run {
         return print(&format!("{}{plan}", builds.describe()));
     }
@@ -87,6 +93,12 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         _ => report,
     };
     let unsettled = Box::pin(apply::run(agent, &plan, &logins)).await.map_err(again)?;
+    if args.detach != Some(true) {
+        // An earlier deploy may have stored lists that are still not enforced.
+        let unchanged = plan.services.iter().filter(|step| !step.validated.changed).filter_map(|step| step.validated.current.clone());
+        let changed = unsettled.iter().filter(|_| args.detach.is_none()).cloned();
+        Box::pin(until_enforced(agent, &unchanged.chain(changed).collect::<Vec<_>>())).await?;
+    }
     if args.detach == Some(false) { WaitFlags::waiting(args.quiet).until_converged(agent, unsettled).await } else { Ok(ExitCode::SUCCESS) }
 }
 

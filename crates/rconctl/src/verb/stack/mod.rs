@@ -20,6 +20,7 @@ use rcon_types::{ContainerName, Failure, FailureKind};
 use super::service::client;
 use crate::{
     connect::Agent,
+    habits, namesake,
     report::{Outcome, Report},
 };
 
@@ -63,6 +64,9 @@ impl Stack {
 
 /// The name of a stack starts the names of its services, so it has their form.
 fn stack_name(text: &str) -> Result<String, &'static str> {
+    if text.ends_with(".yaml") || text.ends_with(".yml") {
+        return Err("name the Compose file with -c, and then the stack, as in `rconctl stack deploy -c FILE STACK`");
+    }
     if text.parse::<ContainerName>().is_err() || text.contains('.') {
         return Err("a stack's name has letters, digits, `-` and `_`, and starts with a letter or digit");
     }
@@ -79,7 +83,13 @@ async fn existing_services(agent: &Agent, stack: &str) -> Result<Vec<v1::Service
     let services = client::list(agent, vec![label_filter(stack)]).await?;
     if services.is_empty() {
         let failure = Failure::new(FailureKind::NotFound, format!("nothing found in stack: {stack}"));
-        return Err(failure.hint("`rconctl stack ls` lists the stacks").into());
+        return Err(failure.hint(missing_stack_hint(agent, stack).await).into());
     }
     Ok(services)
+}
+
+async fn missing_stack_hint(agent: &Agent, stack: &str) -> String {
+    let verb = habits::typed_verb();
+    let namesake = namesake::of_stack(agent, stack, verb.trim_start_matches("stack ")).await;
+    namesake.unwrap_or_else(|| "`rconctl stack ls` lists the stacks".to_owned())
 }

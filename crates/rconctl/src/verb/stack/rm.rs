@@ -3,13 +3,14 @@
 use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::Args as ClapArgs;
+use rcon_compat::text::printable;
 use rcon_compose::STACK_LABEL;
 use rcon_proto::v1::{self, SecretKind};
 use rcon_types::FailureKind;
 
 use super::{
     apply::{concurrently, remove_service},
-    label_filter, stack_name,
+    label_filter, missing_stack_hint, stack_name,
 };
 use crate::{
     connect::{Agent, answer},
@@ -50,7 +51,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         own_networks.extend(networks.iter().filter(|network| network.labels.get(STACK_LABEL) == Some(stack)));
         if services.len() + secrets.len() + own_networks.len() == before {
-            eprintln!("Nothing found in stack: {stack}");
+            eprintln!("Nothing found in stack: {stack}\n  hint: {}", printable(&missing_stack_hint(agent, stack).await));
         }
     }
     let mut removed = concurrently(services.iter().map(|view| or_report(remove_service(agent, client::name(view))))).await?;

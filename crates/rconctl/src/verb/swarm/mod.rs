@@ -19,7 +19,7 @@ mod update;
 use clap::Subcommand;
 use rcon_compat::when;
 
-use crate::{connect::Agent, report::Outcome};
+use crate::{daemon::Daemon, report::Outcome};
 
 /// The verbs of `rconctl swarm`.
 #[derive(Debug, Subcommand)]
@@ -55,21 +55,21 @@ pub enum Swarm {
 
 impl Swarm {
     /// Runs the verb.
-    pub async fn run(self, agent: &Agent) -> Outcome {
+    pub async fn run(self, daemon: &Daemon) -> Outcome {
         match self {
-            Self::Provision(_) => unreachable!("it needs no daemon, and `main` runs it"),
-            Self::Init(args) => init::run(args, agent).await,
-            Self::Join(args) => join::run(args, agent).await,
-            Self::Leave(args) => leave::run(args, agent).await,
-            Self::JoinToken(args) => join_token::run(args, agent).await,
-            Self::Ca(args) => ca::run(args, agent).await,
-            Self::Update(args) => update::run(args, agent).await,
-            Self::Unlock(args) => unlock::run(args, agent).await,
-            Self::UnlockKey(args) => unlock_key::run(args, agent).await,
-            Self::Backup(args) => backup::run(args, agent).await,
-            Self::Restore(args) => restore::run(args, agent).await,
-            Self::Recover(args) => recover::run(args, agent).await,
-            Self::RotateKeys(args) => rotate_keys::run(args, agent).await,
+            Self::Provision(args) => Box::pin(provision::run(args, &daemon.flags)).await,
+            Self::Init(args) => init::run(args, daemon.agent()?).await,
+            Self::Join(args) => join::run(args, daemon.agent()?).await,
+            Self::Leave(args) => leave::run(args, daemon.agent()?).await,
+            Self::JoinToken(args) => join_token::run(args, daemon.agent()?).await,
+            Self::Ca(args) => ca::run(args, daemon.agent()?).await,
+            Self::Update(args) => update::run(args, daemon.agent()?).await,
+            Self::Unlock(args) => unlock::run(args, daemon.agent()?).await,
+            Self::UnlockKey(args) => unlock_key::run(args, daemon.agent()?).await,
+            Self::Backup(args) => backup::run(args, daemon.agent()?).await,
+            Self::Restore(args) => restore::run(args, daemon.agent()?).await,
+            Self::Recover(args) => recover::run(args, daemon.agent()?).await,
+            Self::RotateKeys(args) => rotate_keys::run(args, daemon.agent()?).await,
         }
     }
 }

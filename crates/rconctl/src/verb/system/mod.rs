@@ -10,7 +10,7 @@ pub mod version;
 
 use clap::Subcommand;
 
-use crate::{connect::Agent, remote::ForNode, report::Outcome};
+use crate::{daemon::Daemon, remote::ForNode, report::Outcome};
 
 /// The verbs of `rconctl system`.
 #[derive(Debug, Subcommand)]
@@ -33,14 +33,14 @@ pub enum System {
 
 impl System {
     /// Runs the verb.
-    pub async fn run(self, agent: &Agent) -> Outcome {
+    pub async fn run(self, daemon: &Daemon) -> Outcome {
         match self {
-            Self::Df(args) => args.run(agent, df::run).await,
-            Self::Events(args) => events::run(args, agent).await,
-            Self::Info(args) => info::run(args, agent).await,
-            Self::LogFilter(args) => log_filter::run(args, agent).await,
-            Self::Prune(args) => args.run(agent, prune::run).await,
-            Self::DialStdio => unreachable!("it runs before an agent is chosen"),
+            Self::Df(args) => args.run(daemon.agent()?, df::run).await,
+            Self::Events(args) => events::run(args, daemon.agent()?).await,
+            Self::Info(args) => info::run(args, daemon.agent()?).await,
+            Self::LogFilter(args) => log_filter::run(args, daemon.agent()?).await,
+            Self::Prune(args) => args.run(daemon.agent()?, prune::run).await,
+            Self::DialStdio => dial_stdio::run(daemon.flags.host()),
         }
     }
 }

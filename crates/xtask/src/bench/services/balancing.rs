@@ -1,5 +1,6 @@
 //! What load balancing costs: a VIP against the task's own address, and the routing mesh against an encrypted overlay.
 
+use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -61,7 +62,7 @@ fn vips(site: &Site, [h1, h2]: &[Engine; 2], effort: Effort) -> anyhow::Result<[
 }
 
 /// Creates a service whose one task idles on h2. Gives the task's container and its own address.
-fn start_task(site: &Site, [h1, h2]: [&Engine; 2], name: &str, flags: &str) -> anyhow::Result<(String, Endpoint)> {
+pub fn start_task(site: &Site, [h1, h2]: [&Engine; 2], name: &str, flags: &str) -> anyhow::Result<(String, Endpoint)> {
     let placed = format!("--name {name} --constraint node.hostname=={} --stop-signal KILL", h2.host);
     h1.run(site, &format!("service create -d {placed} {flags} {IMAGE} sleep 100000"))?;
     let state = || h1.run(site, &format!("service ps --format '{{{{.CurrentState}}}}' {name}"));
@@ -72,27 +73,24 @@ fn start_task(site: &Site, [h1, h2]: [&Engine; 2], name: &str, flags: &str) -> a
 }
 
 /// The runs of two paths, measured alternately.
-fn by_turns(
-    effort: Effort,
-    paths: &[[Endpoint; 2]; 2],
-    measure: impl Fn(&[Endpoint; 2]) -> anyhow::Result<f64>,
-) -> anyhow::Result<[Vec<f64>; 2]> {
+pub fn by_turns<T: Debug>(effort: Effort, paths: &[T; 2], measure: impl Fn(&T) -> anyhow::Result<f64>) -> anyhow::Result<[Vec<f64>; 2]> {
     let mut runs = [Vec::new(), Vec::new()];
     for _ in 0..effort.of(5, 1) {
-        for (runs, ends) in runs.iter_mut().zip(paths) {
-            runs.push(measure(ends).with_context(|| format!("to {}", ends[1].address))?);
+        for (runs, path) in runs.iter_mut().zip(paths) {
+            runs.push(measure(path).with_context(|| format!("measuring {path:?}"))?);
         }
     }
     Ok(runs)
 }
 
-fn throughput(site: &Site, ends: &[Endpoint; 2], effort: Effort) -> anyhow::Result<f64> {
+/// Gbit/s of one TCP stream.
+pub fn throughput(site: &Site, ends: &[Endpoint; 2], effort: Effort) -> anyhow::Result<f64> {
     let figures = Path::open(site, "ours", ends.clone(), None)?.tcp(site, effort.of(3, 1), 1)?;
     figures.get(&Figure::GbitPerSecond).copied().context("iperf3 reported no throughput")
 }
 
 /// One thread plays both sides, so no wake-up hides what the kernel spends on a connection.
-fn connections_per_second(listener: &TcpListener, address: IpAddr, count: usize) -> anyhow::Result<f64> {
+pub fn connections_per_second(listener: &TcpListener, address: IpAddr, count: usize) -> anyhow::Result<f64> {
     let (target, begin) = (SocketAddr::new(address, listener.local_addr()?.port()), Instant::now());
     for _ in 0..count {
         let _client = TcpStream::connect_timeout(&target, CONNECT)?;

@@ -15,7 +15,7 @@ use anyhow::{Context, anyhow, ensure};
 use nix::sched::{CloneFlags, setns};
 use rcon_lab::wait;
 
-pub use balancing::run as balancing;
+pub use balancing::{by_turns, connections_per_second, run as balancing, start_task, throughput};
 pub use lifecycle::run as lifecycle;
 pub use scheduling::run as scheduling;
 
@@ -40,7 +40,7 @@ pub fn seconds_until(what: &str, begin: Instant, mut is_done: impl FnMut() -> an
 }
 
 /// Runs `act` on a thread in a network namespace. Its sockets and the threads that it starts stay there.
-fn inside<T: Send>(namespace: &Path, act: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
+pub fn inside<T: Send>(namespace: &Path, act: impl FnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
     let there = || {
         let file = File::open(namespace).with_context(|| format!("could not open `{}`", namespace.display()))?;
         setns(file, CloneFlags::CLONE_NEWNET)?;

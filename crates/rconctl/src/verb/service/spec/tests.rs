@@ -272,3 +272,30 @@ fn routes_are_added_replaced_and_removed_by_host_and_path() {
     let shown = json!({"Host": "a.org", "Path": "/api", "Port": 81, "Protocol": "http", "TLS": "auto"});
     assert_eq!(service_object(&view(spec), &[])["Spec"]["Routes"][1], shown);
 }
+
+#[test]
+fn allow_lists_come_from_flags_or_labels_and_only_a_clear_opens_them() {
+    let shown = |spec: v1::ServiceSpec| service_object(&view(spec), &[])["Spec"]["NetworkPolicy"].take();
+    let guarded = || create("--allow-from web:5432/tcp,api -l rcon.allow-to=none img").unwrap();
+    assert!(guarded().labels.is_empty());
+    for (flags, from, to, mode) in [
+        ("--force", json!(["api", "web:5432"]), json!([]), "enforce"),
+        ("--allow-from-rm api,web:5432 --allow-to-add internet:443", json!([]), json!(["internet:443"]), "enforce"),
+        ("--allow-from-clear --allow-from-add none --allow-to-clear", json!([]), json!(null), "enforce"),
+        ("--label-add rcon.allow-from=db --policy-mode audit", json!(["db"]), json!([]), "audit"),
+    ] {
+        assert_eq!(shown(update(guarded(), flags).unwrap()), json!({"AllowFrom": from, "AllowTo": to, "Mode": mode}), "{flags}");
+    }
+    assert_eq!(update(guarded(), "--allow-from-clear --allow-to-clear").unwrap().policy, None);
+    for (refusal, reason) in [
+        (create("--allow-to example.com img"), "--allow-to: invalid entry `example.com`"),
+        (create("--allow-from '' img"), "--allow-from: an entry is empty"),
+        (create("--allow-from a -l rcon.allow-from=b img"), "the same setting"),
+        (create("--container-label rcon.allow-to=none img"), "no effect on the containers"),
+        (update(guarded(), "--allow-from-rm web"), "has no entry `web`"),
+        (update(guarded(), "--allow-from-add none"), "give --allow-from-clear too"),
+        (update(guarded(), "--allow-to-rm none"), "--allow-to-clear drops the list"),
+    ] {
+        assert!(refusal.as_ref().unwrap_err().contains(reason), "{refusal:?}");
+    }
+}

@@ -131,6 +131,12 @@ fn with_hint(failure: Failure) -> String {
 
 /// `--mount`. As in Docker, the source of a bind that starts with a dot is relative to the working directory.
 pub fn mount(text: &str) -> Result<v1::Mount, String> {
+    if let Some((source, rest)) = text.split_once(':').filter(|_| !text.contains('=')) {
+        let kind = if source.starts_with(['/', '.']) { "bind" } else { "volume" };
+        let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
+        let read_only = if options.split(',').any(|option| option == "ro") { ",readonly" } else { "" };
+        return Err(format!("that is the form of `run -v`; write `type={kind},src={source},dst={target}{read_only}`"));
+    }
     let mut mount = mounts::parse(text).map_err(|failure| failure.message)?;
     if let Some(Source::Bind(bind)) = &mut mount.source {
         if bind.source.starts_with('.') {

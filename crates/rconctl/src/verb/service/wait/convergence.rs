@@ -11,6 +11,7 @@ use rcon_proto::{
 use rcon_types::{Failure, FailureKind};
 
 use super::{dependencies::awaits_dependencies, frame::problems};
+use crate::verb::policy::wait::changes_only_policy;
 
 /// How long a completed update may show no progress before the wait ends.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
@@ -41,6 +42,8 @@ impl Verdict {
 pub struct Convergence {
     spec_version: u64,
     template_id: Bytes,
+    /// Only the allow lists have changed, so there is no new task to monitor.
+    keeps_tasks: bool,
     /// Since when the service has been converged, and with which tasks.
     stable: Option<(Duration, Vec<Bytes>)>,
     /// When tasks were last seen making progress, and the least difference between running and desired tasks so far.
@@ -52,7 +55,7 @@ impl Convergence {
     pub fn new(changed: &v1::ServiceView) -> Self {
         let (spec_version, template_id) =
             changed.service.as_ref().map(|service| (service.spec_version, service.template_id.clone())).unwrap_or_default();
-        Self { spec_version, template_id, stable: None, progress: None }
+        Self { spec_version, template_id, keeps_tasks: changes_only_policy(changed), stable: None, progress: None }
     }
 
     /// The verdict after one more view, taken at `now`.
@@ -69,6 +72,10 @@ impl Convergence {
         }
         // Each change resets the status, so this is not the outcome of an earlier update.
         let update = service.status.as_ref().and_then(|status| status.update.as_ref());
+        // An update has a status only if an earlier one is unfinished; a rollback always has one.
+        if self.keeps_tasks && view.converged && (update.is_none() || service.change() == ServiceChange::Rollback) {
+            return Verdict::Converged;
+        }
         if let Some(verdict) = update.and_then(|update| of_update(view, update, service.change(), &spec.name)) {
             return verdict;
         }
@@ -200,6 +207,17 @@ mod tests {
 
     fn verifying(seconds: u64) -> Verdict {
         Verdict::Verifying(Some(Duration::from_secs(seconds)))
+    }
+
+    #[test]
+    fn a_change_of_the_allow_lists_alone_is_not_monitored() {
+        let verdict = |replicas: Option<u64>| {
+            let seen = view(true, None, |service| {
+                service.previous_spec = Some(v1::ServiceSpec { replicas, policy: Some(Default::default()), ..Default::default() });
+            });
+            Convergence::new(&seen).observe(&seen, &[], Duration::ZERO)
+        };
+        assert_eq!((verdict(None), verdict(Some(2))), (Verdict::Converged, verifying(5)));
     }
 
     #[test]

@@ -75,7 +75,11 @@ impl Frame {
             Verdict::Converged => add("verify", format!("Service {} converged", spec.name)),
             Verdict::Converging | Verdict::Degraded(_) | Verdict::Failed(_) => {}
         }
-        Self { lines, problems: problems(tasks) }
+        let mut problems = problems(tasks);
+        if !spec.mode().is_job() {
+            problems.extend(slots(tasks).filter_map(restarted_after_success));
+        }
+        Self { lines, problems }
     }
 
     /// The frames of services as one. If there are several, each line begins with its service's name.
@@ -106,6 +110,17 @@ pub fn task_warnings(tasks: &[v1::TaskView]) -> Vec<String> {
         .filter(|warning| seen.insert(warning.error.clone()))
         .map(|Problem { task, error, hint }| format!("{task}: {error}; {hint}"))
         .collect()
+}
+
+/// A task that exits with code 0 has no error, yet its service never converges.
+fn restarted_after_success(slot: &[v1::TaskView]) -> Option<Problem> {
+    let [newest, previous, ..] = slot else { return None };
+    let has_completed = previous.current && previous.task.as_ref()?.state() == v1::TaskState::Complete;
+    (has_completed && !is_well(newest.task.as_ref()?)).then(|| Problem {
+        task: printable(&previous.name),
+        error: "its command exited with code 0, and is started again".to_owned(),
+        hint: "a service's command must keep running in the foreground; if it is meant to finish, use the mode `replicated-job`".to_owned(),
+    })
 }
 
 fn is_well(task: &v1::Task) -> bool {
@@ -151,6 +166,17 @@ mod tests {
         ];
         let shown: Vec<String> = problems(&tasks).iter().map(Problem::to_string).collect();
         assert_eq!(shown, ["web.2: exit\\x1b 3", "web.3: no suitable node"]);
+    }
+
+    #[test]
+    fn a_command_that_ends_without_an_error_is_a_problem_unless_the_service_is_a_job() {
+        let tasks = [task(1, Ready, ""), task(1, v1::TaskState::Complete, ""), task(2, Running, ""), task(2, v1::TaskState::Complete, "")];
+        for (mode, expected) in [(v1::ServiceMode::Replicated, vec!["web.1"]), (v1::ServiceMode::ReplicatedJob, vec![])] {
+            let spec = Some(v1::ServiceSpec { mode: mode.into(), ..Default::default() });
+            let view = v1::ServiceView { service: Some(v1::Service { spec, ..Default::default() }), ..Default::default() };
+            let frame = Frame::of_service(&view, &tasks, &Verdict::Converging);
+            assert_eq!(frame.problems.iter().map(|problem| problem.task.as_str()).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]

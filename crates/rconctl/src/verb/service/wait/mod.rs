@@ -9,7 +9,10 @@ mod paths;
 mod poller;
 mod screen;
 
-use std::{process::ExitCode, time::Instant};
+use std::{
+    process::ExitCode,
+    time::{Duration, Instant},
+};
 
 use clap::Args;
 use convergence::{Convergence, Verdict};
@@ -23,12 +26,15 @@ use crate::{
     connect::Agent,
     output::warnings,
     report::{Outcome, Report},
+    verb::policy::wait::{changes_only_policy, until_enforced},
 };
 
 /// The most slots of a service that each poll examines for errors.
 const SLOTS_EXAMINED: u32 = 200;
 /// The most slots whose history each poll reads, to learn why their tasks were replaced.
 const HISTORIES_EXAMINED: usize = 8;
+/// How long a wait without progress output may last before it says what it is waiting for.
+const QUIET_PATIENCE: Duration = Duration::from_secs(10);
 /// The exit code of a process that SIGINT ends.
 const INTERRUPTED: u8 = 130;
 
@@ -83,6 +89,7 @@ struct Watched {
 }
 
 async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -> Outcome {
+    Box::pin(until_enforced(agent, changed)).await?;
     let new = |view| Watched {
         id: client::id(view),
         name: client::name(view).to_owned(),
@@ -105,13 +112,17 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
             }
         }
         screen.show(Frame::join(services.iter().map(|service| (service.name.as_str(), &service.frame))))?;
+        if started.elapsed() > QUIET_PATIENCE {
+            services.iter().filter(|service| !service.verdict.is_final()).for_each(|service| screen.warn_if_quiet(&service.frame));
+        }
         if services.iter().all(|service| service.verdict.is_final()) {
             break;
         }
         poller.pause().await;
     }
-    let running = services.iter().filter(|service| !matches!(service.verdict, Verdict::Failed(_)));
-    warnings(&Box::pin(paths::warnings(agent, running.map(|service| service.id.clone()).collect())).await);
+    let running =
+        services.iter().zip(changed).filter(|(service, view)| !matches!(service.verdict, Verdict::Failed(_)) && !changes_only_policy(view));
+    warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect())).await);
     let mut code = ExitCode::SUCCESS;
     for service in services {
         warnings(&service.warnings);

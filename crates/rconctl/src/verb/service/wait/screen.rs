@@ -8,7 +8,11 @@ use std::{
 use rcon_proto::v1::WindowSize;
 
 use super::Frame;
-use crate::{output::print, report::Report, terminal};
+use crate::{
+    output::{print, warnings},
+    report::Report,
+    terminal,
+};
 
 /// The most distinct problems that one command prints.
 const MAX_PROBLEMS: usize = 64;
@@ -35,6 +39,15 @@ impl Screen {
             print(&self.render(frame, terminal::size().filter(|_| stdout().is_terminal())))?;
         }
         Ok(())
+    }
+
+    /// Prints the problems that a quiet screen has kept back as warnings, each once.
+    pub fn warn_if_quiet(&mut self, frame: &Frame) {
+        for problem in &frame.problems {
+            if self.is_quiet && self.problems.len() < MAX_PROBLEMS && self.problems.insert(problem.error.clone()) {
+                warnings(&[problem.to_string()]);
+            }
+        }
     }
 
     fn render(&mut self, frame: Frame, terminal: Option<WindowSize>) -> String {

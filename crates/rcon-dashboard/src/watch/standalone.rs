@@ -1,0 +1,28 @@
+//! Lists the standalone containers of each node. Nodes log these calls, so they are made only while a page is open.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt, stream};
+use tokio::time::{Instant, sleep};
+
+use crate::{hub::Hub, limits, model::standalone::Standalone};
+
+pub async fn run(hub: &Hub) {
+    let (mut asked, mut due) = (Vec::new(), Instant::now());
+    loop {
+        // Each open page subscribes to the usage.
+        let nodes = if hub.usage.receiver_count() > 0 { hub.cluster().ready_nodes() } else { Vec::new() };
+        if nodes != asked || Instant::now() >= due {
+            let calls: Vec<_> = nodes.iter().map(|node| list(hub, node.clone())).collect();
+            let listed: BTreeMap<String, Standalone> = stream::iter(calls).buffer_unordered(limits::FAN_OUT).collect().await;
+            hub.standalone.send_replace(listed);
+            (asked, due) = (nodes, Instant::now() + limits::STANDALONE_INTERVAL);
+        }
+        sleep(limits::POLL).await;
+    }
+}
+
+async fn list(hub: &Hub, node: String) -> (String, Standalone) {
+    let listed = hub.daemon.standalone_containers(&node).await;
+    (node, Standalone::from(listed))
+}

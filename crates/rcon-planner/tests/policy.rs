@@ -1,0 +1,83 @@
+//! Tasks with allow lists, and nodes that cannot enforce them.
+
+use rcon_proto::{
+    convert::id_bytes,
+    v1::{self, op::Op},
+};
+use rcon_types::NetworkId;
+
+use crate::harness::{Cluster, specs::*};
+
+/// `h1` enforces all lists. `h2` has a release without network policy.
+fn mixed_cluster() -> Cluster {
+    let mut cluster = Cluster::new(2);
+    set_support(&mut cluster, 1, true);
+    cluster
+}
+
+fn set_support(cluster: &mut Cluster, node: u16, allow_from: bool) {
+    let support = v1::PolicySupport { allow_from, allow_to: true, reason: "br_netfilter is missing".to_owned() };
+    cluster.log.describe_node(node, |description| description.policy_support = Some(support));
+}
+
+fn guarded(spec: Spec) -> Spec {
+    spec.with(|spec| spec.policy = Some(v1::NetworkPolicy { allow_from: Some(v1::AllowList::default()), ..Default::default() }))
+}
+
+#[test]
+fn a_change_of_the_lists_replaces_no_task_and_runs_no_job_again() {
+    for spec in [web(2), global(), job(2), global_job()] {
+        let mut cluster = mixed_cluster();
+        set_support(&mut cluster, 2, true);
+        cluster.create(spec.clone());
+        assert!(!cluster.run(20).is_empty());
+        cluster.update(guarded(spec));
+        assert_eq!(cluster.run(20), [""; 0]);
+        cluster.roll_back();
+        assert_eq!(cluster.run(20), [""; 0]);
+        assert!(cluster.view().converged);
+    }
+}
+
+#[test]
+fn a_new_list_moves_only_the_tasks_of_nodes_that_cannot_enforce_it() {
+    let mut cluster = mixed_cluster();
+    cluster.create(web(2));
+    cluster.run(10);
+    assert_eq!(cluster.spread(), [1, 1]);
+    cluster.update(guarded(web(2)));
+    assert_eq!(cluster.run(20).len(), 2, "one task stops and one starts");
+    assert_eq!(cluster.spread(), [2, 0]);
+}
+
+#[test]
+fn a_global_service_says_why_a_node_has_no_task_until_it_can_enforce() {
+    let mut cluster = mixed_cluster();
+    cluster.create(global());
+    cluster.run(10);
+    cluster.update(guarded(global()));
+    cluster.run(20);
+    assert_eq!(cluster.placement(), "h1");
+    let reason = |cluster: &Cluster| cluster.pending_reasons().concat();
+    assert!(reason(&cluster).starts_with("no suitable node (network policy cannot be enforced on 1 node); upgrade rcond on node h2"));
+    set_support(&mut cluster, 2, false);
+    assert!(cluster.run(10).is_empty());
+    assert!(reason(&cluster).contains("br_netfilter is missing"));
+    set_support(&mut cluster, 2, true);
+    cluster.run(10);
+    assert_eq!(cluster.placement(), "h1 h2");
+}
+
+#[test]
+fn a_network_that_denies_by_default_needs_such_nodes_too() {
+    let mut cluster = mixed_cluster();
+    let id = NetworkId::from_bytes([77; 16]);
+    let options = [("policy".to_owned(), "deny".to_owned())].into();
+    let spec = Some(v1::NetworkSpec { name: "proxy".into(), driver: "overlay".into(), options, ..Default::default() });
+    cluster.log.apply(vec![Op::CreateNetwork(v1::Network { id: id_bytes(id), spec, ..Default::default() })]);
+    cluster.create(
+        web(2).container(|container| container.networks.push(v1::NetworkAttachment { network: id.to_string(), ..Default::default() })),
+    );
+    cluster.run(10);
+    assert_eq!(cluster.spread(), [2, 0]);
+}

@@ -1,0 +1,48 @@
+//! Verbs of a neighbouring command.
+
+use clap::Command;
+
+use super::Typed;
+
+/// The most commands that a hint names. A verb that more groups have, such as `ls`, says nothing about what was meant.
+const HINTED_COMMANDS: usize = 3;
+
+/// What to run in place of `word`, which is no verb of the typed group.
+pub fn advice(root: &Command, typed: &Typed<'_>, word: &str) -> Option<String> {
+    let service = typed.rest.get(1).and_then(|name| name.to_str()).filter(|name| !name.starts_with('-')).unwrap_or("SERVICE");
+    let known = match (typed.path.as_str(), word) {
+        ("service", "run") => Some("use `rconctl service create IMAGE`".to_owned()),
+        ("service", _) => for_service(word, service),
+        ("stack", "create" | "update" | "start" | "pull") => Some("use `rconctl stack deploy -c FILE STACK`".to_owned()),
+        ("stack", "build") => Some("use `rconctl stack deploy --build -c FILE STACK`".to_owned()),
+        ("stack", "stop" | "kill") => Some("`rconctl stack rm STACK` removes its services, and keeps its volumes".to_owned()),
+        ("stack", _) => for_service(word, "STACK_SERVICE"),
+        _ => None,
+    };
+    known.or_else(|| in_other_groups(root, word))
+}
+
+/// How to do to a service what a verb does to a container.
+pub fn for_service(verb: &str, service: &str) -> Option<String> {
+    Some(match verb {
+        "logs" | "attach" => format!("`rconctl service logs {service}` prints its output"),
+        "exec" => format!("`rconctl service exec {service} COMMAND` runs a command in one of its tasks"),
+        "restart" => format!("`rconctl service update --force {service}` replaces its tasks"),
+        "stop" | "kill" | "pause" => format!("`rconctl service scale {service}=0` stops its tasks"),
+        "start" | "unpause" => format!("`rconctl service scale {service}=1` sets how many of its tasks run"),
+        "rm" => format!("`rconctl service rm {service}` removes it"),
+        "inspect" | "port" => format!("`rconctl service inspect --pretty {service}` shows its settings"),
+        "update" => format!("`rconctl service update --help` lists what can be changed in {service}"),
+        _ => return None,
+    })
+}
+
+fn in_other_groups(root: &Command, word: &str) -> Option<String> {
+    // `services` means the group `service`, which clap suggests.
+    if word.strip_suffix('s').and_then(|singular| root.find_subcommand(singular)).is_some_and(Command::has_subcommands) {
+        return None;
+    }
+    let groups = root.get_subcommands().filter(|group| group.find_subcommand(word).is_some_and(|verb| !verb.is_hide_set()));
+    let commands: Vec<String> = groups.map(|group| format!("`rconctl {} {word}`", group.get_name())).collect();
+    (1..=HINTED_COMMANDS).contains(&commands.len()).then(|| format!("did you mean {}?", commands.join(" or ")))
+}

@@ -1,0 +1,25 @@
+//! The layers of `rcon-planner`: each module uses only those of its own layer and below.
+
+use super::modules::{imports, upward};
+
+/// The top-level modules, highest layer first.
+const LAYERS: &[&[&str]] = &[
+    &["pending", "planner", "validate", "view"],
+    &["dependencies"],
+    &["counts"],
+    &["orchestrator"],
+    // Volumes restrict placement, and the commands for volumes use the scheduler's filters.
+    &["batch", "scheduler", "volumes"],
+    &["ingress", "policy", "status"],
+    &["spec"],
+    &["constraint"],
+    &["cron", "platform", "timers"],
+];
+
+#[test]
+fn each_module_of_the_planner_uses_only_those_below_it() {
+    let imports = imports("rcon-planner");
+    assert!(imports.len() > 100, "only {} imports were found", imports.len());
+    let wrong = upward(&imports, LAYERS);
+    assert!(wrong.is_empty(), "these point upwards, or at no layer:\n  {}", wrong.join("\n  "));
+}

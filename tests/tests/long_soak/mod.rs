@@ -1,0 +1,109 @@
+//! An hour of services, updates, builds and Docker clients under faults, through a compaction of the Raft log. Each host must end with the
+//! resources that it used after the first sixth of that time.
+//!
+//! `RCON_LONG_SOAK_S` sets another duration in seconds, and `RCON_SEED` repeats the faults.
+
+mod compaction;
+mod usage;
+mod workload;
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::ensure;
+use rand::{SeedableRng, prelude::*, rngs::StdRng};
+use rcon_lab::Direction;
+use rcon_tests::{Client, Cluster, eventually_within, history::seed, machine_can};
+
+use self::{compaction::Compaction, usage::Usage, workload::Workload};
+
+/// All are managers. The daemon of the first is never restarted, as that would hide its leaks.
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+const DEFAULT_SECONDS: u64 = 3600;
+/// How long the cluster may take to recover from a fault, or to release what is no longer used.
+const RECOVERY: Duration = Duration::from_secs(180);
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    Partition,
+    Freeze,
+    KillTunnel,
+    KillDaemon,
+    PowerOff,
+}
+
+/// Runs the workload once during a random fault, where it may fail, and once after it, where it must succeed.
+fn round(cluster: &Cluster, workload: &mut Workload<'_>, random: &mut StdRng) {
+    let (lab, host) = (&cluster.lab, *HOSTS.choose(random).unwrap());
+    let faults = [Fault::Partition, Fault::Freeze, Fault::KillTunnel, Fault::KillDaemon, Fault::PowerOff];
+    let fault = *faults[..if host == HOSTS[0] { 2 } else { faults.len() }].choose(random).unwrap();
+    println!("{fault:?} on {host}");
+    match fault {
+        Fault::Partition => lab.partition(&[host], Direction::Both).unwrap(),
+        Fault::Freeze => lab.freeze(host).unwrap(),
+        Fault::KillTunnel => drop(lab.kill(host, Some("rcond tunnel")).unwrap()),
+        Fault::KillDaemon => drop(lab.kill(host, None).unwrap()),
+        Fault::PowerOff => lab.off(host).unwrap(),
+    }
+    workload.attempt(if host == HOSTS[0] { HOSTS[1] } else { HOSTS[0] });
+    match fault {
+        Fault::Partition => lab.heal().unwrap(),
+        Fault::Freeze => lab.thaw(host).unwrap(),
+        Fault::KillTunnel => {}
+        Fault::KillDaemon => lab.start(host).unwrap(),
+        Fault::PowerOff => lab.on(host).unwrap(),
+    }
+    workload.complete(HOSTS[0]);
+}
+
+#[test]
+#[ignore = "takes an hour; `./dev test --all` runs it"]
+fn an_hour_of_work_under_faults_leaks_no_memory_descriptors_mounts_rules_or_disk() {
+    if !machine_can() {
+        return;
+    }
+    let Some(docker) = Client::DebianCli.find_or_skip() else { return };
+    if !Path::new("/usr/bin/buildah").is_file() {
+        return eprintln!("SKIPPED: Buildah is not installed; `./dev test` does that");
+    }
+    let seconds = std::env::var("RCON_LONG_SOAK_S").map_or(DEFAULT_SECONDS, |text| text.parse().expect("RCON_LONG_SOAK_S is a number"));
+    let (duration, seed) = (Duration::from_secs(seconds), seed());
+    println!("seed {seed} (RCON_SEED)");
+    let mut random = StdRng::seed_from_u64(seed);
+    let cluster = Cluster::up(HOSTS.len());
+    let mut workload = Workload::start(&cluster, docker);
+
+    let began = Instant::now();
+    // The first build and the first container of a host create directories and start helper processes.
+    HOSTS.into_iter().for_each(|host| workload.complete(host));
+    while began.elapsed() < duration / 6 {
+        round(&cluster, &mut workload, &mut random);
+    }
+    workload.clean_up();
+    let baselines = HOSTS.map(|host| Usage::of(&cluster, host).unwrap());
+    println!("after {} s: {baselines:#?}", began.elapsed().as_secs());
+
+    let mut compaction = Compaction::begin(&cluster);
+    loop {
+        round(&cluster, &mut workload, &mut random);
+        compaction.advance(began.elapsed().div_duration_f64(duration));
+        if began.elapsed() >= duration {
+            break;
+        }
+    }
+    compaction.finish();
+    // Managers restart from the snapshot, or catch up across it.
+    round(&cluster, &mut workload, &mut random);
+    workload.clean_up();
+    for (host, baseline) in HOSTS.into_iter().zip(&baselines) {
+        let usage = eventually_within(RECOVERY, &format!("{host} uses no more than before (seed {seed})"), || {
+            let usage = Usage::of(&cluster, host)?;
+            let grown = usage.grown_since(baseline);
+            ensure!(grown.is_empty(), "{grown:?} grew from {baseline:?} to {usage:?}");
+            Ok(usage)
+        });
+        println!("{host} after {} s: {usage:?}", began.elapsed().as_secs());
+    }
+}

@@ -1,0 +1,15 @@
+//! Network policy on real nodes. The test process is both the client and the server, on threads in the containers' network namespaces.
+
+mod changes;
+mod connections;
+mod denials;
+mod egress;
+mod front_ends;
+mod leaks;
+mod matrix;
+mod model;
+mod older;
+mod probe;
+mod prober;
+pub mod servers;
+mod setup;
