@@ -119,7 +119,10 @@ fn a_laptop_reaches_a_service_behind_nat_over_ssh_through_stalls_updates_and_res
     drop(listener);
     h1.line("service update --quiet --force db").unwrap();
     let listener = server();
-    let (client, _server_side) = pair(&here, 15432, &listener);
+    let (mut client, mut server_side) = pair(&here, 15432, &listener);
+    // The server has the connection before the command knows that it is established.
+    server_side.write_all(b"x").unwrap();
+    client.read_exact(&mut [0]).unwrap();
 
     cluster.lab.kill("h1", None).unwrap();
     assert_reset(client);
