@@ -114,7 +114,7 @@ fn section(owner: &Party, list: List, flows: &[Flow], services: &Services) -> Ve
     if let Some(service) = service.filter(|service| !service.stack.is_empty() && !chosen.is_empty()) {
         let written: Vec<String> = chosen.iter().map(|entry| quoted(&in_compose(&entry.text, &service.stack, services))).collect();
         lines.push(comment(&format!(
-            "The next deploy of stack {} undoes this, unless its Compose file has the entries too:",
+            "The next deploy of stack {} undoes this, unless you add these entries to those in its Compose file:",
             service.stack
         )));
         lines.push(comment(&format!("  services.{}.deploy.x-rcon.{key}: [{}]", compose_key(&name, &service.stack), written.join(", "))));

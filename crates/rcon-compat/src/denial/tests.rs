@@ -83,7 +83,7 @@ fn the_script_has_only_what_the_lists_lack_and_the_keys_of_a_stack() {
 rconctl service update --allow-from-add backup:22,shop_web:5432 shop_db
 # Warning: only `*` matches a standalone container, and it admits every container on the network.
 rconctl service update --allow-from-add '*:5433' shop_db
-# The next deploy of stack shop undoes this, unless its Compose file has the entries too:
+# The next deploy of stack shop undoes this, unless you add these entries to those in its Compose file:
 #   services.db.deploy.x-rcon.allow_from: [\"service:backup:22\", \"web:5432\", \"*:5433\"]
 ";
     assert_eq!(script(allowed.iter().chain(&denied), &services), expected);

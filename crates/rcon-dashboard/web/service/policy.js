@@ -46,6 +46,6 @@ export function Policy({ policy, name, query }) {
     found.length > 0
       ? table(HEADINGS, shown.map(row), more)
       : empty(denials.length > 0 ? "No denial matches the search." : "No denials were reported."),
-    denials.length > 0 && h("p", { class: "muted" }, prose(`\`rconctl network denied --suggest ${name}\` prints the missing rules.`)),
+    denials.length > 0 && h("p", { class: "muted" }, prose(`\`rconctl network denied --suggest ${name}\` prints the missing entries.`)),
   );
 }

@@ -104,6 +104,9 @@ pub fn party<'a>(name: &'a str, found: &'a [FindResponse]) -> Result<Party<'a>, 
     }
     let Some(first) = named.first().copied() else {
         let failure = Failure::new(FailureKind::NotFound, format!("`{name}` is neither a reachable node nor a container on one"));
+        if let Some((bare, _)) = name.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()) {
+            return Err(failure.hint(format!("only an IP address takes a port; give `{bare}` alone")));
+        }
         return Err(failure.hint(
             "a service or a slot needs a running task: see `rconctl service ls`. Containers of other nodes are found from a manager, or from a \
              node on the same network: see `rconctl node ls`",
