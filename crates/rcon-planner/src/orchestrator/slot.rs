@@ -8,7 +8,7 @@ use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 
 use super::{Context, Summary, task};
-use crate::{batch::Batch, constraint, enforces_policy, scheduler::takes_tasks, volumes};
+use crate::{batch::Batch, constraint, policy::enforces_policy, scheduler::takes_tasks, volumes};
 
 /// A stored task with its id.
 pub(super) type TaskRef<'a> = (TaskId, &'a v1::Task);

@@ -10,7 +10,8 @@ use rcon_types::device::Unavailable;
 
 use super::usage::Load;
 use crate::{
-    constraint, enforces_policy,
+    constraint,
+    policy::enforces_policy,
     spec::{host_ports, ports_conflict, supports_platform},
 };
 
