@@ -154,8 +154,10 @@ proptest! {
                 expected.insert(id, wire);
             }
             let table = Arc::new(table);
+            // The clients of removed services are known only from the last policy.
+            let mut fresh = PolicyCache { clients: cache.clients.clone(), ..supporting(true) };
             let enforced = compute(&mut cache, &set, &table);
-            prop_assert_eq!(&enforced, &compute(&mut supporting(true), &set, &table));
+            prop_assert_eq!(&enforced, &compute(&mut fresh, &set, &table));
             let network = desired(&set, &enforced.table, &locals(), EncryptedBackend::Userspace).network;
             let dns = snapshot(&set, &table, &locals(), &resolvers(), |_| Default::default());
             for endpoint in network.networks.values().flat_map(|overlay| overlay.local.values()) {
