@@ -29,7 +29,8 @@ pub struct EventLog {
 
 #[derive(Debug, Default)]
 struct Kept {
-    events: VecDeque<v1::HostEvent>,
+    /// Each with its time in nanoseconds. Encoded, which takes a fifth of the memory.
+    events: VecDeque<(u64, Box<[u8]>)>,
     bytes: usize,
 }
 
@@ -58,10 +59,10 @@ impl EventLog {
         let event =
             v1::HostEvent { time_ns, kind: kind.to_owned(), action: action.into(), id, attributes: attributes.into_iter().collect() };
         kept.bytes += event.encoded_len();
-        kept.events.push_back(event);
+        kept.events.push_back((time_ns, event.encode_to_vec().into()));
         while kept.events.len() > limits::EVENTS || kept.bytes > limits::EVENT_BYTES {
-            let Some(oldest) = kept.events.pop_front() else { break };
-            kept.bytes -= oldest.encoded_len();
+            let Some((_, oldest)) = kept.events.pop_front() else { break };
+            kept.bytes -= oldest.len();
         }
         // With the lock held, so that the number and what is kept always fit.
         self.next.send_modify(|next| *next += 1);
@@ -85,7 +86,7 @@ impl EventLog {
         let kept = self.kept();
         let coming = self.next.subscribe();
         let last = *coming.borrow();
-        let wanted = |event: &&v1::HostEvent| since_ms.is_some_and(|since| event.time_ns / 1_000_000 >= since);
+        let wanted = |(time_ns, _): &&(u64, _)| since_ms.is_some_and(|since| time_ns / 1_000_000 >= since);
         let next = last - kept.events.iter().rev().take_while(wanted).count() as u64;
         drop(kept);
         Reader { log: self, next, coming }
@@ -110,7 +111,7 @@ impl Reader {
         }
         let position = usize::try_from(self.next - first).unwrap_or(usize::MAX);
         self.next += 1;
-        kept.events.get(position).map_or(Found::Missed(1), |event| Found::Event(event.clone()))
+        kept.events.get(position).and_then(|(_, event)| v1::HostEvent::decode(&event[..]).ok()).map_or(Found::Missed(1), Found::Event)
     }
 }
 

@@ -114,7 +114,7 @@ impl Applied {
         let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
         // A core that was started again replays what is known.
         if past.states.back().is_none_or(|(last, _)| last.revision() < state.revision()) {
-            past.states.push_back((state, changes));
+            past.states.push_back((state.without_outcomes(), changes));
             past.changes += changes;
         }
         let mut forgotten = Vec::new();
@@ -136,7 +136,7 @@ impl Applied {
         drop(past);
     }
 
-    /// The state as of an entry, while it is remembered.
+    /// The state as of an entry, while it is remembered. It has no outcomes of transactions.
     pub(crate) fn as_of(&self, revision: Revision) -> Option<State> {
         let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
         past.states.binary_search_by_key(&revision, |(state, _)| state.revision()).ok().map(|position| past.states[position].0.clone())

@@ -2,6 +2,7 @@
 
 mod group;
 mod mark;
+mod newest;
 pub(crate) mod record;
 mod scan;
 mod store;

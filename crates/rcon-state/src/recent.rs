@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use rcon_proto::{Message, v1};
 
-use crate::{TxnId, limits::RECENT_TXNS};
+use crate::{State, TxnId, limits::RECENT_TXNS};
 
 /// The latest [`RECENT_TXNS`] transactions with their outcomes, oldest first.
 #[derive(Debug, Clone, Default)]
@@ -13,6 +13,15 @@ pub(crate) struct Recent {
     order: Vector<TxnId>,
     /// Encoded: a decoded one takes as much memory as the largest kind of object, for each object in it.
     outcomes: OrdMap<TxnId, Arc<[u8]>>,
+}
+
+impl State {
+    /// The same objects without the outcomes of transactions, for a state that is only read. Every transaction changes the outcomes, so
+    /// each state that is kept with them holds its own copy of a part of them.
+    #[must_use]
+    pub fn without_outcomes(self) -> Self {
+        Self { recent: Recent::default(), ..self }
+    }
 }
 
 impl Recent {

@@ -5,7 +5,6 @@
 
 use std::{io, mem::size_of, sync::Arc};
 
-use bytes::Bytes;
 use raft_log::codeq::{Decode, Encode};
 
 use super::group::FlushDone;
@@ -33,8 +32,7 @@ impl raft_log::Types for LogTypes {
         id.index
     }
     fn payload_size(payload: &SealedPayload) -> u64 {
-        // The plain payload is kept beside the sealed one.
-        2 * payload.sealed.len() as u64
+        payload.sealed.len() as u64
     }
 }
 
@@ -128,11 +126,10 @@ impl Decode for NoUserData {
     }
 }
 
-/// The payload of an entry as it lies on disk; with the plain one beside it while that is in memory anyway.
+/// The payload of an entry as it lies on disk.
 #[derive(Clone)]
 pub(crate) struct SealedPayload {
-    sealed: Bytes,
-    plain: Option<Arc<Payload>>,
+    sealed: Arc<[u8]>,
 }
 
 impl std::fmt::Debug for SealedPayload {
@@ -143,9 +140,8 @@ impl std::fmt::Debug for SealedPayload {
 
 impl SealedPayload {
     /// Seals the payload of an entry in its place.
-    pub(crate) fn seal(sealer: &Sealer, id: RecordId, payload: Payload) -> Self {
-        let sealed = Bytes::from(sealer.seal(id.kind(), &wire::payload(&payload)));
-        Self { sealed, plain: Some(Arc::new(payload)) }
+    pub(crate) fn seal(sealer: &Sealer, id: RecordId, payload: &Payload) -> Self {
+        Self { sealed: sealer.seal(id.kind(), &wire::payload(payload)).into() }
     }
 
     /// How many bytes it has, sealed.
@@ -155,13 +151,8 @@ impl SealedPayload {
 
     /// The payload again.
     pub(crate) fn open(&self, sealer: &Sealer, id: RecordId) -> Result<Payload, io::Error> {
-        match &self.plain {
-            Some(plain) => Ok(Payload::clone(plain)),
-            None => {
-                let text = sealer.open_sealed(id.kind(), &self.sealed).map_err(|Broken| invalid("an entry fails authentication"))?;
-                wire::to_payload(text.into()).map_err(|e| invalid(&e.to_string()))
-            }
-        }
+        let text = sealer.open_sealed(id.kind(), &self.sealed).map_err(|Broken| invalid("an entry fails authentication"))?;
+        wire::to_payload(text.into()).map_err(|e| invalid(&e.to_string()))
     }
 }
 
@@ -187,7 +178,7 @@ impl Decode for SealedPayload {
         }
         let mut sealed = vec![0; length as usize];
         reader.read_exact(&mut sealed)?;
-        Ok(Self { sealed: sealed.into(), plain: None })
+        Ok(Self { sealed: sealed.into() })
     }
 }
 
@@ -214,6 +205,8 @@ fn take_numbers<const N: usize>(reader: &mut impl io::Read) -> Result<[u64; N], 
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::types::Proposal;
     use rcon_identity::Lock;
@@ -225,7 +218,7 @@ mod tests {
         let id = RecordId { term: 1, leader: 2, index: 3 };
         let mut bytes = Vec::new();
         id.encode(&mut bytes).unwrap();
-        SealedPayload { sealed: Bytes::from(vec![0xaa; OVERHEAD]), plain: None }.encode(&mut bytes).unwrap();
+        SealedPayload { sealed: Arc::from(vec![0xaa; OVERHEAD]) }.encode(&mut bytes).unwrap();
         let mut expected = vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3];
         expected.extend([0, 0, 0, 40]);
         expected.extend(crc32fast::hash(&[0, 0, 0, 40]).to_be_bytes());
@@ -239,7 +232,7 @@ mod tests {
         let sealer = Sealer::open(&directory.path().join("seal.key"), NodeId::from_bytes([1; 16]), &Lock::none(), true).unwrap();
         let id = RecordId { term: 1, leader: 2, index: 3 };
         let mut bytes = Vec::new();
-        SealedPayload::seal(&sealer, id, Payload::Normal(Proposal(Bytes::from_static(b"txn")))).encode(&mut bytes).unwrap();
+        SealedPayload::seal(&sealer, id, &Payload::Normal(Proposal(Bytes::from_static(b"txn")))).encode(&mut bytes).unwrap();
         let read = SealedPayload::decode(bytes.as_slice()).unwrap();
         assert!(matches!(read.open(&sealer, id), Ok(Payload::Normal(Proposal(txn))) if txn == b"txn"[..]));
         assert!(read.open(&sealer, RecordId { index: 4, ..id }).is_err());

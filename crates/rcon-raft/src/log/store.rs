@@ -22,13 +22,14 @@ use tokio::sync::oneshot;
 use super::{
     group::{OpenLog, Shared, Waiter},
     mark::Mark,
+    newest::Newest,
     record::{LogTypes, RecordId, SealedPayload},
     scan,
 };
 use crate::{
     RaftError,
     seal::Sealer,
-    types::{Entry, LogId, TypeConfig, Vote},
+    types::{Entry, LogId, Payload, TypeConfig, Vote},
 };
 
 /// The largest file of the log; one is removed when all its entries are in a snapshot.
@@ -36,7 +37,7 @@ const CHUNK_BYTES: usize = 32 << 20;
 /// The most records in a file.
 const CHUNK_RECORDS: usize = 64 << 10;
 /// Memory for entries that followers still need.
-const CACHE_BYTES: usize = 64 << 20;
+const CACHE_BYTES: usize = 32 << 20;
 /// Buffer for reading a file when the log is opened.
 const READ_BUFFER: usize = 1 << 20;
 
@@ -57,6 +58,7 @@ pub(crate) struct LogReader {
 /// Closes the log when the last reader is gone, on that one's thread and never on raft-log's own.
 struct Owner {
     shared: Arc<Shared>,
+    newest: Newest,
 }
 
 impl Drop for Owner {
@@ -97,7 +99,11 @@ impl LogStore {
             _ => RaftError::Io { what: "open", path: path.clone(), source },
         })?;
         let shared = Arc::new(RwLock::new(Some(OpenLog::new(log, Arc::new(mark), scanned.end))));
-        Ok(Self { reader: LogReader { owner: Arc::new(Owner { shared }), sealer }, acknowledge_early, highest_index: Arc::default() })
+        Ok(Self {
+            reader: LogReader { owner: Arc::new(Owner { shared, newest: Newest::default() }), sealer },
+            acknowledge_early,
+            highest_index: Arc::default(),
+        })
     }
 
     /// Keeps `highest` at the highest index that this log has had, from now on. It rises before an entry is acknowledged or replicated.
@@ -124,6 +130,10 @@ impl LogStore {
 }
 
 impl LogReader {
+    fn payload(&self, id: RecordId, sealed: &SealedPayload) -> io::Result<Payload> {
+        self.owner.newest.get(id).map_or_else(|| sealed.open(&self.sealer, id), Ok)
+    }
+
     fn read<T>(&self, read: impl FnOnce(&OpenLog) -> io::Result<T>) -> io::Result<T> {
         let guard = self.owner.shared.read().unwrap_or_else(PoisonError::into_inner);
         read(guard.as_ref().ok_or_else(closed)?)
@@ -149,7 +159,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
                     break;
                 }
                 left = left.saturating_sub(sealed.len());
-                entries.push(Entry { log_id: id.into(), payload: sealed.open(&self.sealer, id)? });
+                entries.push(Entry { log_id: id.into(), payload: self.payload(id, &sealed)? });
             }
             Ok(entries)
         })
@@ -169,7 +179,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.read(|open| {
             let entry = |record: io::Result<(RecordId, SealedPayload)>| {
                 let (id, sealed) = record?;
-                Ok(Entry { log_id: id.into(), payload: sealed.open(&self.sealer, id)? })
+                Ok(Entry { log_id: id.into(), payload: self.payload(id, &sealed)? })
             };
             open.log.read(from, to).map(entry).collect()
         })
@@ -227,7 +237,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let sealed = entries.into_iter().map(|entry| {
             self.highest_index.fetch_max(entry.log_id.index, Ordering::SeqCst);
             let id = RecordId::from(&entry.log_id);
-            (id, SealedPayload::seal(&self.reader.sealer, id, entry.payload))
+            let sealed = SealedPayload::seal(&self.reader.sealer, id, &entry.payload);
+            self.reader.owner.newest.push(id, entry.payload, sealed.len());
+            (id, sealed)
         });
         // Sealed before the log is locked: readers never wait for the cipher.
         let sealed: Vec<(RecordId, SealedPayload)> = sealed.collect();
