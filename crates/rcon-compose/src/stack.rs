@@ -61,8 +61,8 @@ pub struct Service {
     pub build: Option<Build>,
     /// The length of its longest chain of dependencies.
     pub(crate) level: usize,
-    /// Where the settings are that managers name by a flag or a word.
-    pub(crate) settings: Vec<(&'static str, Position)>,
+    /// Where the settings are that managers can name in a refusal.
+    pub(crate) settings: Vec<(v1::ServiceField, Position)>,
 }
 
 impl Secret {
@@ -108,7 +108,12 @@ impl Service {
     /// Where the setting is that a message names by its flag; the service's own position if it names none.
     #[must_use]
     pub fn position_of(&self, message: &str) -> &Position {
-        let subject = message.split('`').next().unwrap_or_default();
-        self.settings.iter().find(|(word, _)| subject.contains(word)).map_or(&self.position, |(_, position)| position)
+        self.position_of_field(v1::ServiceField::named_in(message))
+    }
+
+    /// Where a field is set; the service's own position if the files do not set it.
+    #[must_use]
+    pub fn position_of_field(&self, field: v1::ServiceField) -> &Position {
+        self.settings.iter().find(|(known, _)| *known == field).map_or(&self.position, |(_, position)| position)
     }
 }

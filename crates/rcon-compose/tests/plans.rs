@@ -163,3 +163,20 @@ fn a_job_is_said_to_run_again_only_if_its_tasks_change() {
         assert_eq!(plan(&web(keys), &before).0.to_string().contains("(runs again)"), runs, "{keys}");
     }
 }
+
+#[test]
+fn a_refusal_is_placed_by_its_field_and_that_of_an_older_manager_by_its_flag() {
+    let stack = web("ports: ['80:80']").stack();
+    for (refused_field, key) in [
+        (Some(i32::from(v1::ServiceField::Ports)), "services.web.ports: "),
+        (Some(i32::from(v1::ServiceField::Unspecified)), "services.web: "),
+        (Some(i32::MAX), "services.web: "),
+        (None, "services.web.image: "),
+    ] {
+        let failure = Some(v1::FailureDetail { message: "--image: refused".to_owned(), ..Default::default() });
+        let validated = v1::ValidatedService { failure, refused_field, ..Default::default() };
+        let mut diagnostics = Diagnostics::default();
+        Plan::default().add_service(&stack.services[0], validated, &mut diagnostics);
+        assert_has(&lines(&diagnostics.errors).concat(), &[key]);
+    }
+}

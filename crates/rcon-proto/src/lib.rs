@@ -24,6 +24,7 @@ mod redacted;
 pub mod relays;
 pub mod routes;
 pub mod secrets;
+mod service_field;
 pub mod services;
 pub mod volumes;
 

@@ -16,38 +16,40 @@ mod security;
 use std::collections::{BTreeMap, BTreeSet};
 
 use field::{Field, Record};
-use rcon_proto::v1::{self, DependencyCondition};
+use rcon_proto::v1::{self, DependencyCondition, ServiceField};
 use rcon_types::ContainerName;
 
 use crate::{Building, Diagnostics, Host, IMAGE_LABEL, Project, STACK_LABEL, Service, Stack, load::references, node::Node};
 
-/// The words by which managers name a setting in a refusal, and the keys of that setting. The first match counts.
-const SETTINGS: &[(&str, &[&str])] = &[
-    ("--constraint", &["deploy", "placement", "constraints"]),
-    ("--placement-pref", &["deploy", "placement", "preferences"]),
-    ("--replicas-max-per-node", &["deploy", "placement", "max_replicas_per_node"]),
-    ("--replicas", &["deploy", "replicas"]),
-    ("--schedule", &["deploy", "x-rcon", "schedule"]),
-    ("--route", &["deploy", "x-rcon", "routes"]),
-    ("--allow-from", &["deploy", "x-rcon", "allow_from"]),
-    ("--allow-to", &["deploy", "x-rcon", "allow_to"]),
-    ("--max-concurrent", &["deploy", "x-rcon", "max_concurrent"]),
-    ("--update", &["deploy", "update_config"]),
-    ("--rollback", &["deploy", "rollback_config"]),
-    ("--restart", &["deploy", "restart_policy"]),
-    ("--image", &["image"]),
-    ("--network", &["networks"]),
-    ("--cap-add", &["cap_add"]),
-    ("--cap-drop", &["cap_drop"]),
-    ("--device", &["devices"]),
-    ("--stop-signal", &["stop_signal"]),
-    ("--ulimit", &["ulimits"]),
-    ("--workdir", &["working_dir"]),
-    ("--secret", &["secrets"]),
-    ("--config", &["configs"]),
-    ("--publish", &["ports"]),
-    ("port ", &["ports"]),
-    ("depends_on", &["depends_on"]),
+/// The keys of each field that managers can name in a refusal.
+const SETTINGS: &[(ServiceField, &[&str])] = &[
+    (ServiceField::Replicas, &["deploy", "replicas"]),
+    (ServiceField::MaxConcurrent, &["deploy", "x-rcon", "max_concurrent"]),
+    (ServiceField::Schedule, &["deploy", "x-rcon", "schedule"]),
+    (ServiceField::Update, &["deploy", "update_config"]),
+    (ServiceField::Rollback, &["deploy", "rollback_config"]),
+    (ServiceField::Restart, &["deploy", "restart_policy"]),
+    (ServiceField::Constraints, &["deploy", "placement", "constraints"]),
+    (ServiceField::Spread, &["deploy", "placement", "preferences"]),
+    (ServiceField::MaxReplicasPerNode, &["deploy", "placement", "max_replicas_per_node"]),
+    (ServiceField::DependsOn, &["depends_on"]),
+    (ServiceField::Networks, &["networks"]),
+    (ServiceField::Ports, &["ports"]),
+    (ServiceField::Routes, &["deploy", "x-rcon", "routes"]),
+    (ServiceField::AllowFrom, &["deploy", "x-rcon", "allow_from"]),
+    (ServiceField::AllowTo, &["deploy", "x-rcon", "allow_to"]),
+    (ServiceField::Secrets, &["secrets"]),
+    (ServiceField::Configs, &["configs"]),
+    (ServiceField::Image, &["image"]),
+    (ServiceField::Workdir, &["working_dir"]),
+    (ServiceField::Hostname, &["hostname"]),
+    (ServiceField::StopSignal, &["stop_signal"]),
+    (ServiceField::Log, &["logging"]),
+    (ServiceField::CapAdd, &["cap_add"]),
+    (ServiceField::CapDrop, &["cap_drop"]),
+    (ServiceField::Devices, &["devices"]),
+    (ServiceField::Ulimits, &["ulimits"]),
+    (ServiceField::Sysctls, &["sysctls"]),
 ];
 
 impl Project {
@@ -131,7 +133,7 @@ impl<'a> Converter<'a> {
             service.get(key).items().for_each(|item| item.entries().for_each(drop));
         }
         let position = |keys: &[&str]| Some(keys.iter().try_fold(service.node()?, |node, key| node.get(key))?.position.clone());
-        let settings = SETTINGS.iter().filter_map(|(word, keys)| Some((*word, position(keys)?))).collect();
+        let settings = SETTINGS.iter().filter_map(|(field, keys)| Some((*field, position(keys)?))).collect();
         Service { position: service.position.clone(), spec, build, level, settings }
     }
 

@@ -132,7 +132,12 @@ impl Plan {
             (_, Some(detail)) => {
                 let mut failure = Failure::new(FailureKind::InvalidArgument, &detail.message);
                 (failure.causes, failure.hint) = (detail.causes.clone(), detail.hint.clone());
-                service.position_of(&failure.message).refusal(&failure)
+                let position = match step.validated.refused_field {
+                    Some(_) => service.position_of_field(step.validated.refused_field()),
+                    // An older manager names only the flag, in its message.
+                    None => service.position_of(&failure.message),
+                };
+                position.refusal(&failure)
             }
             (_, None) => {
                 diagnostics.warnings.extend(step.validated.warnings.iter().map(|warning| service.position.problem(warning, "")));

@@ -18,7 +18,7 @@ pub(super) fn drop_unsupported(service: &mut Service, cluster: &Cluster, diagnos
     if cluster.feature_level < HOST_NETWORK_PORTS_LEVEL && is_on_host && !ports(&service.spec).is_empty() {
         service.spec.endpoint.get_or_insert_default().ports.clear();
         let message = format!("ignored: ports on the network `host` need feature level {HOST_NETWORK_PORTS_LEVEL}");
-        diagnostics.warnings.insert(service.position_of("--publish").problem(message, "upgrade rcond on all managers"));
+        diagnostics.warnings.insert(service.position_of_field(v1::ServiceField::Ports).problem(message, "upgrade rcond on all managers"));
     }
 }
 

@@ -6,6 +6,7 @@ mod enforcement;
 mod older_clients;
 mod policy_warnings;
 mod preview;
+mod refusal;
 pub(crate) mod routes;
 mod spec;
 pub(crate) mod tasks;

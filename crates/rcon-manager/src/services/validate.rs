@@ -9,7 +9,7 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
 
-use super::{Preview, changes::require_services, spec::normalise, views};
+use super::{Preview, changes::require_services, refusal::Refusal, spec::normalise_fields, views};
 use crate::{
     feature_level::require_level,
     limits::VALIDATED_OBJECTS,
@@ -77,16 +77,17 @@ fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) ->
             validated.network_names = views::network_names(state, [&spec]);
             validated.spec = Some(spec);
         }
-        Err(failure) => {
-            validated.failure = Some(v1::FailureDetail::decode(rcon_rpc::failure_to_status(failure).details()).unwrap_or_default())
+        Err(Refusal { field, failure }) => {
+            validated.set_refused_field(field);
+            validated.failure = Some(v1::FailureDetail::decode(rcon_rpc::failure_to_status(failure).details()).unwrap_or_default());
         }
     }
     validated
 }
 
 /// Creates or updates the service in the preview, and returns its normalised specification.
-fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
-    let spec = normalise(&preview.state, asked)?;
+fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpec, Refusal> {
+    let spec = normalise_fields(&preview.state, asked)?;
     let op = match preview.state.service_by_name(&spec.name).and_then(|id| preview.state.service(id)) {
         Some(service) => Op::UpdateService(v1::UpdateService {
             service_id: service.id.clone(),
@@ -97,7 +98,8 @@ fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpe
         }),
         None => Op::CreateService(v1::Service { id: random_id()?, spec: Some(spec.clone()), ..Default::default() }),
     };
-    preview.apply(op).map(|()| spec)
+    preview.apply(op)?;
+    Ok(spec)
 }
 
 /// The ids of planned objects exist only in the preview.
@@ -120,7 +122,7 @@ fn random_id() -> Result<Bytes, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::spec::normalise, *};
     use crate::fixture::{Fixture, service_spec};
 
     fn outcomes(fixture: &Fixture, request: v1::ValidateServicesRequest) -> Vec<Result<bool, String>> {
@@ -158,6 +160,47 @@ mod tests {
         };
         assert_eq!(warnings(vec![db.clone(), service_spec("web", &[network], None)]), [""; 0]);
         assert!(warnings(vec![db]).concat().contains("no service matches `web`"));
+    }
+
+    #[test]
+    fn a_refusal_names_its_field() {
+        use v1::ServiceField as Field;
+        type Damage = fn(&mut v1::ServiceSpec);
+        fn task(spec: &mut v1::ServiceSpec) -> &mut v1::TaskSpec {
+            spec.task.get_or_insert_default()
+        }
+        fn container(spec: &mut v1::ServiceSpec) -> &mut v1::CreateContainerRequest {
+            task(spec).container.get_or_insert_default()
+        }
+        let cases: [(Field, Damage); 17] = [
+            (Field::Unspecified, |spec| spec.mode = i32::MAX),
+            (Field::Replicas, |spec| spec.replicas = Some(u64::MAX)),
+            (Field::MaxConcurrent, |spec| spec.max_concurrent = Some(2)),
+            (Field::Schedule, |spec| spec.schedule.push_str("@daily")),
+            (Field::Update, |spec| spec.update.get_or_insert_default().delay_ms = u64::MAX),
+            (Field::Rollback, |spec| spec.rollback.get_or_insert_default().delay_ms = u64::MAX),
+            (Field::Restart, |spec| task(spec).restart.get_or_insert_default().window_ms = u64::MAX),
+            (Field::Constraints, |spec| task(spec).placement.get_or_insert_default().constraints.push("node.id".to_owned())),
+            (Field::Spread, |spec| task(spec).placement.get_or_insert_default().spread.push("rack".to_owned())),
+            (Field::Networks, |spec| {
+                container(spec).networks.push(v1::NetworkAttachment { network: "absent".into(), ..Default::default() })
+            }),
+            (Field::Ports, |spec| *spec = service_spec("web", &[], Some(80))),
+            (Field::Routes, |spec| spec.routes.push(v1::Route::default())),
+            (Field::Secrets, |spec| task(spec).secrets.push(v1::SecretReference { name: "absent".into(), ..Default::default() })),
+            (Field::Image, |spec| container(spec).image.clear()),
+            (Field::Hostname, |spec| container(spec).hostname.push_str("two words")),
+            (Field::StopSignal, |spec| container(spec).stop_signal.push_str("SIGFLY")),
+            (Field::CapAdd, |spec| container(spec).security.get_or_insert_default().cap_add.push("FLY".to_owned())),
+        ];
+        let mut fixture = Fixture::new();
+        fixture.create_service(normalise(&fixture.state, service_spec("old", &[], Some(80))).unwrap());
+        for (field, damage) in cases {
+            let mut spec = service_spec("web", &[], None);
+            damage(&mut spec);
+            let validated = validate_one(&fixture.state, &mut Preview::of(&fixture.state), spec);
+            assert_eq!(validated.refused_field, Some(i32::from(field)), "{field:?}: {:?}", validated.failure);
+        }
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl ImageOptions {
             let looked_up = found.get(service.image()).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
             let image = match (looked_up, current) {
                 (Some(Err(refusal)), _) => {
-                    diagnostics.errors.insert(service.position_of("--image").refusal(refusal.failure()));
+                    diagnostics.errors.insert(service.position_of_field(v1::ServiceField::Image).refusal(refusal.failure()));
                     continue;
                 }
                 (Some(Ok(found)), Some(current)) if !replaces(agent, flags, found, &current).await? => {
