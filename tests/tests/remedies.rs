@@ -64,6 +64,8 @@ fn the_remedies_for_mistakes_with_services_work() {
     let socket = remedy(h1, "-H /run/rcond/docker.sock service ls", "-H");
     assert!(h1.line(&format!("{socket} service ls")).unwrap().contains("web"));
     follow(h1, &remedy(h1, "stack ps web", "rconctl service"));
+    let forced = eventually("`rm -f web` suggests a command", || quoted(&stderr(h1, "rm -f web"), "rconctl service"));
+    assert_eq!((forced.as_str(), h1.line("rm -f web").unwrap().as_str()), ("rconctl service rm web", ""));
     follow(h1, &remedy(h1, "rm web", "rconctl service"));
     assert_eq!(h1.line("service ls -q").unwrap(), "");
 

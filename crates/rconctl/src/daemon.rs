@@ -3,7 +3,7 @@
 use std::{
     cell::OnceCell,
     net::{IpAddr, SocketAddr},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use rcon_types::{Failure, FailureKind};
@@ -68,7 +68,7 @@ fn wrong_socket(path: &Path, exists: bool) -> Option<Failure> {
     let text = path.to_string_lossy();
     let wrong = |why: &str, hint: String| Some(Failure::new(FailureKind::InvalidArgument, format!("`{text}` {why}")).hint(hint));
     if DOCKER_SOCKETS.iter().any(|name| path.ends_with(name)) {
-        let hint = format!("that socket is for `docker` and its libraries; use `-H {DEFAULT_HOST}`");
+        let hint = format!("that socket is for `docker` and its libraries; use `-H {}`", daemon_socket_beside(path).display());
         return wrong("is a socket of the Docker Engine API, which rconctl does not use", hint);
     }
     if exists || text.contains('/') || text.ends_with(".sock") {
@@ -87,6 +87,13 @@ fn wrong_socket(path: &Path, exists: bool) -> Option<Failure> {
         (_, None) => text.to_string(),
     };
     wrong("is not a daemon socket, and rconctl reaches other hosts only over ssh", format!("use `-H ssh://{host}`"))
+}
+
+/// The socket of the daemon that serves this Docker socket: both are in its `run_dir`. The default one, if there is none.
+fn daemon_socket_beside(docker_socket: &Path) -> PathBuf {
+    // `/var/run/docker.sock` is a symbolic link.
+    let paths = docker_socket.canonicalize().into_iter().chain([docker_socket.to_owned()]);
+    paths.map(|path| path.with_file_name("rcond.sock")).find(|socket| socket.exists()).unwrap_or_else(|| DEFAULT_HOST.into())
 }
 
 #[cfg(test)]
@@ -108,5 +115,20 @@ mod tests {
             assert!(hint(path, exists).contains(form), "{path}: {}", hint(path, exists));
         }
         assert_eq!([hint(DEFAULT_HOST, false), hint("rcond.sock", false), hint("socket", true)], [""; 3]);
+    }
+
+    #[test]
+    fn the_hint_for_a_docker_socket_names_the_socket_in_the_same_run_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let (link, run_dir) = (directory.path().join("docker.sock"), directory.path().canonicalize().unwrap().join("run"));
+        std::fs::create_dir(&run_dir).unwrap();
+        for name in ["docker.sock", "rcond.sock"] {
+            std::fs::write(run_dir.join(name), "").unwrap();
+        }
+        std::os::unix::fs::symlink("run/docker.sock", &link).unwrap();
+        for path in [run_dir.join("docker.sock"), run_dir.join("docker-ro.sock"), link] {
+            let hint = wrong_socket(&path, path.exists()).unwrap().hint.unwrap();
+            assert!(hint.ends_with(&format!("`-H {}/rcond.sock`", run_dir.display())), "{hint}");
+        }
     }
 }

@@ -1,16 +1,31 @@
 //! Hints for a name that was not found because it belongs to another kind of object.
 
+use std::time::Duration;
+
 use rcon_compose::STACK_LABEL;
 use rcon_proto::v1;
+use tokio::time::timeout;
 
 use crate::{connect::Agent, habits, verb::service::client};
 
+/// How long a cluster without a quorum delays a script's `rm -f`.
+const BRIEF_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// The hint for a container that does not exist, if a service or a stack has its name.
 pub async fn of_container(agent: &Agent, name: &str) -> Option<String> {
+    among(agent, name, Vec::new()).await
+}
+
+/// As [`of_container`], for a command that succeeds all the same: it reads only the services whose names start with `name`, and gives up early.
+pub async fn of_container_briefly(agent: &Agent, name: &str) -> Option<String> {
+    timeout(BRIEF_TIMEOUT, among(agent, name, vec![format!("name={name}")])).await.ok()?
+}
+
+async fn among(agent: &Agent, name: &str, filters: Vec<String>) -> Option<String> {
     if agent.is_forwarded() {
         return None;
     }
-    let specs = specs(agent).await;
+    let specs = specs(agent, filters).await;
     if specs.iter().all(|spec| spec.name != name) && specs.iter().any(|spec| stack(spec) == Some(name)) {
         let verb = match habits::typed_verb().as_str() {
             "logs" => "logs",
@@ -25,15 +40,15 @@ pub async fn of_container(agent: &Agent, name: &str) -> Option<String> {
 
 /// The hint for a stack that does not exist, if a service has its name. `verb` is that of `rconctl stack`.
 pub async fn of_stack(agent: &Agent, name: &str, verb: &str) -> Option<String> {
-    let specs = specs(agent).await;
+    let specs = specs(agent, Vec::new()).await;
     let spec = service(&specs, name)?;
     let owner = stack(spec).map(|stack| format!(" of the stack `{stack}`")).unwrap_or_default();
     Some(format!("`{}` is a service{owner}: {}", spec.name, command(verb, spec)))
 }
 
 /// None where this host cannot list them: the error that the hint was for stands then.
-async fn specs(agent: &Agent) -> Vec<v1::ServiceSpec> {
-    Box::pin(client::list(agent, Vec::new())).await.unwrap_or_default().iter().map(client::spec).collect()
+async fn specs(agent: &Agent, filters: Vec<String>) -> Vec<v1::ServiceSpec> {
+    Box::pin(client::list(agent, filters)).await.unwrap_or_default().iter().map(client::spec).collect()
 }
 
 /// The service with this name in the cluster, or else the only one that has it in its Compose file.

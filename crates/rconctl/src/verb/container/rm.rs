@@ -2,9 +2,11 @@
 
 use clap::Args as ClapArgs;
 use rcon_proto::v1;
+use rcon_types::FailureKind;
 
 use crate::{
     connect::{Agent, answer},
+    namesake,
     remote::{locate, with_whereabouts},
     report::{Outcome, invalid},
     verb::each::{MANY, each_said, unless_missing},
@@ -40,7 +42,13 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         match remove(&agent, name.clone()).await {
             // Scripts clean up with `rm -f` all the time; the other nodes are not searched for that.
             Err(report) if !args.force => Err(with_whereabouts(report, &agent, &name).await),
-            removed => unless_missing(removed.map(|_| reference), args.force),
+            Err(mut report) if report.kind() == FailureKind::NotFound => {
+                if let Some(hint) = Box::pin(namesake::of_container_briefly(&agent, &name)).await {
+                    report = report.with_hint(hint);
+                }
+                unless_missing(Err(report), args.force)
+            }
+            removed => removed.map(|_| reference),
         }
     })
     .await
