@@ -12,10 +12,8 @@ use super::{HOSTS, RECOVERY, usage::data_dir};
 
 /// The entries between two snapshots (`rcon_raft::Timing`).
 const ENTRIES: u32 = 20_000;
-/// Concurrent writers, each of which changes a label of its own.
-const WRITERS: u32 = 16;
 /// The writes of one writer between two checks of the progress.
-const BURST: u32 = 25;
+const BURST: u32 = 100;
 
 pub struct Compaction<'a> {
     cluster: &'a Cluster,
@@ -37,14 +35,13 @@ impl<'a> Compaction<'a> {
         }
     }
 
-    /// Writes the remaining entries, and waits for a new snapshot on each manager.
+    /// Writes until each manager has taken a snapshot since the start.
     pub fn finish(mut self) {
-        self.advance(1.0);
         for (host, before) in HOSTS.into_iter().zip(self.snapshots) {
-            eventually_within(RECOVERY, &format!("{host} compacts its log"), || {
-                ensure!(snapshot_time(self.cluster, host) > before, "no new snapshot after {} writes", self.written);
-                Ok(())
-            });
+            while snapshot_time(self.cluster, host) <= before {
+                assert!(self.written < 2 * ENTRIES, "{host} has no new snapshot after {} writes", self.written);
+                self.written += eventually_within(RECOVERY, "the managers accept writes", || self.burst());
+            }
         }
     }
 
@@ -54,13 +51,14 @@ impl<'a> Compaction<'a> {
         self.attempted = values.end;
         let written = self.cluster.with_channel(HOSTS[0], async |channel| {
             let mut writers = JoinSet::new();
-            for writer in 0..WRITERS {
+            // One writer for each node: concurrent changes of the same node conflict.
+            for host in HOSTS {
                 let (mut control, values) = (ControlClient::new(channel.clone()), values.clone());
                 writers.spawn(async move {
                     let mut written = 0_u32;
                     for value in values {
-                        let labels_add = [(format!("soak-{writer}"), value.to_string())].into();
-                        let request = UpdateNodeRequest { node: HOSTS[0].to_owned(), labels_add, ..Default::default() };
+                        let labels_add = [("soak".to_owned(), value.to_string())].into();
+                        let request = UpdateNodeRequest { node: host.to_owned(), labels_add, ..Default::default() };
                         written += u32::from(control.update_node(request).await.is_ok());
                     }
                     written

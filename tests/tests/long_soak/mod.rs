@@ -24,6 +24,10 @@ const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const DEFAULT_SECONDS: u64 = 3600;
 /// How long the cluster may take to recover from a fault, or to release what is no longer used.
 const RECOVERY: Duration = Duration::from_secs(180);
+/// A node that a fault has made ask for relays keeps them for ten minutes.
+const RELAYS_END: Duration = Duration::from_secs(780);
+/// Unused connections between nodes are closed within a minute.
+const IDLE: Duration = Duration::from_secs(65);
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -43,6 +47,7 @@ fn round(cluster: &Cluster, workload: &mut Workload<'_>, random: &mut StdRng) {
     match fault {
         Fault::Partition => lab.partition(&[host], Direction::Both).unwrap(),
         Fault::Freeze => lab.freeze(host).unwrap(),
+        Fault::KillTunnel if has_kernel_wireguard(cluster, host) => {}
         Fault::KillTunnel => drop(lab.kill(host, Some("rcond tunnel")).unwrap()),
         Fault::KillDaemon => drop(lab.kill(host, None).unwrap()),
         Fault::PowerOff => lab.off(host).unwrap(),
@@ -56,6 +61,44 @@ fn round(cluster: &Cluster, workload: &mut Workload<'_>, random: &mut StdRng) {
         Fault::PowerOff => lab.on(host).unwrap(),
     }
     workload.complete(HOSTS[0]);
+}
+
+fn has_kernel_wireguard(cluster: &Cluster, host: &str) -> bool {
+    let network =
+        eventually_within(RECOVERY, "the network can be inspected", || cluster.rconctl(host).object(&["network", "inspect", "soak"]));
+    network["Host"]["Backend"] == "wireguard-kernel"
+}
+
+/// Brings the cluster into the state in which it is measured: one task on each host, the same leader, a log that was just compacted, and
+/// no relays. The writes also fill the bounded histories of transactions and events, whose growth would look like a leak.
+fn settle(cluster: &Cluster, workload: &Workload<'_>) {
+    workload.clean_up();
+    let first = cluster.rconctl(HOSTS[0]);
+    eventually_within(RECOVERY, "the first host leads", || {
+        if first.leader()? != HOSTS[0] {
+            first.run(&["node", "transfer-leader", HOSTS[0]])?;
+        }
+        Ok(())
+    });
+    Compaction::begin(cluster).finish();
+    for host in HOSTS {
+        eventually_within(RELAYS_END, &format!("{host} neither uses nor runs a relay"), || {
+            Ok(cluster.lab.run(host, &["sh", "-c", "! grep -qs ^rcond-peer /proc/[0-9]*/comm"])?.success()?)
+        });
+    }
+}
+
+/// What each host uses once it has released what it keeps for a while after work, which would hide a leak of that size.
+fn baselines(cluster: &Cluster) -> [Usage; HOSTS.len()] {
+    let began = Instant::now();
+    let usages = HOSTS.map(|host| {
+        eventually_within(IDLE + RECOVERY, &format!("{host} is idle"), || {
+            ensure!(began.elapsed() >= IDLE);
+            Usage::of(cluster, host)
+        })
+    });
+    // The processes of the other hosts may have just been restarted.
+    usages.map(|usage| usage.with_memory_of(&usages[0]))
 }
 
 #[test]
@@ -81,8 +124,8 @@ fn an_hour_of_work_under_faults_leaks_no_memory_descriptors_mounts_rules_or_disk
     while began.elapsed() < duration / 6 {
         round(&cluster, &mut workload, &mut random);
     }
-    workload.clean_up();
-    let baselines = HOSTS.map(|host| Usage::of(&cluster, host).unwrap());
+    settle(&cluster, &workload);
+    let baselines = baselines(&cluster);
     println!("after {} s: {baselines:#?}", began.elapsed().as_secs());
 
     let mut compaction = Compaction::begin(&cluster);
@@ -94,9 +137,8 @@ fn an_hour_of_work_under_faults_leaks_no_memory_descriptors_mounts_rules_or_disk
         }
     }
     compaction.finish();
-    // Managers restart from the snapshot, or catch up across it.
-    round(&cluster, &mut workload, &mut random);
-    workload.clean_up();
+    settle(&cluster, &workload);
+    println!("at the end: {:#?}", HOSTS.map(|host| Usage::of(&cluster, host)));
     for (host, baseline) in HOSTS.into_iter().zip(&baselines) {
         let usage = eventually_within(RECOVERY, &format!("{host} uses no more than before (seed {seed})"), || {
             let usage = Usage::of(&cluster, host)?;
@@ -106,4 +148,9 @@ fn an_hour_of_work_under_faults_leaks_no_memory_descriptors_mounts_rules_or_disk
         });
         println!("{host} after {} s: {usage:?}", began.elapsed().as_secs());
     }
+
+    // A manager restarts from its snapshot.
+    cluster.lab.kill(HOSTS[1], None).unwrap();
+    cluster.lab.start(HOSTS[1]).unwrap();
+    workload.complete(HOSTS[1]);
 }

@@ -6,14 +6,16 @@ use anyhow::Context;
 use rcon_tests::Cluster;
 use serde_json::Value;
 
-/// Allocators keep freed memory, and managers keep the entries since their last snapshot: a quarter more, and this much.
-const MEMORY_SLACK_KIB: u64 = 32 << 10;
-/// The leader has more connections than a follower.
-const DESCRIPTOR_SLACK: u64 = 12;
-/// Finished tasks are kept as history, and databases grow by whole pages.
-const DISK_SLACK_KIB: u64 = 8 << 10;
-/// The Raft log is deleted in files of 32 MiB.
-const RAFT_SLACK_KIB: u64 = 64 << 10;
+/// For the fragmentation of the heap.
+const MEMORY_SLACK_PERCENT: u64 = 5;
+/// The 5,000 entries that outlast a compaction add to the peak of the log's cache only from the second compaction on.
+const MEMORY_SLACK_KIB: u64 = 4 << 10;
+/// Which managers are connected depends on past elections, and on where each node has its session.
+const DESCRIPTOR_SLACK: u64 = 8;
+/// Directories and `engine.redb` grow in steps.
+const DISK_SLACK_KIB: u64 = 1 << 10;
+/// The Raft log is deleted in files of this size.
+const RAFT_SLACK_KIB: u64 = 32 << 10;
 
 /// The directories in `/proc` of the daemon, its helper processes and the shims.
 const PROCESSES: &str = "$(grep -lE '^(rcond|rcon-shim)' /proc/[0-9]*/comm | sed 's,/comm$,,')";
@@ -50,10 +52,15 @@ impl Usage {
         })
     }
 
+    /// The same with at least the memory of `other`.
+    pub fn with_memory_of(self, other: &Self) -> Self {
+        Self { memory_kib: self.memory_kib.max(other.memory_kib), ..self }
+    }
+
     /// The resources of which this has more than `baseline` and its slack.
     pub fn grown_since(&self, baseline: &Self) -> Vec<&'static str> {
         let limits = [
-            ("memory", self.memory_kib, baseline.memory_kib + baseline.memory_kib / 4 + MEMORY_SLACK_KIB),
+            ("memory", self.memory_kib, baseline.memory_kib * (100 + MEMORY_SLACK_PERCENT) / 100 + MEMORY_SLACK_KIB),
             ("descriptors", self.descriptors, baseline.descriptors + DESCRIPTOR_SLACK),
             ("mounts", self.mounts, baseline.mounts),
             ("rules", self.rules, baseline.rules),

@@ -38,7 +38,8 @@ impl<'a> Workload<'a> {
     /// Runs the steps on a host, whatever comes of them.
     pub fn attempt(&mut self, host: &str) {
         let script = self.next_steps().join("\n");
-        self.shell(host).finish(&format!("timeout {INTERRUPT_AFTER_S} bash <<'END'\n{script}\nEND")).unwrap();
+        // `docker run` would pass SIGTERM on to its container, and keep waiting.
+        self.shell(host).finish(&format!("timeout --signal KILL {INTERRUPT_AFTER_S} bash <<'END'\n{script}\nEND")).unwrap();
     }
 
     /// Waits until the cluster has recovered, and runs each step on a host until it succeeds.

@@ -1,6 +1,6 @@
 //! The example application as users have it: the package under systemd, cgroup v2 and the kernel's WireGuard.
 
-use std::{fs, process::Command, time::Duration};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use anyhow::ensure;
 use rcon_lab::{Binaries, Daemon, HostOptions, Machine, VirtualMachine, debian};
@@ -31,6 +31,7 @@ fn the_shop_keeps_its_orders_and_takes_new_ones_through_a_reboot_of_each_host() 
     let shop = cluster.lab.directory().join("shop");
     assert!(Command::new("cp").arg("-rT").arg(EXAMPLE).arg(&shop).status().unwrap().success());
     fs::write(shop.join("db_password"), "a password").unwrap();
+    slow_down_health_checks(&shop.join("compose.yaml"));
     let deploy = format!("cd {} && rconctl stack deploy --build-node h3 --detach -c compose.yaml shop", shop.display());
     cluster.lab.run_within("h1", &["sh", "-c", &deploy], DEPLOY).unwrap().success().unwrap();
     let mut orders = Vec::new();
@@ -46,6 +47,13 @@ fn the_shop_keeps_its_orders_and_takes_new_ones_through_a_reboot_of_each_host() 
         reboot(&cluster, host);
         order(&cluster, host, item, &mut orders);
     }
+}
+
+/// A probe every second would take most of an emulated processor, and PostgreSQL would be stopped as unhealthy during `initdb`.
+fn slow_down_health_checks(file: &Path) {
+    let (text, usual) = (fs::read_to_string(file).unwrap(), "interval: 10s\n  start_period: 2m\n  start_interval: 1s");
+    assert!(text.contains(usual), "the example has other health checks");
+    fs::write(file, text.replace(usual, "interval: 1m\n  start_period: 15m\n  start_interval: 10s")).unwrap();
 }
 
 /// Orders through the routing mesh of `host`, and waits until the database has all orders. The worker logs in there with the secret.
