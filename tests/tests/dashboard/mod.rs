@@ -64,6 +64,7 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     network_view(&browser);
     host_failure(&cluster, &browser);
     keyboard_and_narrow_window(&browser);
+    denials(&cluster, &browser);
 
     // The login through ssh fails for as long as the daemon is away.
     cluster.lab.kill("h1", None).unwrap();
@@ -71,6 +72,10 @@ fn the_page_follows_a_cluster_from_its_start_through_a_lost_host_and_a_lost_conn
     browser.count(".stale [data-node]", 3);
     browser.wait("[data-node] header", |nodes| nodes.len() == 3 && nodes.iter().all(|node| node.ends_with("unknown")));
     browser.count(".well.good, .chip.is-good", 0);
+    browser.press("3");
+    browser.wait(".graph .note", |notes| notes == ["unknown"; 3]);
+    browser.see(".network", "containers unknown");
+    browser.press("1");
     cluster.lab.start("h1").unwrap();
     browser.see(".connection", "Live");
     browser.count(".banner", 0);
@@ -175,6 +180,33 @@ fn network_view(browser: &Browser<'_>) {
     browser.wait(".graph .label", |labels| labels.iter().any(|label| ["B/s", " ms", "handshake"].iter().all(|part| label.contains(part))));
     browser.click(".graph .shell[aria-label^='Node h1'] + .container");
     browser.wait(".graph [aria-pressed=true]", |chosen| matches!(chosen, [container] if container.starts_with("web.")));
+}
+
+fn denials(cluster: &Cluster, browser: &Browser<'_>) {
+    let (h1, policy) = (cluster.rconctl("h1"), "[aria-label='Network policy']");
+    let flags = "--no-resolve-image --network backend --update-monitor 0s --init --allow-from web:81";
+    h1.line(&format!("service create --name db {flags} {IMAGE} httpd -f -h /www")).unwrap();
+    browser.open(&format!("{SITE}/#/services/db"));
+    browser.see(&format!("{policy} .service-facts"), "Allow fromweb:81Allow toany address");
+    browser.see(&format!("{policy} .empty"), "No denials were reported.");
+    browser.see(&format!("{policy} .gaps"), "h3");
+
+    let (request, rows) = (["service", "exec", "web.1", "timeout", "5", "wget", "-qO-", "http://db"], format!("{policy} tbody tr"));
+    eventually("the list refuses a request", || {
+        h1.fail(&request)?;
+        // It prints the rows and then fails, as h3 is down.
+        h1.finish(&["network", "denied", "db"])?.stdout.find("80/tcp").context("no denial")
+    });
+    browser.see(&rows, "webdb80/tcpdenied");
+    browser.see(&format!("{policy} code"), "rconctl network denied --suggest db");
+
+    h1.line("service update --policy-mode audit db").unwrap();
+    assert_eq!(h1.run(&request).unwrap(), "a page");
+    // The client's page has them too, although it has no list.
+    browser.open(&format!("{SITE}/#/services/web"));
+    browser.see(&format!("{policy} .service-facts"), "Allow fromany container");
+    browser.see(&rows, "webdb80/tcppassed in audit");
+    browser.press("1");
 }
 
 fn host_failure(cluster: &Cluster, browser: &Browser<'_>) {

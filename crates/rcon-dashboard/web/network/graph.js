@@ -20,6 +20,7 @@ const DOTS = 1500;
  * @typedef {object} Props
  * @property {Host[]} hosts
  * @property {Link[]} links
+ * @property {boolean} outdated Whether the states of the nodes are unknown.
  * @property {string} selected The id of a node.
  * @property {string[]} ends The names that the doctor is to examine.
  * @property {(name: string, node: string) => void} choose
@@ -47,7 +48,7 @@ function button(label, pressed, act) {
 /** @param {Link} link @param {[Circle, Circle]} ends @param {boolean} isFaint */
 function line(link, [a, b], isFaint) {
   const throughput = sum([link.peer.sent, link.peer.received]) ?? 0;
-  const strokeWidth = isFaint ? 1 : Math.max(1.5, Math.min(Math.log10(throughput + 1) - 2, 6));
+  const strokeWidth = link.broken ? 3 : isFaint ? 1 : Math.max(1.5, Math.min(Math.log10(throughput + 1) - 2, 6));
   const className = `link ${kindOf(link)} ${relayOf(link) ? "relayed" : ""} ${isFaint ? "faint" : ""}`;
   return h("line", { key: link.from.id + link.to.id, class: className, x1: a.x, y1: a.y, x2: b.x, y2: b.y, style: { strokeWidth } });
 }
@@ -56,7 +57,7 @@ function line(link, [a, b], isFaint) {
 function label({ from, to, peer, encryption, broken, reasons }, { x, y }, size) {
   const throughput = sum([peer.sent, peer.received]);
   const fault = reasons.length > 0 ? "no path" : "no answer";
-  const first = broken ? fault : encryption === "plain" ? "cleartext" : throughput === null ? "idle" : rate(throughput);
+  const first = broken ? fault : encryption === "plain" ? "cleartext" : throughput === null ? "encrypted" : rate(throughput);
   const handshake = size === LABEL && peer.handshakeAgeMs !== null && `handshake ${duration(peer.handshakeAgeMs)}`;
   const timing = [peer.rttUs !== null && milliseconds(peer.rttUs), handshake].filter(Boolean).join(" · ");
   const second = shorten(relayOf({ peer, broken }), size === LABEL ? 26 : 16) || timing;
@@ -72,7 +73,7 @@ function label({ from, to, peer, encryption, broken, reasons }, { x, y }, size) 
 }
 
 /** @param {Host} host @param {Circle} circle @param {Props} props @param {{ dots: boolean, ring: boolean, above: boolean, link?: Link }} look `link`: the one that colours it. */
-function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose }, look) {
+function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose, outdated }, look) {
   const isSelected = !look.ring && node.id === selected;
   const places = look.dots ? placeContainers(containers.length, r) : [];
   const dots = places.map((place, at) => {
@@ -83,7 +84,8 @@ function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose },
     const control = { ...button(name, ends.includes(name), () => choose(name, node.id)), tabindex: -1 };
     return h("circle", { key: id, style: service ? hue(service) : undefined, ...shape, ...control }, h("title", null, title));
   });
-  const note = node.down ? "down" : count(containers.length, "container");
+  const state = outdated ? "unknown" : node.down ? "down" : "";
+  const note = state || count(containers.length, "container");
   const [nameY, noteY] = look.above ? [-r - 22, -r - 8] : [r + 17, r + 31];
   const small = { fontSize: `${Math.min(r / 2.6, 11)}px` };
   const captions = look.ring
@@ -99,7 +101,7 @@ function drawHost({ node, containers }, { x, y, r }, { selected, ends, choose },
     "g",
     {
       key: node.id,
-      class: `host ${node.down ? "down" : ""} ${look.link ? `linked ${kindOf(look.link)}` : ""} ${isSelected ? "selected" : ""}`,
+      class: `host ${state} ${look.link ? `linked ${kindOf(look.link)}` : ""} ${isSelected ? "selected" : ""}`,
       transform: `translate(${x} ${y})`,
     },
     h("circle", { class: "shell", r, ...control }, h("title", null, `${node.name}: ${note}`)),

@@ -67,10 +67,17 @@ export function placeLabels(lines, hosts, size) {
   const isFree = (/** @type {{ x: number, y: number }} */ { x, y }) =>
     taken.every((other) => Math.abs(other.x - x) > size.width + 4 || Math.abs(other.y - y) > size.height + 4) &&
     hosts.every((host) => Math.abs(host.x - x) > host.r + size.width / 2 || Math.abs(host.y - y) > host.r + size.height / 2);
-  return lines.map(([a, b]) => {
-    const place = [0.5, 0.4, 0.6, 0.33, 0.67, 0.26, 0.74]
+  const crosses = (/** @type {[Circle, Circle]} */ [a, b], /** @type {{ x: number, y: number }} */ { x, y }) => {
+    const [dx, dy] = [b.x - a.x, b.y - a.y];
+    return Math.abs(dx * (y - a.y) - dy * (x - a.x)) < Math.abs(dx) * size.height + (Math.abs(dy) * size.width) / 2;
+  };
+  return lines.map((line) => {
+    const [a, b] = line;
+    const free = [0.5, 0.4, 0.6, 0.33, 0.67, 0.26, 0.74]
       .map((at) => ({ x: a.x + (b.x - a.x) * at, y: a.y + (b.y - a.y) * at }))
-      .find(isFree);
+      .filter(isFree);
+    // A label on a crossing could belong to either line.
+    const place = free.find((candidate) => lines.every((other) => other === line || !crosses(other, candidate))) ?? free.at(0);
     if (place) taken.push(place);
     return place ?? null;
   });

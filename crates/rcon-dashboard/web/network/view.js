@@ -1,7 +1,7 @@
 // The network view: the graph, the networks, the doctor, and the links as a table.
 
 import { useStream } from "../api.js";
-import { badge, cell, empty, icon, section, table, usePaged } from "../components.js";
+import { badge, cell, empty, gaps, icon, section, table, usePaged } from "../components.js";
 import { count, duration, milliseconds, rate, UNKNOWN } from "../format.js";
 import { groupBy, hue, matches, serviceLink, sum } from "../model.js";
 import { useMemo, useState } from "../vendor/hooks.js";
@@ -50,18 +50,30 @@ function linkRow({ from, to, peer, encryption, encrypted, broken, reasons }) {
   );
 }
 
-/** @param {{ links: Link[], note: string }} props */
-function LinkTable({ links, note }) {
+/** @param {{ links: Link[], note: string, sampled: Links | null, cluster: Index }} props */
+function LinkTable({ links, note, sampled, cluster }) {
   const [shown, more] = usePaged(links, 20);
-  const none = "No links. Two nodes have one when both have containers on the same overlay network.";
-  return section("Links", h("span", { class: "muted" }, note), links.length > 0 ? table(HEADINGS, shown.map(linkRow), more) : empty(none));
+  const silent = cluster.nodes.filter(({ id }) => sampled?.nodes[id]?.error);
+  const none = !sampled
+    ? "Asking the nodes…"
+    : cluster.outdated || silent.length > 0
+      ? "The links are unknown."
+      : "No links. Two nodes have one when both have containers on the same overlay network.";
+  return section(
+    "Links",
+    h("span", { class: "muted" }, note),
+    gaps(silent.map(({ id, name }) => `Node ${name} did not report its links: ${sampled?.nodes[id]?.error}`)),
+    links.length > 0 ? table(HEADINGS, shown.map(linkRow), more) : empty(none),
+  );
 }
 
-/** @param {{ networks: Network[], endpoints: Endpoint[], sampled: Links | null, chosen: string, choose: (id: string) => void }} props */
-function Networks({ networks, endpoints, sampled, chosen, choose }) {
-  const attached = groupBy(endpoints, (endpoint) => endpoint.network);
-  const [shown, more] = usePaged(networks, 6);
+/** @param {{ cluster: Index, endpoints: Endpoint[], sampled: Links | null, chosen: string, choose: (id: string) => void }} props */
+function Networks({ cluster, endpoints, sampled, chosen, choose }) {
+  const reachable = endpoints.filter((endpoint) => !cluster.node.get(endpoint.node)?.down);
+  const attached = groupBy(reachable, (endpoint) => endpoint.network);
+  const [shown, more] = usePaged(cluster.networks, 6);
   const items = shown.map(({ id, name, encrypted, subnets }) => {
+    const containers = cluster.outdated ? "containers unknown" : count(attached.get(id)?.length ?? 0, "container");
     const throughput = sampled?.complete ? sum(Object.values(sampled.nodes).map((node) => node.networks[id])) : null;
     return h(
       "button",
@@ -74,11 +86,7 @@ function Networks({ networks, endpoints, sampled, chosen, choose }) {
       icon(encrypted ? "lock" : "open"),
       h("strong", null, name),
       h("span", { title: "Between nodes" }, throughput !== null && rate(throughput)),
-      h(
-        "small",
-        { title: subnets.join(", ") },
-        [encrypted ? "encrypted" : "not encrypted", count(attached.get(id)?.length ?? 0, "container"), subnets[0]].join(" · "),
-      ),
+      h("small", { title: subnets.join(", ") }, [encrypted ? "encrypted" : "not encrypted", containers, subnets[0]].join(" · ")),
     );
   });
   const none = h("p", { class: "muted" }, "There are no overlay networks.");
@@ -137,14 +145,19 @@ export function NetworkView(props) {
     h(
       "div",
       { class: "topology" },
-      h("div", { class: "card drawing" }, h(Graph, { hosts, links, selected: selected.id, ends, choose }), legend(cluster.services)),
+      h(
+        "div",
+        { class: "card drawing" },
+        h(Graph, { hosts, links, selected: selected.id, ends, choose, outdated: cluster.outdated }),
+        legend(cluster.services),
+      ),
       h(
         "div",
         { class: "side" },
-        h(Networks, { networks: cluster.networks, endpoints, sampled, chosen, choose: setChosen }),
+        h(Networks, { cluster, endpoints, sampled, chosen, choose: setChosen }),
         h(Doctor, { ends, setEnds, names }),
       ),
-      h(LinkTable, { links: links.filter((link) => found.has(link.from) || found.has(link.to)), note }),
+      h(LinkTable, { links: links.filter((link) => found.has(link.from) || found.has(link.to)), note, sampled, cluster }),
     ),
   );
 }

@@ -28,8 +28,8 @@ function row(denial) {
   );
 }
 
-/** Shows nothing for a service that no list concerns. @param {{ policy: ServicePolicy, name: string, query: string }} props */
-export function Policy({ policy, name, query }) {
+/** Shows nothing for a service that no list concerns. @param {{ policy: ServicePolicy, name: string, query: string, outdated: boolean }} props */
+export function Policy({ policy, name, query, outdated }) {
   const { allowFrom, allowTo, denyingNetworks, denials } = policy;
   const found = denials.filter((denial) => !query || matches(query, [denial.source, denial.destination, denial.port]));
   const [shown, more] = usePaged(found, 10);
@@ -42,10 +42,11 @@ export function Policy({ policy, name, query }) {
       ["Allow from", list(allowFrom, withoutList)],
       ["Allow to", list(allowTo, "any address")],
     ]),
-    gaps(policy.gaps),
+    gaps(outdated ? ["Later denials and changes of the lists are unknown."] : policy.gaps),
     found.length > 0
       ? table(HEADINGS, shown.map(row), more)
       : empty(denials.length > 0 ? "No denial matches the search." : "No denials were reported."),
-    denials.length > 0 && h("p", { class: "muted" }, prose(`\`rconctl network denied --suggest ${name}\` prints the missing entries.`)),
+    denials.length > 0 &&
+      h("p", { class: "muted footnote" }, prose(`\`rconctl network denied --suggest ${name}\` prints the missing entries.`)),
   );
 }

@@ -64,8 +64,9 @@ function Details(props) {
   const state = serviceState(service, props);
   // The error and the logs of a failing service matter more than its plots.
   const isFailing = state.tone === "bad";
+  // CPU use needs two samples of one container, which tasks that exit at once never have.
   const plots =
-    points.some((point) => point.memoryBytes !== null) &&
+    points.some((point) => point.cpu !== null) &&
     h(
       "div",
       { class: "plots" },
@@ -89,7 +90,7 @@ function Details(props) {
     rollout(service, cluster),
     !isFailing && plots,
     h(Tasks, { ...props, tasks }),
-    policy && h(Policy, { policy, name: service.name, query }),
+    policy && h(Policy, { policy, name: service.name, query, outdated: cluster.outdated }),
     h(Logs, { lines, query, only, setOnly, cluster, tasks }),
     isFailing && plots,
   );

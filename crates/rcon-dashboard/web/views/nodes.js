@@ -3,7 +3,7 @@
 import { badge, bar, empty, nodeName, section, select } from "../components.js";
 import { ago, bytes, count, pairs, percent, reported, sentence } from "../format.js";
 import { byName, groupBy, hue, matches, nodeLink, serviceLink } from "../model.js";
-import { containerState, nodeState, taskState, worstFirst } from "../states.js";
+import { containerState, nodeState, serviceState, taskState, worstFirst } from "../states.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 
@@ -36,19 +36,21 @@ function meter(label, share, whole) {
   );
 }
 
-/** @param {Task[]} tasks @param {Index} cluster */
-function chips(tasks, cluster) {
+/** @param {Task[]} tasks @param {Index} cluster @param {Problem[]} problems */
+function chips(tasks, cluster, problems) {
   const groups = [...groupBy(tasks, (task) => (tasks.length > CHIPS ? task.service : task.id))];
   const items = groups.slice(0, CHIPS).map(([key, group]) => {
     const service = cluster.service.get(group[0].service);
     const states = group.map((task) => taskState(task, cluster));
     const { word, tone } = states.find((state) => state.tone !== "good") ?? states[0];
     const name = group.length === 1 && !service?.mode.startsWith("global") ? group[0].name : (service?.name ?? group[0].name);
+    // The tasks of a crash loop also run for moments.
+    const isFailing = service && serviceState(service, { cluster, problems }).word === "failing";
     const link = {
-      class: `chip is-${tone}`,
+      class: `chip is-${isFailing && tone !== "bad" ? "failing" : tone}`,
       style: hue(group[0].service),
       href: service && serviceLink(service),
-      title: `${name}: ${word}`,
+      title: `${name}: ${word}${isFailing ? "; its service is failing" : ""}`,
     };
     return h("li", { key }, h("a", link, h("span", null, name), group.length > 1 && h("b", null, `×${group.length}`)));
   });
@@ -90,8 +92,10 @@ function card(node, { cluster, usage, problems }) {
     h("header", null, h("h3", { title: node.name }, nodeName(node)), badges(node, cluster)),
     h("p", { class: "facts", title: facts }, facts),
     h("div", { class: "load" }, silence ? h("p", { title: silence }, silence) : meters),
-    tasks.length > 0 ? chips(tasks, cluster) : h("p", { class: "chips muted" }, "No tasks"),
-    counts.length > 0 && !node.down && h("a", { class: "facts", href: nodeLink(node) }, `Standalone containers: ${counts.join(", ")}`),
+    tasks.length > 0 ? chips(tasks, cluster, problems) : h("p", { class: "chips muted" }, "No tasks"),
+    counts.length > 0 &&
+      !node.down &&
+      h("a", { class: `facts ${standalone[0].tone}`, href: nodeLink(node) }, `Standalone containers: ${counts.join(", ")}`),
   );
 }
 

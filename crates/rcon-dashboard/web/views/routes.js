@@ -29,7 +29,7 @@ function routeRow(route, cluster) {
     cell("", status(routeState(route, cluster))),
     cell("wide", h("a", { href: `#/services/${route.service}` }, route.service)),
     cell("number wide", route.port),
-    cell("number wide", route.tasks),
+    cell("number wide", cluster.outdated ? UNKNOWN : route.tasks),
     cell("wide", expiry(route.expiresMs)),
   );
 }

@@ -18,7 +18,8 @@ function Details(props) {
     state: (state) => state === "open" && setLines([]),
     logs: (batch) => setLines((known) => append(known, batch)),
   });
-  const [state, service, load] = [taskState(task, cluster), cluster.service.get(task.service), usage.containers[task.container]];
+  const [state, service] = [taskState(task, cluster), cluster.service.get(task.service)];
+  const load = !task.finished && usage.containers[task.container];
   const others = (cluster.tasksOfService.get(task.service) ?? []).filter((other) => other.name === task.name && other !== task);
   return h(
     Fragment,

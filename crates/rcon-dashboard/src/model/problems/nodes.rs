@@ -85,7 +85,7 @@ fn unreachable_managers(cluster: &Cluster) -> Option<Problem> {
     let (severity, title) =
         if reachable <= needed { (Error, "One more failed manager would end the quorum") } else { (Warning, "A manager is unreachable") };
     let detail = format!("{reachable} of {voters} managers are reachable, and {needed} are needed. Unreachable: {}.", names(&lost));
-    let remedy = "Bring the manager back, or replace it: `rconctl node demote` it, then `rconctl node promote` a worker.";
+    let remedy = "Bring the manager back. If it is gone for good: `rconctl node rm --force` it, then `rconctl node promote` a worker.";
     (!lost.is_empty()).then(|| Problem::new(Kind::Quorum, severity, title, detail, remedy).on(&lost))
 }
 
