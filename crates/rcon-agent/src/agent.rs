@@ -341,7 +341,7 @@ impl Wiring {
             hostname: self.facts.hostname.clone(),
             paths: self.paths(),
         };
-        options.diagnosis.fill(diagnosis, self.denials.clone());
+        options.diagnosis.fill_with_policy(diagnosis, self.denials.clone());
         options.volumes.fill(operations.volumes.clone(), members.clone(), self.ledger.clone());
         options.containers.fill(operations, self.sampler(operations), self.peers.clone(), self.ledger.clone());
         let images = ClusterImages::new(self.peers.clone(), options.blobs.clone(), options.transfers.duties().clone());

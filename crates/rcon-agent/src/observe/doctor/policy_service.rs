@@ -32,11 +32,16 @@ pub struct DiagnosisService {
 }
 
 impl DiagnosisService {
-    pub(crate) fn fill(&self, parts: DiagnosisParts, denials: Arc<Collector>) {
+    /// Starts answering, without facts of network policy or denials. Only the first call has an effect.
+    pub fn fill(&self, parts: DiagnosisParts) {
+        self.base.fill(parts);
+    }
+
+    pub(crate) fn fill_with_policy(&self, parts: DiagnosisParts, denials: Arc<Collector>) {
         let (net, networking, members) = (parts.net.clone(), parts.networking.clone(), parts.members.clone());
         // There is one agent in a process.
         let _ = self.parts.set(PolicyParts { net, networking, members, denials });
-        self.base.fill(parts);
+        self.fill(parts);
     }
 
     fn parts(&self) -> Result<&PolicyParts, Status> {
@@ -69,7 +74,9 @@ impl Diagnosis for DiagnosisService {
     async fn look(&self, request: Request<v1::LookRequest>) -> Reply<v1::NodeFacts> {
         let asked = request.get_ref().clone();
         let mut response = self.base.look(request).await?;
-        response.get_mut().policy = self.parts()?.facts(&asked).await;
+        if let Some(parts) = self.parts.get() {
+            response.get_mut().policy = parts.facts(&asked).await;
+        }
         Ok(response)
     }
 
