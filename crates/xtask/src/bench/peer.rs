@@ -25,7 +25,7 @@ const VXLAN_OVERHEAD: u32 = 50;
 pub struct Wireguard {
     /// The program.
     pub program: &'static str,
-    /// The package that cargo installs it from where it is missing, if it is no package of Debian's.
+    /// The package that cargo installs it from where it is missing, unless `./dev bench` provides it.
     pub package: Option<&'static str>,
     /// Its arguments before the interface's name.
     pub arguments: &'static [&'static str],
@@ -36,12 +36,8 @@ pub struct Wireguard {
 /// Debian's.
 pub const WIREGUARD_GO: Wireguard = Wireguard { program: "wireguard-go", package: None, arguments: &["-f"], number: 1 };
 /// Cloudflare's, as people install it.
-pub const BORINGTUN: Wireguard = Wireguard {
-    program: "boringtun-cli",
-    package: Some("boringtun-cli@0.7.1"),
-    arguments: &["-f", "--disable-drop-privileges"],
-    number: 2,
-};
+pub const BORINGTUN: Wireguard =
+    Wireguard { program: "boringtun-cli", package: None, arguments: &["-f", "--disable-drop-privileges"], number: 2 };
 /// Mullvad's.
 pub const GOTATUN: Wireguard =
     Wireguard { program: "gotatun", package: Some("gotatun-cli@0.10.2"), arguments: &["-f", "--disable-drop-privileges"], number: 3 };
@@ -148,7 +144,7 @@ fn installed(kind: Wireguard) -> anyhow::Result<PathBuf> {
 fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let cargo = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo/bin"));
-    // `./dev bench` unpacks the package of Debian unstable there.
+    // `./dev bench` puts the peers that it fetches there.
     let unpacked = Binaries::find().ok().map(|binaries| binaries.directory().with_file_name(program).join("usr/bin"));
     unpacked
         .into_iter()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rcon_lab::{HostOptions, Nat};
 
-use self::nebula::Nebula;
+pub use self::nebula::Nebula;
 use self::pair::Pair;
 use super::path::{Figure, Path};
 use super::site::Site;

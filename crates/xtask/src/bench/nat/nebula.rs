@@ -38,6 +38,17 @@ impl Nebula {
     /// Starts it on all hosts, and waits until the two behind NAT have a tunnel to every relay. The processes end with their hosts.
     pub fn start<'a>(&self, site: &'a Site) -> anyhow::Result<Pair<'a>> {
         let (public, private) = pair::hosts(site)?;
+        self.launch(site, public, &private)?;
+        Ok(Pair::new(site, private.map(endpoint)))
+    }
+
+    /// Starts it on two hosts that reach each other directly. The first is the lighthouse.
+    pub fn start_direct(&self, site: &Site, hosts: [&'static str; 2]) -> anyhow::Result<[Endpoint; 2]> {
+        self.launch(site, &hosts[..1], &hosts[1..])?;
+        Ok(hosts.map(endpoint))
+    }
+
+    fn launch(&self, site: &Site, public: &[&'static str], private: &[&'static str]) -> anyhow::Result<()> {
         for host in private {
             site.lab.run(host, &["nft", KEEP_OURS_OUT])?.success()?;
         }
@@ -48,7 +59,7 @@ impl Nebula {
         for host in public {
             lighthouses.insert(address(host), json!([format!("{}:{PORT}", site.host(host)?.address)]));
         }
-        for host in public.iter().chain(&private) {
+        for host in public.iter().chain(private) {
             self.certify(&files, &["sign", "-name", host, "-ip", &format!("{}/24", address(host))])?;
             let file = files.join(format!("{host}.yml"));
             fs::write(&file, configuration(&files, host, &lighthouses).to_string())?;
@@ -64,7 +75,7 @@ impl Nebula {
                 })?;
             }
         }
-        Ok(Pair::new(site, private.map(|host| Endpoint { host, namespace: "/proc/1/ns/net".to_owned(), address: address(host) })))
+        Ok(())
     }
 
     fn certify(&self, files: &Path, arguments: &[&str]) -> anyhow::Result<()> {
@@ -73,6 +84,10 @@ impl Nebula {
         ensure!(output.status.success(), "nebula-cert: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())
     }
+}
+
+fn endpoint(host: &'static str) -> Endpoint {
+    Endpoint { host, namespace: "/proc/1/ns/net".to_owned(), address: address(host) }
 }
 
 /// A host's address inside nebula.

@@ -14,6 +14,7 @@ use self::lanes::Lanes;
 use self::selection::Selection;
 use super::crowd;
 use super::engine::Engine;
+use super::nat::Nebula;
 use super::path::{Figure, Path};
 use super::peer::{self, BORINGTUN, GOTATUN, WIREGUARD_GO, Wireguard};
 use super::site::{Another, Site};
@@ -33,9 +34,9 @@ const LIKE_A_NIC: [&str; 11] =
     ["ethtool", "-K", "eth0", "tx-udp-segmentation", "off", "tso", "off", "gro", "on", "rx-udp-gro-forwarding", "on"];
 
 /// Seconds of a run of TCP.
-const TCP_SECONDS: usize = 3;
+const TCP_SECONDS: usize = 2;
 /// Seconds of the others.
-const SECONDS: usize = 2;
+const SECONDS: usize = 1;
 
 /// All overlays between two hosts of one fabric.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
@@ -55,6 +56,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     paths.extend(over(&site, &selection, ["vxlan-wireguard-go", "wireguard-go"], WIREGUARD_GO));
     paths.extend(over(&site, &selection, ["vxlan-boringtun", "boringtun"], BORINGTUN));
     paths.extend(over(&site, &selection, ["vxlan-gotatun", "gotatun"], GOTATUN));
+    paths.extend(selection.has_peer("nebula").then(|| opened("nebula", nebula(&site))).flatten());
     let bench = Encrypted { site: &site, effort, selection: &selection, paths: paths.iter().collect(), plain: &plain };
     let mut rows = bench.streams("overlay.enc", "veth underlay");
     rows.extend(bench.datagrams());
@@ -82,9 +84,12 @@ struct Encrypted<'a> {
 }
 
 impl Encrypted<'_> {
+    /// Ours, and the peers of the measurement `id`.
+    fn paths_of(&self, id: &str) -> Vec<&Path> {
+        self.paths.iter().copied().filter(|path| path.name == OURS || self.selection.compares(id, path.name)).collect()
+    }
+
     fn streams(&self, family: &str, underlay: &str) -> Vec<Row> {
-        let mut paths = self.paths.clone();
-        paths.extend(self.selection.has_peer(floor::NAME).then_some(self.plain));
         let mut rows = Vec::new();
         for count in [1, 4] {
             let id = format!("{family}.tcp{count}");
@@ -92,6 +97,8 @@ impl Encrypted<'_> {
             if !self.selection.has_any_row(&[&tunnel]) {
                 continue;
             }
+            let mut paths = self.paths_of(&id);
+            paths.extend(self.selection.compares(&id, floor::NAME).then_some(self.plain));
             let lanes = Lanes::run(self.site, &paths, self.effort, |site, path| {
                 let figures = path.tcp(site, self.effort.of(TCP_SECONDS, 1), count)?;
                 if path.name == floor::NAME { floor::of_plain(&figures) } else { Ok(figures) }
@@ -111,7 +118,8 @@ impl Encrypted<'_> {
             if !self.selection.has_any_row(&[&lost]) {
                 continue;
             }
-            let lanes = Lanes::run(self.site, &self.paths, self.effort, |site, path| path.udp(site, self.effort.of(SECONDS, 1), bytes));
+            let lanes =
+                Lanes::run(self.site, &self.paths_of(&id), self.effort, |site, path| path.udp(site, self.effort.of(SECONDS, 1), bytes));
             let what = format!("encrypted, UDP datagrams of {bytes} bytes received at the maximum send rate");
             rows.extend(lanes.row(Figure::PacketsPerSecond, &id, "packets/s", &what));
             rows.extend(lanes.row(Figure::Lost, &lost, "%", "the same, packet loss"));
@@ -127,13 +135,13 @@ impl Encrypted<'_> {
                 continue;
             }
             let ping = if is_loaded { Path::round_trips_under_load } else { Path::round_trips };
-            let lanes = Lanes::run(self.site, &self.paths, self.effort, |site, path| ping(path, site, seconds));
+            let lanes = Lanes::run(self.site, &self.paths_of(id), self.effort, |site, path| ping(path, site, seconds));
             rows.extend(lanes.row(Figure::RoundTrip50, &p50, "ms", &format!("encrypted, ping with {when}, p50")));
             rows.extend(lanes.row(Figure::RoundTrip99, &p99, "ms", &format!("encrypted, ping with {when}, p99")));
         }
         let id = "overlay.enc.rr";
         if self.selection.has_any_row(&[id]) {
-            let lanes = Lanes::run(self.site, &self.paths, self.effort, |site, path| exchanges::measure(site, path, seconds));
+            let lanes = Lanes::run(self.site, &self.paths_of(id), self.effort, |site, path| exchanges::measure(site, path, seconds));
             rows.extend(lanes.row(Figure::ExchangesPerSecond, id, "per s", "encrypted, request and response of 1 byte on one connection"));
         }
         rows
@@ -190,6 +198,11 @@ fn with_batch_cipher(site: &Site) -> anyhow::Result<Path> {
         eprintln!("peer batch: this CPU has no AVX-512 IFMA, so both runs use the same code and differ only by noise");
     }
     encrypted(site, "batch", &[Engine::ours(site, BATCH_HOSTS[0])?, Engine::ours(site, BATCH_HOSTS[1])?])
+}
+
+/// Between the hosts' own namespaces, without VXLAN.
+fn nebula(site: &Site) -> anyhow::Result<Path> {
+    Path::open(site, "nebula", Nebula::find()?.start_direct(site, HOSTS)?, Some("nebula"))
 }
 
 /// From a container of one engine to one of the other.

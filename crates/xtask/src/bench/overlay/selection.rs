@@ -1,6 +1,20 @@
-//! Which rows and peers of the overlay bench to measure. All of them take a quarter of an hour.
+//! Which rows and peers of the overlay bench to measure.
 //!
-//! `RCON_BENCH_ROWS` and `RCON_BENCH_PEERS` are comma-separated lists of row ids and peer names. An unset variable selects everything.
+//! `RCON_BENCH_ROWS` and `RCON_BENCH_PEERS` are comma-separated lists of row ids and peer names. By default all rows are measured, each
+//! beside its [`DEFAULT_PEERS`]. Peers that are named are measured in all rows that they apply to.
+
+/// The peers that the targets of each measurement refer to. The others are `batch`, `gotatun`, `vxlan-gotatun` and `veth`.
+const DEFAULT_PEERS: [(&str, &[&str]); 8] = [
+    ("overlay.enc.tcp1", &["vxlan-wireguard-go", "wireguard-go", "nebula", "floor"]),
+    ("overlay.enc.tcp4", WITH_VXLAN),
+    ("overlay.enc.nic.tcp1", WITH_VXLAN),
+    ("overlay.enc.udp64", WITH_VXLAN),
+    ("overlay.enc.udp512", WITH_VXLAN),
+    ("overlay.enc.rtt", WITH_VXLAN),
+    ("overlay.enc.rr", &["vxlan-wireguard-go", "vxlan-boringtun", "boringtun"]),
+    ("overlay.plain.tcp1", &["docker", "kernel-vxlan"]),
+];
+const WITH_VXLAN: &[&str] = &["vxlan-wireguard-go", "vxlan-boringtun"];
 
 /// The rows and peers to measure.
 #[derive(Debug, Default)]
@@ -22,9 +36,17 @@ impl Selection {
         self.rows.as_ref().is_none_or(|rows| rows.iter().any(|wanted| ids.iter().any(|id| matches(id, wanted))))
     }
 
-    /// Whether this peer is selected.
+    /// Whether this peer is selected for any measurement.
     pub fn has_peer(&self, name: &str) -> bool {
-        self.peers.as_ref().is_none_or(|peers| peers.iter().any(|peer| peer == name))
+        DEFAULT_PEERS.iter().any(|(id, _)| self.compares(id, name))
+    }
+
+    /// Whether this peer is selected for the measurement `id`.
+    pub fn compares(&self, id: &str, name: &str) -> bool {
+        match &self.peers {
+            Some(peers) => peers.iter().any(|peer| peer == name),
+            None => DEFAULT_PEERS.iter().any(|(row, peers)| *row == id && peers.contains(&name)),
+        }
     }
 }
 
@@ -38,5 +60,13 @@ mod tests {
         assert!(selection.has_any_row(&["overlay.enc.rr", "overlay.enc.rtt.load.p50"]));
         assert!(!selection.has_any_row(&["overlay.enc.udp64"]) && !selection.has_peer("floor"));
         assert!(Selection::default().has_any_row(&["overlay.enc.rr"]) && Selection::default().has_peer("floor"));
+    }
+
+    #[test]
+    fn a_peer_is_in_its_default_rows_unless_it_is_named() {
+        let (default, named) = (Selection::default(), Selection { rows: None, peers: Some(vec!["nebula".into(), "batch".into()]) });
+        assert!(default.compares("overlay.enc.tcp1", "nebula") && !default.compares("overlay.enc.rr", "nebula"));
+        assert!(named.compares("overlay.enc.rr", "nebula") && !named.compares("overlay.enc.tcp1", "floor"));
+        assert!(named.has_peer("batch") && !default.has_peer("batch"));
     }
 }
