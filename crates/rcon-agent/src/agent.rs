@@ -261,7 +261,7 @@ impl Wiring {
     fn spawn_loops(&self, reconciler: Reconciler, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
         let engine = &self.options.engine;
         // With a list of its own: asking all the time, it would leave everybody else an old one.
-        let recall = recall::call_missing(self.peers.clone(), Members::new(self.membership.clone()), self.ledger.clone());
+        let recall = recall::call_missing(self.peers.clone(), Members::not_ready(self.membership.clone()), self.ledger.clone());
         let relay = self.networking.tunnel.relays.clone().follow_assignments(self.ledger.clone(), reconciler.attachments.clone());
         let ingress = self.networking.ingress.clone().run(reconciler.applied.subscribe(), self.ledger.validity());
         let denials = self.denials.clone().run(reconciler.attachments.clone());

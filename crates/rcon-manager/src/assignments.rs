@@ -144,7 +144,11 @@ pub(crate) fn addresses_on(
 /// Everybody, as nodes know each other.
 #[must_use]
 pub fn members(state: &State) -> Vec<v1::Peer> {
-    state.nodes().map(|(_, node)| v1::Peer { public_key_digest: node.public_key_digest.clone(), ..peer(node) }).collect()
+    state.nodes().map(|(_, node)| member(node)).collect()
+}
+
+pub(crate) fn member(node: &v1::Node) -> v1::Peer {
+    v1::Peer { public_key_digest: node.public_key_digest.clone(), ..peer(node) }
 }
 
 fn peers(state: &State, ids: BTreeSet<NodeId>) -> Vec<v1::Peer> {
@@ -153,13 +157,14 @@ fn peers(state: &State, ids: BTreeSet<NodeId>) -> Vec<v1::Peer> {
 
 /// A node as others know it.
 pub fn peer(node: &v1::Node) -> v1::Peer {
-    let description = node.description.clone().unwrap_or_default();
+    let absent = v1::NodeDescription::default();
+    let description = node.description.as_ref().unwrap_or(&absent);
     v1::Peer {
         node_id: node.id.clone(),
         control_address: control_address(node).to_owned(),
-        hostname: description.hostname,
-        data_address: description.data_address,
-        wireguard_public_key: description.wireguard_public_key,
+        hostname: description.hostname.clone(),
+        data_address: description.data_address.clone(),
+        wireguard_public_key: description.wireguard_public_key.clone(),
         vtep_address: node.vtep_address.clone(),
         state: node.state,
         translated_address: Default::default(),

@@ -24,6 +24,20 @@ use crate::{
 #[must_use]
 pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
     let between = Between::new(id, before, after, keys);
+    let mut out = settings_and_tasks(&between, keys);
+    between.endpoints(&mut out);
+    between.peers(keys, &mut out);
+    between.services(keys, &mut out);
+    out
+}
+
+/// The same without endpoints, peers, service addresses and the routing mesh. `keys` has all networks that changed in between.
+pub(crate) fn unshared(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
+    settings_and_tasks(&Between::new(id, before, after, &BTreeSet::new()), keys)
+}
+
+fn settings_and_tasks(between: &Between<'_>, keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
+    let Between { id, before, after, .. } = *between;
     let mut out = v1::AssignmentsDelta {
         epoch: after.epoch(),
         revision: after.revision().0,
@@ -49,9 +63,7 @@ pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectK
         (out.ingress, out.removed_ingress) = ingress_difference(ingress::assignment(before, id).as_ref(), ingress::assignment(after, id));
     }
     between.networks(keys, &mut out);
-    between.endpoints(&mut out);
-    between.peers(keys, &mut out);
-    between.services(keys, &mut out);
+    between.tasks(keys, &mut out);
     out
 }
 
@@ -156,8 +168,8 @@ impl<'a> Between<'a> {
         }
     }
 
-    /// Templates and addresses are compared whole, but only when they may have changed.
-    fn services(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
+    /// Templates are compared whole, but only when they may have changed.
+    fn tasks(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
         let Self { id, before, after, .. } = *self;
         let changed = keys.iter().filter_map(|key| if let ObjectKey::Task(task) = key { Some(*task) } else { None });
         let is_own = |task: &&v1::Task| task.assigned_ms > 0 && task.node() == Some(id);
@@ -168,6 +180,11 @@ impl<'a> Between<'a> {
         if has_other_tasks || keys.iter().any(|key| matches!(key, ObjectKey::Template(_))) {
             (out.templates, out.removed_templates) = difference(templates(before, id), templates(after, id));
         }
+    }
+
+    /// Addresses are compared whole, but only when they may have changed.
+    fn services(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
+        let Self { id, before, after, .. } = *self;
         let any_service = keys.iter().any(|key| matches!(key, ObjectKey::Service(_)));
         let may_differ = |network: &&NetworkId| {
             any_service || self.had.contains(*network) != self.has.contains(*network) || self.missed.contains(*network)
@@ -487,6 +504,24 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+
+        #[test]
+        fn shared_parts_lead_to_the_whole_sets(events in collection::vec((event(), any::<bool>(), any::<u8>()), 1..80)) {
+            let mut cluster = Cluster::new();
+            let harness = crate::fanout::tests::Harness::new(&cluster.fixture);
+            let mut followers = BTreeMap::new();
+            for (event, ends_step, flushing) in events {
+                cluster.happen(event);
+                for (id, _) in cluster.fixture.state.nodes() {
+                    followers.entry(id).or_insert_with(|| harness.follow(&cluster.fixture, id));
+                }
+                if ends_step {
+                    harness.step(&cluster.fixture);
+                    let some = followers.values_mut().enumerate().filter(|(index, _)| flushing & (1 << (index % 8)) != 0);
+                    some.for_each(|(_, follower)| follower.check(&cluster.fixture.state));
+                }
+            }
+        }
 
         #[test]
         fn what_changed_objects_say_is_what_differs_between_the_sets(flushes in collection::vec(collection::vec(event(), 1..8), 1..16)) {

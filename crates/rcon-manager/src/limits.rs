@@ -35,6 +35,27 @@ pub const EPOCH_LEAD: u64 = 1_000;
 /// Sessions that one manager serves.
 pub const SESSIONS: usize = 20_000;
 
+/// From this many nodes on, sessions share the work on changes.
+pub const FANOUT_NODES: usize = 256;
+/// There, a change that concerns this many sessions of one manager is sent in a round.
+pub const ROUND_SESSIONS: usize = 64;
+/// How long a round waits after its first change: a task's failure and the assignment of its replacement come in quick succession.
+pub const ROUND_DELAY: Duration = Duration::from_millis(50);
+/// The least time between two rounds, and what that grows to with the number of changed objects.
+pub const ROUND_INTERVAL: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(1_500));
+/// What each changed object counts towards that time.
+pub const ROUND_INTERVAL_PER_OBJECT: Duration = Duration::from_millis(2);
+/// Sessions of a round that are woken together. Raft's messages are handled in between.
+pub const ROUND_BATCH: usize = 16;
+/// Sessions that need not wait for one round, because their node's own objects have changed.
+pub const AHEAD_OF_ROUND: usize = 16;
+/// A node's own changed objects that are remembered for its session. Beyond that, its whole sets are compared.
+pub const OWN_KEYS: usize = 1_024;
+/// Changed shared objects that are remembered. For a session that is further behind, the whole sets are compared.
+pub const HISTORY_OBJECTS: usize = 131_072;
+/// The same in batches of applied entries.
+pub const HISTORY_STEPS: usize = 4_096;
+
 /// How often a read-check-propose is tried when somebody else's change came in between.
 pub const CONFLICT_RETRIES: usize = 5;
 /// How long whoever changes the cluster's settings waits for the nodes: two beats, which say what a node follows, and time to act.

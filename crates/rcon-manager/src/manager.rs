@@ -70,6 +70,7 @@ impl Manager {
         work.spawn(report_loop(Arc::clone(&shared)));
         work.spawn(lead_loop(Arc::clone(&shared)));
         work.spawn(propose_loop(Arc::clone(&shared)));
+        work.spawn(crate::fanout::run(Arc::clone(&shared)));
         gate.set(Some(Arc::clone(&shared)));
         Self { shared, gate: gate.clone(), work, counters: Arc::default() }
     }

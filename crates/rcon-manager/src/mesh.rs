@@ -40,7 +40,7 @@ impl Mesh {
 }
 
 /// 0 without services.
-fn mtu(state: &State) -> u32 {
+pub fn mtu(state: &State) -> u32 {
     let encrypted = v1::NetworkSpec { encrypted: true, ..v1::NetworkSpec::default() };
     state.mesh_services().next().map_or(0, |_| Underlay::of(state).mtu_of(&encrypted).0)
 }
@@ -55,20 +55,29 @@ fn mesh_service(state: &State, own: NodeId, id: ServiceId, service: &v1::Service
     let candidates = selection.as_backend.map(|_| state.nodes().map(|(entry, _)| entry));
     let entries = candidates.into_iter().flatten().filter(|entry| selection.accepts(*entry));
     let backends = selection.backends(state).into_iter();
+    v1::MeshService {
+        backends: backends.map(wire_backend).collect(),
+        entries: entries.map(convert::id_bytes).collect(),
+        ..without_nodes(state, service)
+    }
+}
+
+/// What all nodes know of a service.
+pub fn without_nodes(state: &State, service: &v1::Service) -> v1::MeshService {
     let network = default_network(state, service);
     v1::MeshService {
         service_id: service.id.clone(),
         ports: service.ports.iter().filter(|port| port.mode() == v1::PublishMode::Ingress).cloned().collect(),
         network_id: network.map(|network| network.id.clone()).unwrap_or_default(),
         ipv6: network.and_then(|network| network.spec.as_ref()).is_some_and(|spec| spec.ipv6),
-        backends: backends.map(wire_backend).collect(),
-        entries: entries.map(convert::id_bytes).collect(),
+        backends: Vec::new(),
+        entries: Vec::new(),
         routes: service.mesh_routes.clone(),
         name: service.spec.as_ref().filter(|_| !service.mesh_routes.is_empty()).map(|spec| spec.name.clone()).unwrap_or_default(),
     }
 }
 
-fn wire_backend((node, backend): (NodeId, MeshBackend)) -> v1::MeshBackend {
+pub fn wire_backend((node, backend): (NodeId, MeshBackend)) -> v1::MeshBackend {
     let MeshBackend { serving, generation, withdrawing, .. } = backend;
     v1::MeshBackend { node_id: convert::id_bytes(node), serving, generation, withdrawing }
 }

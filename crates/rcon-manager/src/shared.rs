@@ -17,6 +17,7 @@ use crate::{
         table::{CallerClass, Rule},
     },
     ca_service::limiter::FailureLimiter,
+    fanout::Fanout,
     liveness::core::Liveness,
     peer_client::PeerClient,
     replica::Replica,
@@ -32,6 +33,8 @@ pub struct Shared {
     pub identity: Arc<Identity>,
     /// The sessions it serves.
     pub sessions: Sessions,
+    /// How they learn of changes in a large cluster.
+    pub fanout: Fanout,
     /// The sessions it has refused.
     pub admission: Admission,
     /// What their nodes report of tasks.
@@ -55,6 +58,7 @@ impl Shared {
             peers: PeerClient::new(Arc::clone(&identity)),
             identity,
             sessions: Sessions::default(),
+            fanout: Fanout::default(),
             admission: Admission::default(),
             task_reports: TaskReports::default(),
             liveness: Mutex::new(None),

@@ -5,6 +5,7 @@
 //! keep their sets in the order of [`sort`], so that equal sets are equal messages. Nothing here knows the replicated state.
 
 mod list;
+pub mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 

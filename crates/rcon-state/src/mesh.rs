@@ -74,8 +74,17 @@ impl MeshFilter {
 
     /// Whether an entry may choose a node while that one gets traffic. If not, it never does.
     #[must_use]
+    #[inline]
     pub fn may_choose(&self, entry: NodeId, backend: NodeId) -> bool {
         entry != backend && hash(entry, self.service, backend) <= self.serving_cutoff
+    }
+
+    /// [`MeshBackend::rank`] for many backends of this service. It hashes the entry and the service only once.
+    pub fn ranking(&self, entry: NodeId) -> impl Fn(&MeshBackend) -> Option<u64> + use<> {
+        let prefix = absorb(absorb(0, entry.to_bytes()), self.service.to_bytes());
+        move |backend: &MeshBackend| {
+            Some(absorb(prefix, backend.node.to_bytes())).filter(|hash| *hash <= backend.cutoff && entry != backend.node)
+        }
     }
 
     /// The nodes whose part of the mesh may have changed because the tasks of `backends` have; `None` for all nodes.
@@ -90,8 +99,15 @@ impl MeshFilter {
 }
 
 impl MeshBackend {
+    /// Whether it accepts the same entries as the same backend in another state.
+    #[must_use]
+    pub const fn accepts_same(&self, other: &Self) -> bool {
+        self.cutoff == other.cutoff
+    }
+
     /// Its rank among the backends of an entry, lowest first; `None` if it does not accept that entry.
     #[must_use]
+    #[inline]
     pub fn rank(&self, entry: NodeId) -> Option<u64> {
         Some(hash(entry, self.service, self.node)).filter(|hash| entry != self.node && *hash <= self.cutoff)
     }
@@ -103,9 +119,14 @@ fn cutoff(backends: usize) -> u64 {
 }
 
 /// The same on every manager and in every version. Each round is the finaliser of SplitMix64.
+#[inline]
 fn hash(entry: NodeId, service: ServiceId, backend: NodeId) -> u64 {
-    let ids = [entry.to_bytes(), service.to_bytes(), backend.to_bytes()];
-    ids.as_flattened().as_chunks::<8>().0.iter().fold(0, |hash, word| {
+    [entry.to_bytes(), service.to_bytes(), backend.to_bytes()].into_iter().fold(0, absorb)
+}
+
+#[inline]
+fn absorb(hash: u64, id: [u8; 16]) -> u64 {
+    id.as_chunks::<8>().0.iter().fold(hash, |hash, word| {
         let mixed = (hash ^ u64::from_be_bytes(*word)).wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

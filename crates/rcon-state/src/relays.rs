@@ -37,7 +37,8 @@ impl State {
     }
 
     /// What every node knows of the relays.
-    pub(crate) fn relays(&self) -> Option<v1::Relays> {
+    #[must_use]
+    pub fn relays(&self) -> Option<v1::Relays> {
         let cluster = self.cluster().filter(|_| self.needs_relays())?;
         let mut nodes: Vec<v1::Relay> = self.relay_nodes().map(|(_, node)| relay(node)).collect();
         nodes.sort_by(|a, b| a.node_id.cmp(&b.node_id));

@@ -58,13 +58,19 @@ type Known = (Option<NodeId>, MemberCache<Vec<Member>>);
 pub struct Members {
     membership: Arc<Membership>,
     known: Arc<Mutex<Known>>,
+    request: v1::ListMembersRequest,
 }
 
 impl Members {
     /// The members of whatever cluster this host is in.
     #[must_use]
     pub fn new(membership: Arc<Membership>) -> Self {
-        Self { membership, known: Arc::default() }
+        Self { membership, known: Arc::default(), request: v1::ListMembersRequest::default() }
+    }
+
+    /// A list that may leave out the members that are ready, and so is cheap to request in a large cluster.
+    pub(crate) fn not_ready(membership: Arc<Membership>) -> Self {
+        Self { request: v1::ListMembersRequest { only_not_ready: true }, ..Self::new(membership) }
     }
 
     /// This node; none while the host is in no cluster.
@@ -110,9 +116,9 @@ impl Members {
             Lookup::Request(time) => sleep_until(time.into()).await,
         }
         let requested = Instant::now();
-        let asking = view.link.ask("for the member list", v1::ListMembersRequest {}, |mut manager, request| async move {
+        let asking = view.link.ask("for the member list", self.request, |mut manager, request| async move {
             let mut older = manager.clone();
-            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest {})).await.map(Response::new)
+            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest::default())).await.map(Response::new)
         });
         let members: Option<Arc<Vec<Member>>> = match timeout(ANSWER, asking).await {
             Ok(Ok(answer)) => Some(Arc::new(answer.members.into_iter().filter_map(member).collect())),

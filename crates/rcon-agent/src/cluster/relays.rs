@@ -132,9 +132,9 @@ impl RelayUse {
 
     /// Empty if no manager answers.
     async fn applied_revisions(&self) -> BTreeMap<NodeId, u64> {
-        let asking = self.view.link.ask("for the member list", v1::ListMembersRequest {}, |mut manager, request| async move {
+        let asking = self.view.link.ask("for the member list", v1::ListMembersRequest::default(), |mut manager, request| async move {
             let mut older = manager.clone();
-            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest {})).await.map(Response::new)
+            collect_or(manager.stream_members(request), older.list_members(v1::ListMembersRequest::default())).await.map(Response::new)
         });
         let members = timeout(limits::MANAGER_ATTEMPT, Box::pin(asking)).await.ok().and_then(Result::ok).unwrap_or_default().members;
         members.iter().filter_map(|member| Some((NodeId::from_slice(&member.node_id).ok()?, member.applied_revision))).collect()

@@ -4,6 +4,7 @@
 //! containers and networks go on from the ledger.
 
 pub mod address;
+mod confirmation;
 pub mod ledger;
 pub mod link;
 mod pacing;
@@ -14,6 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use rcon_proto::{
     Bytes,
+    assignments::parts::expand,
     fingerprint::fingerprint,
     heartbeat::Interval,
     pieces::Assembly,
@@ -32,6 +34,7 @@ use tracing::{debug, error, info, warn};
 use crate::{
     limits,
     session::{
+        confirmation::Confirmation,
         ledger::{Ledger, LedgerError},
         link::{Candidate, ManagerLink},
         reports::{Outbox, Statuses},
@@ -78,13 +81,20 @@ struct Next {
     greeted: bool,
     /// The position of the manager that is tried first.
     turn: usize,
+    /// Edits each message before it is taken.
+    filter: fn(&mut Down),
 }
 
 impl Session {
     /// Keeps a session with some manager until `stop`.
-    pub async fn run(mut self, stop: CancellationToken) {
+    pub async fn run(self, stop: CancellationToken) {
+        self.run_filtered(stop, |_| {}).await;
+    }
+
+    /// The same for a simulated node, which keeps of each message only what `filter` leaves.
+    pub async fn run_filtered(mut self, stop: CancellationToken, filter: fn(&mut Down)) {
         let turn = self.link.first_turn();
-        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false, turn };
+        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false, turn, filter };
         let keep = async {
             loop {
                 if let Some(own) = self.link.own() {
@@ -169,6 +179,7 @@ impl Session {
             fingerprint: if last_revision == 0 { 0 } else { fingerprint(&set) },
             manager_ids: set.managers.iter().map(|manager| manager.node_id.clone()).collect(),
             description: Some(self.description.borrow().clone()),
+            accepts_parts: true,
         };
         up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
             .map_err(|_| Failure::new(FailureKind::Internal, "the session's queue is full before it has started"))?;
@@ -190,6 +201,7 @@ impl Session {
         self.translated = Bytes::new();
         let mut assembly = Assembly::new(limits::SET_BYTES);
         let mut outbox = Outbox::new(Instant::now());
+        let mut confirmation = Confirmation::new(self.ledger.current().revision);
         let lost = |text: &str| End::Lost(Failure::new(FailureKind::Unavailable, text));
         loop {
             let message = tokio::select! {
@@ -213,6 +225,7 @@ impl Session {
                     continue;
                 }
                 Ok(()) = self.applied.changed() => {
+                    if !confirmation.apply(self.applied.borrow().0) { continue }
                     // Said at once, so that others can wait for it; a full queue is no matter, the next beat says it too.
                     let _ = up.try_send(self.beat());
                     continue;
@@ -224,14 +237,21 @@ impl Session {
                 }
             };
             heard = Instant::now();
-            let message = match assembly.take(message) {
+            let mut message = match assembly.take(message) {
                 Ok(Some(whole)) => whole,
                 Ok(None) => continue,
                 Err(error) => return lost(&error.to_string()),
             };
+            if let Some(down) = &mut message.down {
+                (next.filter)(down);
+                confirmation.receive(down);
+            }
             let taken = match message.down {
                 Some(Down::Full(set)) => self.ledger.take_full(set),
-                Some(Down::Delta(delta)) => self.ledger.take_delta(delta),
+                Some(Down::Delta(delta)) => match expand(delta) {
+                    Ok(delta) => self.ledger.take_delta(delta),
+                    Err(error) => return lost(&error.to_string()),
+                },
                 Some(Down::Alive(alive)) => {
                     let interval = Interval::from_wire(alive.interval_ms);
                     outbox.set_interval(interval);

@@ -6,13 +6,17 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
-    assignments::{delta, is_empty},
+    assignments::{apply_delta, delta, is_empty, parts::expand},
     v1::{self, session_down::Down},
 };
 use rcon_state::{ObjectKey, State};
 use rcon_types::NodeId;
 
-use crate::{assignments::assignments, change::change};
+use crate::{
+    assignments::assignments,
+    change::change,
+    fanout::{Batch, Subscription, View},
+};
 
 /// The memory of one session.
 #[derive(Debug)]
@@ -20,7 +24,12 @@ pub struct Outbox {
     node: NodeId,
     /// What the node says that it has.
     claimed: (u64, u64),
+    accepts_parts: bool,
     sent: Option<Sent>,
+    /// Whether the node may confirm the last message with its next heartbeat.
+    is_deferred: bool,
+    /// The latest revision of a shared change whose confirmation something may wait for.
+    awaited: u64,
 }
 
 /// What the node has.
@@ -31,11 +40,11 @@ struct Sent {
     /// The epoch and revision of the latest state in which the node's set is this one.
     latest: (u64, u64),
     /// That state, unless the mailbox will bring it, or a later one with the same set, with the next changes.
-    state: Option<State>,
+    state: Option<View>,
 }
 
 impl Sent {
-    fn new(revision: u64, state: State) -> Self {
+    fn new(revision: u64, state: View) -> Self {
         Self { revision, latest: (state.epoch(), state.revision().0), state: Some(state) }
     }
 }
@@ -44,45 +53,93 @@ impl Outbox {
     /// The memory of a session of `node` that begins so.
     #[must_use]
     pub const fn new(node: NodeId, hello: &v1::Hello) -> Self {
-        Self { node, claimed: (hello.epoch, hello.last_revision), sent: None }
+        Self {
+            node,
+            claimed: (hello.epoch, hello.last_revision),
+            accepts_parts: hello.accepts_parts,
+            sent: None,
+            is_deferred: false,
+            awaited: 0,
+        }
     }
 
     /// The node has the set of this state, whoever sent it.
     pub fn resume(&mut self, state: State) {
-        self.sent = Some(Sent::new(state.revision().0, state));
+        self.sent = Some(Sent::new(state.revision().0, state.into()));
     }
 
     /// What the node must be sent so that it has its set of this state, which has the node. `changed` has all objects that interest the node
     /// and changed since the last call; where that is not known, everything is compared.
     pub fn next(&mut self, state: State, changed: Option<&BTreeSet<ObjectKey>>) -> Option<v1::SessionDown> {
+        let (node, state) = (self.node, View::from(state));
+        self.advance(&state, |before| {
+            let change = match changed {
+                Some(keys) => change(node, before, &state, keys),
+                None => compare(node, before, &state)?,
+            };
+            // So every cluster of a test is a test of this, too.
+            debug_assert_eq!(Some(&change), compare(node, before, &state).as_ref(), "a change is missing of {changed:?}");
+            Some((!is_empty(&change)).then_some(change))
+        })
+    }
+
+    /// The same in a large cluster. `applied` is the last revision that the node has confirmed.
+    pub fn next_shared(&mut self, batch: &Batch, subscription: &Subscription<'_>, applied: u64) -> Option<v1::SessionDown> {
+        if let Some(before) = &batch.before {
+            self.quiet_until(before.clone());
+        }
+        let (node, accepts_parts, mut is_awaited) = (self.node, self.accepts_parts, true);
+        let is_unconfirmed = self.is_deferred && self.sent.as_ref().is_some_and(|sent| applied < sent.revision);
+        let message = self.advance(&batch.after, |before| {
+            let shared =
+                subscription.delta(before, batch).and_then(|change| if accepts_parts { Some(change) } else { expand(change).ok() });
+            let mut change = shared.or_else(|| compare(node, before, &batch.after))?;
+            is_awaited = !std::mem::take(&mut change.confirm_with_heartbeat);
+            debug_assert!(is_exact(&change, node, before, &batch.after), "{change:?} is not {:?}", compare(node, before, &batch.after));
+            // An empty delta makes the node confirm the earlier ones now.
+            let is_needed = !is_empty(&change) || (is_awaited && is_unconfirmed);
+            change.confirm_with_heartbeat = !is_awaited;
+            Some(is_needed.then_some(change))
+        });
+        if message.is_some() {
+            self.is_deferred = !is_awaited;
+        }
+        if is_awaited {
+            self.awaited = self.complete();
+        }
+        message
+    }
+
+    /// The latest revision of [`Outbox::next_shared`] whose confirmation something may wait for.
+    #[must_use]
+    pub const fn awaited(&self) -> u64 {
+        self.awaited
+    }
+
+    /// `change` is given the sent state. It returns `Some(None)` if there is nothing to send, and `None` if a state lacks the node.
+    fn advance(&mut self, state: &View, change: impl FnOnce(&View) -> Option<Option<v1::AssignmentsDelta>>) -> Option<v1::SessionDown> {
         let (epoch, revision) = (state.epoch(), state.revision().0);
         let down = match &mut self.sent {
             // A set is a function of its revision: what the node has is what we would send.
             None if self.claimed == (epoch, revision) => None,
             Some(sent) if sent.latest.0 == epoch && revision <= sent.latest.1 => return None,
             Some(Sent { revision: from_revision, latest, state: Some(before) }) if latest.0 == epoch => {
-                let compared = || Some(delta(&assignments(before, self.node)?, &assignments(&state, self.node)?));
-                let change = match changed {
-                    Some(keys) => change(self.node, before, &state, keys),
-                    None => compared()?,
-                };
-                // So every cluster of a test is a test of this, too.
-                debug_assert_eq!(Some(&change), compared().as_ref(), "a change is missing of {changed:?}");
-                if is_empty(&change) {
+                let Some(change) = change(before)? else {
                     // The node keeps the revision that it has.
-                    (*latest, *before) = ((epoch, revision), state);
+                    (*latest, *before) = ((epoch, revision), state.clone());
                     return None;
-                }
-                Some(Down::Delta(v1::AssignmentsDelta { from_revision: *from_revision, ..change }))
+                };
+                Some(Down::Delta(v1::AssignmentsDelta { epoch, revision, from_revision: *from_revision, ..change }))
             }
-            _ => Some(Down::Full(assignments(&state, self.node)?)),
+            _ => Some(Down::Full(assignments(state, self.node)?)),
         };
-        self.sent = Some(Sent::new(revision, state));
+        self.sent = Some(Sent::new(revision, state.clone()));
         down.map(|down| v1::SessionDown { down: Some(down) })
     }
 
     /// Nothing of interest has happened up to this state.
-    pub fn quiet_until(&mut self, state: State) {
+    pub fn quiet_until(&mut self, state: impl Into<View>) {
+        let state: View = state.into();
         if let Some(sent) = &mut self.sent
             && sent.latest.0 == state.epoch()
             && sent.latest.1 <= state.revision().0
@@ -117,6 +174,17 @@ impl Outbox {
             _ => applied,
         }
     }
+}
+
+fn compare(node: NodeId, before: &State, after: &State) -> Option<v1::AssignmentsDelta> {
+    Some(delta(&assignments(before, node)?, &assignments(after, node)?))
+}
+
+/// Whether a change leads from the node's set in one state to that in another, and is empty if they are the same.
+fn is_exact(change: &v1::AssignmentsDelta, node: NodeId, before: &State, after: &State) -> bool {
+    let Some((old, new)) = assignments(before, node).zip(assignments(after, node)) else { return true };
+    let change = v1::AssignmentsDelta { epoch: new.epoch, revision: new.revision, from_revision: old.revision, ..change.clone() };
+    is_empty(&change) == is_empty(&delta(&old, &new)) && expand(change).is_ok_and(|change| apply_delta(old, change) == Ok(new))
 }
 
 #[cfg(test)]

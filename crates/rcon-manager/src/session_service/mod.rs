@@ -2,7 +2,8 @@
 
 mod certificates;
 mod endpoints;
-mod flush;
+mod feed;
+pub mod flush;
 mod images;
 mod logins;
 mod secrets;
@@ -95,7 +96,7 @@ impl NodeSession for SessionService {
 
     async fn list_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<v1::ListMembersResponse>, Status> {
         let at = self.gate.admit(&table::LIST_MEMBERS, &request).await?;
-        Ok(Response::new(members(&at.shared).await))
+        Ok(Response::new(members(&at.shared, request.get_ref()).await))
     }
 
     async fn get_registry_login(
@@ -158,12 +159,17 @@ impl NodeSession for SessionService {
 
     async fn stream_members(&self, request: Request<v1::ListMembersRequest>) -> Result<Response<Self::StreamMembersStream>, Status> {
         let at = self.gate.admit(&table::STREAM_MEMBERS, &request).await?;
-        batches::respond(Ok(members(&at.shared).await))
+        batches::respond(Ok(members(&at.shared, request.get_ref()).await))
     }
 }
 
-async fn members(shared: &Shared) -> v1::ListMembersResponse {
-    let mut members = assignments::members(&shared.replica.state());
+async fn members(shared: &Shared, request: &v1::ListMembersRequest) -> v1::ListMembersResponse {
+    let is_wanted = |node: &&v1::Node| !request.only_not_ready || node.state() != v1::NodeState::Ready;
+    let mut members: Vec<v1::Peer> =
+        shared.replica.state().nodes().map(|(_, node)| node).filter(is_wanted).map(assignments::member).collect();
+    if members.is_empty() {
+        return v1::ListMembersResponse::default();
+    }
     let heard = heard_everywhere(shared).await;
     for member in &mut members {
         let translated = NodeId::from_slice(&member.node_id).ok().and_then(|id| heard.get(&id)?.translated);

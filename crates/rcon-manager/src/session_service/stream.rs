@@ -14,7 +14,6 @@ use rcon_proto::{
     pieces,
     v1::{self, session_down::Down, session_up::Up},
 };
-use rcon_raft::Mailbox;
 use rcon_rpc::tonic::{Status, Streaming};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, Revision};
@@ -24,11 +23,11 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{flush::Outbox, removed};
+use super::{feed::Feed, flush::Outbox, removed};
 use crate::{
     admission::admit,
     assignments::assignments,
-    limits::{BEAT, FLUSH_BURST, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
+    limits::{BEAT, FANOUT_NODES, FLUSH_BURST, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
     replica::{Change, heartbeat_interval},
     sessions::Registration,
     shared::{Shared, refused},
@@ -71,7 +70,7 @@ async fn serve(
         node,
         seen_at: seen_at.map(convert::ip_bytes).unwrap_or_default(),
         outbox: Outbox::new(node, &hello),
-        mailbox: shared.replica.subscribe(node),
+        feed: Feed::new(shared, node),
         registration: shared.sessions.begin(node)?,
         wanted: hello.description.clone(),
         describing: JoinSet::new(),
@@ -115,7 +114,7 @@ struct Session<'a> {
     /// Where it is seen, for the wire.
     seen_at: Bytes,
     outbox: Outbox,
-    mailbox: Mailbox,
+    feed: Feed<'a>,
     registration: Registration<'a>,
     /// What the node says of itself, until the state says so too.
     wanted: Option<v1::NodeDescription>,
@@ -153,7 +152,7 @@ impl Session<'_> {
                     Ok(None) => return Ok(()),
                     Err(status) => return Err(Failure::new(FailureKind::Unavailable, format!("the stream failed: {}", status.message()))),
                 },
-                () = self.mailbox.changed(), if !self.dirty => self.dirty = true,
+                () = self.feed.changed(), if !self.dirty => self.dirty = true,
                 permit = room(down, flush_at), if self.dirty || !self.pieces.is_empty() => match permit {
                     Ok(permit) => self.flush(permit)?,
                     Err(_) => return Ok(()),
@@ -198,7 +197,11 @@ impl Session<'_> {
         let follows = self.outbox.follows(self.applied);
         self.registration.applied(follows);
         let before = std::mem::replace(&mut self.confirmed, follows);
-        if before < follows && (before < self.templates_revision || self.shared.replica.state().withdrawn_tasks().next().is_some()) {
+        let is_awaited = || match self.feed {
+            Feed::Own(_) => before < self.templates_revision || self.shared.replica.state().withdrawn_tasks().next().is_some(),
+            Feed::Shared(_) => before < self.outbox.awaited(),
+        };
+        if before < follows && is_awaited() {
             self.shared.sessions.report_soon();
         }
     }
@@ -208,29 +211,46 @@ impl Session<'_> {
             permit.send(Ok(piece));
             return Ok(());
         }
-        let (state, changed) = match self.mailbox.take() {
-            Some(changes) if self.last_flush.is_some() => {
-                self.outbox.quiet_until(changes.before);
-                (changes.state, (!changes.everything).then_some(changes.keys))
-            }
-            // At first, what came before this is in the state that is read now.
-            _ => (self.shared.replica.state(), None),
-        };
         self.dirty = false;
+        let next = match &self.feed {
+            Feed::Own(mailbox) => {
+                let (state, changed) = match mailbox.take() {
+                    Some(changes) if self.last_flush.is_some() => {
+                        self.outbox.quiet_until(changes.before);
+                        (changes.state, (!changes.everything).then_some(changes.keys))
+                    }
+                    // At first, what came before this is in the state that is read now.
+                    _ => (self.shared.replica.state(), None),
+                };
+                if state.node(self.node).is_none() {
+                    return self.refuse(&state, permit);
+                }
+                self.outbox.next(state, changed.as_ref())
+            }
+            Feed::Shared(subscription) => {
+                let Some(batch) = subscription.take() else { return Ok(()) };
+                if batch.after.node(self.node).is_none() {
+                    return self.refuse(&batch.after, permit);
+                }
+                self.outbox.next_shared(&batch, subscription, self.applied)
+            }
+        };
         self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
-        if state.node(self.node).is_some() {
-            let next = self.outbox.next(state, changed.as_ref());
-            if matches!(&next, Some(v1::SessionDown { down: Some(Down::Delta(delta)) }) if !delta.templates.is_empty()) {
-                self.templates_revision = self.outbox.complete();
-            }
-            self.pieces = next.map(pieces::cut).unwrap_or_default();
-            if let Some(first) = self.pieces.pop_front() {
-                permit.send(Ok(first));
-            }
-            self.release_state();
-            self.confirm();
-            return Ok(());
+        if matches!(&next, Some(v1::SessionDown { down: Some(Down::Delta(delta)) }) if !delta.templates.is_empty()) {
+            self.templates_revision = self.outbox.complete();
         }
+        let mut pieces = next.map(pieces::cut).unwrap_or_default();
+        if let Some(first) = pieces.pop_front() {
+            permit.send(Ok(first));
+        }
+        self.pieces.append(&mut pieces);
+        self.release_state();
+        self.confirm();
+        Ok(())
+    }
+
+    /// Ends the session of a node that the state does not have.
+    fn refuse(&self, state: &State, permit: Permit<'_, Message>) -> Result<(), Failure> {
         if state.is_tombstoned(self.node) {
             permit.send(Ok(removed()));
             return Err(
@@ -242,18 +262,35 @@ impl Session<'_> {
 
     /// Lets go of the sent state: thousands of sessions that each hold another one would keep all that has changed in between.
     fn release_state(&mut self) {
-        if let Some(delivered) = self.mailbox.quiet().filter(|_| !self.dirty) {
-            self.outbox.release(&delivered);
+        match &self.feed {
+            _ if self.dirty => {}
+            Feed::Own(mailbox) => mailbox.quiet().iter().for_each(|delivered| self.outbox.release(delivered)),
+            Feed::Shared(subscription) => subscription.quiet().iter().for_each(|delivered| self.outbox.release(delivered)),
+        }
+    }
+
+    /// Changes to the shared feed once the cluster is large.
+    fn share_feed(&mut self) {
+        let (Feed::Own(mailbox), Some(_)) = (&self.feed, self.last_flush) else { return };
+        // Read before the subscription begins, so that this state is not newer than its first.
+        let Some(quiet) = mailbox.quiet() else { return };
+        if let Some(subscription) = self.shared.fanout.subscribe(&self.shared.replica, self.node) {
+            self.outbox.quiet_until(quiet);
+            (self.feed, self.dirty) = (Feed::Shared(subscription), true);
         }
     }
 
     /// Each heartbeat interval: a sign of life, and what was left undone.
     fn tick(&mut self, down: &Sender<Message>) {
         self.release_state();
-        self.told_interval = heartbeat_interval(&self.shared.replica.state());
+        let state = self.shared.replica.state();
+        if state.node_count() >= FANOUT_NODES {
+            self.share_feed();
+        }
+        self.told_interval = heartbeat_interval(&state);
         self.next_tick = Instant::now() + self.told_interval.duration();
         let interval_ms = self.told_interval.to_wire();
-        let wants_volume_report = self.shared.replica.state().copies_awaiting_report(self.node).next().is_some();
+        let wants_volume_report = state.copies_awaiting_report(self.node).next().is_some();
         let beat = v1::Beat { applied_revision: self.outbox.complete(), seen_at: self.seen_at.clone(), interval_ms, wants_volume_report };
         let alive = v1::SessionDown { down: Some(Down::Alive(beat)) };
         // A receiver that has messages waiting hears that we live from those.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rcon_proto::{
     Message,
-    assignments::apply_delta,
+    assignments::{apply_delta, parts::expand},
     convert,
     pieces::Assembly,
     v1::{self, session_down::Down, session_up::Up},
@@ -51,7 +51,7 @@ impl Session {
         };
         match &down {
             Down::Full(full) => self.set = full.clone(),
-            Down::Delta(delta) => self.set = apply_delta(std::mem::take(&mut self.set), delta.clone()).unwrap(),
+            Down::Delta(delta) => self.set = apply_delta(std::mem::take(&mut self.set), expand(delta.clone()).unwrap()).unwrap(),
             Down::Alive(_) => self.beat().await,
             Down::Removed(_) | Down::Piece(_) => {}
         }
@@ -340,4 +340,40 @@ async fn beyond_a_thousand_nodes_sessions_are_told_a_longer_heartbeat_interval()
     host.propose(v1::Txn { id: vec![9; 16].into(), time_ms: 1, preconditions: Vec::new(), ops: (1..=999).map(create).collect() }).await;
     let longer = async { while next_interval().await != 2_000 {} };
     timeout(DEADLINE, longer).await.expect("the interval grows");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_changes_to_shared_parts_when_the_cluster_grows() {
+    let host = Host::init().await;
+    with_network(&host, true).await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let mut session = Session::open(&two, v1::Hello { accepts_parts: true, ..Default::default() }).await;
+    session.until("the full set", |set| set.node.is_some()).await;
+    let create = |number: u16| {
+        let description = Some(v1::NodeDescription { hostname: format!("n{number}"), ..Default::default() });
+        let (id, public_key_digest) = (number.to_be_bytes().repeat(8).into(), number.to_be_bytes().repeat(16).into());
+        let node = v1::Node { id, public_key_digest, role: v1::Role::Worker.into(), description, ..Default::default() };
+        v1::Op { op: Some(v1::op::Op::CreateNode(node)) }
+    };
+    host.propose(v1::Txn { id: vec![9; 16].into(), time_ms: 1, preconditions: Vec::new(), ops: (1..=300).map(create).collect() }).await;
+
+    // The session changes over at a heartbeat.
+    let mut attached = 0;
+    let shared = async {
+        loop {
+            match session.next().await {
+                Down::Alive(_) => {
+                    attached += 1;
+                    two.sessions().attach(attach(attached, &format!("web{attached}"))).await.unwrap();
+                }
+                Down::Delta(delta) if !delta.parts.is_empty() => break,
+                down => assert!(matches!(down, Down::Delta(_)), "{down:?}"),
+            }
+        }
+    };
+    timeout(DEADLINE, shared).await.expect("a delta has parts");
+    session.until("all endpoints", |set| set.networks[0].endpoints.len() == usize::from(attached)).await;
+    host.control().remove_node(v1::RemoveNodeRequest { node: "h2".to_owned(), force: true }).await.unwrap();
+    timeout(DEADLINE, async { while !matches!(session.next().await, Down::Removed(_)) {} }).await.expect("it is told of its removal");
+    host.shutdown().await;
 }

@@ -1,0 +1,191 @@
+//! Sessions without streams, which compare what they are sent with the whole sets.
+
+use std::collections::BTreeMap;
+
+use rcon_proto::{
+    assignments::{apply_delta, parts::expand},
+    convert,
+    v1::{op::Op, session_down::Down},
+};
+use rcon_raft::Changes;
+use rcon_types::Role;
+
+use super::*;
+use crate::{
+    assignments::assignments,
+    fixture::Fixture,
+    limits::{ROUND_DELAY, ROUND_INTERVAL},
+    session_service::flush::Outbox,
+};
+
+/// A schedule that follows a fixture.
+pub struct Harness {
+    schedule: Mutex<Schedule>,
+    /// The last view, and the number of transactions before it.
+    seen: Mutex<(View, usize)>,
+    now: Instant,
+}
+
+/// Both ends of a session.
+pub struct Follower<'a> {
+    subscription: Subscription<'a>,
+    outbox: Outbox,
+    set: v1::Assignments,
+}
+
+impl Harness {
+    pub fn new(fixture: &Fixture) -> Self {
+        let view = View::from(fixture.state.clone());
+        Self { schedule: Mutex::new(Schedule::new(view.clone())), seen: Mutex::new((view, fixture.told.len())), now: Instant::now() }
+    }
+
+    pub fn follow(&self, fixture: &Fixture, node: NodeId) -> Follower<'_> {
+        let subscription = Subscription::new(&self.schedule, node, || fixture.state.clone());
+        let outbox = Outbox::new(node, &v1::Hello { accepts_parts: node.to_bytes()[0].is_multiple_of(2), ..Default::default() });
+        let mut follower = Follower { subscription, outbox, set: v1::Assignments::default() };
+        follower.flush();
+        follower
+    }
+
+    /// Takes the new transactions as one step. Returns the number of sessions that are woken at once.
+    pub fn step(&self, fixture: &Fixture) -> usize {
+        let mut seen = lock(&self.seen);
+        if seen.1 == fixture.told.len() {
+            return 0;
+        }
+        let keys = fixture.told[seen.1..].iter().flat_map(|dirty| &dirty.keys).copied().collect();
+        let step = Step::new(&seen.0, Changes { before: State::clone(&seen.0), state: fixture.state.clone(), keys, everything: false });
+        *seen = (step.after.clone(), fixture.told.len());
+        lock(&self.schedule).advance(step, self.now).len()
+    }
+
+    fn round(&self) -> usize {
+        lock(&self.schedule).begin_round(self.now).len()
+    }
+
+    fn next_round(&self) -> Option<Instant> {
+        lock(&self.schedule).next_round()
+    }
+}
+
+impl Follower<'_> {
+    /// Sends and applies what is due. Returns it if it is a delta.
+    fn flush(&mut self) -> Option<v1::AssignmentsDelta> {
+        let batch = self.subscription.take().filter(|batch| batch.after.node(self.subscription.node).is_some())?;
+        let message = self.outbox.next_shared(&batch, &self.subscription, 0);
+        self.subscription.quiet().iter().for_each(|view| self.outbox.release(view));
+        match message?.down? {
+            Down::Full(set) if self.set.node.is_none() => self.set = set,
+            Down::Delta(delta) => {
+                assert!(delta.parts.is_empty() || self.subscription.node.to_bytes()[0].is_multiple_of(2), "parts for an older node");
+                self.set = apply_delta(std::mem::take(&mut self.set), expand(delta.clone()).unwrap()).unwrap();
+                return Some(delta);
+            }
+            other => panic!("unexpected {other:?}"),
+        }
+        None
+    }
+
+    /// Asserts that what is due leads to the node's set in this state.
+    pub fn check(&mut self, state: &State) {
+        self.flush();
+        if let Some(whole) = assignments(state, self.subscription.node) {
+            assert_eq!(self.set, v1::Assignments { revision: self.set.revision, ..whole });
+        }
+    }
+}
+
+fn cluster(last: u8) -> (Fixture, Vec<NodeId>) {
+    let mut fixture = Fixture::new();
+    let nodes = (2..=last).map(|number| fixture.add_node(number, Role::Worker)).collect();
+    (fixture, nodes)
+}
+
+#[test]
+fn wide_changes_share_a_round_and_only_awaited_ones_are_confirmed_at_once() {
+    let (mut fixture, nodes) = cluster(71);
+    let network = fixture.add_network("wide", true);
+    let service = fixture.add_service("web", &[network], None);
+    let tasks: Vec<_> = (1..).zip(&nodes).map(|(slot, node)| fixture.run_task(service, slot, *node)).collect();
+    let harness = Harness::new(&fixture);
+    let mut followers: Vec<_> = nodes.iter().map(|node| harness.follow(&fixture, *node)).collect();
+    for owner in [0, 1] {
+        fixture.add_endpoint(nodes[owner], network, "client");
+        assert_eq!(harness.step(&fixture), 1, "only the owner goes ahead");
+        followers[owner].check(&fixture.state);
+    }
+    assert!(followers[2].flush().is_none() && followers[2].subscription.quiet().is_none());
+    assert_eq!((harness.next_round(), harness.round()), (Some(harness.now + ROUND_DELAY), nodes.len() - 1));
+    let [one, other] = [2, 4].map(|index| followers[index].flush().unwrap());
+    assert!(one.confirm_with_heartbeat);
+    assert_eq!(one.parts[0].as_ptr(), other.parts[0].as_ptr(), "encoded once");
+
+    fixture.stop_task(tasks[0]);
+    harness.step(&fixture);
+    assert_eq!(harness.next_round(), Some(harness.now + ROUND_INTERVAL.0));
+    harness.round();
+    assert!(!followers[2].flush().unwrap().confirm_with_heartbeat);
+
+    fixture.apply(vec![Op::RemoveNode(convert::id_bytes(nodes[9]))]);
+    harness.step(&fixture);
+    assert_eq!(harness.next_round(), Some(harness.now), "a revoked key waits for no round");
+    harness.round();
+    followers.iter_mut().for_each(|follower| follower.check(&fixture.state));
+}
+
+#[test]
+fn an_awaited_change_asks_for_an_outstanding_confirmation_even_if_the_set_is_the_same() {
+    let (mut fixture, nodes) = cluster(2);
+    let network = fixture.add_network("backend", true);
+    let harness = Harness::new(&fixture);
+    let mut follower = harness.follow(&fixture, nodes[0]);
+    fixture.add_endpoint(nodes[0], network, "client");
+    harness.step(&fixture);
+    assert!(follower.flush().unwrap().confirm_with_heartbeat);
+    for expected in [Some(false), None] {
+        fixture.apply(vec![Op::PutCluster(fixture.state.cluster().unwrap().clone())]);
+        harness.step(&fixture);
+        assert_eq!(follower.flush().map(|delta| delta.confirm_with_heartbeat), expected);
+    }
+}
+
+#[test]
+fn a_change_of_an_entry_wakes_only_itself_and_its_backends() {
+    let (mut fixture, nodes) = cluster(20);
+    let service = fixture.add_service("web", &[], Some(8080));
+    fixture.run_task(service, 1, nodes[0]);
+    let harness = Harness::new(&fixture);
+    let mut followers: Vec<_> = nodes.iter().map(|node| harness.follow(&fixture, *node)).collect();
+    fixture.set_state(nodes[5], v1::NodeState::Down);
+    assert_eq!((harness.step(&fixture), harness.next_round()), (2, None));
+    followers.iter_mut().for_each(|follower| follower.check(&fixture.state));
+}
+
+/// The property test in `crate::change` has too few nodes for any to be filtered by its hash.
+#[test]
+fn with_many_backends_shared_tables_lead_to_the_whole_meshes() {
+    let (mut fixture, nodes) = cluster(200);
+    let [web, api] = [("web", 80), ("api", 81)].map(|(name, port)| fixture.add_service(name, &[], Some(port)));
+    let tasks: BTreeMap<u64, _> = (1..).zip(&nodes[..128]).map(|(slot, node)| (slot, fixture.run_task(web, slot, *node))).collect();
+    for (slot, node) in (1..).zip(&nodes[100..]) {
+        fixture.run_task(api, slot, *node);
+    }
+    let harness = Harness::new(&fixture);
+    let mut followers: Vec<_> = nodes.iter().step_by(5).map(|node| harness.follow(&fixture, *node)).collect();
+    let mut check = |change: &dyn Fn(&mut Fixture)| {
+        change(&mut fixture);
+        harness.step(&fixture);
+        followers.iter_mut().for_each(|follower| follower.check(&fixture.state));
+    };
+    // The 129th backend moves the cutoffs.
+    check(&|fixture| _ = fixture.assign_task(web, 129, nodes[145]));
+    check(&|fixture| _ = fixture.run_task(web, 130, nodes[150]));
+    check(&|fixture| _ = fixture.run_task(web, 131, nodes[155]));
+    check(&|fixture| fixture.stop_task(tasks[&71]));
+    check(&|fixture| fixture.report_task(tasks[&71], v1::TaskState::Shutdown));
+    check(&|fixture| fixture.set_state(nodes[100], v1::NodeState::Down));
+    check(&|fixture| fixture.set_state(nodes[100], v1::NodeState::Ready));
+    check(&|fixture| _ = fixture.add_node(201, Role::Worker));
+    check(&|fixture| _ = fixture.apply(vec![Op::RemoveNode(convert::id_bytes(nodes[171]))]));
+    check(&|fixture| _ = fixture.apply(vec![Op::RemoveService(convert::id_bytes(api))]));
+}
