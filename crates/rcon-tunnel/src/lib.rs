@@ -10,6 +10,10 @@
 //! ```
 //!
 //! Both ways, each peer's packets wait in a `lane` of their own.
+//!
+//! The kernel copies each byte four times more than on a plain overlay, twice into pages that it may zero first. That is only about an eighth of
+//! a stream's CPU time, so io_uring, zero-copy sends and packet rings gain less than a tenth. The cipher and the network stack's work per send and
+//! per acknowledgement cost more.
 
 mod backlog;
 mod congestion;

@@ -117,6 +117,9 @@ impl Share {
 }
 
 /// Waits until something that is watched is ready, or for `timeout`, and gives what. An epoll names all that stays ready by turns (epoll_wait(2)).
+///
+/// It does not spin first, although a round trip wakes four threads of the tunnels in a row: spinning costs half as much CPU time again, and a
+/// thread that yields on a busy host waits for milliseconds.
 pub(crate) fn ready<'a>(epoll: &Epoll, events: &'a mut [EpollEvent], timeout: PollTimeout) -> nix::Result<&'a [EpollEvent]> {
     match epoll.wait(events, timeout) {
         Err(nix::Error::EINTR) => Ok(&[]),
