@@ -85,6 +85,8 @@ pub const EVENT_BYTES: usize = 8 * 1024 * 1024;
 pub const RESTART_REST: Duration = Duration::from_secs(60);
 /// What belongs to no living container is looked for this often.
 pub const TIDY: Duration = Duration::from_secs(5);
+/// The first and the longest pause before a kernel that cannot enforce all allow lists is probed again.
+pub const POLICY_PROBE_RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// How long `swarm join` waits for the first assignments before it returns all the same.
 pub const FIRST_SET: Duration = Duration::from_secs(5);
 /// The longest rest between tries to have CNI plugins take down what nobody holds any more.

@@ -10,7 +10,7 @@ mod udp_flows;
 
 use std::{collections::BTreeSet, io};
 
-use rcon_netplan::{Balancer, Frontend, Namespace, balancer::Change, kernel::NamespaceState};
+use rcon_netplan::{Balancer, Frontend, Namespace, balancer::Change};
 use rcon_types::Protocol;
 
 use crate::{
@@ -31,8 +31,8 @@ impl Hands {
         Ok(if table::exists(&mut handle.netfilter)? { Balancer::Unknown } else { Balancer::Absent })
     }
 
-    /// Brings the load balancer of a namespace to `wanted`. `target` is the desired state of the whole namespace.
-    pub(crate) fn balance(&mut self, namespace: Namespace, wanted: &Balancer, target: &NamespaceState) -> io::Result<()> {
+    /// Brings the load balancer of a namespace to `wanted`.
+    pub(crate) fn balance(&mut self, namespace: Namespace, wanted: &Balancer) -> io::Result<()> {
         self.forget_balancer_if_changed(namespace);
         // Until everything below has succeeded, the table counts as unknown.
         let installed = self.balancers.remove(&namespace);
@@ -48,7 +48,7 @@ impl Hands {
         // A new table inherits the record of UDP flows from the one that it replaces.
         let inherited = if is_mesh || stale.is_some() { BTreeSet::new() } else { udp_flows::used_vips(socket)? };
         let messages: Vec<Message> = messages.into_iter().chain(table::restore_udp_used(wanted, &inherited)).collect();
-        self.commit_balancer(namespace, &messages, target)?;
+        self.commit_balancer(namespace, &messages)?;
 
         if stale.is_none() && *wanted != Balancer::Absent {
             self.set_conntrack_timeouts(namespace)?;
@@ -94,12 +94,13 @@ impl Hands {
     }
 
     /// Commits a transaction and records the new generation as ours, so that it is not taken for somebody else's change.
-    fn commit_balancer(&mut self, namespace: Namespace, messages: &[Message], target: &NamespaceState) -> io::Result<()> {
+    fn commit_balancer(&mut self, namespace: Namespace, messages: &[Message]) -> io::Result<()> {
         if messages.is_empty() {
             return Ok(());
         }
         let Namespace::Container(id) = namespace else {
-            return self.firewall.publish(namespace, self.overlay.as_mut().ok_or_else(not_there)?, messages, target);
+            let overlay = self.overlay.as_mut().ok_or_else(not_there)?;
+            return self.firewall.change_other_table(namespace, overlay, |overlay| nf_tables::commit(&mut overlay.netfilter, messages));
         };
         let socket = &mut self.containers.get_mut(&id).ok_or_else(not_there)?.netfilter;
         nf_tables::commit(socket, messages)?;

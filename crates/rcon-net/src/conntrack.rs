@@ -120,11 +120,3 @@ pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
         _ => <[u8; 16]>::try_from(bytes).ok().map(|b| Ipv6Addr::from(b).into()),
     }
 }
-
-/// The inverse of [`address`].
-pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
-    }
-}

@@ -10,7 +10,7 @@ use crate::{
     attribute::Attributes,
     expression::{Family, Rule},
     firewall::generation,
-    nf_tables::{DELETE_TABLE, NEW_CHAIN, NEW_RULE, NEW_TABLE, commit, header, request},
+    nf_tables::{DELETE_TABLE, HOOK_OUTPUT, NEW_CHAIN, NEW_RULE, NEW_TABLE, commit, header, request},
     socket::Netlink,
 };
 
@@ -20,7 +20,6 @@ const CHAIN: &str = "dns";
 const PORT_ASKED: u16 = 53;
 
 const FAMILY_IPV4: u8 = 2;
-const HOOK_LOCAL_OUT: u32 = 3;
 /// `NF_IP_PRI_NAT_DST`.
 const PRIORITY_NAT_DST: i32 = -100;
 
@@ -45,7 +44,7 @@ fn named_table(attribute: u16) -> Attributes {
 
 /// Types: table 1, name 3, hook 4 {number 1, priority 2}, policy 5, type 7.
 fn chain() -> Attributes {
-    let hook = Attributes::default().be32(1, HOOK_LOCAL_OUT).bytes(2, &PRIORITY_NAT_DST.to_be_bytes());
+    let hook = Attributes::default().be32(1, HOOK_OUTPUT).bytes(2, &PRIORITY_NAT_DST.to_be_bytes());
     named_table(1).text(3, CHAIN).nest(4, hook).text(7, "nat")
 }
 

@@ -21,10 +21,11 @@ use rcon_types::ContainerId;
 
 use crate::{
     NetError, conntrack, dns_redirect, egress,
+    element_change::ElementChange,
     firewall::Firewall,
     flows::{self, Settling, Sockets},
     handle::Handle,
-    marked_routes, members,
+    marked_routes,
     message::{self, Elsewhere},
     namespace::{self, Purpose},
     policy::Enforced,
@@ -159,19 +160,19 @@ impl Hands {
                     Namespace::Overlay => self.overlay.as_mut().ok_or_else(|| failed(not_there()))?,
                     _ => &mut self.host,
                 };
-                self.firewall.publish(step.namespace, handle, &publish::messages(closed, opened), target).map_err(failed)
+                self.firewall.publish(step.namespace, handle, ElementChange::Ports { closed, opened }, target).map_err(failed)
             }
             Action::Admit { table, gone, come } => {
                 let handle = match step.namespace {
                     Namespace::Overlay => self.overlay.as_mut().ok_or_else(|| failed(not_there()))?,
                     _ => &mut self.host,
                 };
-                self.firewall.publish(step.namespace, handle, &members::messages(table, gone, come), target).map_err(failed)
+                self.firewall.publish(step.namespace, handle, ElementChange::Members { table, gone, come }, target).map_err(failed)
             }
             Action::SetSysctl { key, value } => self.open(step.namespace).and_then(|handle| handle.run(|| set(key, value))).map_err(failed),
             Action::CreateLink { name, link, peer } => self.create_link(step.namespace, name, link, peer.as_deref()).map_err(failed),
             Action::RedirectDns => self.redirect_dns(step.namespace).map_err(failed),
-            Action::Balance(balancer) => self.balance(step.namespace, balancer, target).map_err(failed),
+            Action::Balance(balancer) => self.balance(step.namespace, balancer).map_err(failed),
             Action::FilterBridge { name, on } => self.filter_bridge(name, *on).map_err(failed),
             Action::RevokeClients { addresses } => self.revoke_clients(&addresses.iter().copied().collect()).map_err(failed),
             Action::EnforcePolicy { tables, running } => self.enforce_policy(tables, running).map_err(failed),
@@ -326,10 +327,11 @@ impl Hands {
 
 /// Writes a setting, unless somebody else has asked for what it says since it was looked at.
 fn set(key: &str, value: &str) -> io::Result<()> {
-    if sysctl::read(key).is_some_and(|current| forwarding::is_somebody_elses(key, &current, value)) {
+    let mut settings = sysctl::Batch::default();
+    if settings.read(key).is_some_and(|current| forwarding::is_somebody_elses(key, &current, value)) {
         return Ok(());
     }
-    sysctl::write_if_present(key, value)
+    settings.write_if_present(key, value)
 }
 
 /// What was to be done; of a VXLAN device also with which port, since somebody else may have that.

@@ -14,18 +14,15 @@ use rcon_netplan::kernel::{Beside, Namespace, NamespaceState, Table};
 use crate::{
     NetError,
     attribute::{self, Attributes},
+    element_change::ElementChange,
     handle::Handle,
     listing::Listing,
-    nf_tables::{self, SUBSYSTEM},
+    nf_tables::{self, FAMILY_INET, GET_TABLE, SUBSYSTEM},
     socket::{Message, Netlink},
 };
 
 /// `NFT_MSG_GETGEN` in `include/uapi/linux/netfilter/nf_tables.h`.
 const GET_GENERATION: u16 = SUBSYSTEM | 16;
-/// `NFT_MSG_GETTABLE` there.
-const GET_TABLE: u16 = SUBSYSTEM | 1;
-/// `NFPROTO_INET`.
-const FAMILY_INET: u8 = 1;
 /// `NFTA_GEN_ID`.
 const GENERATION_ID: u16 = 1;
 /// Length of `struct nfgenmsg`.
@@ -145,18 +142,21 @@ impl Firewall {
         &mut self,
         namespace: Namespace,
         handle: &mut Handle,
-        messages: &[Message],
+        change: ElementChange<'_>,
         wanted: &NamespaceState,
     ) -> io::Result<()> {
         let before = generation(&mut handle.netfilter).ok();
-        if let Err(error) = nf_tables::commit(&mut handle.netfilter, messages) {
+        if let Err(error) = nf_tables::commit(&mut handle.netfilter, &change.messages()) {
             self.loaded.remove(&namespace);
             return Err(error);
         }
         let after = generation(&mut handle.netfilter).ok();
         let loaded = self.loaded.entry(namespace).or_default();
         loaded.generation = loaded.after(before, after);
-        loaded.tables.clone_from(&wanted.tables);
+        match loaded.tables.get_mut(change.table()) {
+            Some(table) => change.apply(table),
+            None => loaded.tables.clone_from(&wanted.tables),
+        }
         Ok(())
     }
 

@@ -13,6 +13,7 @@ mod conntrack;
 mod container_port;
 mod dns_redirect;
 mod egress;
+mod element_change;
 mod error;
 mod execute;
 mod expression;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use rcon_netplan::mesh::MARKED_TABLE;
+use rcon_netplan::{address::octets, mesh::MARKED_TABLE};
 
 use crate::{
     attribute::{self, Attributes},
@@ -34,12 +34,8 @@ pub(crate) const ON_LINK: u32 = 4;
 
 /// Adds the default route through `gateway` on the interface `index`, then the rule. `EEXIST` means that the rule was there.
 pub(crate) fn add(index: u32, gateway: IpAddr) -> Vec<Message> {
-    let octets = match gateway {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
-    };
     let route = header(gateway, libc::RTPROT_STATIC, libc::RTN_UNICAST, ON_LINK);
-    let route = route.bytes(libc::RTA_GATEWAY, &octets).bytes(libc::RTA_OIF, &index.to_ne_bytes());
+    let route = route.bytes(libc::RTA_GATEWAY, &octets(gateway)).bytes(libc::RTA_OIF, &index.to_ne_bytes());
     vec![
         request(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_REPLACE, route),
         request(libc::RTM_NEWRULE, libc::NLM_F_CREATE | libc::NLM_F_EXCL, rule(gateway)),

@@ -62,8 +62,9 @@ pub(crate) fn create(path: &Path, purpose: Purpose<'_>) -> Result<(), NetError> 
             _ => unshare(CloneFlags::CLONE_NEWNET)?,
         }
         if matches!(purpose, Purpose::Container { .. }) {
+            let mut settings = sysctl::Batch::default();
             for (key, value) in CONTAINER_DEFAULTS {
-                sysctl::write_if_present(key, value)?;
+                settings.write_if_present(key, value)?;
             }
         }
         link_up::loopback()?;

@@ -13,11 +13,26 @@ pub(crate) const SUBSYSTEM: u16 = 10 << 8;
 /// `NFNL_SUBSYS_NFTABLES`, to which a batch belongs.
 const RESOURCE: u16 = 10;
 pub(crate) const NEW_TABLE: u16 = SUBSYSTEM;
+pub(crate) const GET_TABLE: u16 = SUBSYSTEM | 1;
 pub(crate) const DELETE_TABLE: u16 = SUBSYSTEM | 2;
 pub(crate) const NEW_CHAIN: u16 = SUBSYSTEM | 3;
+pub(crate) const GET_CHAIN: u16 = SUBSYSTEM | 4;
+pub(crate) const DELETE_CHAIN: u16 = SUBSYSTEM | 5;
 pub(crate) const NEW_RULE: u16 = SUBSYSTEM | 6;
+pub(crate) const DELETE_RULE: u16 = SUBSYSTEM | 8;
+pub(crate) const NEW_SET: u16 = SUBSYSTEM | 9;
+pub(crate) const GET_SET: u16 = SUBSYSTEM | 10;
+pub(crate) const DELETE_SET: u16 = SUBSYSTEM | 11;
 pub(crate) const NEW_ELEMENTS: u16 = SUBSYSTEM | 12;
+pub(crate) const GET_ELEMENTS: u16 = SUBSYSTEM | 13;
 pub(crate) const DELETE_ELEMENTS: u16 = SUBSYSTEM | 14;
+pub(crate) const GET_OBJECT: u16 = SUBSYSTEM | 19;
+/// `NFT_SET_EVAL`: the kernel adds or expires its elements.
+pub(crate) const SET_IS_DYNAMIC: u32 = 0x20;
+/// `NF_INET_PRE_ROUTING`.
+pub(crate) const HOOK_PREROUTING: u32 = 0;
+/// `NF_INET_LOCAL_OUT`.
+pub(crate) const HOOK_OUTPUT: u32 = 3;
 /// `NFPROTO_INET`.
 pub(crate) const FAMILY_INET: u8 = 1;
 /// `NFPROTO_BRIDGE`.

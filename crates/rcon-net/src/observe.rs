@@ -304,13 +304,15 @@ fn port(found: &Seen, raw: &RawLink) -> Option<Port> {
 
 /// Reads what is wanted of settings. One that this kernel does not have is as good as set: there is nothing to do about it.
 fn read_sysctls(handle: &Handle, target: &NamespaceState, observed: &mut NamespaceState) -> io::Result<()> {
-    let of_links = target.links.values().flat_map(|link| &link.sysctls);
+    let of_links = target.links.iter().filter(|(name, _)| observed.links.contains_key(*name)).flat_map(|(_, link)| &link.sysctls);
     let settings: Vec<(&String, &String)> = target.sysctls.iter().chain(of_links).collect();
     if settings.is_empty() {
         return Ok(());
     }
-    let read = |(key, wanted): (&String, &String)| (key.clone(), sysctl::read(key).unwrap_or_else(|| wanted.clone()));
-    let values: BTreeMap<String, String> = handle.run(|| Ok(settings.into_iter().map(read).collect()))?;
+    let values: BTreeMap<String, String> = handle.run(|| {
+        let mut batch = sysctl::Batch::default();
+        Ok(settings.into_iter().map(|(key, wanted)| (key.clone(), batch.read(key).unwrap_or_else(|| wanted.clone()))).collect())
+    })?;
     for (name, link) in &target.links {
         if let Some(there) = observed.links.get_mut(name) {
             there.sysctls = link.sysctls.keys().filter_map(|key| Some((key.clone(), values.get(key)?.clone()))).collect();

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use rcon_netplan::{Entrance, published::RELAY};
+use rcon_netplan::{Entrance, address::octets, published::RELAY};
 use rcon_types::Protocol;
 
 use crate::{
@@ -45,13 +45,6 @@ fn place(address: IpAddr, port: u16) -> Vec<u8> {
     let mut bytes = octets(address);
     bytes.extend(number(port));
     bytes
-}
-
-fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
-    }
 }
 
 fn number(port: u16) -> [u8; 4] {

@@ -3,6 +3,7 @@
 //! It belongs for ever to the namespace of the thread that opened it.
 
 use std::{
+    cell::RefCell,
     collections::BTreeMap,
     io,
     os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
@@ -28,6 +29,11 @@ const DUMP_ATTEMPTS: usize = 5;
 /// Length of `struct nlmsghdr`.
 const HEADER: usize = 16;
 
+thread_local! {
+    /// Shared by the sockets that a thread reads, of which each container has two.
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; RECEIVE_BYTES]);
+}
+
 /// A message without its header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Message {
@@ -47,7 +53,6 @@ pub(crate) type Found = (u16, Vec<u8>);
 pub(crate) struct Netlink {
     descriptor: OwnedFd,
     sequence: u32,
-    buffer: Vec<u8>,
     protocol: SockProtocol,
 }
 
@@ -82,7 +87,7 @@ impl Netlink {
         setsockopt(&descriptor, sockopt::ReceiveTimeout, &TimeVal::seconds(ANSWER_TIMEOUT_S))?;
         setsockopt(&descriptor, sockopt::RcvBuf, &RECEIVE_QUEUE_BYTES)?;
         bind(descriptor.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
-        Ok(Self { descriptor, sequence: 0, buffer: vec![0; RECEIVE_BYTES], protocol })
+        Ok(Self { descriptor, sequence: 0, protocol })
     }
 
     /// To wait for messages on a monitor.
@@ -159,8 +164,7 @@ impl Netlink {
 
     /// The messages that are there, on a monitor; `Err` with `WouldBlock` when there are none, `ENOBUFS` when some were lost.
     pub(crate) fn heard(&mut self) -> io::Result<Vec<Found>> {
-        let length = recv(self.descriptor.as_raw_fd(), &mut self.buffer, MsgFlags::MSG_DONTWAIT)?;
-        Ok(parse(&self.buffer[..length]).into_iter().map(|received| (received.kind, received.body)).collect())
+        Ok(self.read(MsgFlags::MSG_DONTWAIT)?.into_iter().map(|received| (received.kind, received.body)).collect())
     }
 
     fn append(&mut self, bytes: &mut Vec<u8>, message: &Message, flags: libc::c_int) {
@@ -181,9 +185,13 @@ impl Netlink {
         Ok(())
     }
 
+    fn read(&self, flags: MsgFlags) -> nix::Result<Vec<Received>> {
+        BUFFER.with_borrow_mut(|buffer| recv(self.descriptor.as_raw_fd(), buffer, flags).map(|length| parse(&buffer[..length])))
+    }
+
     fn receive(&mut self) -> io::Result<Vec<Received>> {
-        match recv(self.descriptor.as_raw_fd(), &mut self.buffer, MsgFlags::empty()) {
-            Ok(length) => Ok(parse(&self.buffer[..length])),
+        match self.read(MsgFlags::empty()) {
+            Ok(received) => Ok(received),
             Err(nix::errno::Errno::EAGAIN) => Err(io::Error::new(io::ErrorKind::TimedOut, "the kernel did not answer")),
             Err(errno) => Err(errno.into()),
         }

@@ -1,6 +1,10 @@
 //! Kernel settings below `/proc/sys`; those of the network are the calling thread's namespace's.
 
+mod batch;
+
 use std::{fs, io, path::PathBuf};
+
+pub(crate) use self::batch::Batch;
 
 /// Writes a setting, e.g. `net/ipv4/ip_forward`.
 pub(crate) fn write(key: &str, value: &str) -> io::Result<()> {

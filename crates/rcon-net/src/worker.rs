@@ -218,7 +218,12 @@ impl Worker {
         match command {
             Command::Apply { mut desired, reply } => {
                 if let Some(previous) = self.desired.as_ref().filter(|_| !desired.vips.is_empty()) {
-                    Arc::make_mut(&mut desired).keep_backend_positions(previous);
+                    // The state is shared, and is copied only if the caller has not kept the positions itself.
+                    let mut reordered = HostNetwork { vips: desired.vips.clone(), ..HostNetwork::default() };
+                    reordered.keep_backend_positions(previous);
+                    if reordered.vips != desired.vips {
+                        Arc::make_mut(&mut desired).vips = reordered.vips;
+                    }
                 }
                 let result = self.pass(&desired, Look::Unknown, Cause::Asked);
                 self.desired = Some(desired);

@@ -235,7 +235,7 @@ impl HostNetwork {
     /// Reorders the backends of each VIP to match `previous` where possible, which keeps the update of each container small.
     pub fn keep_backend_positions(&mut self, previous: &Self) {
         for (network, pools) in &mut self.vips {
-            let Some(old_pools) = previous.vips.get(network) else { continue };
+            let Some(old_pools) = previous.vips.get(network).filter(|old| !Arc::ptr_eq(old, pools)) else { continue };
             for (vip, backends) in Arc::make_mut(pools) {
                 if let Some(old) = old_pools.get(vip).filter(|old| *old != backends) {
                     *backends = keep_positions(old, backends);

@@ -8,6 +8,7 @@
 //! steps, removals first. The same pass mends a host after a crash, after damage by hand, and after a change of the cluster.
 //! While the kernel is known to be as it was left, [`Changes`] limits that work to the networks and containers that differ.
 
+pub mod address;
 pub mod announce;
 pub mod applied;
 pub mod balancer;

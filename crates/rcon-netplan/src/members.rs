@@ -15,6 +15,7 @@ use std::{
 use rcon_types::MacAddr;
 
 use crate::{
+    address::octets,
     constants::{GATEWAY_MAC, REPLICATION_MAC},
     firewall::{SENDERS_V4, SENDERS_V6},
     kernel::{LinkKind, NamespaceState},
@@ -149,15 +150,11 @@ impl Member {
     /// In the kernel's: the parts of a concatenation begin at multiples of 4 bytes.
     #[must_use]
     pub fn key(&self) -> Vec<u8> {
-        let octets = |address: &IpAddr| match address {
-            IpAddr::V4(v4) => v4.octets().to_vec(),
-            IpAddr::V6(v6) => v6.octets().to_vec(),
-        };
         let padded = |mac: &MacAddr| [&mac.0[..], &[0, 0]].concat();
         match self {
-            Self::Taken(address) | Self::Sender(address) => octets(address),
-            Self::Speaker(mac, address) => [padded(mac), octets(address)].concat(),
-            Self::Resident(host, mac) => [octets(host), padded(mac)].concat(),
+            Self::Taken(address) | Self::Sender(address) => octets(*address),
+            Self::Speaker(mac, address) => [padded(mac), octets(*address)].concat(),
+            Self::Resident(host, mac) => [octets(*host), padded(mac)].concat(),
             Self::NodeMark(node) => node.mac().0.to_vec(),
             Self::NodeMac(node) => node.mark().to_ne_bytes().to_vec(),
         }

@@ -1,6 +1,8 @@
 //! What the cluster and this host's users want, said in the kernel's words.
 
 mod bridges;
+mod endpoints;
+mod excerpt;
 mod macvlans;
 mod policy;
 mod services;

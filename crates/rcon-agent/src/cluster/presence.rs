@@ -13,7 +13,7 @@ use crate::{
     cluster::{devices, duplicate::answers_as_this_node, moving::moved, parts::Parts, settings::NodeSettings},
     host::{Attributes, Facts},
     limits,
-    network::{host_routes, name_settings::Resolvers, underlay::underlay_mtu},
+    network::{host_routes, name_settings::Resolvers, policies::Support, underlay::underlay_mtu},
     session::{address, ledger::Ledger},
 };
 
@@ -26,7 +26,7 @@ pub struct Presence {
     net: HostNet,
     attributes: Attributes,
     version: &'static str,
-    policy_support: v1::PolicySupport,
+    policy_support: Support,
 }
 
 /// What a host says of itself.
@@ -167,7 +167,7 @@ impl Presence {
             says.routed_subnets = subnets.into_iter().map(convert::prefix_to_wire).collect();
         }
         says.engine_version = self.version.to_owned();
-        says.policy_support = Some(self.policy_support.clone());
+        says.policy_support = Some(self.policy_support.current());
         says.engine_labels = self.attributes.labels.clone();
         says.resources.get_or_insert_default().generic = self.attributes.generic_resources.clone();
         says.cdi_devices = devices::reported(&self.attributes.cdi_dirs).await?;

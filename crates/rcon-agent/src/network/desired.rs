@@ -70,11 +70,11 @@ struct Sources<'a> {
     backend: EncryptedBackend,
 }
 
-/// Takes the networks and askers of `kept` as they are, and computes the rest. `affected` has all containers on the networks that `kept` lacks.
+/// Takes the networks, askers and VIPs of `kept` as they are, and computes the rest. `affected` has all containers on the networks that `kept` lacks.
 fn complete(kept: HostNetwork, affected: &Table, Sources { set, attachments, locals, backend }: Sources<'_>) -> Desired {
-    let HostNetwork { networks, bridges, macvlans, plugged, askers, .. } = kept;
+    let HostNetwork { networks, bridges, macvlans, plugged, askers, vips, .. } = kept;
     let mut out =
-        Desired { network: HostNetwork { networks, bridges, macvlans, plugged, askers, ..Default::default() }, ..Default::default() };
+        Desired { network: HostNetwork { networks, bridges, macvlans, plugged, askers, vips, ..Default::default() }, ..Default::default() };
     add_cluster(&mut out, set, affected, backend);
     let host = &mut out.network;
     for (id, network) in locals {

@@ -22,7 +22,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use rcon_engine::{NetworkFiles, NetworkNamespace};
+use rcon_engine::{ContainerRecord, NetworkFiles, NetworkNamespace};
 use rcon_net::HostNet;
 use rcon_proto::v1;
 use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, Publication, network_options::disables_ipv6};
@@ -33,13 +33,14 @@ use crate::{
     events::EventLog,
     limits,
     network::{
-        attachments::{Attached, Attachments, ContainerNetworks, Lease, Reach, Requested},
+        attachments::{Attached, Attachments, ContainerNetworks, Lease, Notes, Reach, Requested},
         cni::Plugs,
         ingress::Ingress,
         local::{BRIDGE, BridgeMtu, Driver, LocalNetwork, LocalNetworks},
         name_settings::{NameSettings, Resolvers},
         names::NameServer,
         plugin::Journal,
+        policies::Support,
         ports::Ports,
         reconcile::{Pass, TunnelWish},
         requests,
@@ -102,7 +103,7 @@ pub struct NetworkingParts {
     /// The MTU of bridges without the option; `None` follows the host.
     pub bridge_mtu: Option<BridgeMtu>,
     /// The allow lists that this host can enforce.
-    pub policy_support: v1::PolicySupport,
+    pub policy_support: Support,
 }
 
 /// The networks of this host's containers.
@@ -121,7 +122,7 @@ pub struct Networking {
     names: Arc<NameServer>,
     journal: Journal,
     bridge_mtu: Option<BridgeMtu>,
-    pub(crate) policy_support: v1::PolicySupport,
+    pub(crate) policy_support: Support,
     link: ArcSwapOption<ManagerLink>,
     /// Why there is none, on a host that has a place in a cluster.
     why_no_link: ArcSwapOption<Failure>,
@@ -146,7 +147,20 @@ pub struct Guest<'a> {
     pub policy: Option<&'a StoredPolicy>,
 }
 
-impl Guest<'_> {
+impl<'a> Guest<'a> {
+    /// The container of a record, with the notes that were parsed from it.
+    #[must_use]
+    pub fn of(record: &'a ContainerRecord, notes: &'a Notes) -> Self {
+        Self {
+            id: record.id,
+            name: &record.name,
+            hostname: &record.hostname,
+            names: &notes.names,
+            sysctls: &record.security.sysctls,
+            policy: notes.policy.as_ref(),
+        }
+    }
+
     /// Its entry in the table before it is on any network.
     fn without_networks(&self) -> ContainerNetworks {
         let names = self.names.clone();

@@ -1,8 +1,9 @@
-//! The network policy of this host, from its assignments and its containers. Pure, but for [`support`].
+//! The network policy of this host, from its assignments and its containers. Pure, but for [`Support`].
 //!
 //! A task's endpoint and its template are in the same assignments, and a standalone container's endpoints and lists in the same entry of the
 //! table. So every desired state that has an interface has its rules too, also after a restart without a manager.
 
+mod support;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use rcon_netplan::{ContainerPolicy, Lists, Policies, ServiceIdentity};
 use rcon_proto::{Bytes, policy, policy_support::PolicyNeeds, v1};
 use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId, policy::Policy};
 
+pub use self::support::{Support, support};
 use crate::network::{
     attachments::{ContainerNetworks, Table},
     changes::overlay_id,
@@ -24,15 +26,6 @@ use crate::network::{
     name_settings::Resolvers,
     names::upstreams_inside,
 };
-
-/// The lists that this host's kernel can enforce.
-#[must_use]
-pub fn support() -> v1::PolicySupport {
-    let probed = rcon_net::policy_support();
-    let lacking = [&probed.allow_to, &probed.allow_from].into_iter().find_map(|list| list.as_ref().err());
-    let reason = lacking.map(|failure| failure.message.clone()).unwrap_or_default();
-    v1::PolicySupport { allow_from: probed.allow_from.is_ok(), allow_to: probed.allow_to.is_ok(), reason }
-}
 
 /// Whether the templates that two assignments of one epoch share have the same lists in both.
 pub(super) fn have_same_lists(old: &v1::Assignments, new: &v1::Assignments) -> bool {
@@ -52,7 +45,7 @@ pub(super) struct Enforced {
 
 /// Computes the host's policy. It parses the lists of a template only when the template changes.
 pub struct PolicyCache {
-    support: v1::PolicySupport,
+    pub(super) support: Support,
     /// The versions of templates belong to this epoch.
     epoch: u64,
     /// By the id and the version of their template.
@@ -66,8 +59,8 @@ type Clients = BTreeMap<EndpointId, Arc<ServiceIdentity>>;
 impl PolicyCache {
     /// An empty cache for a host that can enforce these lists.
     #[must_use]
-    pub const fn new(support: v1::PolicySupport) -> Self {
-        Self { support, epoch: 0, lists: BTreeMap::new(), clients: BTreeMap::new() }
+    pub fn new(support: impl Into<Support>) -> Self {
+        Self { support: support.into(), epoch: 0, lists: BTreeMap::new(), clients: BTreeMap::new() }
     }
 
     /// `resolvers` reads those of the host; it is called only if a container has `allow_to`.
@@ -79,8 +72,10 @@ impl PolicyCache {
         resolvers: impl FnOnce() -> Resolvers,
     ) -> Enforced {
         let (tasks, resolvers) = (self.lists_of_tasks(set), LazyCell::new(resolvers));
-        let overlays: BTreeMap<NetworkId, &v1::NetworkAssignment> =
-            set.networks.iter().filter_map(|assignment| Some((overlay_id(assignment)?, assignment))).collect();
+        let overlays = LazyCell::new(|| {
+            set.networks.iter().filter_map(|assignment| Some((overlay_id(assignment)?, assignment))).collect::<BTreeMap<_, _>>()
+        });
+        let any_denies = set.networks.iter().any(denies_by_default);
         let mut out = Enforced { policies: Policies::default(), table: Arc::clone(table), refusals: Vec::new() };
         let mut filtered: BTreeSet<NetworkId> = BTreeSet::new();
         for (id, held) in table.iter() {
@@ -91,6 +86,9 @@ impl PolicyCache {
                 // No manager sends an endpoint without its task and template. Its lists are unknown, so it gets nothing.
                 Some(None) => has_endpoint(held, &overlays).then(closed),
             };
+            if lists.is_none() && !any_denies {
+                continue;
+            }
             let has_from = lists.as_ref().is_some_and(|lists| lists.policy().allow_from.is_some());
             let allow_to = lists.as_ref().is_some_and(|lists| lists.policy().allow_to.is_some());
             let denying: Vec<NetworkId> = networks().filter(|network| denies_by_default(overlays[network])).collect();
@@ -98,7 +96,7 @@ impl PolicyCache {
             if needs == PolicyNeeds::default() || networks().next().is_none() {
                 continue;
             }
-            if !needs.are_met_by(Some(&self.support)) {
+            if !needs.are_met_by(Some(&self.support.current())) {
                 out.refusals.extend(networks().map(|network| (network, self.refusal(held))));
                 detach_from_overlays(&mut out.table, *id);
                 continue;
@@ -132,7 +130,7 @@ impl PolicyCache {
     }
 
     fn refusal(&self, held: &ContainerNetworks) -> Failure {
-        Failure::new(FailureKind::FailedPrecondition, self.support.reason.clone())
+        Failure::new(FailureKind::FailedPrecondition, self.support.current().reason)
             .during(format!("container `{}` gets no interface, because its network policy cannot be enforced", held.name))
             .hint("run it on another node, or give the kernel what it lacks and restart rcond")
     }

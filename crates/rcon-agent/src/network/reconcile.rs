@@ -25,7 +25,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::{debug, warn};
 
 use self::{released::only_leases_were_released, tunnel::SentTables};
@@ -69,6 +69,8 @@ pub struct Pass {
     /// By which names containers find each other on networks of this host alone.
     /// Nothing until this process has told the name server.
     pub names: Option<Arc<Table>>,
+    /// Whether any container of this host is subject to an allow list.
+    pub has_lists: bool,
 }
 
 /// A way to say that the tunnel will be needed in a moment.
@@ -200,6 +202,8 @@ impl Reconciler {
             Watches { sets: self.ledger.watch(), locals: self.locals.watch(), tables: self.attachments.watch(), reports: self.net.watch() };
         let mut pause = limits::PASS_RETRY.0;
         let mut sent = None;
+        let wish = Arc::clone(&self.tunnel_wish);
+        let _probes = AbortOnDropHandle::new(tokio::spawn(self.policies.support.clone().retry(move || wish.look_again())));
         loop {
             self.let_arrive(&mut watches).await;
             let set = watches.sets.borrow_and_update().clone();
@@ -218,7 +222,10 @@ impl Reconciler {
             };
             match self.woken(&mut watches, whole.then_some((&*set, &*table)), wait, &stop).await {
                 Some(Wake::Changed) => {}
-                Some(Wake::Recheck) => (sent, self.desired) = Default::default(),
+                Some(Wake::Recheck) => {
+                    sent = None;
+                    self.desired.clear();
+                }
                 None => return,
             }
         }
@@ -332,6 +339,7 @@ impl Reconciler {
 
         let has_mesh_ports = mesh_ports.refused.is_empty();
         problems.extend(mesh_ports.refused.into_values().map(|failure| Problem { network: Some(MESH_NETWORK), failure }));
+        self.desired.keep_backend_positions(&mut wanted);
         let wanted = Arc::new(wanted);
         self.desired.keep(Arc::clone(&wanted));
         Prepared { wanted, routes: Wanted::of(set, routes), problems, has_mesh_ports, next }
@@ -423,7 +431,8 @@ impl Reconciler {
             }
         }
         self.ingress.want(routes);
-        self.publish(Pass { revision, endpoints, networks, incomplete, problems, reported, applied, tunnel_listens, names });
+        let has_lists = wanted.policies != Policies::default();
+        self.publish(Pass { revision, endpoints, networks, incomplete, problems, reported, applied, tunnel_listens, names, has_lists });
         (whole, next)
     }
 

@@ -14,14 +14,7 @@ pub(super) async fn update_hosts_files(engine: &Engine, networking: &Networking,
     for id in networking.linking_to(started) {
         let Ok(record) = engine.inspect(id) else { continue };
         let notes = Notes::parse(&record.notes);
-        let guest = Guest {
-            id,
-            name: &record.name,
-            hostname: &record.hostname,
-            names: &notes.names,
-            sysctls: &record.security.sysctls,
-            policy: notes.policy.as_ref(),
-        };
+        let guest = Guest::of(&record, &notes);
         let files = NetworkFiles { keep_resolv_conf: true, ..networking.files(guest).await };
         if let Err(error) = engine.set_network_files(id, files).await {
             warn!(container = %record.name, %error, "could not update /etc/hosts with the address of a linked container");

@@ -72,14 +72,7 @@ impl Starter {
     async fn set_up(&self, record: &ContainerRecord) -> Result<SetUp, Failure> {
         let notes = Notes::parse(&record.notes);
         self.networking.check_policy(record.id, &notes)?;
-        let guest = Guest {
-            id: record.id,
-            name: &record.name,
-            hostname: &record.hostname,
-            names: &notes.names,
-            sysctls: &record.security.sysctls,
-            policy: notes.policy.as_ref(),
-        };
+        let guest = Guest::of(record, &notes);
         match notes.mode {
             NetworkMode::Own => {
                 let users = self.engine.user_namespace(record.id)?;
@@ -113,15 +106,7 @@ impl Starter {
                     return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("give both the same --userns"));
                 }
                 let notes = Notes::parse(&owner.notes);
-                let owner = Guest {
-                    id: owner.id,
-                    name: &owner.name,
-                    hostname: &owner.hostname,
-                    names: &notes.names,
-                    sysctls: &owner.security.sysctls,
-                    policy: notes.policy.as_ref(),
-                };
-                Ok(self.networking.beside(owner).await)
+                Ok(self.networking.beside(Guest::of(&owner, &notes)).await)
             }
         }
     }

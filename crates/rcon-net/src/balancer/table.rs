@@ -21,16 +21,17 @@
 //! A packet that races with a shrinking pool can miss its position, and falls through to position 0. The routing mesh's frontends also
 //! have a protocol and a port, and its backends a port; it has no `output` chain and no `udp_used` sets.
 
-use std::{collections::BTreeSet, io, net::IpAddr};
+use std::{collections::BTreeSet, io};
 
-use rcon_netplan::{Backend, Balancer, Frontend, balancer::Change};
+use rcon_netplan::{Backend, Balancer, Frontend, address::octets, balancer::Change};
 use rcon_types::Protocol;
 
 use crate::{
     attribute::Attributes,
     expression::{Family, Rule, goto},
     nf_tables::{
-        self, DELETE_ELEMENTS, DELETE_TABLE, FAMILY_INET, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE, NEW_TABLE, SUBSYSTEM, header, request, value,
+        self, DELETE_CHAIN, DELETE_ELEMENTS, DELETE_TABLE, FAMILY_INET, GET_TABLE, HOOK_OUTPUT, HOOK_PREROUTING, NEW_CHAIN, NEW_ELEMENTS,
+        NEW_RULE, NEW_SET, NEW_TABLE, SET_IS_DYNAMIC, header, request, value,
     },
     socket::{Message, Netlink},
 };
@@ -42,16 +43,10 @@ const FRONTENDS: [&str; 2] = ["frontends_v4", "frontends_v6"];
 const BACKENDS: [&str; 2] = ["backends_v4", "backends_v6"];
 pub(super) const UDP_USED: [&str; 2] = ["udp_used_v4", "udp_used_v6"];
 
-const GET_TABLE: u16 = SUBSYSTEM | 1;
-const DELETE_CHAIN: u16 = SUBSYSTEM | 5;
-const NEW_SET: u16 = SUBSYSTEM | 9;
-const HOOK_PREROUTING: u32 = 0;
-const HOOK_OUTPUT: u32 = 3;
 /// `NF_IP_PRI_NAT_DST`.
 const PRIORITY: i32 = -100;
-/// `NFT_SET_MAP` and `NFT_SET_EVAL`.
+/// `NFT_SET_MAP`.
 const SET_IS_MAP: u32 = 0x8;
-const SET_IS_DYNAMIC: u32 = 0x20;
 /// `NFT_DATA_VERDICT`.
 const VERDICT_TYPE: u32 = 0xffff_ff00;
 
@@ -209,13 +204,6 @@ fn data(backend: &Backend) -> Attributes {
     let mut bytes = octets(backend.address);
     bytes.extend(backend.port.into_iter().flat_map(padded));
     value(&bytes)
-}
-
-fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
-    }
 }
 
 fn padded(port: u16) -> [u8; 4] {

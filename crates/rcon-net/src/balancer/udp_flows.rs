@@ -13,12 +13,9 @@ use crate::{
     attribute,
     conntrack::{self, Tuple},
     firewall::HEADER,
-    nf_tables::{SUBSYSTEM, request},
+    nf_tables::{GET_ELEMENTS, request},
     socket::Netlink,
 };
-
-/// `NFT_MSG_GETSETELEM`.
-const GET_ELEMENTS: u16 = SUBSYSTEM | 13;
 
 /// The VIPs that the namespace has sent UDP to. Types: set 2, elements 3 {element 1 {key 1 {value 1}}}.
 pub(super) fn used_vips(socket: &mut Netlink) -> io::Result<BTreeSet<Frontend>> {

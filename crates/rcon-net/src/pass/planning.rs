@@ -75,12 +75,19 @@ impl Network {
         belief: Belief,
         mut changes: Changes,
     ) -> Result<Plan, NetError> {
-        let Belief { mut wanted, desired: previous, mut replan, .. } = belief;
+        let Belief { mut wanted, desired: previous, facts: previous_facts, mut replan, .. } = belief;
         replan.extend(self.applied.with_own_macs().chain(changes.containers.iter().copied()));
         // A container whose namespace has gone is no longer on its networks in `desired`.
         changes.add_containers(&replan, &previous);
         changes.add_containers(&replan, desired);
 
+        // Containers with their own MAC addresses matter only on bridges of the host, which this leaves to the general case.
+        if previous_facts == *facts
+            && let Some((replaced, part)) = wanted.update_endpoints([&previous, desired], facts, &changes)
+        {
+            let observed = self.observe(&part, Known::Part(replaced, &changes))?;
+            return Ok(Plan { steps: plan(&part, &observed), wanted, observed, with_own_macs: self.applied.with_own_macs().collect() });
+        }
         let replaced = wanted.update(desired, facts, &changes);
         let mut part = wanted.split_off(&changes);
         let observed = self.observe(&part, Known::Part(replaced, &changes))?;

@@ -1,9 +1,10 @@
 //! What the outcome of a pass means for networks and endpoints.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
-use rcon_netplan::{HostNetwork, Scope};
-use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId};
+use rcon_netplan::{HostNetwork, RemoteHost, Scope};
+use rcon_packet::control::MAX_PEERS;
+use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId, NodeId};
 
 use crate::{Problem, execute::Outcome, tunnel_tables};
 
@@ -23,6 +24,9 @@ pub(super) fn incomplete(outcome: &Outcome, desired: &HostNetwork, encrypted: &B
 
 /// The endpoints that a failure of their containers concerns.
 pub(super) fn incomplete_endpoints(outcome: &Outcome, desired: &HostNetwork) -> BTreeSet<EndpointId> {
+    if outcome.failed.is_empty() {
+        return BTreeSet::new();
+    }
     let fails = |network, container| {
         outcome.failed.iter().any(|(scope, _)| [Scope::Endpoint(network, container), Scope::Container(container)].contains(scope))
     };
@@ -48,8 +52,26 @@ pub(super) fn add_failures(outcome: Outcome, desired: &HostNetwork, encrypted: &
     }
 }
 
+/// The usual case, which is quicker to check than each node of each network.
+fn reaches_every_endpoint(desired: &HostNetwork) -> bool {
+    let (Some(own_address), Some(own_vtep)) = (desired.node.data_address, desired.node.vtep) else { return false };
+    let (mut keys, mut vteps) = (HashSet::with_capacity(desired.hosts.len()), HashSet::with_capacity(desired.hosts.len()));
+    let is_complete = |host: &RemoteHost| {
+        host.data_address.is_some_and(|address| address.is_ipv4() == own_address.is_ipv4())
+            && host.vtep.is_some_and(|vtep| vtep != own_vtep && vteps.insert(vtep))
+            && host.wireguard_public_key.is_some_and(|key| keys.insert(key))
+    };
+    let nodes: HashSet<NodeId> = desired.hosts.keys().copied().collect();
+    nodes.len() <= MAX_PEERS
+        && desired.hosts.values().all(is_complete)
+        && desired.networks.values().flat_map(|network| network.remote.values()).all(|endpoint| nodes.contains(&endpoint.node))
+}
+
 /// What is wanted and cannot be, because an address is not known.
 pub(super) fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
+    if reaches_every_endpoint(desired) {
+        return;
+    }
     let unreachable = tunnel_tables::unreachable(desired);
     for (id, network) in &desired.networks {
         let mut add = |message: String| {

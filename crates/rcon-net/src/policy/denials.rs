@@ -6,9 +6,12 @@ use std::{
     time::Duration,
 };
 
-use rcon_netplan::policy::{
-    TABLE, TableFamily,
-    denials::{self, Denials, DeniedFlow, KINDS, List, RETENTION},
+use rcon_netplan::{
+    address::octets,
+    policy::{
+        TABLE, TableFamily,
+        denials::{self, Denials, DeniedFlow, KINDS, List, RETENTION},
+    },
 };
 use rcon_types::{Protocol, policy::Mode};
 
@@ -19,12 +22,11 @@ use crate::{
     conntrack,
     execute::Hands,
     firewall::HEADER,
-    nf_tables::{self, DELETE_ELEMENTS, FAMILY_INET, SUBSYSTEM, request, value},
+    nf_tables::{self, DELETE_ELEMENTS, FAMILY_INET, GET_OBJECT, request, value},
     socket::Netlink,
     worker::Command,
 };
 
-const GET_OBJECT: u16 = SUBSYSTEM | 19;
 /// `NFT_OBJECT_COUNTER`.
 const COUNTER: u32 = 1;
 const RESET_ATTEMPTS: usize = 5;
@@ -130,5 +132,5 @@ fn number(attributes: &[u8], kind: u16) -> Option<u64> {
 
 fn key(flow: &DeniedFlow) -> Vec<u8> {
     let [high, low] = flow.port.unwrap_or(0).to_be_bytes();
-    [conntrack::octets(flow.source), conntrack::octets(flow.destination), vec![flow.protocol, 0, 0, 0, high, low, 0, 0]].concat()
+    [octets(flow.source), octets(flow.destination), vec![flow.protocol, 0, 0, 0, high, low, 0, 0]].concat()
 }

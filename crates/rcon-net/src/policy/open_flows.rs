@@ -8,6 +8,8 @@ use std::{collections::BTreeSet, io, net::IpAddr};
 
 use rcon_types::Protocol;
 
+use rcon_netplan::address::octets;
+
 use crate::{
     attribute::{self, Attributes},
     conntrack::{self, DELETE, GET, SUBSYSTEM, TUPLE_ORIGINAL, TUPLE_REPLY},
@@ -64,8 +66,7 @@ impl Flow {
         let Key { protocol, client, server } = self.key;
         let (family, source_kind) = if client.0.is_ipv4() { (libc::AF_INET as u8, 1) } else { (libc::AF_INET6 as u8, 3) };
         let tuple = |from: (IpAddr, u16), to: (IpAddr, u16)| {
-            let addresses =
-                Attributes::default().bytes(source_kind, &conntrack::octets(from.0)).bytes(source_kind + 1, &conntrack::octets(to.0));
+            let addresses = Attributes::default().bytes(source_kind, &octets(from.0)).bytes(source_kind + 1, &octets(to.0));
             let ports = Attributes::default().bytes(1, &[protocol]).bytes(2, &from.1.to_be_bytes()).bytes(3, &to.1.to_be_bytes());
             Attributes::default().nest(1, addresses).nest(2, ports)
         };

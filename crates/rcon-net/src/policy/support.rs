@@ -3,7 +3,6 @@
 use std::{
     io,
     process::{Command, Stdio},
-    sync::OnceLock,
 };
 
 use rcon_netplan::policy::base;
@@ -29,16 +28,13 @@ pub struct PolicySupport {
     pub allow_to: Result<(), Failure>,
 }
 
-/// Probes the kernel. The first call blocks for some ten milliseconds, and later ones return its result.
+/// Probes the kernel, which blocks for some ten milliseconds.
 #[must_use]
-pub fn policy_support() -> &'static PolicySupport {
-    static SUPPORT: OnceLock<PolicySupport> = OnceLock::new();
-    SUPPORT.get_or_init(|| {
-        let lacks = |what: &str, error: io::Error| refused(what, &error).hint("install the kernel's modules, and restart rcond");
-        let rules = in_new_namespace(|| load(&base::script().text)).map_err(|error| lacks("nftables for network policy", error));
-        let module = if has_br_netfilter() { Ok(()) } else { can_load_br_netfilter() };
-        PolicySupport { allow_from: rules.clone().and(module.map_err(|error| lacks("br_netfilter", error))), allow_to: rules }
-    })
+pub fn policy_support() -> PolicySupport {
+    let lacks = |what: &str, error: io::Error| refused(what, &error).hint("install the kernel's modules, and restart rcond");
+    let rules = in_new_namespace(|| load(&base::script().text)).map_err(|error| lacks("nftables for network policy", error));
+    let module = if has_br_netfilter() { Ok(()) } else { can_load_br_netfilter() };
+    PolicySupport { allow_from: rules.clone().and(module.map_err(|error| lacks("br_netfilter", error))), allow_to: rules }
 }
 
 /// Loads the module if it is missing. That turns filtering on for all bridges, such as libvirt's, which is undone in these namespaces.

@@ -9,21 +9,15 @@ use crate::{
     attribute::{self, Attributes},
     expression::goto,
     firewall::HEADER,
-    nf_tables::{self, DELETE_ELEMENTS, DELETE_TABLE, FAMILY_BRIDGE, FAMILY_INET, NEW_ELEMENTS, NEW_TABLE, SUBSYSTEM, request, value},
+    nf_tables::{
+        self, DELETE_CHAIN, DELETE_ELEMENTS, DELETE_RULE, DELETE_SET, DELETE_TABLE, FAMILY_BRIDGE, FAMILY_INET, GET_CHAIN, GET_ELEMENTS,
+        GET_SET, GET_TABLE, NEW_ELEMENTS, NEW_TABLE, SET_IS_DYNAMIC, request, value,
+    },
     socket::{Message, Netlink},
 };
 
-const GET_TABLE: u16 = SUBSYSTEM | 1;
-const GET_CHAIN: u16 = SUBSYSTEM | 4;
-const DELETE_CHAIN: u16 = SUBSYSTEM | 5;
-const DELETE_RULE: u16 = SUBSYSTEM | 8;
-const GET_SET: u16 = SUBSYSTEM | 10;
-const DELETE_SET: u16 = SUBSYSTEM | 11;
-const GET_ELEMENTS: u16 = SUBSYSTEM | 13;
 /// `NFT_SET_ANONYMOUS`: the set is a part of a rule.
 const SET_IS_ANONYMOUS: u32 = 0x1;
-/// `NFT_SET_EVAL`: the kernel adds or expires its elements.
-const SET_IS_DYNAMIC: u32 = 0x20;
 const TABLES: [TableFamily; 2] = [TableFamily::Inet, TableFamily::Bridge];
 
 /// The tables that the namespace has.

@@ -14,6 +14,7 @@ use super::{
     script::{Family, TableFamily},
 };
 use crate::{
+    address::octets,
     desired::{OverlayNetwork, OverlaySubnet},
     names,
 };
@@ -163,12 +164,5 @@ impl Ruleset {
         key.resize(INTERFACE_NAME_BYTES, 0);
         self.elements.extend(addresses.iter().map(|address| Element::new(table, base::OWN, &key, *address)));
         self.elements.extend(sets.iter().map(|set| Element { table, set: (*set).to_owned(), key: key.clone(), chain: None }));
-    }
-}
-
-fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
     }
 }

@@ -10,7 +10,7 @@ use super::worlds::any_world;
 use crate::support::{facts, text, wanted};
 
 /// `from` with a few aspects of `to`, one for each bit of `aspects`: two independent worlds would differ in nearly everything.
-fn blend(from: &HostNetwork, to: &HostNetwork, aspects: u32) -> HostNetwork {
+pub fn blend(from: &HostNetwork, to: &HostNetwork, aspects: u32) -> HostNetwork {
     let mut bits = (0..u32::BITS).map(|bit| aspects >> bit & 1 == 1);
     let mut pick = || if bits.next() == Some(true) { to } else { from };
     let mut next = HostNetwork { node: pick().node.clone(), vips: pick().vips.clone(), macvlans: pick().macvlans.clone(), ..from.clone() };
@@ -49,7 +49,7 @@ fn copy_entry<Key: Ord + Copy, Value: Clone>(target: &mut BTreeMap<Key, Value>, 
 }
 
 /// Each bit is set with a probability of one in eight.
-fn any_aspects() -> impl Strategy<Value = u32> {
+pub fn any_aspects() -> impl Strategy<Value = u32> {
     any::<[u32; 3]>().prop_map(|[one, two, three]| one & two & three)
 }
 

@@ -2,6 +2,7 @@
 #![allow(missing_docs)]
 
 mod damage;
+mod endpoints;
 mod incremental;
 mod model;
 mod policy;

@@ -9,7 +9,11 @@ use rcon_proto::v1::Assignments;
 use rcon_types::{ContainerId, NetworkId};
 
 use super::{Desired, Sources, complete, desired};
-use crate::network::{attachments::Table, changes::changed_networks, local::LocalTable};
+use crate::network::{
+    attachments::Table,
+    changes::{changed_networks, with_changed_services},
+    local::LocalTable,
+};
 
 /// The last two desired states. The default is empty, and computes everything.
 #[derive(Default)]
@@ -19,6 +23,8 @@ pub struct DesiredCache {
     latest: Option<Arc<HostNetwork>>,
     /// The state before the latest, and what has changed between them.
     previous: Option<(Arc<HostNetwork>, Changed)>,
+    /// Only the VIPs of the latest state, with their backends in the order that the kernel has.
+    positions: HostNetwork,
 }
 
 struct Inputs {
@@ -33,7 +39,7 @@ struct Changed {
 }
 
 impl DesiredCache {
-    /// The same as [`desired`]. The backend must be the same in all calls.
+    /// The same as [`desired`], but for the order of the backends of a VIP. The backend must be the same in all calls.
     pub fn compute(&mut self, set: &Arc<Assignments>, table: &Arc<Table>, locals: &Arc<LocalTable>, backend: EncryptedBackend) -> Desired {
         let inputs = Inputs { set: Arc::clone(set), table: Arc::clone(table), locals: Arc::clone(locals) };
         let changed = self.inputs.as_ref().and_then(|before| Changed::between(before, &inputs));
@@ -44,6 +50,17 @@ impl DesiredCache {
         });
         (self.inputs, self.previous) = (Some(inputs), self.latest.take().zip(changed));
         reused.unwrap_or_else(|| desired(set, table, locals, backend))
+    }
+
+    /// Gives the backends of VIPs the positions that they had in the last call, where possible.
+    pub fn keep_backend_positions(&mut self, network: &mut HostNetwork) {
+        network.keep_backend_positions(&self.positions);
+        self.positions.vips.clone_from(&network.vips);
+    }
+
+    /// Has the next state computed in full.
+    pub fn clear(&mut self) {
+        (self.inputs, self.latest, self.previous) = (None, None, None);
     }
 
     /// Takes back the network of the last [`DesiredCache::compute`], to which overlays without local endpoints may have been added.
@@ -60,7 +77,9 @@ impl Changed {
             return None;
         }
         let containers = differing_keys(&old.table, &new.table);
-        Some(Self { networks: changed_networks([&old.set, &new.set], [&old.table, &new.table], &containers), containers })
+        let mut networks = changed_networks([&old.set, &new.set], [&old.table, &new.table], &containers);
+        networks.extend(with_changed_services(&old.set, &new.set));
+        Some(Self { networks, containers })
     }
 }
 
@@ -73,6 +92,7 @@ fn update(mut network: HostNetwork, stale: &Changed, sources: Sources<'_>) -> De
     }
     // The routing mesh and lingering overlays are in no assignment. Assigned ones that this drops as well are computed again.
     network.networks.retain(|_, overlay| !overlay.local.is_empty());
+    network.vips.retain(|id, _| network.networks.contains_key(id));
     for container in &stale.containers {
         network.askers.remove(container);
     }

@@ -18,7 +18,7 @@ struct Candidate<'a> {
     is_down: bool,
 }
 
-/// Adds the VIPs of each network that has a local container.
+/// Adds the VIPs of each network that has a local container, unless they are there.
 pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
     if set.service_addresses.is_empty() {
         return;
@@ -29,6 +29,7 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
         let parsed = convert::id("network_id", &service.network_id)
             .and_then(|network| Ok((network, [convert::ip("ipv4", &service.ipv4)?, convert::ip("ipv6", &service.ipv6)?])));
         match parsed {
+            Ok((network, _)) if out.network.vips.contains_key(&network) => {}
             Ok((network, vips)) => {
                 let endpoints = candidates.get(&(network, &service.service_id[..])).map_or(&[][..], Vec::as_slice);
                 let pools = vips.into_iter().flatten().map(|vip| (Frontend::vip(vip), backends(vip, endpoints)));
@@ -38,7 +39,7 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
         }
     }
     networks.retain(|id, pools| !pools.is_empty() && out.network.networks.get(id).is_some_and(|network| !network.local.is_empty()));
-    out.network.vips = networks.into_iter().map(|(id, pools)| (id, Arc::new(pools))).collect();
+    out.network.vips.extend(networks.into_iter().map(|(id, pools)| (id, Arc::new(pools))));
 }
 
 /// The serving endpoints by network and service.
@@ -48,7 +49,9 @@ fn candidates<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> BTreeMap<(
     let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for assignment in &set.networks {
         let id = assignment.network.as_ref().and_then(|network| NetworkId::from_slice(&network.id).ok());
-        let Some((id, network)) = id.and_then(|id| host.networks.get_key_value(&id)) else { continue };
+        let Some((id, network)) = id.filter(|id| !host.vips.contains_key(id)).and_then(|id| host.networks.get_key_value(&id)) else {
+            continue;
+        };
         for endpoint in assignment.endpoints.iter().filter(|endpoint| endpoint.serving) {
             found.entry((*id, &endpoint.service_id[..])).or_default().extend(candidate(endpoint, network, &down));
         }

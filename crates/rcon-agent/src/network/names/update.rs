@@ -1,19 +1,13 @@
 //! What has changed in the containers' names since the last snapshot. Pure.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
-use rcon_netplan::{
-    changes::differing_keys,
-    dns::{DnsSnapshot, DnsUpdate},
-};
+use rcon_netplan::dns::{DnsSnapshot, DnsUpdate};
 use rcon_proto::{Bytes, v1};
-use rcon_types::{ContainerId, NetworkId};
+use rcon_types::ContainerId;
 
 use super::{Sources, partial_snapshot};
-use crate::network::changes::changed_networks;
+use crate::network::changes::{changed_networks, with_changed_services};
 
 /// What turns `served`, the snapshot of `old`, into that of `new`. `changed` has the containers whose entries in the table differ.
 ///
@@ -55,20 +49,10 @@ fn nodes(set: &v1::Assignments) -> (Option<&Bytes>, Vec<&Bytes>) {
     (set.node.as_ref().map(|node| &node.id), down.collect())
 }
 
-/// The overlays whose services differ.
-fn with_changed_services(old: &v1::Assignments, new: &v1::Assignments) -> Vec<NetworkId> {
-    fn services(set: &v1::Assignments) -> BTreeMap<[&[u8]; 2], &v1::ServiceAddress> {
-        set.service_addresses.iter().map(|service| ([&service.network_id[..], &service.service_id[..]], service)).collect()
-    }
-    if old.service_addresses == new.service_addresses {
-        return Vec::new();
-    }
-    differing_keys(&services(old), &services(new)).into_iter().filter_map(|[network, _]| NetworkId::from_slice(network).ok()).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use rcon_netplan::changes::differing_keys;
 
     use super::*;
     use crate::network::{

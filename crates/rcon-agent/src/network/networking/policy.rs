@@ -30,7 +30,7 @@ impl Networking {
         if notes.mode == NetworkMode::Own && notes.networks.is_empty() {
             return Err(not_an_overlay("none"));
         }
-        check(Some(&policy), notes, &self.policy_support)
+        check(Some(&policy), notes, &self.policy_support.current())
     }
 
     /// Checks the lists of a container that is about to start. Those of a task are its template's, which may have changed since it was created.
@@ -39,12 +39,12 @@ impl Networking {
     /// As [`Networking::check_new_policy`].
     pub fn check_policy(&self, container: ContainerId, notes: &Notes) -> Result<(), Failure> {
         let Some(task) = container.task() else {
-            return check(lists_of(notes).as_ref(), notes, &self.policy_support);
+            return check(lists_of(notes).as_ref(), notes, &self.policy_support.current());
         };
         let set = self.ledger.current();
         let assigned = set.tasks.iter().find(|assigned| assigned.id[..] == task.to_bytes());
         let template = assigned.and_then(|task| set.templates.iter().find(|template| template.id == task.template_id));
-        check(template.and_then(|template| template.policy.as_ref()), notes, &self.policy_support)
+        check(template.and_then(|template| template.policy.as_ref()), notes, &self.policy_support.current())
     }
 
     /// Checks one more network for a container, once its reach is decided.

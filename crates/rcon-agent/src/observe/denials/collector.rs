@@ -110,8 +110,16 @@ impl Collector {
             // Bounds the share of a processor that a burst of changes takes.
             sleep(begin.elapsed()).await;
             let has_lists = self.state().owners.is_some();
+            let reconciled_with_lists = async {
+                while passes.changed().await.is_ok() {
+                    if has_lists || passes.borrow().has_lists {
+                        return true;
+                    }
+                }
+                false
+            };
             tokio::select! {
-                Ok(()) = passes.changed() => {}
+                true = reconciled_with_lists => {}
                 Ok(()) = containers.changed(), if has_lists => {}
                 () = sleep(if has_lists { limits::DENIALS_POLL } else { limits::TIDY }) => {}
             }

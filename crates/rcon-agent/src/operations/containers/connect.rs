@@ -36,14 +36,7 @@ impl Containers {
         places::refuse_shared(&record, &notes)?;
         let mut answer = v1::NetworkConnectResponse::default();
         if record.is_alive() {
-            let guest = Guest {
-                id,
-                name: &record.name,
-                hostname: &record.hostname,
-                names: &notes.names,
-                sysctls: &record.security.sysctls,
-                policy: notes.policy.as_ref(),
-            };
+            let guest = Guest::of(&record, &notes);
             wanted.reach = Some(self.networking.reach(&wanted.network).await?);
             Networking::check_policy_on(&notes, &wanted)?;
             let before = self.networking.files(guest).await;
@@ -68,16 +61,8 @@ impl Containers {
         let _turn = self.networking.turns.take(id).await;
         let record = self.engine.inspect(id)?;
         let mut notes = Notes::parse(&record.notes);
-        let names = notes.names.clone();
-        let policy = notes.policy.clone();
-        let guest = Guest {
-            id: record.id,
-            name: &record.name,
-            hostname: &record.hostname,
-            names: &names,
-            sysctls: &record.security.sysctls,
-            policy: policy.as_ref(),
-        };
+        let unchanged = notes.clone();
+        let guest = Guest::of(&record, &unchanged);
         let files = self.networking.files(guest).await;
         let left = self.networking.disconnect(record.id, &asked.network).await?;
         let before = notes.networks.len();
