@@ -47,6 +47,12 @@ pub const ROUND_INTERVAL: (Duration, Duration) = (Duration::from_millis(300), Du
 pub const ROUND_INTERVAL_PER_OBJECT: Duration = Duration::from_millis(2);
 /// Sessions of a round that are woken together. Raft's messages are handled in between.
 pub const ROUND_BATCH: usize = 16;
+/// A delta whose parts have this many bytes is large.
+pub const LARGE_DELTA_BYTES: usize = 32 << 10;
+/// A round pauses this many times as long as its large deltas took to make. Without that, a mass deploy starves Raft and the heartbeats.
+pub const ROUND_PAUSE_FACTOR: u32 = 4;
+/// The longest such pause after one batch of sessions.
+pub const ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// Sessions that need not wait for one round, because their node's own objects have changed.
 pub const AHEAD_OF_ROUND: usize = 16;
 /// A node's own changed objects that are remembered for its session. Beyond that, its whole sets are compared.

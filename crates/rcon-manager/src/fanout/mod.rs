@@ -25,12 +25,16 @@ use std::{
 use rcon_proto::v1;
 use rcon_state::State;
 use rcon_types::NodeId;
-use tokio::{sync::Notify, task::yield_now, time::timeout_at};
+use tokio::{
+    sync::Notify,
+    task::yield_now,
+    time::{sleep, timeout_at},
+};
 
 use self::{diff::Diff, schedule::Schedule, step::Step};
 pub use self::{schedule::Batch, view::View};
 use crate::{
-    limits::{FANOUT_NODES, ROUND_BATCH},
+    limits::{FANOUT_NODES, LARGE_DELTA_BYTES, ROUND_BATCH},
     replica::Replica,
     shared::{Shared, lock},
 };
@@ -89,7 +93,12 @@ impl<'a> Subscription<'a> {
             let steps = lock(self.schedule).history.between(views.map(View::position))?;
             Some(Diff::new(views, &steps))
         });
-        Some(delta::delta(self.node, views, (*diff).as_ref()?, own))
+        let began = Instant::now();
+        let change = delta::delta(self.node, views, (*diff).as_ref()?, own);
+        if change.parts.iter().map(|part| part.len()).sum::<usize>() >= LARGE_DELTA_BYTES {
+            lock(self.schedule).busy += began.elapsed();
+        }
+        Some(change)
     }
 }
 
@@ -116,6 +125,10 @@ pub async fn run(shared: Arc<Shared>) {
         if !round.is_empty() {
             round.drain(..round.len().min(ROUND_BATCH)).for_each(|signal: Arc<Notify>| signal.notify_one());
             yield_now().await;
+            let pause = lock(schedule).take_pause();
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
             continue;
         }
         let now = Instant::now();

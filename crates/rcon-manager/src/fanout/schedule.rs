@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use rcon_state::ObjectKey;
@@ -18,7 +18,9 @@ use super::{
     step::{Audience, Step},
     view::{Position, View},
 };
-use crate::limits::{AHEAD_OF_ROUND, OWN_KEYS, ROUND_DELAY, ROUND_INTERVAL, ROUND_INTERVAL_PER_OBJECT, ROUND_SESSIONS};
+use crate::limits::{
+    AHEAD_OF_ROUND, OWN_KEYS, ROUND_DELAY, ROUND_INTERVAL, ROUND_INTERVAL_PER_OBJECT, ROUND_PAUSE, ROUND_PAUSE_FACTOR, ROUND_SESSIONS,
+};
 
 pub(super) struct Schedule {
     pub(super) history: History,
@@ -29,6 +31,10 @@ pub(super) struct Schedule {
     early: BTreeSet<NodeId>,
     round: Option<Round>,
     last_round: Option<Instant>,
+    /// Whether the last round was urgent.
+    was_urgent: bool,
+    /// The time spent on large deltas since the last pause.
+    pub(super) busy: Duration,
 }
 
 /// The changes that are due for one session.
@@ -66,7 +72,16 @@ struct Held {
 
 impl Schedule {
     pub(super) fn new(view: View) -> Self {
-        Self { history: History::new(view.position()), view, slots: BTreeMap::new(), early: BTreeSet::new(), round: None, last_round: None }
+        Self {
+            history: History::new(view.position()),
+            view,
+            slots: BTreeMap::new(),
+            early: BTreeSet::new(),
+            round: None,
+            last_round: None,
+            was_urgent: false,
+            busy: Duration::ZERO,
+        }
     }
 
     /// Adds a session that begins at `state`, which is not older than the last step. The signal identifies it.
@@ -123,7 +138,7 @@ impl Schedule {
             }
         }
         if let Some(round) = &mut round {
-            round.objects += step.changed.as_ref().map_or(0, |changed| changed.size());
+            round.objects += step.changed.as_ref().map_or(0, |changed| changed.size()).max(step.audience.own.len());
             round.is_urgent |= step.audience.is_urgent;
         }
         self.round = round;
@@ -148,8 +163,19 @@ impl Schedule {
 
     /// Makes all pending changes due. Returns the sessions to wake.
     pub(super) fn begin_round(&mut self, now: Instant) -> Vec<Arc<Notify>> {
+        (self.was_urgent, self.busy) = (self.is_urgent(), Duration::ZERO);
         (self.round, self.last_round) = (None, Some(now));
         self.slots.values_mut().flatten().filter_map(|slot| slot.release(&self.view)).collect()
+    }
+
+    /// How long to wait before further sessions of a round are woken. A revoked key and a withdrawn task allow no pause.
+    pub(super) fn take_pause(&mut self) -> Duration {
+        let pause = std::mem::take(&mut self.busy).saturating_mul(ROUND_PAUSE_FACTOR).min(ROUND_PAUSE);
+        if self.was_urgent || self.is_urgent() || self.view.withdrawn_tasks().next().is_some() { Duration::ZERO } else { pause }
+    }
+
+    fn is_urgent(&self) -> bool {
+        self.round.as_ref().is_some_and(|round| round.is_urgent)
     }
 
     /// The nodes with a session here that a change of shared objects concerns.

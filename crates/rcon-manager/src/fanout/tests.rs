@@ -14,7 +14,7 @@ use super::*;
 use crate::{
     assignments::assignments,
     fixture::Fixture,
-    limits::{ROUND_DELAY, ROUND_INTERVAL},
+    limits::{ROUND_DELAY, ROUND_INTERVAL, ROUND_PAUSE},
     session_service::flush::Outbox,
 };
 
@@ -61,6 +61,13 @@ impl Harness {
 
     fn round(&self) -> usize {
         lock(&self.schedule).begin_round(self.now).len()
+    }
+
+    /// Whether a round would pause after large deltas.
+    fn pauses(&self) -> bool {
+        let mut schedule = lock(&self.schedule);
+        schedule.busy = ROUND_PAUSE;
+        !schedule.take_pause().is_zero()
     }
 
     fn next_round(&self) -> Option<Instant> {
@@ -117,14 +124,14 @@ fn wide_changes_share_a_round_and_only_awaited_ones_are_confirmed_at_once() {
     assert!(followers[2].flush().is_none() && followers[2].subscription.quiet().is_none());
     assert_eq!((harness.next_round(), harness.round()), (Some(harness.now + ROUND_DELAY), nodes.len() - 1));
     let [one, other] = [2, 4].map(|index| followers[index].flush().unwrap());
-    assert!(one.confirm_with_heartbeat);
+    assert!(one.confirm_with_heartbeat && harness.pauses());
     assert_eq!(one.parts[0].as_ptr(), other.parts[0].as_ptr(), "encoded once");
 
     fixture.stop_task(tasks[0]);
     harness.step(&fixture);
     assert_eq!(harness.next_round(), Some(harness.now + ROUND_INTERVAL.0));
     harness.round();
-    assert!(!followers[2].flush().unwrap().confirm_with_heartbeat);
+    assert!(!followers[2].flush().unwrap().confirm_with_heartbeat && !harness.pauses());
 
     fixture.apply(vec![Op::RemoveNode(convert::id_bytes(nodes[9]))]);
     harness.step(&fixture);
