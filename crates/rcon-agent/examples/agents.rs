@@ -1,4 +1,4 @@
-//! Simulated nodes for the benchmarks `attach`, `services.scheduling` and `scale.cluster`. Each joins with a token and has its own identity,
+//! Simulated nodes for the benchmarks `attach`, `services.scheduling` and `scale`. Each joins with a token and has its own identity,
 //! TLS connection and session. It runs no containers: it applies its assignments at once, and reports each task in its desired state.
 //!
 //! `agents TOKEN MANAGER ADDRESS COUNT NETWORK…`: they advertise ADDRESS and the addresses after it. Each has an endpoint on the first
@@ -6,12 +6,21 @@
 //!
 //! - `grow COUNT`: more nodes join, up to COUNT;
 //! - `fail RATE SERVICE`: from now on, RATE tasks of the service fail each second;
+//! - `start-time MILLISECONDS`: from now on, a task takes this long to start;
+//! - `discard`: nodes that join from now on receive endpoints, peers and the routing mesh, but do not keep them;
+//! - `no-relays`: they report a feature level without relays, to which real nodes would turn because no handshake is answered;
+//! - `expect COUNT`: they connect as to a cluster of that size, and so do not reconnect when it has grown to it;
+//! - `record`, and later `reach`: the status has how long each failure and start of a task in between took to reach all nodes;
 //! - `status`: nothing else happens.
 //!
 //! The nodes end with the input.
 
+#[path = "agents/host.rs"]
+mod host;
 #[path = "agents/node.rs"]
 mod node;
+#[path = "agents/reach.rs"]
+mod reach;
 
 use std::{
     collections::BTreeMap,
@@ -43,6 +52,8 @@ struct Simulation {
     failed: u64,
     /// The node whose task failed last.
     position: usize,
+    /// The result of the last `reach`.
+    reach_ms: Vec<Option<f64>>,
 }
 
 impl Simulation {
@@ -59,6 +70,12 @@ impl Simulation {
             ["fail", rate, service] => {
                 self.failures = Duration::from_secs(1).checked_div(rate.parse()?).map(|period| (interval(period), service.to_owned()));
             }
+            ["start-time", milliseconds] => self.cluster.hosts.lock().start_time = Duration::from_millis(milliseconds.parse()?),
+            ["discard"] => self.cluster.discards = true,
+            ["no-relays"] => self.cluster.supports_relays = false,
+            ["expect", count] => self.cluster.expected_nodes = count.parse()?,
+            ["record"] => self.cluster.hosts.lock().reach = Some(reach::Reach::default()),
+            ["reach"] => self.reach_ms = self.cluster.hosts.lock().reach.take().unwrap_or_default().milliseconds(self.nodes.len()),
             ["status"] => {}
             _ => return Err(format!("`{line}` is no command").into()),
         }
@@ -71,7 +88,8 @@ impl Simulation {
         due.tick().await;
         for _ in 0..self.nodes.len() {
             self.position = (self.position + 1) % self.nodes.len();
-            if self.nodes[self.position].fail_task(service) {
+            if let Some(task) = self.nodes[self.position].fail_task(service) {
+                self.cluster.hosts.lock().reach.iter_mut().for_each(|reach| reach.report(task, rcon_proto::v1::TaskState::Failed));
                 self.failed += 1;
                 break;
             }
@@ -92,7 +110,8 @@ impl Simulation {
                 *sessions.entry(manager.address).or_default() += 1;
             }
         }
-        println!("{}", json!({"running": running, "failed": self.failed, "sessions": sessions, "placement": placement.finish()}));
+        let (failed, placement, reach) = (self.failed, placement.finish(), &self.reach_ms);
+        println!("{}", json!({"running": running, "failed": failed, "sessions": sessions, "placement": placement, "reach_ms": reach}));
     }
 }
 
@@ -103,9 +122,19 @@ async fn main() -> Outcome<()> {
     let (token, manager) = (word("TOKEN")?.parse()?, word("MANAGER")?);
     let (first_address, count) = (word("ADDRESS")?.parse()?, word("COUNT")?.parse()?);
     let directory = tempfile::tempdir()?;
-    let cluster =
-        Cluster { token, manager, networks: words.collect(), first_address, facts: Facts::read()?, directory: directory.path().into() };
-    let mut simulation = Simulation { cluster, nodes: Vec::new(), failures: None, failed: 0, position: 0 };
+    let cluster = Cluster {
+        token,
+        manager,
+        networks: words.collect(),
+        first_address,
+        facts: Facts::read()?,
+        directory: directory.path().into(),
+        hosts: Default::default(),
+        discards: false,
+        supports_relays: true,
+        expected_nodes: 0,
+    };
+    let mut simulation = Simulation { cluster, nodes: Vec::new(), failures: None, failed: 0, position: 0, reach_ms: Vec::new() };
     simulation.grow(count).await?;
     simulation.print_status();
     let mut lines = BufReader::new(stdin()).lines();

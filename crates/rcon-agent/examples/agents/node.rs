@@ -10,7 +10,12 @@ use rcon_agent::{
     session::{Session, reports::Statuses},
 };
 use rcon_identity::{CertificateChain, Identity, JoinToken, Membership, NodeKey, RootBundle, WireGuardKey};
-use rcon_proto::{convert, v1};
+use rcon_proto::{
+    Message, convert,
+    heartbeat::{HEARTBEAT_LEVEL, Interval},
+    relays::RELAYS_LEVEL,
+    v1::{self, session_down::Down},
+};
 use rcon_rpc::{Channel, connect_joining, status_to_failure, v1::certificate_authority_client::CertificateAuthorityClient};
 use rcon_types::{ContainerId, EndpointId, FailureKind, Mtu, Revision, TaskId};
 use tokio::{
@@ -19,7 +24,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::Outcome;
+use crate::{
+    Outcome,
+    host::{Host, Hosts},
+};
 
 /// Of joining, and of everything else that one agent waits for.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -37,6 +45,13 @@ pub struct Cluster {
     pub first_address: Ipv4Addr,
     pub facts: Facts,
     pub directory: PathBuf,
+    pub hosts: Hosts,
+    /// Whether nodes that join discard what they are told of other nodes.
+    pub discards: bool,
+    /// Whether they say that they can use relays.
+    pub supports_relays: bool,
+    /// The size of the cluster that their first connections are made for.
+    pub expected_nodes: usize,
 }
 
 /// A node that has joined.
@@ -55,15 +70,15 @@ impl Node {
         stored.filter(|(id, _)| !statuses.get(id).is_some_and(has_failed)).collect()
     }
 
-    /// Reports a running task of a service as failed. Returns false if there is none.
-    pub fn fail_task(&self, service: &str) -> bool {
+    /// Reports a running task of a service as failed. Returns it, if there is one.
+    pub fn fail_task(&self, service: &str) -> Option<TaskId> {
         let set = self.ledger.current();
         let is_of_service =
             |task: &v1::Task| set.templates.iter().any(|known| known.id == task.template_id && known.service_name == service);
-        let Some((id, _)) = self.running(&set).into_iter().find(|(_, task)| is_of_service(task)) else { return false };
+        let (id, _) = self.running(&set).into_iter().find(|(_, task)| is_of_service(task))?;
         let failed = v1::TaskStatus { state: v1::TaskState::Failed.into(), exit_code: Some(1), ..Default::default() };
         self.statuses.send_modify(|statuses| _ = statuses.insert(id, failed));
-        true
+        Some(id)
     }
 }
 
@@ -102,26 +117,43 @@ async fn join(cluster: &Cluster, description: v1::NodeDescription) -> Outcome<Ar
     Ok(Arc::new(Identity::new(Membership { key, certificate, roots })?))
 }
 
-/// The status of an unfinished task on a node that starts and stops tasks in no time.
-fn simulated_status(task: &v1::Task) -> Option<(TaskId, v1::TaskStatus)> {
-    let state = match task.desired_state() {
-        _ if !task.is_active() => return None,
-        _ if task.withdrawn_revision != 0 => v1::TaskState::Running,
-        v1::TaskState::Remove => v1::TaskState::Shutdown,
-        desired => desired,
-    };
-    Some((TaskId::from_slice(&task.id).ok()?, v1::TaskStatus { state: state.into(), ..Default::default() }))
+/// Drops the endpoints, peers and routing mesh of a message.
+fn discard(message: &mut Down) {
+    match message {
+        Down::Full(set) => {
+            set.networks.iter_mut().for_each(|network| network.endpoints = Vec::new());
+            (set.peers, set.service_addresses, set.mesh_services, set.mesh_peers) = Default::default();
+            detach(set);
+        }
+        Down::Delta(delta) => {
+            (delta.parts, delta.endpoints, delta.peers) = Default::default();
+            (delta.service_addresses, delta.mesh_services, delta.mesh_peers) = Default::default();
+            detach(delta);
+        }
+        _ => {}
+    }
+}
+
+/// Copies a message out of its receive buffer, all of which any one of its ids would keep alive.
+fn detach<M: Message + Default>(message: &mut M) {
+    if let Ok(copy) = M::decode(rcon_proto::Bytes::from(message.encode_to_vec())) {
+        *message = copy;
+    }
 }
 
 /// Has a node join and keep its session; returns when it has its endpoints and knows of them.
 pub async fn begin(cluster: &Cluster, number: usize) -> Outcome<Node> {
     let address = Ipv4Addr::from_bits(cluster.first_address.to_bits() + u32::try_from(number)?);
     let facts = Facts { hostname: format!("agent{number}"), ..cluster.facts.clone() };
-    let description = facts.describe((address, PORT).into(), address.into(), Mtu(1500), WireGuardKey::generate()?.public_bytes());
+    let mut description = facts.describe((address, PORT).into(), address.into(), Mtu(1500), WireGuardKey::generate()?.public_bytes());
+    if !cluster.supports_relays {
+        description.feature_level = RELAYS_LEVEL - 1;
+    }
     let identity = join(cluster, description.clone()).await?;
     // Never written: a hundred nodes do not share a disk.
     let ledger = Arc::new(Ledger::open(cluster.directory.join(number.to_string()))?);
     let link = Arc::new(ManagerLink::new(identity, ledger.clone(), Arc::new(Worker), vec![cluster.manager.clone()]));
+    link.set_interval(Interval::of_cluster(cluster.expected_nodes, HEARTBEAT_LEVEL));
     let applied = watch::Sender::new(Revision(0));
     let statuses = watch::Sender::new(Statuses::new());
     let session = Session {
@@ -133,19 +165,9 @@ pub async fn begin(cluster: &Cluster, number: usize) -> Outcome<Node> {
         statuses: statuses.subscribe(),
         translated: Default::default(),
     };
-    tokio::spawn(session.run(CancellationToken::new()));
+    tokio::spawn(session.run_filtered(CancellationToken::new(), if cluster.discards { discard } else { |_| {} }));
     let node = Node { ledger: ledger.clone(), link: link.clone(), statuses: statuses.clone() };
-    let mut sets = ledger.watch();
-    tokio::spawn(async move {
-        while sets.changed().await.is_ok() {
-            let set = sets.borrow_and_update().clone();
-            applied.send_replace(Revision(set.revision));
-            statuses.send_modify(|known| {
-                let next = |(id, status): (TaskId, v1::TaskStatus)| (id, known.remove(&id).filter(has_failed).unwrap_or(status));
-                *known = set.tasks.iter().filter_map(simulated_status).map(next).collect();
-            });
-        }
-    });
+    tokio::spawn(Host { number, hosts: cluster.hosts.clone(), applied, statuses, starting: Default::default() }.follow(ledger.watch()));
     timeout(PATIENCE, ledger.watch().wait_for(|set| set.revision > 0)).await??;
 
     // No id is all zeros.

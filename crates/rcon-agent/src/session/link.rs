@@ -108,7 +108,8 @@ impl ManagerLink {
         Interval::from_wire(self.interval_ms.load(Ordering::Relaxed))
     }
 
-    pub(super) fn set_interval(&self, interval: Interval) {
+    /// Sets the heartbeat interval. The keepalive of new connections follows it.
+    pub fn set_interval(&self, interval: Interval) {
         self.interval_ms.store(interval.to_wire(), Ordering::Relaxed);
     }
 

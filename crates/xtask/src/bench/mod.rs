@@ -98,6 +98,7 @@ const BENCHES: &[Bench] = &[
     Bench { name: "scale.node", run: node_scale::run },
     Bench { name: "scale.memory", run: node_scale::rss_growth },
     Bench { name: "scale.cluster", run: scale::run },
+    Bench { name: "scale.apps", run: scale::apps::run },
     Bench { name: "images", run: images::run },
     Bench { name: "hostnet", run: hostnet::run },
     Bench { name: "services.lifecycle", run: services::lifecycle },

@@ -25,6 +25,7 @@ pub struct Cluster {
     pub nodes: usize,
     /// The replicas of all services.
     pub tasks: usize,
+    pub real_nodes: usize,
 }
 
 /// A moment, with the CPU time used until then in seconds.
@@ -38,13 +39,20 @@ pub struct Usage {
 
 impl Cluster {
     pub fn start(nodes: usize) -> anyhow::Result<Self> {
+        let mut cluster = Self::beside(&[])?;
+        cluster.grow(nodes)?;
+        Ok(cluster)
+    }
+
+    /// Still without simulated nodes, and with real workers from `h5` on.
+    pub fn beside(workers: &[Another]) -> anyhow::Result<Self> {
         // The daemons inherit it, and need a descriptor for each node.
         let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
         setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
-        let site = Site::managers_and(3, &[Another::Bare])?;
-        let mut cluster = Self { agents: Agents::spawn(&site, FIRST_ADDRESS, 0, &[])?, site, nodes: 0, tasks: 0 };
-        cluster.grow(nodes)?;
-        Ok(cluster)
+        let site = Site::managers_and(3, &[&[Another::Bare], workers].concat())?;
+        let mut agents = Agents::spawn(&site, FIRST_ADDRESS, 0, &[])?;
+        agents.ask("no-relays")?;
+        Ok(Self { agents, site, nodes: 0, tasks: 0, real_nodes: MANAGERS.len() + workers.len() })
     }
 
     /// Lets nodes join until there are this many, all ready.
@@ -53,19 +61,24 @@ impl Cluster {
         self.agents.ask(&format!("grow {nodes}"))?;
         self.nodes = nodes;
         let ready = || self.site.run("h1", &["node", "ls", "--format", "{{.Status}}"]).map(|states| states.matches("Ready").count());
-        seconds_until("all nodes are ready", Instant::now(), || Ok(ready()? == nodes + MANAGERS.len()))?;
+        seconds_until("all nodes are ready", Instant::now(), || Ok(ready()? == nodes + self.real_nodes))?;
         self.report(&format!("joining, up to {nodes} nodes"), begin).map(drop)
     }
 
     /// Creates a service on the simulated nodes. Returns the seconds until each node has heard that its tasks are stored as running.
     pub fn create_service(&mut self, name: &str, replicas: usize, flags: &[&str]) -> anyhow::Result<f64> {
         let (begin, count) = (self.usage()?, replicas.to_string());
-        let words = ["service", "create", "-d", "--no-resolve-image", "--restart-delay", "0", "--constraint", "node.role==worker"];
-        self.site.run("h1", &[&words[..], &["--name", name, "--replicas", &count], flags, &["simulated"]].concat())?;
+        self.submit_service(name, &[&["--replicas", &count], flags].concat())?;
         self.tasks += replicas;
         let seconds = self.wait_for_tasks(begin.at)?;
         self.report(&format!("starting {replicas} tasks"), begin)?;
         Ok(seconds)
+    }
+
+    /// The same without waiting.
+    pub fn submit_service(&self, name: &str, flags: &[&str]) -> anyhow::Result<()> {
+        let words = ["service", "create", "-d", "--no-resolve-image", "--restart-delay", "0", "--constraint", "node.role==worker"];
+        self.site.run("h1", &[&words[..], &["--name", name], flags, &["simulated"]].concat()).map(drop)
     }
 
     /// Waits until exactly [`Cluster::tasks`] run, and gives the seconds since `begin`.

@@ -3,8 +3,9 @@
 //! The nodes speak the real protocol over TLS to three real managers, and run no containers (`crates/rcon-agent/examples/agents.rs`). They
 //! share the machine with the managers; the CPU time and memory of each side are printed for every phase. `RCON_BENCH_NODES` and
 //! `RCON_BENCH_TASKS` choose another size. `RCON_BENCH_PUBLISHED` adds a last phase with a published service of that many replicas,
-//! which takes minutes.
+//! which takes more than a minute.
 
+pub mod apps;
 mod cluster;
 
 use std::process::Stdio;
@@ -29,6 +30,10 @@ const MAX_REPLICAS: usize = 100_000;
 const CHURN: u32 = 100;
 /// The same for a published service, whose changes concern many nodes.
 const PUBLISHED_CHURN: u32 = 2;
+/// How long a published task takes to start. If it took no time, most nodes would get its failure and its replacement in one message.
+const START_TIME_MS: u32 = 200;
+/// The time for the last change to reach all nodes.
+const SETTLE: Duration = Duration::from_millis(500);
 /// Writes a second whose latency is measured. With the churn they bring a snapshot within a minute.
 const WRITES: u32 = 100;
 /// The service with all tasks. It is on no network and publishes no port.
@@ -69,10 +74,16 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     rows.push(row("rss", "highest resident memory of any manager during all of this", "MB", quantile(&peaks, 1.0)));
     let published = size("RCON_BENCH_PUBLISHED", 0)?;
     if published > 0 {
+        cluster.agents.ask(&format!("start-time {START_TIME_MS}"))?;
         let seconds = cluster.create_service("published", published, &["--publish", "8080:80"])?;
         rows.push(row("published.start", &format!("create until {published} tasks of a published service run"), "s", seconds));
         let (cost, _) = replacement_cost(&mut cluster, ("published", PUBLISHED_CHURN), window)?;
-        rows.push(row("published.change.cpu", "managers' CPU for replacing one of them", "ms", cost));
+        rows.push(row(
+            "published.change.cpu",
+            &format!("managers' CPU for replacing one of them, at {PUBLISHED_CHURN} a second"),
+            "ms",
+            cost,
+        ));
     }
     Ok(rows)
 }
@@ -95,14 +106,35 @@ fn idle_load(cluster: &Cluster, window: Duration) -> anyhow::Result<f64> {
 /// That is the lower of those before and after: nodes of a cluster that has just grown are still replacing their connections.
 fn replacement_cost(cluster: &mut Cluster, (service, rate): (&str, u32), window: Duration) -> anyhow::Result<(f64, f64)> {
     let idle = idle_load(cluster, window / 2)?;
+    let replaced = replace_tasks(cluster, (service, rate), window)?;
+    let idle = idle.min(idle_load(cluster, window / 2)?);
+    Ok((replaced.milliseconds_each(idle), idle))
+}
+
+/// How many tasks were replaced, with how many CPU seconds, in how many seconds.
+struct Replaced {
+    tasks: usize,
+    cpu: f64,
+    seconds: f64,
+}
+
+impl Replaced {
+    /// The CPU time for one task, without an idle load in cores.
+    fn milliseconds_each(&self, idle: f64) -> f64 {
+        (self.cpu - idle * self.seconds) * 1e3 / self.tasks as f64
+    }
+}
+
+/// Lets tasks of a service fail at a rate, and measures the managers until all are replaced.
+fn replace_tasks(cluster: &mut Cluster, (service, rate): (&str, u32), window: Duration) -> anyhow::Result<Replaced> {
     let begin = cluster.usage()?;
     let before = cluster.agents.ask(&format!("fail {rate} {service}"))?.failed;
     wait(window);
     let failed = cluster.agents.ask(&format!("fail 0 {service}"))?.failed - before;
     cluster.wait_for_tasks(Instant::now())?;
+    wait(SETTLE);
     let (cpu, seconds) = cluster.report(&format!("replacing {failed} tasks of `{service}`"), begin)?;
-    let idle = idle.min(idle_load(cluster, window / 2)?);
-    Ok(((cpu - idle * seconds) * 1e3 / failed as f64, idle))
+    Ok(Replaced { tasks: failed, cpu, seconds })
 }
 
 /// Milliseconds of each write, until the leader has written a snapshot and two seconds more.
