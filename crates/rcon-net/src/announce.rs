@@ -7,10 +7,7 @@ use std::{
     os::fd::{AsRawFd, OwnedFd},
 };
 
-use nix::{
-    net::if_::if_nametoindex,
-    sys::socket::{AddressFamily, SockFlag, SockType, socket},
-};
+use nix::net::if_::if_nametoindex;
 use rcon_netplan::Announcement;
 use rcon_packet::announce;
 
@@ -21,7 +18,7 @@ pub(crate) fn send(overlay: &Handle, announcements: &[Announcement]) {
     if announcements.is_empty() {
         return;
     }
-    match overlay.run(|| send_here(announcements)) {
+    match overlay.packet_socket().and_then(|socket| overlay.run(|| Ok(send_here(socket, announcements)))) {
         Ok((sent, None)) => tracing::debug!(sent, "new addresses were announced"),
         Ok((sent, Some(error))) => {
             tracing::warn!(sent, unsent = announcements.len() - sent, "could not announce new addresses to all containers: {error}");
@@ -31,9 +28,7 @@ pub(crate) fn send(overlay: &Handle, announcements: &[Announcement]) {
 }
 
 /// In the namespace of the calling thread: how many were sent, and why not the others.
-fn send_here(announcements: &[Announcement]) -> io::Result<(usize, Option<io::Error>)> {
-    // Without a protocol it receives nothing.
-    let socket = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
+fn send_here(socket: &OwnedFd, announcements: &[Announcement]) -> (usize, Option<io::Error>) {
     let mut indexes: HashMap<&str, u32> = HashMap::new();
     let (mut sent, mut failure) = (0, None);
     for Announcement { port, listener, address, mac, .. } in announcements {
@@ -43,14 +38,14 @@ fn send_here(announcements: &[Announcement]) -> io::Result<(usize, Option<io::Er
         };
         let done = index.and_then(|index| {
             indexes.insert(port, index);
-            send_out_of(&socket, index, &announce::announcement(*listener, *address, *mac))
+            send_out_of(socket, index, &announce::announcement(*listener, *address, *mac))
         });
         match done {
             Ok(()) => sent += 1,
             Err(error) => failure = failure.or(Some(error)),
         }
     }
-    Ok((sent, failure))
+    (sent, failure)
 }
 
 /// One frame out of one interface: towards the container, past the bridge.

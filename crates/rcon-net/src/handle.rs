@@ -3,10 +3,13 @@
 use std::{
     fs::File,
     io,
-    os::fd::{AsRawFd, RawFd},
+    os::fd::{AsRawFd, OwnedFd, RawFd},
     os::unix::fs::MetadataExt,
     path::Path,
+    sync::OnceLock,
 };
+
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 
 use crate::{NetError, namespace, socket::Netlink};
 
@@ -18,6 +21,7 @@ pub(crate) struct Handle {
     pub(crate) route: Netlink,
     /// Firewall and connections.
     pub(crate) netfilter: Netlink,
+    packets: OnceLock<OwnedFd>,
 }
 
 impl Handle {
@@ -31,7 +35,7 @@ impl Handle {
         let failed = |source| NetError::EnterNamespace { path: path.to_path_buf(), source };
         let file = File::open(path).map_err(failed)?;
         let (route, netfilter) = namespace::enter(&file, || Ok((Netlink::route()?, Netlink::netfilter()?))).map_err(failed)?;
-        Ok(Self { file, route, netfilter })
+        Ok(Self { file, route, netfilter, packets: OnceLock::new() })
     }
 
     /// Whether `path` still holds this namespace.
@@ -43,6 +47,17 @@ impl Handle {
     /// For messages that name a namespace by descriptor.
     pub(crate) fn descriptor(&self) -> RawFd {
         self.file.as_raw_fd()
+    }
+
+    /// A packet socket for sending. It stays open, because closing one blocks for an RCU grace period, about 15 ms.
+    pub(crate) fn packet_socket(&self) -> io::Result<&OwnedFd> {
+        if let Some(socket) = self.packets.get() {
+            return Ok(socket);
+        }
+        // Without a protocol it receives nothing.
+        let opened =
+            self.run(|| Ok(socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?))?;
+        Ok(self.packets.get_or_init(|| opened))
     }
 
     /// Runs `work` inside, in a thread of its own.
