@@ -1,15 +1,17 @@
 //! Where the cgroups of a process are: pure but for two files of `/proc`.
 
 use std::{
-    fs,
+    fs::{self, File},
+    io::{BufRead, BufReader},
     path::{Path, PathBuf},
 };
 
 /// The directory of a process' cgroup for a controller; with version 2 the same for all, and that of none. None where nobody controls that.
 pub fn directory(pid: i32, controller: &str) -> Option<PathBuf> {
     let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    locate(&cgroups, &mounts, controller)
+    // Read only up to the match: the mounts of all containers follow, and the kernel formats each line on demand.
+    let mounts = BufReader::with_capacity(1024, File::open("/proc/self/mountinfo").ok()?).split(b'\n');
+    mounts.map_while(Result::ok).find_map(|line| locate(&cgroups, &String::from_utf8_lossy(&line), controller))
 }
 
 /// From `/proc/<pid>/cgroup` and mountinfo: the hierarchy of version 1 that has the controller, else version 2.
