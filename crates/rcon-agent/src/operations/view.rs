@@ -1,6 +1,6 @@
 //! Records of the engine and the agent as messages.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use rcon_engine::{ContainerRecord, ContainerState, Engine, MountPoint, MountPointSource};
 use rcon_proto::v1;
@@ -20,7 +20,7 @@ pub fn container(engine: &Engine, record: ContainerRecord, endpoints: Vec<v1::En
     let life = life::view(&record);
     let mounts = record.mounts.iter().map(|point| mount(engine, point)).collect();
     let files = engine.files(record.id);
-    let text = |path: &Path| path.display().to_string();
+    let text = |path: PathBuf| path.into_os_string().into_string().unwrap_or_else(|path| path.display().to_string());
     let exit = record.exit;
     v1::ContainerView {
         id: record.id.to_string(),
@@ -45,14 +45,14 @@ pub fn container(engine: &Engine, record: ContainerRecord, endpoints: Vec<v1::En
         domainname: record.domainname,
         tty: record.tty,
         auto_remove: record.auto_remove,
-        log_path: text(&files.log),
+        log_path: text(files.log),
         files: Some(v1::ContainerFiles {
-            hosts: text(&files.hosts),
-            hostname: text(&files.hostname),
-            resolv_conf: text(&files.resolv_conf),
-            merged: text(&files.merged),
-            upper: text(&files.upper),
-            work: text(&files.work),
+            hosts: text(files.hosts),
+            hostname: text(files.hostname),
+            resolv_conf: text(files.resolv_conf),
+            merged: text(files.merged),
+            upper: text(files.upper),
+            work: text(files.work),
             network_namespace: String::new(),
         }),
         life: Some(life),

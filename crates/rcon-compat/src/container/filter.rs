@@ -172,7 +172,10 @@ impl Selection {
     /// # Errors
     /// As [`Filter::apply`].
     pub fn apply(&self, all: Vec<v1::ContainerView>) -> Result<Vec<v1::ContainerView>, Failure> {
-        Ok(self.filter.apply(all)?.into_iter().filter(|container| self.shows_stopped || is_up(container)).take(self.limit).collect())
+        let mut selected = self.filter.apply(all)?;
+        selected.retain(|container| self.shows_stopped || is_up(container));
+        selected.truncate(self.limit);
+        Ok(selected)
     }
 }
 

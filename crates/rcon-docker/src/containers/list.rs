@@ -33,7 +33,11 @@ const FILTERS: [&str; 15] = [
     "volume",
 ];
 
-type Listed = Vec<(v1::ContainerView, Option<Size>)>;
+struct Listed {
+    views: Vec<v1::ContainerView>,
+    /// In the same order; empty unless they were requested.
+    sizes: Vec<Size>,
+}
 
 pub async fn list(State(api): State<Api>, version: ApiVersion, query: Query) -> ApiResult {
     let mut filters = query.filters_of(&FILTERS)?;
@@ -55,24 +59,25 @@ pub async fn rows_with_sizes(api: &Api, version: ApiVersion) -> ApiResult<Vec<Va
 
 async fn select(api: &Api, request: &v1::StreamContainersRequest, with_sizes: bool) -> ApiResult<Listed> {
     let containers = &api.operations.containers;
-    let views = containers.list(request).map_err(filter_error)?.containers;
-    let (mut listed, mut image_ids) = (Vec::with_capacity(views.len()), HashMap::new());
-    for mut view in views {
-        containers.add_inactive_endpoints(&mut view);
+    let mut views = containers.list(request).map_err(filter_error)?.containers;
+    let (mut sizes, mut image_ids) = (Vec::new(), HashMap::new());
+    for view in &mut views {
+        containers.add_inactive_endpoints(view);
         // As in Docker, an image whose name has moved on is shown by its id.
         let named = image_ids.entry(view.image.clone()).or_insert_with(|| containers.resolve_image(&view.image).map(|(id, _)| id));
         if named.as_ref() != Some(&view.image_id) && !view.image.contains('@') {
             view.image.clone_from(&view.image_id);
         }
-        let size = if with_sizes { Some(containers.size(&view.id).await.unwrap_or_default()) } else { None };
-        listed.push((view, size));
+        if with_sizes {
+            sizes.push(containers.size(&view.id).await.unwrap_or_default());
+        }
     }
-    Ok(listed)
+    Ok(Listed { views, sizes })
 }
 
 fn summaries(listed: &Listed, version: ApiVersion) -> Vec<Summary<'_>> {
     let now = now_ms();
-    listed.iter().map(|(view, size)| documents::summary(view, *size, version.0, now)).collect()
+    listed.views.iter().enumerate().map(|(at, view)| documents::summary(view, listed.sizes.get(at).copied(), version.0, now)).collect()
 }
 
 /// The messages name a flag of the command line.

@@ -195,10 +195,16 @@ impl Engine {
     /// Containers as they are now, newest first.
     #[must_use]
     pub fn list(&self, filter: ListFilter) -> Vec<ContainerRecord> {
-        let wanted = |record: &ContainerRecord| filter == ListFilter::All || record.is_alive();
+        let wanted = |record: &Arc<ContainerRecord>| filter == ListFilter::All || record.is_alive();
+        self.records().into_iter().filter(wanted).map(Arc::unwrap_or_clone).collect()
+    }
+
+    /// The records of all containers, newest first, without copying them.
+    #[must_use]
+    pub fn records(&self) -> Vec<Arc<ContainerRecord>> {
         let containers = self.inner.table().all();
-        let mut records: Vec<_> = containers.iter().map(|container| (*container.record()).clone()).filter(wanted).collect();
-        records.sort_by_key(|record| std::cmp::Reverse((record.created_ms, record.id)));
+        let mut records: Vec<_> = containers.iter().map(|container| container.record()).collect();
+        records.sort_by_cached_key(|record| std::cmp::Reverse((record.created_ms, record.id)));
         records
     }
 

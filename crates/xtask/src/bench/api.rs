@@ -94,7 +94,7 @@ impl Clients<'_> {
         self.on_each(&format!("{curl} -H 'Content-Type: application/json' -d '{body}' {create} >/dev/null"))?;
         let listed = self.on_each("docker ps -aq | wc -l")?;
         ensure!(listed.iter().all(|listed| *listed == count.to_string()), "{listed:?} containers instead of {count}");
-        let all = self.contenders(&format!("{curl} 'http://localhost/containers/json?all=1'"));
+        let all = self.contenders(&format!("{curl} 'http://localhost/containers/json?all=1' >/dev/null"));
         let runs = in_turns(self.site, effort.of(30, 3), &all)?;
         let what = format!("`GET /containers/json?all=1` with {count} containers, whole `curl` command, median");
         Ok(row(("api.list1000", &what, "ms"), &all, &runs, |ms| ms))

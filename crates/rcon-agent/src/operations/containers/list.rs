@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_clock::now_ms;
 use rcon_compat::{container::Selection, prune};
-use rcon_engine::{ContainerRecord, ListFilter};
+use rcon_engine::ContainerRecord;
 use rcon_proto::v1;
 use rcon_types::Failure;
 
@@ -20,9 +20,10 @@ impl Containers {
         let mut selection = Selection::parse(asked, now_ms())?;
         selection.resolve_images(|name| self.engine.images().resolve(name).ok().map(|image| image.id.to_string()));
         let needs_stopped = selection.needs_stopped();
-        let records = self.engine.list(ListFilter::All).into_iter();
-        let candidates = records.filter(|record| needs_stopped || record.is_alive() || record.restarts.pending);
-        Ok(v1::ListContainersResponse { containers: selection.apply(candidates.map(|record| self.view(record)).collect())? })
+        let mut records = self.engine.records();
+        records.retain(|record| needs_stopped || record.is_alive() || record.restarts.pending);
+        let views = records.iter().map(|record| self.view(ContainerRecord::clone(record))).collect();
+        Ok(v1::ListContainersResponse { containers: selection.apply(views)? })
     }
 
     /// The configuration and state of one container.
