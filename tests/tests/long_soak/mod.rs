@@ -128,6 +128,8 @@ fn an_hour_of_work_under_faults_leaks_no_memory_descriptors_mounts_rules_or_disk
     let baselines = baselines(&cluster);
     println!("after {} s: {baselines:#?}", began.elapsed().as_secs());
 
+    // The idle time of that measurement does not count.
+    let (began, duration) = (Instant::now(), duration * 5 / 6);
     let mut compaction = Compaction::begin(&cluster);
     loop {
         round(&cluster, &mut workload, &mut random);
