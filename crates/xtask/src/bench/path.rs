@@ -145,6 +145,8 @@ impl Path {
     pub fn round_trips_under_load(&self, site: &Site, seconds: usize) -> anyhow::Result<Figures> {
         std::thread::scope(|scope| {
             let load = scope.spawn(|| self.load(site, seconds + 1, &[]));
+            // The stream's set-up and slow start are not measured.
+            std::thread::park_timeout(Duration::from_millis(500));
             let figures = self.round_trips(site, seconds);
             load.join().map_err(|_| anyhow::anyhow!("the load's thread panicked"))??;
             figures

@@ -38,6 +38,9 @@ impl Nebula {
     /// Starts it on all hosts, and waits until the two behind NAT have a tunnel to every relay. The processes end with their hosts.
     pub fn start<'a>(&self, site: &'a Site) -> anyhow::Result<Pair<'a>> {
         let (public, private) = pair::hosts(site)?;
+        for host in private {
+            site.lab.run(host, &["nft", KEEP_OURS_OUT])?.success()?;
+        }
         self.launch(site, public, &private)?;
         Ok(Pair::new(site, private.map(endpoint)))
     }
@@ -49,9 +52,6 @@ impl Nebula {
     }
 
     fn launch(&self, site: &Site, public: &[&'static str], private: &[&'static str]) -> anyhow::Result<()> {
-        for host in private {
-            site.lab.run(host, &["nft", KEEP_OURS_OUT])?.success()?;
-        }
         let files = site.lab.directory().join("nebula");
         fs::create_dir(&files)?;
         self.certify(&files, &["ca", "-name", "bench"])?;

@@ -3,18 +3,19 @@
 //! `RCON_BENCH_ROWS` and `RCON_BENCH_PEERS` are comma-separated lists of row ids and peer names. By default all rows are measured, each
 //! beside its [`DEFAULT_PEERS`]. Peers that are named are measured in all rows that they apply to.
 
-/// The peers that the targets of each measurement refer to. The others are `batch`, `gotatun`, `vxlan-gotatun` and `veth`.
-const DEFAULT_PEERS: [(&str, &[&str]); 8] = [
+/// The peers that the targets of each measurement refer to. The others are `batch`, `gotatun` and `veth`.
+const DEFAULT_PEERS: [(&str, &[&str]); 9] = [
     ("overlay.enc.tcp1", &["vxlan-wireguard-go", "wireguard-go", "nebula", "floor"]),
     ("overlay.enc.tcp4", WITH_VXLAN),
     ("overlay.enc.nic.tcp1", WITH_VXLAN),
     ("overlay.enc.udp64", WITH_VXLAN),
     ("overlay.enc.udp512", WITH_VXLAN),
-    ("overlay.enc.rtt", WITH_VXLAN),
+    ("overlay.enc.rtt", &["vxlan-wireguard-go", "vxlan-boringtun", "boringtun"]),
+    ("overlay.enc.rtt.load", &["vxlan-wireguard-go", "boringtun"]),
     ("overlay.enc.rr", &["vxlan-wireguard-go", "vxlan-boringtun", "boringtun"]),
     ("overlay.plain.tcp1", &["docker", "kernel-vxlan"]),
 ];
-const WITH_VXLAN: &[&str] = &["vxlan-wireguard-go", "vxlan-boringtun"];
+const WITH_VXLAN: &[&str] = &["vxlan-wireguard-go", "vxlan-boringtun", "vxlan-gotatun"];
 
 /// The rows and peers to measure.
 #[derive(Debug, Default)]
