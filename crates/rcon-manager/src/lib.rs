@@ -41,6 +41,7 @@ mod session_service;
 mod sessions;
 mod shared;
 mod task_reports;
+mod throttle;
 mod tokens;
 mod transaction;
 mod version;

@@ -47,6 +47,8 @@ pub const ROUND_INTERVAL: (Duration, Duration) = (Duration::from_millis(300), Du
 pub const ROUND_INTERVAL_PER_OBJECT: Duration = Duration::from_millis(2);
 /// Sessions of a round that are woken together. Raft's messages are handled in between.
 pub const ROUND_BATCH: usize = 16;
+/// The shortest computation of a whole set after which the next one waits, and the longest that it waits.
+pub const THROTTLED_WORK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(200));
 /// A delta whose parts have this many bytes is large.
 pub const LARGE_DELTA_BYTES: usize = 32 << 10;
 /// A round pauses this many times as long as its large deltas took to make. Without that, a mass deploy starves Raft and the heartbeats.

@@ -23,6 +23,7 @@ use crate::{
     replica::Replica,
     sessions::Sessions,
     task_reports::TaskReports,
+    throttle::Throttle,
 };
 
 /// One manager, while this node is one.
@@ -35,6 +36,8 @@ pub struct Shared {
     pub sessions: Sessions,
     /// How they learn of changes in a large cluster.
     pub fanout: Fanout,
+    /// Paces their first messages there.
+    pub whole_sets: Throttle,
     /// The sessions it has refused.
     pub admission: Admission,
     /// What their nodes report of tasks.
@@ -59,6 +62,7 @@ impl Shared {
             identity,
             sessions: Sessions::default(),
             fanout: Fanout::default(),
+            whole_sets: Throttle::default(),
             admission: Admission::default(),
             task_reports: TaskReports::default(),
             liveness: Mutex::new(None),

@@ -18,7 +18,10 @@ pub mod tests;
 mod view;
 
 use std::{
-    sync::{Arc, Mutex, OnceLock},
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Instant,
 };
 
@@ -44,6 +47,19 @@ use crate::{
 pub struct Fanout {
     schedule: OnceLock<Mutex<Schedule>>,
     wanted: Notify,
+    has_failed: AtomicBool,
+}
+
+/// If [`run`] panics, its sessions would stay open and get no more changes. This ends them; the next ones use mailboxes.
+struct PanicGuard<'a>(&'a Shared);
+
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.fanout.has_failed.store(true, Ordering::SeqCst);
+            self.0.sessions.end_all();
+        }
+    }
 }
 
 /// One session's source of changes.
@@ -56,7 +72,7 @@ pub struct Subscription<'a> {
 impl Fanout {
     /// `None` in a small cluster, and until [`run`] has started.
     pub fn subscribe(&self, replica: &Replica, node: NodeId) -> Option<Subscription<'_>> {
-        if replica.state().node_count() < FANOUT_NODES {
+        if replica.state().node_count() < FANOUT_NODES || self.has_failed.load(Ordering::SeqCst) {
             return None;
         }
         self.wanted.notify_one();
@@ -111,6 +127,7 @@ impl Drop for Subscription<'_> {
 /// Follows the state for ever, and wakes the sessions.
 pub async fn run(shared: Arc<Shared>) {
     shared.fanout.wanted.notified().await;
+    let _guard = PanicGuard(&shared);
     let mailbox = shared.replica.subscribe_to_all();
     let mut view = View::from(shared.replica.state());
     let schedule = shared.fanout.schedule.get_or_init(|| Mutex::new(Schedule::new(view.clone())));

@@ -53,6 +53,7 @@ struct Round {
     objects: usize,
     /// The sessions that did not wait for it.
     ahead: usize,
+    has_attachment: bool,
     is_urgent: bool,
 }
 
@@ -128,7 +129,8 @@ impl Schedule {
                 let held = slot.held.get_or_insert_with(|| Held { before: before.clone(), own: Some(BTreeSet::new()) });
                 add_keys(&mut held.own, is_known.then(|| own.cloned().unwrap_or_default()));
                 if has_round {
-                    let round = round.get_or_insert(Round { first_change: now, objects: 0, ahead: 0, is_urgent: false });
+                    let round =
+                        round.get_or_insert(Round { first_change: now, objects: 0, ahead: 0, has_attachment: false, is_urgent: false });
                     if own.is_none() || round.ahead >= AHEAD_OF_ROUND {
                         continue;
                     }
@@ -139,6 +141,7 @@ impl Schedule {
         }
         if let Some(round) = &mut round {
             round.objects += step.changed.as_ref().map_or(0, |changed| changed.size()).max(step.audience.own.len());
+            round.has_attachment |= step.audience.has_attachment;
             round.is_urgent |= step.audience.is_urgent;
         }
         self.round = round;
@@ -154,6 +157,9 @@ impl Schedule {
         let round = self.round.as_ref()?;
         if round.is_urgent {
             return Some(round.first_change);
+        }
+        if round.has_attachment {
+            return self.last_round.map(|last| last + ROUND_DELAY).max(Some(round.first_change));
         }
         // A withdrawn task is stopped after `WITHDRAWAL`, whether or not the nodes have heard of that.
         let objects = if self.view.withdrawn_tasks().next().is_some() { 0 } else { u32::try_from(round.objects).unwrap_or(u32::MAX) };

@@ -49,8 +49,10 @@ pub(super) struct Audience {
     pub(super) nodes: Vec<NodeId>,
     /// The changed objects that are a node's own: itself, its tasks, their templates, and its endpoints.
     pub(super) own: BTreeMap<NodeId, BTreeSet<ObjectKey>>,
-    /// A node was removed or the cluster's settings changed, either of which may revoke a key.
+    /// Access may have been revoked: a node was removed, or the cluster's settings or an allow list changed.
     pub(super) is_urgent: bool,
+    /// A standalone container was attached. It sends at once, and nodes drop its frames until they know it.
+    pub(super) has_attachment: bool,
 }
 
 impl Step {
@@ -85,9 +87,14 @@ struct Analysis<'a> {
 impl Analysis<'_> {
     fn object(&mut self, key: ObjectKey) {
         match key {
-            ObjectKey::Cluster | ObjectKey::Certificates => {
-                self.audience.is_urgent |= key == ObjectKey::Cluster;
+            ObjectKey::Cluster => {
+                self.audience.is_urgent = true;
                 self.settings_changed();
+            }
+            ObjectKey::Certificates => {
+                if self.states[0].assigned_certificates() != self.states[1].assigned_certificates() {
+                    self.settings_changed();
+                }
             }
             ObjectKey::Node(id) => self.node(id),
             ObjectKey::Network(id) => {
@@ -152,6 +159,7 @@ impl Analysis<'_> {
             let endpoint = state.endpoint(id)?;
             NetworkId::from_slice(&endpoint.network_id).ok().zip(NodeId::from_slice(&endpoint.node_id).ok())
         });
+        self.audience.has_attachment |= old.is_none() && after.endpoint(id).is_some_and(|endpoint| endpoint.task_id.is_empty());
         for (network, node) in old.into_iter().chain(new.filter(|_| old != new)) {
             self.own(ObjectKey::Endpoint(id), [node]);
             if network != INGRESS_NETWORK {
@@ -167,6 +175,14 @@ impl Analysis<'_> {
         let services = self.states.map(|state| state.service(id));
         if matches!(services, [Some(old), Some(new)] if std::ptr::eq(old, new)) {
             return;
+        }
+        if let [Some(old), Some(new)] = services
+            && old.spec_version != new.spec_version
+            && old.spec.iter().chain(&new.spec).any(|spec| spec.policy.is_some())
+        {
+            // The client waits until these nodes have confirmed the update, even if it leaves the lists as they are.
+            let after = self.states[1];
+            self.own(ObjectKey::Service(id), after.nodes_of_service(id).map(|(node, _)| node));
         }
         let addresses = services.into_iter().flatten().flat_map(|service| &service.addresses);
         for network in addresses.filter_map(|address| NetworkId::from_slice(&address.network_id).ok()) {
@@ -184,6 +200,7 @@ impl Analysis<'_> {
     /// A template that is added or removed comes and goes with its tasks.
     fn template(&mut self, id: TemplateId) {
         let [before, after] = self.states;
+        self.audience.is_urgent |= before.template(id).zip(after.template(id)).is_some_and(|(old, new)| old.policy != new.policy);
         let service = before.template(id).and(after.template(id)).and_then(|template| ServiceId::from_slice(&template.service_id).ok());
         let tasks = service.into_iter().flat_map(|service| after.tasks_of_service(service));
         self.own(ObjectKey::Template(id), tasks.filter_map(|(_, task)| task.node()));

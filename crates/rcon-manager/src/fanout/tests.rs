@@ -117,7 +117,7 @@ fn wide_changes_share_a_round_and_only_awaited_ones_are_confirmed_at_once() {
     let harness = Harness::new(&fixture);
     let mut followers: Vec<_> = nodes.iter().map(|node| harness.follow(&fixture, *node)).collect();
     for owner in [0, 1] {
-        fixture.add_endpoint(nodes[owner], network, "client");
+        fixture.run_task(service, 100 + owner as u64, nodes[owner]);
         assert_eq!(harness.step(&fixture), 1, "only the owner goes ahead");
         followers[owner].check(&fixture.state);
     }
@@ -138,6 +138,36 @@ fn wide_changes_share_a_round_and_only_awaited_ones_are_confirmed_at_once() {
     assert_eq!(harness.next_round(), Some(harness.now), "a revoked key waits for no round");
     harness.round();
     followers.iter_mut().for_each(|follower| follower.check(&fixture.state));
+}
+
+#[test]
+fn attachments_and_allow_lists_do_not_wait_for_the_interval_between_rounds() {
+    let (mut fixture, nodes) = cluster(71);
+    let network = fixture.add_network("wide", true);
+    let service = fixture.add_service("web", &[network], None);
+    for (slot, node) in (1..).zip(&nodes) {
+        fixture.run_task(service, slot, *node);
+    }
+    let harness = Harness::new(&fixture);
+    let mut followers: Vec<_> = nodes.iter().map(|node| harness.follow(&fixture, *node)).collect();
+    harness.round();
+    fixture.add_endpoint(nodes[0], network, "client");
+    harness.step(&fixture);
+    assert_eq!(harness.next_round(), Some(harness.now + ROUND_DELAY));
+
+    let update = |fixture: &mut Fixture| {
+        let known = fixture.state.service(service).unwrap().clone();
+        let policy = Some(v1::NetworkPolicy { allow_from: Some(v1::AllowList::default()), ..Default::default() });
+        let (spec, change) = (Some(v1::ServiceSpec { policy, ..known.spec.unwrap() }), v1::ServiceChange::Update.into());
+        let update = v1::UpdateService { service_id: known.id, spec_version: known.spec_version, change, spec, ..Default::default() };
+        fixture.apply(vec![Op::UpdateService(update)]);
+        harness.step(fixture)
+    };
+    update(&mut fixture);
+    assert_eq!(harness.next_round(), Some(harness.now));
+    harness.round();
+    followers.iter_mut().for_each(|follower| follower.check(&fixture.state));
+    assert_eq!(update(&mut fixture), nodes.len(), "the same lists are confirmed again");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use rcon_proto::{
     assignments::{apply_delta, delta, is_empty, parts::expand},
+    fingerprint::fingerprint,
     v1::{self, session_down::Down},
 };
 use rcon_state::{ObjectKey, State};
@@ -22,8 +23,6 @@ use crate::{
 #[derive(Debug)]
 pub struct Outbox {
     node: NodeId,
-    /// What the node says that it has.
-    claimed: (u64, u64),
     accepts_parts: bool,
     sent: Option<Sent>,
     /// Whether the node may confirm the last message with its next heartbeat.
@@ -53,19 +52,14 @@ impl Outbox {
     /// The memory of a session of `node` that begins so.
     #[must_use]
     pub const fn new(node: NodeId, hello: &v1::Hello) -> Self {
-        Self {
-            node,
-            claimed: (hello.epoch, hello.last_revision),
-            accepts_parts: hello.accepts_parts,
-            sent: None,
-            is_deferred: false,
-            awaited: 0,
-        }
+        Self { node, accepts_parts: hello.accepts_parts, sent: None, is_deferred: false, awaited: 0 }
     }
 
-    /// The node has the set of this state, whoever sent it.
-    pub fn resume(&mut self, state: State) {
-        self.sent = Some(Sent::new(state.revision().0, state.into()));
+    /// Continues from this state if the hello shows that the node has its set, whoever sent it.
+    pub fn resume(&mut self, hello: &v1::Hello, state: State) {
+        if follows(hello, self.node, &state) {
+            self.sent = Some(Sent::new(state.revision().0, state.into()));
+        }
     }
 
     /// What the node must be sent so that it has its set of this state, which has the node. `changed` has all objects that interest the node
@@ -120,8 +114,6 @@ impl Outbox {
     fn advance(&mut self, state: &View, change: impl FnOnce(&View) -> Option<Option<v1::AssignmentsDelta>>) -> Option<v1::SessionDown> {
         let (epoch, revision) = (state.epoch(), state.revision().0);
         let down = match &mut self.sent {
-            // A set is a function of its revision: what the node has is what we would send.
-            None if self.claimed == (epoch, revision) => None,
             Some(sent) if sent.latest.0 == epoch && revision <= sent.latest.1 => return None,
             Some(Sent { revision: from_revision, latest, state: Some(before) }) if latest.0 == epoch => {
                 let Some(change) = change(before)? else {
@@ -129,12 +121,12 @@ impl Outbox {
                     (*latest, *before) = ((epoch, revision), state.clone());
                     return None;
                 };
-                Some(Down::Delta(v1::AssignmentsDelta { epoch, revision, from_revision: *from_revision, ..change }))
+                Down::Delta(v1::AssignmentsDelta { epoch, revision, from_revision: *from_revision, ..change })
             }
-            _ => Some(Down::Full(assignments(state, self.node)?)),
+            _ => Down::Full(assignments(state, self.node)?),
         };
         self.sent = Some(Sent::new(revision, state.clone()));
-        down.map(|down| v1::SessionDown { down: Some(down) })
+        Some(v1::SessionDown { down: Some(down) })
     }
 
     /// Nothing of interest has happened up to this state.
@@ -176,6 +168,12 @@ impl Outbox {
     }
 }
 
+/// Whether the node has its set of this state. After the managers were rolled back, one revision may stand for two different sets.
+fn follows(hello: &v1::Hello, node: NodeId, state: &State) -> bool {
+    let is_same_set = || hello.fingerprint == 0 || assignments(state, node).is_some_and(|set| fingerprint(&set) == hello.fingerprint);
+    (state.epoch(), state.revision().0) == (hello.epoch, hello.last_revision) && state.node(node).is_some() && is_same_set()
+}
+
 fn compare(node: NodeId, before: &State, after: &State) -> Option<v1::AssignmentsDelta> {
     Some(delta(&assignments(before, node)?, &assignments(after, node)?))
 }
@@ -208,7 +206,10 @@ mod tests {
         }
 
         fn hello(&self, epoch: u64, last_revision: u64) -> Outbox {
-            Outbox::new(self.node, &v1::Hello { epoch, last_revision, ..Default::default() })
+            let hello = v1::Hello { epoch, last_revision, ..Default::default() };
+            let mut outbox = Outbox::new(self.node, &hello);
+            outbox.resume(&hello, self.fixture.state.clone());
+            outbox
         }
 
         fn state(&self) -> State {
@@ -256,7 +257,6 @@ mod tests {
         let mut scene = Scene::new();
         let claimed = scene.revision();
         let mut outbox = scene.hello(1, claimed);
-        outbox.resume(scene.state());
         assert_eq!(outbox.follows(claimed), claimed);
         scene.change();
         let Some(Down::Delta(change)) = outbox.next(scene.state(), None).unwrap().down else { panic!("no delta") };

@@ -8,7 +8,6 @@ use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 
 use rcon_proto::{
     Bytes, convert,
-    fingerprint::fingerprint,
     heartbeat::Interval,
     levels::described_at,
     pieces,
@@ -26,11 +25,11 @@ use tokio::{
 use super::{feed::Feed, flush::Outbox, removed};
 use crate::{
     admission::admit,
-    assignments::assignments,
     limits::{BEAT, FANOUT_NODES, FLUSH_BURST, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
     replica::{Change, heartbeat_interval},
     sessions::Registration,
     shared::{Shared, refused},
+    throttle::{Throttle, WorkPermit},
 };
 
 /// A message down, or the status with which the stream ends.
@@ -58,13 +57,12 @@ async fn serve(
     up: &mut Streaming<v1::SessionUp>,
     down: &Sender<Message>,
 ) -> Result<(), Failure> {
-    let mut hello = hello(up).await?;
+    let hello = hello(up).await?;
     admit(shared, node, &hello, seen_at).await?;
     // Where the state is remembered that the node follows, only what has changed since is sent.
-    let remembered = shared.replica.state_as_of(Revision(hello.last_revision)).filter(|state| follows(&hello, node, state));
-    if remembered.is_none() && !follows(&hello, node, &shared.replica.state()) {
-        hello.last_revision = 0;
-    }
+    let state = shared.replica.state();
+    let is_large = state.node_count() >= FANOUT_NODES;
+    let remembered = shared.replica.state_as_of(Revision(hello.last_revision)).unwrap_or(state);
     let mut session = Session {
         shared,
         node,
@@ -73,6 +71,8 @@ async fn serve(
         feed: Feed::new(shared, node),
         registration: shared.sessions.begin(node)?,
         wanted: hello.description.clone(),
+        claim: Some(Box::new((hello, remembered))),
+        throttle: is_large.then_some(&shared.whole_sets),
         describing: JoinSet::new(),
         pieces: VecDeque::new(),
         dirty: true,
@@ -86,16 +86,7 @@ async fn serve(
         used_interval: Interval::SHORTEST,
     };
     session.registration.set_source(seen_at);
-    if let Some(state) = remembered {
-        session.outbox.resume(state);
-    }
     session.serve(up, down).await
-}
-
-/// Whether the node has its set of this state. After the managers were rolled back, one revision may stand for two different sets.
-fn follows(hello: &v1::Hello, node: NodeId, state: &State) -> bool {
-    let is_same_set = || hello.fingerprint == 0 || assignments(state, node).is_some_and(|set| fingerprint(&set) == hello.fingerprint);
-    (state.epoch(), state.revision().0) == (hello.epoch, hello.last_revision) && state.node(node).is_some() && is_same_set()
 }
 
 /// The first message.
@@ -114,6 +105,10 @@ struct Session<'a> {
     /// Where it is seen, for the wire.
     seen_at: Bytes,
     outbox: Outbox,
+    /// Until the first flush: the hello, and the state whose set the node may have.
+    claim: Option<Box<(v1::Hello, State)>>,
+    /// What the first flush waits for in a large cluster. Heartbeats pass meanwhile.
+    throttle: Option<&'a Throttle>,
     feed: Feed<'a>,
     registration: Registration<'a>,
     /// What the node says of itself, until the state says so too.
@@ -153,8 +148,12 @@ impl Session<'_> {
                     Err(status) => return Err(Failure::new(FailureKind::Unavailable, format!("the stream failed: {}", status.message()))),
                 },
                 () = self.feed.changed(), if !self.dirty => self.dirty = true,
-                permit = room(down, flush_at), if self.dirty || !self.pieces.is_empty() => match permit {
-                    Ok(permit) => self.flush(permit)?,
+                permit = room(down, flush_at, self.throttle), if self.dirty || !self.pieces.is_empty() => match permit {
+                    Ok((permit, work)) => {
+                        self.throttle = None;
+                        self.flush(permit)?;
+                        work.into_iter().for_each(WorkPermit::finish);
+                    }
                     Err(_) => return Ok(()),
                 },
                 () = sleep_until(self.next_tick) => self.tick(down),
@@ -212,6 +211,9 @@ impl Session<'_> {
             return Ok(());
         }
         self.dirty = false;
+        if let Some((hello, state)) = self.claim.take().map(|claim| *claim) {
+            self.outbox.resume(&hello, state);
+        }
         let next = match &self.feed {
             Feed::Own(mailbox) => {
                 let (state, changed) = match mailbox.take() {
@@ -336,12 +338,18 @@ fn interrupted() -> Failure {
 }
 
 /// Room in the queue, not before a moment.
-async fn room(down: &Sender<Message>, at: Instant) -> Result<Permit<'_, Message>, SendError<()>> {
+async fn room<'a>(
+    down: &'a Sender<Message>,
+    at: Instant,
+    throttle: Option<&Throttle>,
+) -> Result<(Permit<'a, Message>, Option<WorkPermit>), SendError<()>> {
     // The timer would round a time that has just passed up to its next millisecond.
     if at > Instant::now() {
         sleep_until(at).await;
     }
-    down.reserve().await
+    let permit = down.reserve().await?;
+    let Some(throttle) = throttle else { return Ok((permit, None)) };
+    Ok((permit, Some(throttle.acquire().await)))
 }
 
 const _: () = assert!(FLUSH_INTERVAL.as_millis() < Duration::from_secs(1).as_millis(), "flushes come between signs of life");

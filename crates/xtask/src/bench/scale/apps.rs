@@ -90,9 +90,9 @@ fn changes(cluster: &mut Cluster, window: Duration) -> anyhow::Result<[Figure; 3
     eprintln!("a replacement: {busy:.1} ms, isolated {isolated:.1} ms; reach of {} reports: p50 {p50:.0} ms, p99 {p99:.0} ms", reach.len());
     let cost = |rate: u32| format!("managers' CPU for replacing one published task on the widest overlay, at {rate} a second");
     Ok([
-        ("change.cpu", cost(CHURN), "ms", busy),
-        ("isolated.cpu", cost(ISOLATED), "ms", isolated),
-        ("reach", format!("a task fails or runs until the last node has that, at {CHURN} replacements a second, p99"), "ms", p99),
+        ("change.cpu", cost(ISOLATED), "ms", isolated),
+        ("busy.cpu", cost(CHURN), "ms", busy),
+        ("reach", format!("a task fails or runs until the last node has received that, at {CHURN} replacements a second, p99"), "ms", p99),
     ])
 }
 
@@ -114,6 +114,9 @@ fn real_node(cluster: &mut Cluster, overlays: usize, window: Duration) -> anyhow
     let idle = (between - before) / window.as_secs_f64();
     let mut replaced = replace_tasks(cluster, (REPLACED, ISOLATED), window)?;
     replaced.cpu = cpu_seconds(&processes)? - between;
+    let after = cpu_seconds(&processes)?;
+    wait(window);
+    let idle = idle.min((cpu_seconds(&processes)? - after) / window.as_secs_f64());
     let memory = processes.into_iter().map(resident_megabytes).sum::<anyhow::Result<f64>>()?;
     Ok([
         ("node.join", format!("`run` of a real node's first container, on {overlays} overlays"), "s", join),
