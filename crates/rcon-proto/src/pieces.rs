@@ -12,9 +12,9 @@ use crate::{
     v1::{self, session_down::Down},
 };
 
-/// The largest message that goes as it is, and the largest piece, in bytes: a quarter of what a receiver takes, so that signs of life
-/// never wait long.
-pub const PIECE_BYTES: usize = 1 << 20;
+/// The largest message that goes as it is, and the largest piece, in bytes. Both ends of a stream keep a buffer of up to twice its
+/// largest message, and a manager has thousands of streams.
+pub const PIECE_BYTES: usize = 32 << 10;
 
 /// The message, in pieces where it is too large.
 #[must_use]
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn a_message_of_any_size_arrives_whole_with_signs_of_life_in_between() {
         let alive = v1::SessionDown { down: Some(Down::Alive(v1::Beat::default())) };
-        for (bytes, count) in [(0, 1), (1_000_000, 1), (1_100_000, 2), (9_000_000, 9)] {
+        for (bytes, count) in [(0, 1), (32_000, 1), (34_000, 2), (9_000_000, 274)] {
             let message = full(bytes);
             let mut pieces = cut(message.clone());
             assert_eq!(pieces.len(), count, "{bytes}");
