@@ -52,7 +52,7 @@ impl Engine {
     pub fn docker(site: &Site, host: &'static str) -> anyhow::Result<Self> {
         let daemon = DockerEngine::start_with_networks(&site.lab, host)?.context("docker is not installed")?;
         let client = daemon.client().to_owned();
-        Self { name: "docker", host, client, _daemon: Some(daemon) }.with_image(site, "dockerd")
+        Self { name: "docker", host, client, _daemon: Some(daemon) }.with_image(site, "version --format '{{.Server.Version}}'")
     }
 
     /// Its runtime is runc, for crun refuses hosts that have both versions of cgroups.
@@ -65,11 +65,11 @@ impl Engine {
              --storage-driver overlay --runtime runc --cgroup-manager cgroupfs --events-backend file",
             storage.display()
         );
-        Self { name: "podman", host, client, _daemon: None }.with_image(site, "podman")
+        Self { name: "podman", host, client, _daemon: None }.with_image(site, "--version")
     }
 
-    fn with_image(self, site: &Site, program: &str) -> anyhow::Result<Self> {
-        let version = self.shell(site, &format!("{program} --version")).with_context(|| format!("{} is not installed", self.name))?;
+    fn with_image(self, site: &Site, version_command: &str) -> anyhow::Result<Self> {
+        let version = self.run(site, version_command).with_context(|| format!("{} is not installed", self.name))?;
         eprintln!("peer {}: {version}", self.name);
         self.shell(site, &format!("tar -C {} -c . | {} import - {IMAGE}", site.rootfs().display(), self.client))?;
         Ok(self)
