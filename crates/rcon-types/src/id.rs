@@ -90,9 +90,14 @@ impl<K> fmt::Display for Id<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = [b'0'; TEXT_LEN];
         let mut rest = self.raw;
-        for slot in text.iter_mut().rev() {
-            *slot = b"0123456789abcdefghijklmnopqrstuvwxyz"[(rest % 36) as usize];
-            rest /= 36;
+        // Dividing 128 bits is a call of a slow function, so it is done once for as many digits as fit into 64.
+        for digits in text.rchunks_mut(12) {
+            let mut part = u64::try_from(rest % 36_u128.pow(12)).unwrap_or_default();
+            rest /= 36_u128.pow(12);
+            for slot in digits.iter_mut().rev() {
+                *slot = b"0123456789abcdefghijklmnopqrstuvwxyz"[(part % 36) as usize];
+                part /= 36;
+            }
         }
         f.pad(std::str::from_utf8(&text).unwrap_or_default())
     }
