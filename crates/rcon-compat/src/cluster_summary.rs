@@ -90,8 +90,7 @@ fn shortfall(view: &v1::ServiceView) -> Option<(String, u64, u64)> {
 }
 
 fn some(names: &[String]) -> String {
-    let named = printable(&names[..names.len().min(NAMED)].join(", "));
-    if names.len() > NAMED { format!("{named} and {} more", names.len() - NAMED) } else { named }
+    printable(&rcon_types::list::abridged(names, NAMED))
 }
 
 #[cfg(test)]

@@ -54,9 +54,5 @@ pub fn dropped_lists(before: &v1::ServiceSpec, after: &v1::ServiceSpec) -> Vec<S
 }
 
 fn names(nodes: &[String]) -> Option<String> {
-    match nodes.len() {
-        0 => None,
-        1..=NAMED_NODES => Some(nodes.join(", ")),
-        count => Some(format!("{} and {} more", nodes[..NAMED_NODES].join(", "), count - NAMED_NODES)),
-    }
+    (!nodes.is_empty()).then(|| rcon_types::list::abridged(nodes, NAMED_NODES))
 }

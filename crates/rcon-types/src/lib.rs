@@ -13,6 +13,7 @@ pub mod filter;
 pub mod go_json;
 pub mod id;
 pub mod id_map;
+pub mod list;
 pub mod lookup;
 pub mod mount;
 pub mod name;

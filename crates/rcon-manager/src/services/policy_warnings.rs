@@ -109,9 +109,8 @@ fn share_a_network(one: &v1::Service, other: &v1::Service) -> bool {
 
 /// The first names in quotes, and the number of the others. `None` without names.
 fn listed(names: BTreeSet<String>) -> Option<String> {
-    let more = names.len().saturating_sub(NAMED_IN_WARNING);
-    let shown = names.into_iter().take(NAMED_IN_WARNING).map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
-    (!shown.is_empty()).then(|| if more == 0 { shown } else { format!("{shown} and {more} more") })
+    let quoted: Vec<String> = names.into_iter().map(|name| format!("`{name}`")).collect();
+    (!quoted.is_empty()).then(|| rcon_types::list::abridged(&quoted, NAMED_IN_WARNING))
 }
 
 #[cfg(test)]

@@ -73,10 +73,7 @@ fn remedies(views: &[v1::RouteView]) -> Vec<String> {
     for view in views.iter().filter(|view| !view.hint.is_empty()) {
         routes.entry(&view.hint).or_default().extend(view.route.as_ref().map(v1::Route::location));
     }
-    let line = |(hint, routes): (&str, Vec<String>)| match routes.split_at_checked(NAMED) {
-        Some((named, others)) if !others.is_empty() => format!("{} and {} more: {hint}", named.join(", "), others.len()),
-        _ => format!("{}: {hint}", routes.join(", ")),
-    };
+    let line = |(hint, routes): (&str, Vec<String>)| format!("{}: {hint}", rcon_types::list::abridged(&routes, NAMED));
     routes.into_iter().map(line).collect()
 }
 

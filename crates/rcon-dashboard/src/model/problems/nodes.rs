@@ -97,6 +97,5 @@ fn silent_nodes(sampled: &[(&Node, &NodeUsage)]) -> Option<Problem> {
 }
 
 pub fn names(nodes: &[&Node]) -> String {
-    let named = nodes.iter().take(NAMED).map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-    if nodes.len() > NAMED { format!("{named} and {} more", nodes.len() - NAMED) } else { named }
+    rcon_types::list::abridged(&nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>(), NAMED)
 }
