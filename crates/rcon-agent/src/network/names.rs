@@ -45,13 +45,14 @@ pub(crate) fn snapshot(
     resolvers: &Resolvers,
     namespace: impl Fn(ContainerId) -> PathBuf,
 ) -> DnsSnapshot {
-    partial_snapshot(Sources { set, table, locals, resolvers }, |_| true, namespace)
+    partial_snapshot(Sources { set, table, locals, resolvers }, |_| true, &BTreeSet::new(), namespace)
 }
 
-/// The snapshot of the containers that `select` accepts, with their networks.
+/// The snapshot of the containers that `select` accepts, with their networks. The overlays in `skipped` are left without hosts.
 fn partial_snapshot(
     sources: Sources<'_>,
     select: impl Fn(&ContainerId) -> bool,
+    skipped: &BTreeSet<NetworkId>,
     namespace: impl Fn(ContainerId) -> PathBuf,
 ) -> DnsSnapshot {
     let Sources { set, table, locals, resolvers } = sources;
@@ -76,7 +77,7 @@ fn partial_snapshot(
         }
         let mut hosts = Vec::new();
         // Unrelated services share the ingress network. It has no names, but its tasks still need the resolver.
-        if id != INGRESS_NETWORK {
+        if id != INGRESS_NETWORK && !skipped.contains(&id) {
             let containers = assignment.endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty()).filter(lives);
             let (live, down): (Vec<_>, Vec<_>) = containers.partition(|endpoint| services.is_on_live_node(endpoint));
             hosts.extend(live.into_iter().map(host));

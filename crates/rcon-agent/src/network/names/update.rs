@@ -4,10 +4,13 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use rcon_netplan::dns::{DnsSnapshot, DnsUpdate};
 use rcon_proto::{Bytes, v1};
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, NetworkId};
 
 use super::{Sources, partial_snapshot};
-use crate::network::changes::{changed_networks, with_changed_services};
+use crate::network::{
+    attachments::ContainerNetworks,
+    changes::{changed_networks, with_changed_services},
+};
 
 /// What turns `served`, the snapshot of `old`, into that of `new`. `changed` has the containers whose entries in the table differ.
 ///
@@ -26,7 +29,9 @@ pub(super) fn update(
     // Their links and upstreams depend on their networks.
     let on_networks = new.table.iter().filter(|(_, held)| held.attached.iter().any(|attached| networks.contains(&attached.network_id)));
     let affected: BTreeSet<ContainerId> = on_networks.map(|(id, _)| id).chain(changed).copied().collect();
-    let mut part = partial_snapshot(new, |id| affected.contains(id), namespace);
+    let mut skipped = networks_without_links(&affected.iter().filter_map(|id| new.table.get(id)).map(AsRef::as_ref).collect::<Vec<_>>());
+    skipped.retain(|id| !networks.contains(id) && served.networks.contains_key(&id.to_string()));
+    let mut part = partial_snapshot(new, |id| affected.contains(id), &skipped, namespace);
 
     let mut update = DnsUpdate { base_revision: served.revision, ..DnsUpdate::default() };
     for id in affected {
@@ -38,9 +43,24 @@ pub(super) fn update(
             update.containers.insert(id, after);
         }
     }
+    for id in skipped {
+        part.networks.remove(&id.to_string());
+    }
     let differing = part.networks.into_iter().filter(|(key, network)| served.networks.get(key) != Some(network));
     update.networks.extend(differing.map(|(key, network)| (key, Some(network))));
     Some(update)
+}
+
+/// The networks of these containers on which none of them has links, whose aliases are computed from a network's hosts.
+fn networks_without_links(containers: &[&ContainerNetworks]) -> BTreeSet<NetworkId> {
+    let (mut plain, mut linked) = (BTreeSet::new(), BTreeSet::new());
+    for held in containers {
+        for attached in &held.attached {
+            let set = if held.names.links.is_empty() && attached.request.links.is_empty() { &mut plain } else { &mut linked };
+            set.insert(attached.network_id);
+        }
+    }
+    &plain - &linked
 }
 
 /// This node, and the nodes that are down.
