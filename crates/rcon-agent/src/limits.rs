@@ -59,6 +59,8 @@ pub const APPLY: Duration = Duration::from_secs(10);
 pub const ARRIVAL: Duration = Duration::from_millis(20);
 /// How long an encrypted network's peers may take for their handshakes before a command warns of those without one.
 pub const HANDSHAKE: Duration = Duration::from_secs(1);
+/// The most hosts that such a warning names.
+pub const HOSTS_IN_WARNING: usize = 10;
 /// The kernel is compared with what it should be at least this often.
 pub const RESYNC: Duration = Duration::from_secs(30);
 /// After a pass that failed, the next one comes after the first pause, doubled up to the second.
@@ -103,6 +105,8 @@ pub const HELPER_LOOK: Duration = Duration::from_millis(250);
 pub const LEDGER_WRITE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a task waits for the ledger's file to catch up.
 pub const LEDGER_STORED: Duration = Duration::from_secs(5);
+/// How long the first session waits until each task has been compared with its container.
+pub const FIRST_STATUSES: Duration = Duration::from_secs(1);
 /// The shortest time between two batches of task statuses.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(5);
 /// A status that the assignments do not show yet is sent again after this long.

@@ -23,6 +23,7 @@ pub mod relays;
 pub mod requests;
 mod service_names;
 mod shared_names;
+mod silent_peers;
 pub mod stored_policy;
 #[cfg(test)]
 mod test_worlds;

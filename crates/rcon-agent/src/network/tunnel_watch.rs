@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::network::{helpers::Helper, relays::RelayHelpers};
+use crate::network::{helpers::Helper, relays::RelayHelpers, silent_peers::SilentPeers};
 
 /// The first pause between two questions to the tunnel while somebody waits for handshakes, and the longest: most take some milliseconds.
 const ASK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
@@ -31,6 +31,7 @@ pub struct TunnelWatch {
     helper: Arc<Helper>,
     net: HostNet,
     backend: EncryptedBackend,
+    silent: Arc<SilentPeers>,
     /// The processes that choose and relay the paths to nodes behind NAT.
     pub relays: Arc<RelayHelpers>,
 }
@@ -71,7 +72,7 @@ impl TunnelWatch {
     /// A view of the tunnel that a helper runs, or of the kernel's.
     #[must_use]
     pub fn new(helper: Arc<Helper>, net: HostNet, backend: EncryptedBackend, relays: Arc<RelayHelpers>) -> Self {
-        Self { helper, net, backend, relays }
+        Self { helper, net, backend, silent: Arc::default(), relays }
     }
 
     /// Who encrypts, for people.
@@ -163,9 +164,9 @@ impl TunnelWatch {
         let mut pause = ASK.0;
         loop {
             let connected: BTreeSet<NodeId> = self.all(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
-            let mute: Vec<String> = wanted.iter().filter(|(node, _)| !connected.contains(node)).map(|(_, name)| name.clone()).collect();
-            if mute.is_empty() || Instant::now() >= deadline {
-                return Missing { mute, ..missing };
+            let mute = wanted.iter().filter(|(node, _)| !connected.contains(node));
+            if !self.silent.should_wait(mute.clone().map(|(node, _)| *node), Instant::now(), deadline) {
+                return Missing { mute: mute.map(|(_, name)| name.clone()).collect(), ..missing };
             }
             sleep(pause).await;
             pause = (pause * 2).min(ASK.1);

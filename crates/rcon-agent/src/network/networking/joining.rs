@@ -2,7 +2,7 @@
 
 use rcon_net::{ContainerInterface, InterfaceSettings};
 use rcon_proto::{convert, v1};
-use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, network_options::disables_ipv6};
+use rcon_types::{ContainerId, ContainerName, EndpointId, Failure, FailureKind, NetworkId, list::abridged, network_options::disables_ipv6};
 use tokio::time::timeout;
 
 use super::{Guest, Joined, Networking};
@@ -213,7 +213,7 @@ impl Networking {
         let missing = self.tunnel.without_handshake(&self.ledger.current(), attached.network_id, limits::HANDSHAKE).await;
         for (what, hosts) in [("no WireGuard handshake yet with", missing.mute), ("unreachable because they are down:", missing.down)] {
             if !hosts.is_empty() {
-                warnings.push(format!("network `{}`: {what} {}", attached.network_name, hosts.join(", ")));
+                warnings.push(format!("network `{}`: {what} {}", attached.network_name, abridged(&hosts, limits::HOSTS_IN_WARNING)));
             }
         }
         Ok(warnings)
