@@ -456,3 +456,26 @@ fn a_daemon_killed_while_containers_start_leaves_no_port_and_gives_no_address_tw
         Ok(())
     });
 }
+
+#[test]
+fn neighbours_learn_the_mac_address_of_the_next_owner_of_an_ip_address() {
+    let Some(cluster) = host() else { return };
+    let h1 = cluster.rconctl("h1");
+    for (number, driver) in [(1, "bridge"), (2, "macvlan -o parent=eth0")] {
+        let (name, v4, v6) = (format!("net{number}"), format!("10.77.{number}.50"), format!("fd77:{number}::50"));
+        h1.line(&format!("network create -d {driver} --ipv6 --subnet 10.77.{number}.0/24 --subnet fd77:{number}::/64 {name}")).unwrap();
+        h1.line(&format!("run -d --name {name} --network {name} {IMAGE} sleep 10000")).unwrap();
+        let start = |mac: &str| {
+            h1.line(&format!("run -d --name db --network {name} --ip {v4} --ip6 {v6} --mac-address {mac} {IMAGE} sleep 10000")).unwrap()
+        };
+        start("02:00:ac:11:00:02");
+        eventually("it is reached", || exec(h1, &name, &format!("ping -c 1 -W 1 {v4} && ping -c 1 -W 1 {v6}")));
+        h1.line("rm -f db").unwrap();
+        start("92:d0:c6:0a:29:33");
+        // The neighbour sends nothing more, so only an announcement can change its entries.
+        for address in [&v4, &v6] {
+            eventually("the entry is updated", || exec(h1, &name, &format!("ip neigh | grep '^{address} .*92:d0:c6:0a:29:33'")));
+        }
+        h1.line("rm -f db").unwrap();
+    }
+}

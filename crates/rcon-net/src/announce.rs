@@ -27,6 +27,15 @@ pub(crate) fn send(overlay: &Handle, announcements: &[Announcement]) {
     }
 }
 
+/// The same in the host's namespace, which is that of the calling thread. A bridge without a running port may refuse the frame.
+pub(crate) fn send_on_host(host: &Handle, announcements: &[Announcement]) {
+    if !announcements.is_empty()
+        && let Ok((_, Some(error))) | Err(error) = host.packet_socket().map(|socket| send_here(socket, announcements))
+    {
+        tracing::debug!(%error, "could not announce new addresses on a bridge");
+    }
+}
+
 /// In the namespace of the calling thread: how many were sent, and why not the others.
 fn send_here(socket: &OwnedFd, announcements: &[Announcement]) -> (usize, Option<io::Error>) {
     let mut indexes: HashMap<&str, u32> = HashMap::new();

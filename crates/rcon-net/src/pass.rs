@@ -14,7 +14,9 @@ use std::{
 
 use ipnet::IpNet;
 use rcon_netplan::{
-    Action, Announcement, Changes, EncryptedBackend, HostNetwork, LocalEndpoint, Namespace, Scope, Step, Wanted, announcements,
+    Action, Announcement, Changes, EncryptedBackend, HostNetwork, LocalEndpoint, Namespace, Scope, Step, Wanted,
+    announce::bridge_announcements,
+    announcements,
     constants::MAX_ANNOUNCEMENTS,
     guard,
     kernel::{Link, LinkKind},
@@ -269,6 +271,7 @@ impl Network {
                 self.departing.remove(name);
             }
         }
+        announce::send_on_host(&self.hands.host, &bridge_announcements(steps));
         self.applied.before(steps);
         let mut outcome = self.hands.execute(steps, wanted, &overlay_namespace(&self.directory));
         self.applied.after(steps, wanted, observed, &outcome.failed.iter().map(|(scope, _)| *scope).collect());

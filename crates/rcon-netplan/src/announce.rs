@@ -49,6 +49,19 @@ pub fn announcements(steps: &[Step], wanted: &Wanted) -> Vec<Announcement> {
     frames.take(MAX_ANNOUNCEMENTS).collect()
 }
 
+/// A broadcast for each address that `steps` add to an existing bridge network, whose containers may remember another MAC address for it.
+/// `port` is the bridge, in the host's namespace. They are sent before the steps: the new owner would take its own for a conflict.
+#[must_use]
+pub fn bridge_announcements(steps: &[Step]) -> Vec<Announcement> {
+    let on_host = || steps.iter().filter(|step| step.namespace == Namespace::Host);
+    let made = created_links(on_host().map(|step| &step.action));
+    let announcement = |step: &Step| {
+        let ((bridge, address, mac), Scope::Network(network)) = (neighbour(&step.action)?, step.scope) else { return None };
+        (!made.contains(bridge)).then(|| Announcement { network, port: bridge.to_owned(), listener: MacAddr::BROADCAST, address, mac })
+    };
+    on_host().filter_map(announcement).take(MAX_ANNOUNCEMENTS).collect()
+}
+
 impl Announcement {
     /// Whether it is still as `wanted` has it.
     #[must_use]
@@ -70,6 +83,14 @@ fn neighbour(action: &Action) -> Option<(&str, IpAddr, MacAddr)> {
     }
 }
 
+fn created_links<'a>(actions: impl Iterator<Item = &'a Action>) -> BTreeSet<&'a str> {
+    let name = |action: &'a Action| match action {
+        Action::CreateLink { name, .. } => Some(name.as_str()),
+        _ => None,
+    };
+    actions.filter_map(name).collect()
+}
+
 fn network_of(wanted: &Wanted, bridge: &str) -> Option<NetworkId> {
     match wanted.owners.get(&(Namespace::Overlay, bridge.to_owned())) {
         Some(Scope::Network(id)) => Some(*id),
@@ -79,12 +100,7 @@ fn network_of(wanted: &Wanted, bridge: &str) -> Option<NetworkId> {
 
 /// The ports of containers that were there before on `bridges`, each with the address that lives behind it, by bridge.
 fn older_ports<'a>(steps: &'a [Step], wanted: &'a Wanted, bridges: &BTreeSet<&str>) -> BTreeMap<&'a str, Vec<(&'a str, MacAddr)>> {
-    let made: BTreeSet<&str> = inside(steps)
-        .filter_map(|action| match action {
-            Action::CreateLink { name, .. } => Some(name.as_str()),
-            _ => None,
-        })
-        .collect();
+    let made = created_links(inside(steps));
     let mut ports: BTreeMap<&str, Vec<(&str, MacAddr)>> = BTreeMap::new();
     let links = wanted.state.namespaces.get(&Namespace::Overlay).into_iter().flat_map(|overlay| &overlay.links);
     for (name, link) in links.filter(|(name, _)| !made.contains(name.as_str())) {

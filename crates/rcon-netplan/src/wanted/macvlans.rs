@@ -27,7 +27,13 @@ impl Wanted {
         let with_prefix = |address: &IpAddr| IpNet::new(*address, subnet(address)?.prefix.prefix_len()).ok();
         let addresses = endpoint.addresses.iter().filter_map(with_prefix).collect();
         let kind = LinkKind::Macvlan { parent: network.parent.clone(), mode: network.mode };
-        self.add_container_end(id, endpoint, Link { addresses, ..Link::new(kind, network.mtu.map_or(0, |mtu| mtu.0)) });
+        // The kernel announces the addresses when the interface comes up: their neighbours may remember another MAC address.
+        let notify = |address: &IpAddr| match address {
+            IpAddr::V4(_) => format!("net/ipv4/conf/{}/arp_notify", endpoint.interface),
+            IpAddr::V6(_) => format!("net/ipv6/conf/{}/ndisc_notify", endpoint.interface),
+        };
+        let sysctls = endpoint.addresses.iter().map(|address| (notify(address), "1".to_owned())).collect();
+        self.add_container_end(id, endpoint, Link { addresses, sysctls, ..Link::new(kind, network.mtu.map_or(0, |mtu| mtu.0)) });
         if endpoint.default_route && !network.internal {
             let gateways = endpoint.addresses.iter().filter_map(|address| subnet(address)?.gateway);
             let routes = gateways.map(|gateway| default_route(gateway, &endpoint.interface));
