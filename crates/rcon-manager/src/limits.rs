@@ -138,6 +138,10 @@ pub const STATUS_BYTES: usize = 64 << 10;
 pub const STATUS_SWEEP: Duration = Duration::from_secs(10);
 /// How long a list of tasks waits for the statuses in other managers' memory.
 pub const STATUS_COLLECTION: Duration = Duration::from_millis(300);
+/// How long a session waits until the statuses in its hello are stored.
+pub const HELLO_REPORTS: Duration = Duration::from_secs(2);
+/// How often it looks.
+pub const HELLO_REPORTS_POLL: Duration = Duration::from_millis(50);
 /// The most nodes that an entry of the routing mesh sends one service's clients to.
 pub const MESH_BACKENDS: usize = rcon_state::limits::MESH_BACKENDS;
 /// The longest that a withdrawn task waits for nodes to confirm that they send it no new connections.

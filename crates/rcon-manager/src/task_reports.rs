@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use crate::{
-    limits::{FLUSH_INTERVAL, STATUS_BYTES, STATUS_SWEEP},
+    limits::{FLUSH_INTERVAL, HELLO_REPORTS, HELLO_REPORTS_POLL, STATUS_BYTES, STATUS_SWEEP},
     shared::{Shared, lock},
 };
 
@@ -81,6 +81,30 @@ impl TaskReports {
 /// Whether a status that is not stored says more than the stored one.
 pub fn is_ahead(status: &v1::TaskStatus, task: &v1::Task) -> bool {
     task.is_active() && task.state() < status.state() && status.state() < v1::TaskState::Running
+}
+
+/// Stores the ends of serving tasks from a hello: once a node that was down is ready, they would get traffic again. This replica may not
+/// know yet that the node was down, so its state is not asked.
+///
+/// Waits at most [`HELLO_REPORTS`], as managers without a quorum serve sessions too.
+pub async fn store_before_ready(shared: &Shared, node: NodeId, mut reports: Vec<v1::TaskReport>) {
+    reports.truncate(REPORT_BATCH);
+    let serves = |state: &State, report: &v1::TaskReport| {
+        TaskId::from_slice(&report.task_id).ok().and_then(|id| state.task(id)).is_some_and(v1::Task::is_serving)
+    };
+    let stored = async {
+        loop {
+            let state = shared.replica.state();
+            reports.retain(|report| serves(&state, report));
+            if reports.is_empty() {
+                return;
+            }
+            // Each time, since a proposal that fails drops its reports.
+            shared.task_reports.take(&state, node, reports.clone());
+            sleep(HELLO_REPORTS_POLL).await;
+        }
+    };
+    let _ = timeout(HELLO_REPORTS, stored).await;
 }
 
 /// Proposes reports for ever: at once after idleness, then at most once in [`FLUSH_INTERVAL`].

@@ -1,8 +1,8 @@
 //! Nodes that are drained, down, relabelled or new.
 
-use rcon_proto::v1::{Availability, FailureAction, RestartCondition, TaskState, UpdateState};
+use rcon_proto::v1::{Availability, FailureAction, NodeState, RestartCondition, TaskState, UpdateState};
 
-use crate::harness::{Cluster, specs::*};
+use crate::harness::{Cluster, log::node_id, specs::*};
 
 /// The service runs on `h1` alone, and `h2` is empty.
 fn on_first_of_two(spec: Spec) -> Cluster {
@@ -152,4 +152,18 @@ fn a_failed_rebalance_pauses_and_restores_no_specification() {
     cluster.exit(2, 1);
     cluster.run(1);
     assert_eq!(cluster.update_state(), UpdateState::Paused);
+}
+
+#[test]
+fn a_task_that_ended_on_a_down_node_waits_a_moment_for_it() {
+    for (seconds, spread) in [(1, [1, 1]), (3, [0, 2])] {
+        let mut cluster = Cluster::running(2, web(2));
+        let slot = cluster.tasks().iter().find(|task| task.node() == Some(node_id(1))).unwrap().slot;
+        cluster.log.set_node_state(1, NodeState::Down);
+        cluster.exit(slot, 1);
+        cluster.run(seconds);
+        cluster.reconnect(1);
+        cluster.run(10);
+        assert_eq!(cluster.spread(), spread);
+    }
 }

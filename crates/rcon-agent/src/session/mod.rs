@@ -96,6 +96,7 @@ impl Session {
         let turn = self.link.first_turn();
         let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false, turn, filter };
         let keep = async {
+            self.wait_for_statuses().await;
             loop {
                 if let Some(own) = self.link.own() {
                     self.attend(&own, &mut next).await;
@@ -112,6 +113,12 @@ impl Session {
             }
         };
         stop.run_until_cancelled(keep).await;
+    }
+
+    /// After a reboot, the first hello must say which tasks have ended. A container without a record never gets a status.
+    async fn wait_for_statuses(&mut self) {
+        let set = self.ledger.current();
+        let _ = timeout(limits::FIRST_STATUSES, self.statuses.wait_for(|statuses| reports::are_complete(&set.tasks, statuses))).await;
     }
 
     /// Has a session with this manager for as long as it lasts.
@@ -180,6 +187,7 @@ impl Session {
             manager_ids: set.managers.iter().map(|manager| manager.node_id.clone()).collect(),
             description: Some(self.description.borrow().clone()),
             accepts_parts: true,
+            ended_tasks: reports::ended_tasks(&set.tasks, &self.statuses.borrow()),
         };
         up.try_send(v1::SessionUp { up: Some(Up::Hello(hello)) })
             .map_err(|_| Failure::new(FailureKind::Internal, "the session's queue is full before it has started"))?;

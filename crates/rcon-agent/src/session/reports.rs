@@ -13,6 +13,24 @@ use crate::limits::{REPORT_INTERVAL, REPORT_REPEAT};
 /// The statuses of this node's unfinished tasks, as the node sees them.
 pub type Statuses = BTreeMap<TaskId, v1::TaskStatus>;
 
+/// Whether each active task has a status.
+pub(super) fn are_complete(tasks: &[v1::Task], statuses: &Statuses) -> bool {
+    tasks.iter().all(|task| !task.is_active() || status_of(task, statuses).is_some())
+}
+
+/// The reports for a session's hello: the ends of tasks that the assignments do not show.
+pub(super) fn ended_tasks(tasks: &[v1::Task], statuses: &Statuses) -> Vec<v1::TaskReport> {
+    let report = |task: &v1::Task| {
+        let status = status_of(task, statuses).filter(|status| status.state().is_finished() && task.needs(status))?;
+        Some(v1::TaskReport { task_id: task.id.clone(), status: Some(status.clone()), ..Default::default() })
+    };
+    tasks.iter().filter_map(report).take(REPORT_BATCH).collect()
+}
+
+fn status_of<'a>(task: &v1::Task, statuses: &'a Statuses) -> Option<&'a v1::TaskStatus> {
+    statuses.get(&TaskId::from_slice(&task.id).ok()?)
+}
+
 /// What one session has sent.
 pub(super) struct Outbox {
     sent: BTreeMap<TaskId, (v1::TaskStatus, Instant)>,
@@ -119,5 +137,16 @@ mod tests {
         assert_eq!(outbox.take_due(&tasks, &statuses, now).len(), REPORT_BATCH);
         assert_eq!(outbox.next_look(), now + REPORT_INTERVAL);
         assert_eq!(outbox.take_due(&tasks, &statuses, outbox.next_look()).len(), 1);
+    }
+
+    #[test]
+    fn a_hello_has_only_the_ends_that_the_assignments_lack() {
+        let tasks = [task(1, TaskState::Running), task(2, TaskState::Assigned), task(3, TaskState::Failed)];
+        let mut statuses = Statuses::from([(id(1), status(TaskState::Failed))]);
+        assert!(!are_complete(&tasks, &statuses));
+        statuses.insert(id(2), status(TaskState::Running));
+        assert!(are_complete(&tasks, &statuses));
+        statuses.insert(id(3), status(TaskState::Failed));
+        assert_eq!(Vec::from_iter(ended_tasks(&tasks, &statuses).into_iter().map(|report| report.task_id)), [id_bytes(id(1))]);
     }
 }

@@ -29,6 +29,7 @@ use crate::{
     replica::{Change, heartbeat_interval},
     sessions::Registration,
     shared::{Shared, refused},
+    task_reports::store_before_ready,
     throttle::{Throttle, WorkPermit},
 };
 
@@ -57,8 +58,9 @@ async fn serve(
     up: &mut Streaming<v1::SessionUp>,
     down: &Sender<Message>,
 ) -> Result<(), Failure> {
-    let hello = hello(up).await?;
+    let mut hello = hello(up).await?;
     admit(shared, node, &hello, seen_at).await?;
+    store_before_ready(shared, node, std::mem::take(&mut hello.ended_tasks)).await;
     // Where the state is remembered that the node follows, only what has changed since is sent.
     let state = shared.replica.state();
     let is_large = state.node_count() >= FANOUT_NODES;
@@ -193,6 +195,10 @@ impl Session<'_> {
 
     /// Notes how far the node follows the state. A withdrawn task and a change of allow lists wait for that, so then the leader is told at once.
     fn confirm(&mut self) {
+        // Until the first flush, the node's revision may be of a history that a restore has discarded.
+        if self.claim.is_some() {
+            return;
+        }
         let follows = self.outbox.follows(self.applied);
         self.registration.applied(follows);
         let before = std::mem::replace(&mut self.confirmed, follows);

@@ -13,7 +13,10 @@ use rcon_proto::v1;
 use rcon_raft::{Consensus, RaftGate, RaftOptions};
 use rcon_rpc::{
     Address, Channel, LocalSocket, connect, connect_joining, connect_unix, in_process, serve, serve_unix, status_to_failure,
-    v1::{certificate_authority_client::CertificateAuthorityClient, control_client::ControlClient, node_session_client::NodeSessionClient},
+    v1::{
+        certificate_authority_client::CertificateAuthorityClient, control_client::ControlClient, node_session_client::NodeSessionClient,
+        services_client::ServicesClient,
+    },
 };
 use rcon_types::{Failure, NodeId, Role};
 use tempfile::TempDir;
@@ -146,6 +149,10 @@ impl Host {
     /// An administrator on this host.
     pub fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(connect_unix(&self.socket))
+    }
+
+    pub fn services(&self) -> ServicesClient<Channel> {
+        ServicesClient::new(connect_unix(&self.socket))
     }
 
     /// A host that shows a token and no certificate.

@@ -377,3 +377,33 @@ async fn a_session_changes_to_shared_parts_when_the_cluster_grows() {
     timeout(DEADLINE, async { while !matches!(session.next().await, Down::Removed(_)) {} }).await.expect("it is told of its removal");
     host.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tasks_that_a_reboot_has_ended_are_stored_before_their_node_is_ready() {
+    let host = Host::init().await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let mut session = Session::open(&two, v1::Hello::default()).await;
+    let container = Some(v1::CreateContainerRequest { image: "nginx".to_owned(), ..Default::default() });
+    let task = Some(v1::TaskSpec { container, ..Default::default() });
+    let spec = v1::ServiceSpec { name: "web".to_owned(), mode: v1::ServiceMode::Global.into(), task, ..Default::default() };
+    host.services().create(v1::CreateServiceRequest { spec: Some(spec), ..Default::default() }).await.unwrap();
+    session.until("a task", |set| !set.tasks.is_empty()).await;
+    let task_id = session.set.tasks[0].id.clone();
+    let id = rcon_types::TaskId::from_slice(&task_id).unwrap();
+    let reports = |state: v1::TaskState| {
+        let status = Some(v1::TaskStatus { state: state.into(), ..Default::default() });
+        vec![v1::TaskReport { task_id: task_id.clone(), status, ..Default::default() }]
+    };
+    session.up.send(up(Up::Tasks(v1::TaskReports { reports: reports(v1::TaskState::Running) }))).await.unwrap();
+    session.until("it serves", |set| set.tasks[0].is_serving()).await;
+    drop(session);
+    host.until("h2 is down", |_| state_of(&host, two.node_id()) == NodeState::Down).await;
+    assert!(host.state().task(id).unwrap().is_serving());
+
+    let mut session = Session::open(&two, v1::Hello { ended_tasks: reports(v1::TaskState::Failed), ..Default::default() }).await;
+    session.until("the first set", |set| set.node.is_some()).await;
+    assert!(!session.set.tasks.iter().any(v1::Task::is_serving), "the session began before the report was stored");
+    host.until("h2 is ready", |_| state_of(&host, two.node_id()) == NodeState::Ready).await;
+    assert_eq!(host.state().task(id).unwrap().state(), v1::TaskState::Failed);
+    host.shutdown().await;
+}

@@ -9,6 +9,8 @@ use super::{Context, task};
 
 /// The least time between the creations of a task that never ran and of its successor, whatever the delay.
 const MIN_RETRY_INTERVAL_MS: u64 = 500;
+/// A node that was down reports its ended tasks just before it is ready. Their successors wait this long for it, or a reboot would empty it.
+const RETURNING_NODE_MS: u64 = 2_000;
 
 /// The successor that the policy allows.
 pub(super) struct Restart {
@@ -46,7 +48,11 @@ pub(super) fn after(context: &Context<'_>, task: &v1::Task) -> Option<Restart> {
     origin.set_cause(TaskCause::Restart);
     origin.crashes = crashes.saturating_add(1);
     origin.start_after_ms = ended_ms.max(held_until_ms).saturating_add(policy.delay_after_ms(crashes));
-    let create_at_ms = if task.running_ms == 0 { held_until_ms.max(task.created_ms.saturating_add(MIN_RETRY_INTERVAL_MS)) } else { 0 };
+    let create_at_ms = match task.running_ms {
+        0 => held_until_ms.max(task.created_ms.saturating_add(MIN_RETRY_INTERVAL_MS)),
+        _ if context.is_down(task) => task::end(task).map_or(0, |end| end.time_ms.saturating_add(RETURNING_NODE_MS)),
+        _ => 0,
+    };
     Some(Restart { create_at_ms, origin })
 }
 
