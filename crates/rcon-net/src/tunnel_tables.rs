@@ -43,6 +43,11 @@ pub fn unreachable(desired: &HostNetwork) -> BTreeSet<NodeId> {
     sharing(desired).into_iter().filter(|node| !known.contains_key(node)).collect()
 }
 
+/// Whether the tunnel can take no further peer.
+pub(crate) fn is_full(desired: &HostNetwork) -> bool {
+    desired.hosts.len() >= MAX_PEERS && peers(desired).len() == MAX_PEERS
+}
+
 /// Every node that shares an encrypted network with this one.
 fn sharing(desired: &HostNetwork) -> BTreeSet<NodeId> {
     desired.networks.values().filter(|network| network.encrypted).flat_map(OverlayNetwork::remote_nodes).collect()

@@ -73,6 +73,7 @@ pub(super) fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
         return;
     }
     let unreachable = tunnel_tables::unreachable(desired);
+    let is_full = tunnel_tables::is_full(desired);
     for (id, network) in &desired.networks {
         let mut add = |message: String| {
             problems.push(Problem { network: Some(*id), failure: Failure::new(FailureKind::FailedPrecondition, message) });
@@ -98,7 +99,13 @@ pub(super) fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
                 ));
             }
         }
-        if network.encrypted {
+        if network.encrypted && is_full {
+            if network.remote_nodes().iter().any(|node| unreachable.contains(node)) {
+                add(format!(
+                    "this node has reached its limit of {MAX_PEERS} WireGuard peers: the containers of further nodes are unreachable"
+                ));
+            }
+        } else if network.encrypted {
             let hosts =
                 network.remote_nodes().into_iter().filter(|node| unreachable.contains(node)).filter_map(|node| desired.hosts.get(&node));
             // Of one without an address was told above.
@@ -111,5 +118,35 @@ pub(super) fn add_gaps(desired: &HostNetwork, problems: &mut Vec<Problem>) {
                 add(format!("{}: its containers are unreachable", why.replace("{}", &host.name)));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, net::Ipv4Addr};
+
+    use rcon_netplan::{OverlayNetwork, RemoteEndpoint};
+    use rcon_types::{MacAddr, Mtu, Vni};
+
+    use super::*;
+
+    #[test]
+    fn peers_beyond_the_limit_are_one_problem_that_names_it() {
+        let (mut desired, mut remote) = (HostNetwork::default(), BTreeMap::new());
+        desired.node.vtep = Some(Ipv4Addr::new(100, 96, 0, 1));
+        for number in (1_u32..).take(MAX_PEERS + 2) {
+            let id = u128::from(number).to_be_bytes();
+            let (node, vtep, wireguard_public_key) = (NodeId::from_bytes(id), Ipv4Addr::from(number), id.repeat(2).try_into().ok());
+            let host = RemoteHost { name: "h".into(), data_address: None, vtep: Some(vtep), wireguard_public_key, managed_path: false };
+            desired.hosts.insert(node, host);
+            remote.insert(EndpointId::from_bytes(id), RemoteEndpoint { node, addresses: Vec::new(), mac: MacAddr::for_ipv4(vtep) });
+        }
+        let (name, vni, subnets, local) = ("n".into(), Vni::new(4096).unwrap(), Vec::new(), BTreeMap::new());
+        let network =
+            OverlayNetwork { name, vni, encrypted: true, internal: false, isolated: false, mtu: Mtu(1370), subnets, local, remote };
+        desired.networks.insert(NetworkId::from_bytes([1; 16]), network);
+        let mut problems = Vec::new();
+        add_gaps(&desired, &mut problems);
+        assert!(matches!(&problems[..], [only] if only.failure.message.contains("limit of 4096 WireGuard peers")), "{problems:?}");
     }
 }
