@@ -67,12 +67,9 @@ impl Poller<'_> {
         if status != Status::Manager {
             return Ok(Some(Cluster { status, host, ..Cluster::default() }));
         }
-        let read = match self.daemon.revision().await {
-            Ok(revision) => self.read(before, host.clone(), revision).await,
-            Err(failure) => Err(failure),
-        };
-        let failure = match read {
-            Ok(after) => return Ok(Some(after)),
+        let failure = match self.daemon.revision().await {
+            // That has confirmed the quorum, so a list that fails leaves the state unknown.
+            Ok(revision) => return self.read(before, host, revision).await.map(Some),
             Err(failure) => failure,
         };
         // Without a quorum a manager still lists the nodes that it knows. Services and tasks stay as they were last seen.

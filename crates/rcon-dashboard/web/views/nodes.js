@@ -36,6 +36,12 @@ function meter(label, share, whole) {
   );
 }
 
+/** The tasks of a crash loop also run for moments. @param {Task} task @param {Index} cluster @param {Problem[]} problems */
+function hasFailingService(task, cluster, problems) {
+  const service = cluster.service.get(task.service);
+  return service !== undefined && serviceState(service, { cluster, problems }).word === "failing";
+}
+
 /** @param {Task[]} tasks @param {Index} cluster @param {Problem[]} problems */
 function chips(tasks, cluster, problems) {
   const groups = [...groupBy(tasks, (task) => (tasks.length > CHIPS ? task.service : task.id))];
@@ -44,8 +50,7 @@ function chips(tasks, cluster, problems) {
     const states = group.map((task) => taskState(task, cluster));
     const { word, tone } = states.find((state) => state.tone !== "good") ?? states[0];
     const name = group.length === 1 && !service?.mode.startsWith("global") ? group[0].name : (service?.name ?? group[0].name);
-    // The tasks of a crash loop also run for moments.
-    const isFailing = service && serviceState(service, { cluster, problems }).word === "failing";
+    const isFailing = hasFailingService(group[0], cluster, problems);
     const link = {
       class: `chip is-${isFailing && tone !== "bad" ? "failing" : tone}`,
       style: hue(group[0].service),
@@ -100,13 +105,15 @@ function card(node, { cluster, usage, problems }) {
 }
 
 /** @param {ClusterNode} node @param {ViewProps} props @param {boolean} isOpen Whether its card is shown too. @param {() => void} toggle */
-function tile(node, { cluster, usage }, isOpen, toggle) {
+function tile(node, { cluster, usage, problems }, isOpen, toggle) {
   const load = usage.nodes[node.id];
   const tasks = cluster.tasksOfNode.get(node.id) ?? [];
   const services = [...groupBy(tasks, (task) => task.service)].slice(0, CHIPS);
   const shares = services.map(([key, group]) => h("span", { key, style: { ...hue(key), flexGrow: group.length } }));
   const { word } = nodeState(node, cluster);
-  const note = word === "ready" ? count(tasks.length, "task") : word;
+  const failing = tasks.filter((task) => hasFailingService(task, cluster, problems)).length;
+  const summary = failing > 0 ? `${failing} of ${tasks.length} failing` : count(tasks.length, "task");
+  const note = word === "ready" ? summary : word;
   return h(
     "li",
     { key: `tile ${node.id}` },
@@ -114,7 +121,7 @@ function tile(node, { cluster, usage }, isOpen, toggle) {
       "button",
       { class: `card tile ${node.down ? "down" : ""}`, onClick: toggle, "aria-expanded": isOpen },
       h("strong", { title: node.name }, node.name, " ", node.rank === "leader" && !cluster.outdated && badge("good", "leader")),
-      h("span", { class: "facts" }, note, load?.cpu != null && ` · ${percent(load.cpu)} CPU`),
+      h("span", { class: failing > 0 ? "facts bad" : "facts" }, note, load?.cpu != null && ` · ${percent(load.cpu)} CPU`),
       h("span", { class: "shares" }, shares),
     ),
   );

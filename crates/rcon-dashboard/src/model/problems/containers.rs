@@ -25,6 +25,8 @@ fn of_container(node: &Node, container: &Container, now_ms: u64) -> Option<Probl
     } else if is_running && container.health == "unhealthy" {
         let remedy = format!("Read the output of the check with `rconctl inspect --node {host} {name}`.");
         ("is unhealthy", "Its health check fails.".to_owned(), remedy)
+    } else if container.state == "dead" {
+        ("is dead", "It can only be removed.".to_owned(), format!("Read its error with `rconctl inspect --node {host} {name}`."))
     } else {
         return None;
     };

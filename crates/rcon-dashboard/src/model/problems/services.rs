@@ -65,7 +65,9 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
     let short = format!("Service {name} runs {} of {} tasks", service.running, service.desired);
     let logs = format!("Read its output with `rconctl service logs {name}`.");
 
-    if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty()) {
+    // Another node does not help a service whose tasks crash.
+    let is_crashing = !loops.is_empty() || service.exhausted > 0;
+    if let Some(task) = wanted().find(|task| task.state == "pending" && !task.error.is_empty() && !is_crashing) {
         let (reason, remedy) = pending::explain(cluster, service, task);
         return Some(Problem::new(Kind::Pending, severity, short, format!("{} is pending: {reason}", task.name), remedy));
     }
@@ -73,7 +75,11 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
         let failure = tasks.iter().filter(|task| task.has_failed() && task.current).max_by_key(|task| task.since_ms);
         let why = failure.map(|task| format!(" {}: {}", task.name, task.error)).unwrap_or_default();
         let title = if service.job { format!("Job {name} has failed") } else { short };
-        let remedy = format!("{logs} Then start it again with `rconctl service update --force {name}`.");
+        let remedy = if service.schedule.is_some() {
+            format!("{logs} It runs again at its next scheduled time.")
+        } else {
+            format!("{logs} Then start it again with `rconctl service update --force {name}`.")
+        };
         return problem(title, format!("Its restart policy allows no further attempt.{why}"), remedy);
     }
     if let Some((_, ended)) = loops.first() {
@@ -86,6 +92,19 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
             format!("{} exits with 0, and is restarted each time.", ended.name),
             remedy,
         );
+    }
+    // A global service has no pending task that could say so.
+    if service.mode == "global"
+        && service.desired == 0
+        && let Some((reason, remedy)) = pending::explain_constraints(cluster, service)
+    {
+        return Some(Problem::new(
+            Kind::Pending,
+            Error,
+            format!("Service {name} runs on no node"),
+            format!("It is global, and {reason}"),
+            remedy,
+        ));
     }
     if service.running >= service.desired {
         return None;
@@ -116,14 +135,16 @@ fn is_recent(task: &Task, now_ms: u64) -> bool {
 /// If a slot's tasks keep ending by themselves: its newest task, and the last one that has ended.
 fn crash_loop<'a>(slot: &[&'a Task], down: &HashSet<&str>, now_ms: u64) -> Option<(&'a Task, &'a Task)> {
     let newest = *slot.first()?;
+    let ended = slot.iter().copied().find(|task| task.finished)?;
     let is_unsettled = match newest.state {
+        // Whatever kept its predecessor from starting is over.
+        "running" if ended.state == "rejected" => false,
         "running" => is_recent(newest, now_ms) && !down.contains(newest.node.as_str()),
         // Its successor is about to be created; that of a rejected task only after the backoff.
         "rejected" => true,
         "failed" | "complete" => is_recent(newest, now_ms),
         _ => !newest.finished,
     };
-    let ended = slot.iter().copied().find(|task| task.finished)?;
     let has_crashed = ended.current && (ended.has_failed() || ended.state == "complete");
     (newest.crashes >= CRASH_LOOP && is_unsettled && (newest.finished || !newest.stopping) && has_crashed).then_some((newest, ended))
 }

@@ -133,6 +133,9 @@ fn a_rejected_task_is_a_problem_before_it_has_a_successor() {
     let mut cluster = with_third_task("rejected", "could not pull");
     (cluster.tasks[2].finished, cluster.tasks[2].hint) = (true, "log in".to_owned());
     expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "log in")]);
+    cluster.services[0].running = 3;
+    cluster.tasks.insert(2, Task { crashes: 5, since_ms: NOW_MS, ..healthy().tasks[2].clone() });
+    expect(&cluster, &Usage::default(), &[]);
 }
 
 #[test]
@@ -207,10 +210,31 @@ fn a_standalone_container_is_a_problem_while_it_keeps_restarting_or_is_unhealthy
         ("running", NOW_MS, "", &looping[..]),
         ("running", 0, "unhealthy", &unhealthy[..]),
         ("running", 0, "healthy", &[][..]),
+        ("dead", 0, "", &[("Container c on h1 is dead", "inspect --node h1 c")][..]),
         ("exited", NOW_MS, "unhealthy", &[][..]),
     ] {
         let container = Container { name: "c".to_owned(), state, since_ms, health: health.to_owned(), restarts: 5, ..Default::default() };
         let standalone = [("id-h1".to_owned(), Standalone { containers: vec![container], ..Default::default() })].into();
         expect(&healthy(), &Usage { standalone, ..Usage::default() }, expected);
     }
+}
+
+#[test]
+fn a_global_service_that_no_node_may_run_is_a_problem() {
+    let mut cluster = Cluster { tasks: Vec::new(), ..healthy() };
+    cluster.services[0] = Service { name: "web".to_owned(), mode: "global", ..Default::default() };
+    expect(&cluster, &Usage::default(), &[]);
+    cluster.services[0].placement.unmet_constraints = vec!["node.labels.typo==1".to_owned()];
+    expect(&cluster, &Usage::default(), &[("Service web runs on no node", "--label-add")]);
+    cluster.services[0].placement.unmet_constraints.clear();
+    cluster.services[0].placement.allowed_nodes = vec!["id-h3".to_owned()];
+    cluster.nodes[2].availability = "drain".to_owned();
+    expect(&cluster, &Usage::default(), &[("Service web runs on no node", "--availability active")]);
+}
+
+#[test]
+fn a_pending_task_does_not_hide_a_crash_loop() {
+    let mut cluster = with_third_task("pending", "no suitable node (max replicas per node limit exceed)");
+    cluster.tasks[0] = Task { state: "failed", finished: true, crashes: 2, since_ms: NOW_MS, ..cluster.tasks[0].clone() };
+    expect(&cluster, &Usage::default(), &[("Service web keeps failing", "service logs web")]);
 }
