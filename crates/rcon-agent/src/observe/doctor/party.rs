@@ -2,7 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use rcon_proto::v1::{FindResponse, FoundContainer, Place};
+use rcon_proto::{
+    services::INGRESS_NETWORK,
+    v1::{FindResponse, FoundContainer, Place},
+};
 use rcon_types::{
     ContainerId, Failure, FailureKind,
     lookup::{Match, best_matches},
@@ -59,6 +62,12 @@ pub fn service_of(container: &FoundContainer) -> Option<&str> {
 #[must_use]
 pub fn has_dns(place: &Place) -> bool {
     place.driver != "bridge" || place.endpoint.as_ref().is_some_and(|endpoint| !endpoint.names.is_empty())
+}
+
+/// Whether a place is on the network of the routing mesh, which does not connect its tasks with each other.
+#[must_use]
+pub fn is_ingress(place: &Place) -> bool {
+    place.endpoint.as_ref().is_some_and(|endpoint| endpoint.network_id[..] == INGRESS_NETWORK.to_bytes())
 }
 
 /// What the nodes are asked to find for these arguments. They know no slots, so the service of each possible slot is added.
@@ -162,7 +171,10 @@ pub fn pairs<'a>(from: &Party<'a>, to: &Party<'a>) -> Vec<Pair<'a>> {
 
 fn common<'a>(a: &'a FoundContainer, b: &'a FoundContainer) -> impl Iterator<Item = (&'a Place, &'a Place)> {
     let id = |place: &Place| place.endpoint.as_ref().map(|endpoint| endpoint.network_id.clone());
-    a.places.iter().filter_map(move |here| Some((here, b.places.iter().find(|there| id(there) == id(here))?)))
+    a.places
+        .iter()
+        .filter(|here| !is_ingress(here))
+        .filter_map(move |here| Some((here, b.places.iter().find(|there| id(there) == id(here))?)))
 }
 
 /// A container a node on the network of this name, each with each other as far as that is bearable.

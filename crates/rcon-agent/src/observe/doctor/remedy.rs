@@ -4,7 +4,7 @@ use rcon_proto::v1::{FindResponse, FoundContainer, Place};
 
 use super::{
     judge::OWN_SETTINGS_HINT,
-    party::{Seat, has_dns, service_of},
+    party::{Seat, has_dns, is_ingress, service_of},
 };
 
 /// The commands that put two containers on one network with DNS names.
@@ -14,7 +14,12 @@ pub fn share_network(found: &[FindResponse], a: Seat<'_>, b: Seat<'_>) -> String
     let needs_overlay = a.node != b.node || is_task(a) || is_task(b);
     let network_of = |seat: Seat<'_>| {
         let fits = |place: &&Place| has_dns(place) && (place.driver == "overlay" || (!needs_overlay && place.driver == "bridge"));
-        seat.container.places.iter().filter(fits).find_map(|place| Some(place.endpoint.as_ref()?.network.clone()))
+        seat.container
+            .places
+            .iter()
+            .filter(|place| !is_ingress(place))
+            .filter(fits)
+            .find_map(|place| Some(place.endpoint.as_ref()?.network.clone()))
     };
     // Only a standalone container on an overlay proves that it is attachable.
     let existing = [(a, b), (b, a)].into_iter().filter(|(joining, member)| is_task(*joining) || !is_task(*member));
@@ -35,7 +40,11 @@ pub fn share_network(found: &[FindResponse], a: Seat<'_>, b: Seat<'_>) -> String
 
 fn connect(found: &[FindResponse], seat: Seat<'_>, network: &str) -> String {
     match service_of(seat.container) {
-        Some(service) => format!("`rconctl service update --network-add {network} {service}` on a manager"),
+        Some(service) => {
+            // A task without endpoints is on one of the two networks that exclude all others.
+            let leave = if seat.container.places.is_empty() { ", with --network-rm host or none, whichever it is on" } else { "" };
+            format!("`rconctl service update --network-add {network} {service}` on a manager{leave}")
+        }
         None => format!("`rconctl network connect {network} {}` on {}", seat.container.name, found[seat.node].hostname),
     }
 }
@@ -75,7 +84,7 @@ pub fn set_dns(container: &FoundContainer) -> String {
 mod tests {
     use super::{
         super::party::{
-            party,
+            pairs, party,
             tests::{node, on, standalone, task},
         },
         *,
@@ -110,6 +119,23 @@ mod tests {
         ] {
             assert_eq!(commands(a, b), expected, "{a} and {b}");
         }
+    }
+
+    #[test]
+    fn a_task_on_host_or_none_has_to_leave_that_network() {
+        let found = [node("h1", vec![task("alone.1", &[]), task("plain.1", &[on("bridge", "bridge")])])];
+        let leaves = |name| connect(&found, party(name, &found).unwrap().seats[0], "back").contains("--network-rm");
+        assert_eq!(["alone", "plain"].map(leaves), [true, false]);
+    }
+
+    #[test]
+    fn the_ingress_network_is_neither_shared_nor_suggested() {
+        let mut places = [on("ingress", "overlay")];
+        places[0].endpoint.as_mut().unwrap().network_id = rcon_proto::convert::id_bytes(rcon_proto::services::INGRESS_NETWORK);
+        let found = [node("h1", vec![task("app.1", &places), task("api.1", &places)])];
+        let [app, api] = ["app", "api"].map(|name| party(name, &found).unwrap());
+        assert!(pairs(&app, &api).is_empty());
+        assert!(share_network(&found, app.seats[0], api.seats[0]).starts_with("put them on a new network"));
     }
 
     #[test]
