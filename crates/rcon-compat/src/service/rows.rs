@@ -43,6 +43,8 @@ pub fn task_row(view: &v1::TaskView, no_trunc: bool, no_resolve: bool, now_ms: u
     let name = if no_resolve { task.slot_name(&id_text::<ServiceKind>(&task.service_id)) } else { view.name.clone() };
     let node = if no_resolve || view.node_hostname.is_empty() { id_text::<NodeKind>(&task.node_id) } else { view.node_hostname.clone() };
     let state = capitalised(words::task_state(task.state()));
+    // The state is then only what the node reported last.
+    let is_unknown = status.error.is_empty() && !task.state().is_finished() && view.node_state() == v1::NodeState::Down;
     json!({
         "ID": shorten(id_text::<TaskKind>(&task.id), no_trunc),
         "Name": printable(&name),
@@ -50,7 +52,7 @@ pub fn task_row(view: &v1::TaskView, no_trunc: bool, no_resolve: bool, now_ms: u
         "Node": printable(&node),
         "DesiredState": capitalised(words::task_state(task.desired_state())),
         "CurrentState": format!("{state} {}", age_text(status.time_ms.max(task.created_ms), now_ms).to_lowercase()),
-        "Error": error_text(&status.error, no_trunc),
+        "Error": error_text(if is_unknown { "its node is down" } else { &status.error }, no_trunc),
         "Hint": printable(&status.hint),
         "Ports": if task.is_active() { ports::text(&status.host_ports) } else { String::new() },
     })
