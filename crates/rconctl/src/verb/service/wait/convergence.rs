@@ -25,7 +25,7 @@ pub enum Verdict {
     Verifying(Option<Duration>),
     /// The change has succeeded.
     Converged,
-    /// All replicas run, but the update tolerated failures and left some outdated; with a warning that says so.
+    /// All replicas run, but the update tolerated failures and left some outdated, or a global service has none; with a warning that says so.
     Degraded(String),
     /// The change will not succeed without the user.
     Failed(Failure),
@@ -90,13 +90,21 @@ impl Convergence {
             let stalled = update.filter(|_| !self.is_settling(view, tasks, now));
             return stalled.map_or(Verdict::Converging, |update| of_stalled_update(view, tasks, update, &spec.name));
         }
+        if spec.mode().is_global() && view.desired_tasks + view.total_completions == 0 {
+            let name = &spec.name;
+            return Verdict::Degraded(format!(
+                "no node can run global service `{name}`, so it has no task; compare `rconctl service inspect --pretty {name}` with `rconctl node ls`"
+            ));
+        }
         if spec.mode().is_job() || view.desired_tasks == 0 {
             return Verdict::Converged;
         }
         let config = if service.change() == ServiceChange::Rollback { spec.rollback } else { spec.update };
         let monitor_ms = config.and_then(|config| config.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS);
         let serving = || tasks.iter().flat_map(|view| &view.task).filter(|task| task.is_serving());
-        if serving().next().is_none() && tasks.iter().flat_map(|view| &view.task).any(|task| task.state() == v1::TaskState::Running) {
+        // The tasks are read after the view, and one may have crashed in between.
+        let is_replacing = |task: &v1::Task| task.state() < v1::TaskState::Running && !task.is_meant_to_stop();
+        if (serving().next().is_none() && !tasks.is_empty()) || tasks.iter().flat_map(|view| &view.task).any(is_replacing) {
             self.stable = None;
             return Verdict::Converging;
         }
@@ -327,6 +335,23 @@ mod tests {
     fn a_task_that_the_leader_has_not_monitored_must_still_run_for_the_monitor_time() {
         let seen = view(true, Some(UpdateState::Completed), |_| {});
         assert_eq!(verdicts(&seen, &task(v1::TaskState::Running, TaskCause::New, ""), [0, 5]), [verifying(5), Verdict::Converged]);
+    }
+
+    #[test]
+    fn a_task_that_has_crashed_since_the_view_was_read_is_no_success() {
+        let seen = view(true, Some(UpdateState::Completed), |_| {});
+        for state in [v1::TaskState::Failed, v1::TaskState::Preparing] {
+            assert_eq!(verdicts(&seen, &task(state, TaskCause::Restart, ""), [0]), [Verdict::Converging], "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_global_service_or_job_without_a_node_ends_with_a_warning() {
+        for mode in [v1::ServiceMode::Global, v1::ServiceMode::GlobalJob, v1::ServiceMode::Replicated] {
+            let seen = view(true, None, |service| service.spec.as_mut().unwrap().set_mode(mode));
+            let verdict = first_verdict(&v1::ServiceView { desired_tasks: 0, ..seen });
+            assert!(verdict.is_final() && matches!(verdict, Verdict::Degraded(_)) == mode.is_global(), "{mode:?}: {verdict:?}");
+        }
     }
 
     #[test]
