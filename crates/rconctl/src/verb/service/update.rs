@@ -82,7 +82,11 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
 impl Args {
     /// Warnings for flags that do not do to `spec` what they seem to.
     pub(super) fn warnings(&self, spec: &v1::ServiceSpec) -> Vec<String> {
-        self.lists.warnings(spec)
+        let mut warnings = self.lists.warnings(spec);
+        if self.force && !spec.schedule.is_empty() {
+            warnings.push("--force does not start a job that has a schedule; it runs at its next scheduled time".to_owned());
+        }
+        warnings
     }
 
     /// The service's specification with the changes of all flags but `--image`.

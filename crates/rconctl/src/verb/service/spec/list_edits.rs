@@ -1,5 +1,7 @@
 //! The `-add` and `-rm` flags of `update`. Removals come first, so that one command can replace an entry.
 
+mod warnings;
+
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
 use clap::Args;
@@ -183,29 +185,6 @@ impl ListEdits {
         additions.add_to(spec, network_names)
     }
 
-    /// Warnings for each `--publish-rm` or `--route-rm` that removes nothing from `spec`, or another published port than it names.
-    pub fn warnings(&self, spec: &v1::ServiceSpec) -> Vec<String> {
-        let ports = || spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-        let flags = || self.publish_rm.iter().flatten();
-        let unmatched = self.publish_rm.iter().filter(|range| !range.iter().any(|flag| ports().any(|port| removes_port(flag, port))));
-        let unmatched = unmatched.filter_map(|range| range.first()).map(|flag| {
-            format!("--publish-rm: no published port has the target {}/{}; name the port inside the container", flag.target, flag.protocol)
-        });
-        let unnamed = ports().filter(|port| {
-            let removers = || flags().filter(|flag| removes_port(flag, port));
-            port.published != 0 && removers().next().is_some() && removers().all(|flag| ![0, port.published].contains(&flag.published))
-        });
-        let unnamed = unnamed.map(|v1::ServicePort { published, target, protocol, .. }| {
-            format!(
-                "--publish-rm selects ports by their target, so it also removes {published}:{target}/{protocol}; --publish-add restores it"
-            )
-        });
-        let routes = self.route_rm.iter().filter(|flag| !spec.routes.iter().any(|route| removes_route(flag, route)));
-        let routes =
-            routes.map(|(host, path)| format!("--route-rm: the service has no route for {host}{path}; `rconctl route ls` lists them"));
-        unmatched.chain(unnamed).chain(routes).collect()
-    }
-
     fn remove(&self, spec: &mut v1::ServiceSpec, network_names: &BTreeMap<String, String>) -> Result<(), Report> {
         spec.labels.retain(|key, _| !has_key(&self.label_rm, key));
         spec.routes.retain(|route| !self.route_rm.iter().any(|flag| removes_route(flag, route)));
@@ -215,7 +194,7 @@ impl ListEdits {
         let task = spec.task.get_or_insert_default();
         task.secrets.retain(|used| {
             let removed = if used.kind() == v1::SecretKind::Secret { &self.secret_rm } else { &self.config_rm };
-            !removed.iter().any(|name| *name == used.name || used.id().is_some_and(|id| id.to_string() == *name))
+            !removed.iter().any(|name| removes_secret(name, used))
         });
         edit(&mut task.reservations, |reservations| reservations.generic.retain(|kind, _| !has_key(&self.generic_resource_rm, kind)));
         edit(&mut task.placement, |placement| {
@@ -276,6 +255,10 @@ fn has_key(flags: &[String], key: &str) -> bool {
 /// Ports are removed by target and protocol; `mode=host` spares those of the routing mesh.
 fn removes_port(flag: &v1::ServicePort, port: &v1::ServicePort) -> bool {
     (flag.target, &flag.protocol) == (port.target, &port.protocol) && (flag.mode() == v1::PublishMode::Ingress || flag.mode == port.mode)
+}
+
+fn removes_secret(flag: &str, used: &v1::SecretReference) -> bool {
+    flag == used.name || used.id().is_some_and(|id| id.to_string() == flag)
 }
 
 fn removes_route((host, path): &(String, String), route: &v1::Route) -> bool {

@@ -299,3 +299,19 @@ fn allow_lists_come_from_flags_or_labels_and_only_a_clear_opens_them() {
         assert!(refusal.as_ref().unwrap_err().contains(reason), "{refusal:?}");
     }
 }
+
+#[test]
+fn a_flag_that_removes_or_starts_nothing_gets_a_warning() {
+    let lists = "--label a=1 --container-label b=1 --env C=1 --mount type=tmpfs,dst=/d --secret e --config f --constraint node.id==g";
+    let spec = create(&format!("{lists} --mode replicated-job --schedule @daily img")).unwrap();
+    let warnings = |flags: &str| {
+        let Service::Update(args) = verb(&format!("update {flags} web")).unwrap() else { panic!("not update") };
+        args.warnings(&spec).len()
+    };
+    for removal in
+        ["label-rm a", "container-label-rm b", "env-rm C", "mount-rm /d", "secret-rm e", "config-rm f", "constraint-rm node.id==g"]
+    {
+        assert_eq!([warnings(&format!("--{removal}")), warnings(&format!("--{removal}x"))], [0, 1], "{removal}");
+    }
+    assert_eq!(warnings("--force"), 1);
+}
