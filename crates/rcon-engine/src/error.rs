@@ -348,7 +348,9 @@ impl EngineError {
             Self::UnknownDriver(_) => {
                 "start its plugin, with a socket in /run/docker/plugins; the driver `local` is built in".into()
             }
-            Self::NoBindSource(path) => format!("create it with `mkdir -p {path}` on the node that runs the container"),
+            Self::NoBindSource(path) => {
+                format!("create it with `mkdir -p {}` on the node that runs the container", shlex::try_quote(path).ok()?)
+            }
             Self::ShuttingDown => "try again when rcond is back".into(),
             Self::TooMany { .. } => "remove containers that are not needed with `rconctl rm`".into(),
             _ => return None,
@@ -375,5 +377,16 @@ impl From<rules::Invalid> for EngineError {
 impl From<EngineError> for Failure {
     fn from(error: EngineError) -> Self {
         error.failure()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_in_a_suggested_command_is_one_word() {
+        let hint = EngineError::NoBindSource("/srv/my data;reboot".into()).failure().hint.unwrap();
+        assert!(hint.contains("`mkdir -p '/srv/my data;reboot'`"), "{hint}");
     }
 }

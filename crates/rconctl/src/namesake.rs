@@ -34,6 +34,12 @@ async fn among(agent: &Agent, name: &str, filters: Vec<String>) -> Option<String
         };
         return Some(format!("`{name}` is a stack: use `rconctl stack {verb} {name}`"));
     }
+    // Advice for the whole service would stop or remove more than the one task.
+    if let Some(spec) = name.split_once('.').and_then(|(name, _slot)| service(&specs, name)) {
+        let (service, verb) = (&spec.name, habits::typed_verb());
+        let advice = command(if ["logs", "exec"].contains(&verb.as_str()) { &verb } else { "ps" }, spec);
+        return Some(format!("`{service}` is a service: {advice}"));
+    }
     let spec = service(&specs, name)?;
     Some(format!("`{}` is a service: {}", spec.name, command(&habits::typed_verb(), spec)))
 }

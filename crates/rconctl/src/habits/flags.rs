@@ -2,12 +2,13 @@
 
 use clap::{Arg, Command};
 
-use super::Typed;
+use super::{Typed, shell_word};
 
 /// A flag of `run`, the flag of `service create` that does its work, and that flag's value where it has another form.
 pub const COUNTERPARTS: &[(&str, &str, &str)] = &[
     ("add-host", "host", ""),
     ("cpus", "limit-cpu", ""),
+    ("cpu-quota", "limit-cpu", "CPUS"),
     ("memory", "limit-memory", ""),
     ("memory-reservation", "reserve-memory", ""),
     ("pids-limit", "limit-pids", ""),
@@ -20,14 +21,20 @@ pub const COUNTERPARTS: &[(&str, &str, &str)] = &[
     ("rm", "mode", "replicated-job"),
     ("stop-timeout", "stop-grace-period", "10s"),
     ("tmpfs", "mount", "type=tmpfs,dst=PATH"),
+    ("use-api-socket", "mount", "type=bind,src=/run/rcond/docker.sock,dst=/var/run/docker.sock"),
     ("volume", "mount", "type=volume|bind,src=SOURCE,dst=PATH"),
+    ("volume-driver", "mount", "src=VOLUME,dst=PATH,volume-driver=DRIVER"),
 ];
 
 const READS_FILES: &[&str] = &["stack", "stack deploy", "stack config"];
 const NAMES_STACK: &[&str] = &["stack rm", "stack ps", "stack services", "stack logs"];
 
-/// Flags of `docker compose`: the verbs that may be given them, their spellings, and the advice.
-const COMPOSE: &[(&[&str], &[&str], &str)] = &[
+/// Flags with advice of their own, most of them from `docker compose`: the verbs that may be given them, their spellings, and the advice.
+const SPECIAL: &[(&[&str], &[&str], &str)] = &[
+    (&["update"], &["--name"], "`rconctl rename CONTAINER NAME` renames a container"),
+    (&["update"], &["--network", "--net"], "`rconctl network connect NETWORK CONTAINER` adds a network"),
+    (&["service update"], &["--name"], "give the service's name as the last argument; it cannot be changed"),
+    (&["service scale"], &["--replicas"], "write `rconctl service scale SERVICE=REPLICAS`"),
     (READS_FILES, &["-f", "--file"], "name the Compose file with -c, as in `rconctl stack deploy -c FILE STACK`"),
     (READS_FILES, &["-p", "--project-name"], "the name is an argument, as in `rconctl stack deploy -c FILE STACK`"),
     (&["stack deploy"], &["--remove-orphans"], "use `--prune`"),
@@ -48,7 +55,7 @@ const COMPOSE: &[(&[&str], &[&str], &str)] = &[
 /// What to do in place of giving `flag`, such as `-v` or `--volume`, to the typed verb.
 pub fn advice(root: &Command, typed: &Typed<'_>, flag: &str) -> Option<String> {
     let path = typed.path.as_str();
-    if let Some((.., advice)) = COMPOSE.iter().find(|(verbs, flags, _)| verbs.contains(&path) && flags.contains(&flag)) {
+    if let Some((.., advice)) = SPECIAL.iter().find(|(verbs, flags, _)| verbs.contains(&path) && flags.contains(&flag)) {
         return Some((*advice).to_owned());
     }
     let owner = neighbours(path).into_iter().find_map(|(verb, remedy)| {
@@ -64,6 +71,7 @@ pub fn advice(root: &Command, typed: &Typed<'_>, flag: &str) -> Option<String> {
 
 /// What to do in place of giving the typed verb one argument too many.
 pub fn for_extra_argument(path: &str, word: &str) -> Option<String> {
+    let word = shell_word(word);
     match path {
         "service update" => Some(format!("it updates one service; give a new image as `--image {word}`, and a new command with --args")),
         "service logs" => Some("it reads one service; `rconctl stack logs STACK` reads all of a stack".to_owned()),

@@ -27,6 +27,12 @@ fn a_habit_from_a_neighbouring_command_is_answered_with_the_right_form() {
         ("service update --add-host a:10.0.0.1 web", "`--host-add "),
         ("service update --mode global web", "create it again"),
         ("service update web box:2", "`--image box:2`"),
+        ("service update web a;b", "`--image 'a;b'`"),
+        ("service update --name web --image box", "as the last argument"),
+        ("service create --volume-driver nfs box", "volume-driver=DRIVER`"),
+        ("service start web", "SERVICE=REPLICAS`"),
+        ("update --name new old", "`rconctl rename "),
+        ("update --network back web", "`rconctl network connect "),
         ("node update --label a=b h1", "`--label-add "),
         ("container run --limit-cpu 1 box", "`--cpus "),
         ("run --host-add a:10.0.0.1 box", "`--add-host "),
@@ -38,6 +44,8 @@ fn a_habit_from_a_neighbouring_command_is_answered_with_the_right_form() {
         ("service restart web", "`rconctl service update --force web`"),
         ("stack exec web sh", "`rconctl service exec STACK_SERVICE COMMAND`"),
         ("scale web=2", "`rconctl service scale`"),
+        ("service scale web --replicas 2", "SERVICE=REPLICAS`"),
+        ("node drain h1", "--availability drain "),
         ("node join", "`rconctl swarm join`"),
     ] {
         let error = grammar::parse(words(line)).unwrap_err();

@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-use super::Typed;
+use super::{Typed, shell_word};
 
 /// The most commands that a hint names. A verb that more groups have, such as `ls`, says nothing about what was meant.
 const HINTED_COMMANDS: usize = 3;
@@ -11,7 +11,12 @@ const HINTED_COMMANDS: usize = 3;
 pub fn advice(root: &Command, typed: &Typed<'_>, word: &str) -> Option<String> {
     let service = typed.rest.get(1).and_then(|name| name.to_str()).filter(|name| !name.starts_with('-')).unwrap_or("SERVICE");
     let known = match (typed.path.as_str(), word) {
+        ("node", "drain" | "pause") => Some(format!("use `rconctl node update --availability {word} NODE`")),
         ("service", "run") => Some("use `rconctl service create IMAGE`".to_owned()),
+        // It may run already, and a fixed number would scale it down.
+        ("service", "start" | "unpause") | ("stack", "unpause") => {
+            Some("`rconctl service scale SERVICE=REPLICAS` sets how many tasks run".to_owned())
+        }
         ("service", _) => for_service(word, service),
         ("stack", "create" | "update" | "start" | "pull") => Some("use `rconctl stack deploy -c FILE STACK`".to_owned()),
         ("stack", "build") => Some("use `rconctl stack deploy --build -c FILE STACK`".to_owned()),
@@ -24,6 +29,7 @@ pub fn advice(root: &Command, typed: &Typed<'_>, word: &str) -> Option<String> {
 
 /// How to do to a service what a verb does to a container.
 pub fn for_service(verb: &str, service: &str) -> Option<String> {
+    let service = shell_word(service);
     Some(match verb {
         "logs" | "attach" => format!("`rconctl service logs {service}` prints its output"),
         "exec" => format!("`rconctl service exec {service} COMMAND` runs a command in one of its tasks"),
