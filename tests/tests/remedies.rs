@@ -48,6 +48,8 @@ fn the_remedies_for_mistakes_with_services_work() {
     let exec = remedy(h1, "exec web sh", "rconctl service");
     assert_eq!(follow(h1, &exec.replace("COMMAND", "sh -c 'echo $A'")), "1");
     follow(h1, &remedy(h1, "logs web", "rconctl service logs"));
+    follow(h1, &remedy(h1, "logs web.1", "rconctl service logs"));
+    follow(h1, &remedy(h1, "stop web.1", "rconctl service ps"));
 
     let before = h1.wait_for_tasks("web", 1);
     follow(h1, &remedy(h1, "service restart web", "rconctl service"));
@@ -78,6 +80,22 @@ fn the_remedies_for_mistakes_with_services_work() {
     h1.wait_for_tasks("bound", 1);
 
     assert!(stderr(h1, &format!("service create -d {QUICK} --replicas 0 {IMAGE} --replicas 2")).contains("`--replicas` follows the image"));
+}
+
+#[test]
+fn the_short_name_of_a_stacks_service_is_not_taken_for_the_start_of_an_id() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(1)) else { return };
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    h1.line(&format!("service create {QUICK} --name other {IMAGE} sleep 1000")).unwrap();
+    for (list, verb) in [("service ls -q", "rm"), ("service ps -q other", "logs")] {
+        let id = h1.line(list).unwrap();
+        let short = &id[..8];
+        h1.line(&format!("service logs {short}")).unwrap();
+        h1.line(&format!("service create {QUICK} --name shop_{short} --replicas 0 {IMAGE} true")).unwrap();
+        assert_eq!(remedy(h1, &format!("service {verb} {short}"), "shop_"), format!("shop_{short}"));
+        h1.wait_for_tasks("other", 1);
+    }
 }
 
 #[test]

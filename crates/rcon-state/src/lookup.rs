@@ -52,17 +52,27 @@ impl State {
         match reference.parse().ok().and_then(found).or_else(|| self.service_by_name(reference).and_then(found)) {
             Some(service) => Ok(service),
             None => {
-                let id = one_by_prefix("service", reference, self.services().map(|(id, _)| id));
+                let id = self.by_prefix_unless_in_stack("service", reference, self.services().map(|(id, _)| id));
                 found(id.map_err(|failure| self.with_stack_services(failure, reference))?).ok_or_else(|| unknown("service", reference))
             }
         }
     }
 
-    /// Names the services `STACK_SERVICE` of which a reference that was not found is one half.
-    fn with_stack_services(&self, failure: Failure, reference: &str) -> Failure {
+    /// As [`one_by_prefix`]. But `db`, typed for `shop_db`, must not select something else whose id happens to begin with it.
+    fn by_prefix_unless_in_stack<T: Copy + ToString>(&self, what: &str, prefix: &str, ids: impl Iterator<Item = T>) -> Result<T, Failure> {
+        if self.stack_services(prefix).is_empty() { one_by_prefix(what, prefix, ids) } else { Err(unknown(what, prefix)) }
+    }
+
+    /// The names `STACK_SERVICE` of which a reference is one half.
+    fn stack_services(&self, reference: &str) -> Vec<&String> {
         let (as_stack, as_service) = (format!("{reference}_"), format!("_{reference}"));
         let names = self.services().filter_map(|(_, service)| Some(&service.spec.as_ref()?.name));
-        let mut meant: Vec<&String> = names.filter(|name| name.starts_with(&as_stack) || name.ends_with(&as_service)).collect();
+        names.filter(|name| name.starts_with(&as_stack) || name.ends_with(&as_service)).collect()
+    }
+
+    /// Names the services of stacks that a reference which was not found may mean.
+    fn with_stack_services(&self, failure: Failure, reference: &str) -> Failure {
+        let mut meant = self.stack_services(reference);
         if failure.kind != FailureKind::NotFound || meant.is_empty() {
             return failure;
         }
@@ -91,7 +101,7 @@ impl State {
     /// # Errors
     /// When there is none, or more than one.
     pub fn task_by_reference(&self, reference: &str) -> Result<(TaskId, &v1::Task), Failure> {
-        let id = reference.parse().or_else(|_| one_by_prefix("task", reference, self.tasks().map(|(id, _)| id)));
+        let id = reference.parse().or_else(|_| self.by_prefix_unless_in_stack("task", reference, self.tasks().map(|(id, _)| id)));
         let found = id.and_then(|id| self.task(id).map(|task| (id, task)).ok_or_else(|| unknown("task", reference)));
         found.map_err(|failure| failure.hint("`rconctl service ps SERVICE` lists the tasks of a service"))
     }
