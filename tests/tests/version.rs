@@ -19,6 +19,8 @@ fn programs_nodes_and_metrics_show_the_version_with_its_commit() {
     assert_eq!(base, env!("CARGO_PKG_VERSION"));
     if std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.git")).exists() {
         assert!(regex::Regex::new(r"^\d+\.g[0-9a-f]{7}$").unwrap().is_match(commit), "{version}");
+    } else {
+        eprintln!("SKIPPED: the commit in the version: this is not a Git checkout");
     }
     assert_eq!(output("rconctl --version"), format!("rconctl {version}"));
     // Without the commit, so that a commit does not cause its slow, optimised build.

@@ -465,7 +465,8 @@ proptest! {
 
     #[test]
     fn no_archive_of_hostile_entries_escapes_or_panics(entries in prop::collection::vec(hostile_entry(), 1..12), flip in any::<Option<(u16, u8)>>()) {
-        if nix::unistd::geteuid().is_root() {
+        static IS_ROOT: std::sync::LazyLock<bool> = std::sync::LazyLock::new(is_root);
+        if *IS_ROOT {
             let mut archive = entries.iter().fold(Archive::new(), |archive, (kind, path, link, data)| {
                 archive.entry(EntryType::new(*kind), path, link, data)
             }).bytes();

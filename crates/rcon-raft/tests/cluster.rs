@@ -229,7 +229,7 @@ async fn a_change_of_voters_that_broke_off_half_way_is_finished_by_asking_again(
     }
     change.abort();
     if change.await.is_ok() {
-        eprintln!("the change was quicker than this test: nothing is left to finish");
+        eprintln!("SKIPPED: the change was quicker than this test: nothing is left to finish");
     } else {
         assert_eq!(first.membership().voters().len(), 3);
     }
@@ -333,6 +333,8 @@ async fn a_manager_that_is_far_behind_gets_a_snapshot_and_the_log_stays_short() 
     assert!(cluster.hosts[behind].directory.join("snapshot").exists());
     if let Some(changes) = mailbox.take() {
         assert!(changes.everything, "a snapshot changes everything");
+    } else {
+        eprintln!("SKIPPED: the notice of a snapshot: it was installed before the test subscribed");
     }
     for host in &cluster.hosts {
         host.consensus().propose(cluster.network(&format!("h{}", host.node_id))).await.unwrap();

@@ -47,7 +47,7 @@ fn round(cluster: &Cluster, workload: &mut Workload<'_>, random: &mut StdRng) {
     match fault {
         Fault::Partition => lab.partition(&[host], Direction::Both).unwrap(),
         Fault::Freeze => lab.freeze(host).unwrap(),
-        Fault::KillTunnel if has_kernel_wireguard(cluster, host) => {}
+        Fault::KillTunnel if has_kernel_wireguard(cluster, host) => eprintln!("SKIPPED: killing the tunnel: {host} uses the kernel's"),
         Fault::KillTunnel => drop(lab.kill(host, Some("rcond tunnel")).unwrap()),
         Fault::KillDaemon => drop(lab.kill(host, None).unwrap()),
         Fault::PowerOff => lab.off(host).unwrap(),

@@ -105,7 +105,8 @@ mod tests {
    0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 4711 1 0000000000000000 100 0 0 10 0
    1: 0B00630A:1F90 0C00630A:9C40 01 00000000:00000000 00:00000000 00000000     0        0 4712 1 0000000000000000 20 4 30 10 -1
 ";
-        let table = if cfg!(target_endian = "little") { table.to_owned() } else { return };
+        let table =
+            if cfg!(target_endian = "little") { table.to_owned() } else { return eprintln!("SKIPPED: the table is little-endian") };
         assert_eq!(sockets(&table, &held(Protocol::Tcp, Some("127.0.0.1"), 8080)), [Socket { inode: 4711, listens: true }]);
         assert_eq!(sockets(&table, &held(Protocol::Tcp, None, 8080)).len(), 2);
         assert_eq!(sockets(&table, &held(Protocol::Tcp, None, 8081)), []);
