@@ -55,7 +55,8 @@ impl Hardware {
         let mut arguments: Vec<String> = [
             ["-name", name],
             ["-M", "q35,accel=tcg,memory-backend=memory"],
-            ["-cpu", "max"],
+            // The emulator copies one byte at a time for `rep movsb`, which guests prefer with ERMS; and a fifth level slows each page walk.
+            ["-cpu", "max,erms=off,fsrm=off,la57=off"],
             ["-smp", "1"],
             ["-m", &format!("{memory_mebibytes}M")],
             // Shared, since the server of the files reads requests there.
@@ -63,8 +64,8 @@ impl Hardware {
             ["-kernel", &text(&self.kernel)],
             ["-initrd", &text(&self.initramfs)],
             // A panic ends the emulator (`-no-reboot`). Mitigations only slow down what is emulated. The rest is for systemd, where that is init: nobody logs
-            // in, and the console has the journal.
-            ["-append", "console=ttyS0 quiet panic=-1 mitigations=off systemd.getty_auto=no systemd.journald.forward_to_console=1"],
+            // in, and the console has the journal. Without random addresses, a program is translated once and not at each start.
+            ["-append", "console=ttyS0 quiet panic=-1 mitigations=off norandmaps init_on_alloc=0 systemd.getty_auto=no systemd.journald.forward_to_console=1"],
             ["-chardev", &format!("socket,id=files,path={}", value(&self.files))],
             ["-device", "vhost-user-fs-pci,chardev=files,tag=machine"],
             // What the guest syncs is in the machine's page cache, which outlives the emulator.
