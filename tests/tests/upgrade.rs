@@ -109,7 +109,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_one_node_at_a_time_and_loses_noth
             assert!(refusal.contains("feature level") && refusal.contains("upgrade rcond"), "{refusal}");
         }
     }
-    rises(&cluster, 2);
+    rises(&cluster, rcon_proto::levels::feature_level());
     cluster.rconctl("h2").run(&["swarm", "update", "--autolock"]).unwrap();
 }
 

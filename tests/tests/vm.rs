@@ -235,9 +235,9 @@ fn the_kernel_fails_closed(cluster: &Cluster) {
 }
 
 fn a_port_that_is_taken_is_named(cluster: &Cluster) {
-    let hold = "socket(S, PF_INET, SOCK_DGRAM, 0) && bind(S, sockaddr_in(51821, INADDR_ANY)) or die $!; fork and exit; close STDOUT; close STDERR; sleep";
+    let hold = "socket(S, PF_INET, SOCK_DGRAM, 0) && bind(S, sockaddr_in(51900, INADDR_ANY)) or die $!; fork and exit; close STDOUT; close STDERR; sleep";
     cluster.lab.run("h2", &["perl", "-MSocket", "-e", hold]).unwrap().success().unwrap();
-    cluster.rconctl("h1").run(&["swarm", "update", "--encrypted-port", "51821"]).unwrap();
+    cluster.rconctl("h1").run(&["swarm", "update", "--encrypted-port", "51900"]).unwrap();
     eventually_within(PATIENCE, "h2 says what is in its way", || {
         let problems = cluster.rconctl("h2").object(&["network", "inspect", "sealed"])?["Host"]["Problems"].to_string();
         ensure!(problems.contains("another program is using"), "{problems}");
