@@ -3,8 +3,8 @@
 use std::{fs, time::SystemTime};
 
 use anyhow::ensure;
-use rcon_proto::v1::{PutSecretRequest, SecretKind};
-use rcon_rpc::v1::secrets_client::SecretsClient;
+use rcon_proto::v1::UpdateNodeRequest;
+use rcon_rpc::v1::control_client::ControlClient;
 use rcon_tests::{Cluster, eventually_within};
 use tokio::task::JoinSet;
 
@@ -13,9 +13,7 @@ use super::{HOSTS, RECOVERY, usage::data_dir};
 /// The entries between two snapshots (`rcon_raft::Timing`).
 const ENTRIES: u32 = 20_000;
 /// The writes of one writer between two checks of the progress.
-const BURST: u32 = 10;
-/// Concurrent writes share their messages and their fsync.
-const WRITERS: u32 = 32;
+const BURST: u32 = 100;
 
 pub struct Compaction<'a> {
     cluster: &'a Cluster,
@@ -53,20 +51,15 @@ impl<'a> Compaction<'a> {
         self.attempted = values.end;
         let written = self.cluster.with_channel(HOSTS[0], async |channel| {
             let mut writers = JoinSet::new();
-            // Each has a config of its own, which no node is told of.
-            for writer in 0..WRITERS {
-                let (mut configs, values) = (SecretsClient::new(channel.clone()), values.clone());
+            // One writer for each node: concurrent changes of the same node conflict.
+            for host in HOSTS {
+                let (mut control, values) = (ControlClient::new(channel.clone()), values.clone());
                 writers.spawn(async move {
                     let mut written = 0_u32;
                     for value in values {
-                        let request = PutSecretRequest {
-                            kind: SecretKind::Config.into(),
-                            name: format!("filler-{writer}"),
-                            data: Some("filler".into()),
-                            labels: [("soak".to_owned(), value.to_string())].into(),
-                            ..Default::default()
-                        };
-                        written += u32::from(configs.put(request).await.is_ok());
+                        let labels_add = [("soak".to_owned(), value.to_string())].into();
+                        let request = UpdateNodeRequest { node: host.to_owned(), labels_add, ..Default::default() };
+                        written += u32::from(control.update_node(request).await.is_ok());
                     }
                     written
                 });
