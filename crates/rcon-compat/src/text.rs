@@ -18,6 +18,16 @@ pub fn shorten(id: String, no_trunc: bool) -> String {
     if no_trunc { id } else { bare.chars().take(12).collect() }
 }
 
+/// A user's text as one word of a suggested command.
+pub fn shell_word(text: &str) -> String {
+    // shlex would also quote the commas of a plain list.
+    if !text.is_empty() && text.chars().all(|character| character.is_ascii_alphanumeric() || "_-.,:/".contains(character)) {
+        return text.to_owned();
+    }
+    // Only a NUL cannot be quoted, and it is not printable.
+    shlex::try_quote(&printable(text)).unwrap_or_default().into_owned()
+}
+
 /// An address of either family; empty where there is none.
 pub fn ip_text(bytes: &[u8]) -> String {
     convert::ip("address", bytes).ok().flatten().map(|ip| ip.to_string()).unwrap_or_default()

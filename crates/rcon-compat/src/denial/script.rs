@@ -8,7 +8,7 @@ use super::{
     Flow, List, Party, list_name,
     suggest::{Entry, SEPARATE_ADDRESSES, SEPARATE_PORTS, Widening, entries},
 };
-use crate::text::{printable, quoted};
+use crate::text::{printable, quoted, shell_word};
 
 /// The most entries that one run suggests for a list.
 pub const SUGGESTED_MAX: usize = 64;
@@ -154,11 +154,4 @@ fn in_compose(entry: &str, stack: &str, services: &Services) -> String {
 /// Names come from other nodes, so a line break in one must not end the comment.
 fn comment(text: &str) -> String {
     format!("# {}\n", printable(text))
-}
-
-fn shell_word(text: &str) -> String {
-    if text.chars().all(|character| character.is_ascii_alphanumeric() || "_-.,:/".contains(character)) {
-        return text.to_owned();
-    }
-    format!("'{}'", printable(text).replace('\'', r"'\''"))
 }

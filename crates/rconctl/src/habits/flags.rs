@@ -1,8 +1,9 @@
 //! Flags of a neighbouring command. Which verb has which flag is read from the grammar; the tables hold only what differs in name.
 
 use clap::{Arg, Command};
+use rcon_compat::text::shell_word;
 
-use super::{Typed, shell_word};
+use super::Typed;
 
 /// A flag of `run`, the flag of `service create` that does its work, and that flag's value where it has another form.
 pub const COUNTERPARTS: &[(&str, &str, &str)] = &[

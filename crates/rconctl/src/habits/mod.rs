@@ -7,7 +7,7 @@ mod flags;
 mod tests;
 mod verbs;
 
-use std::{borrow::Cow, ffi::OsString};
+use std::ffi::OsString;
 
 use clap::{
     Command, Error,
@@ -64,10 +64,4 @@ pub fn explain(error: Error, words: &[OsString]) -> Error {
 pub fn typed_verb() -> String {
     let (root, words) = (grammar::whole(), std::env::args_os().collect::<Vec<_>>());
     Typed::find(&root, &words).path
-}
-
-/// A user's text as one word of a suggested command.
-pub fn shell_word(text: &str) -> Cow<'_, str> {
-    // Only a NUL cannot be quoted, and no argument has one.
-    shlex::try_quote(text).unwrap_or_default()
 }

@@ -1,8 +1,9 @@
 //! Verbs of a neighbouring command.
 
 use clap::Command;
+use rcon_compat::text::shell_word;
 
-use super::{Typed, shell_word};
+use super::Typed;
 
 /// The most commands that a hint names. A verb that more groups have, such as `ls`, says nothing about what was meant.
 const HINTED_COMMANDS: usize = 3;

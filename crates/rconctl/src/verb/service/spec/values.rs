@@ -135,7 +135,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, String> {
         let kind = if source.starts_with(['/', '.']) { "bind" } else { "volume" };
         let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
         let read_only = if options.split(',').any(|option| option == "ro") { ",readonly" } else { "" };
-        let [source, target] = [source, target].map(crate::habits::shell_word);
+        let [source, target] = [source, target].map(rcon_compat::text::shell_word);
         return Err(format!("that is the form of `run -v`; write `type={kind},src={source},dst={target}{read_only}`"));
     }
     let mut mount = mounts::parse(text).map_err(|failure| failure.message)?;
