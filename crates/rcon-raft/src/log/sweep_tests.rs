@@ -196,3 +196,19 @@ async fn a_log_without_its_mark_or_its_key_is_refused() {
     fs::write(written.directory.path().join("synced"), &written.mark).unwrap();
     assert!(matches!(LogStore::open(written.directory.path(), other, false), Err(RaftError::Damaged { .. })));
 }
+
+#[tokio::test]
+async fn purged_entries_take_no_memory_also_after_a_restart() {
+    let written = Written::new().await;
+    for restarted in [false, true] {
+        let mut store = LogStore::open(written.directory.path(), written.sealer.clone(), false).unwrap();
+        if !restarted {
+            store.purge(log_id(6)).await.unwrap();
+            // Waits for the disk.
+            store.save_vote(&Vote { leader_id: LeaderId { term: 2, node_id: 1 }, committed: true }).await.unwrap();
+        }
+        assert_eq!(store.write(|open, _| Ok(open.log.stat().payload_cache_item_count)).unwrap(), 3);
+        let left = store.get_log_reader().await.try_get_log_entries(..).await.unwrap();
+        assert_eq!(left.iter().map(|entry| entry.log_id.index).collect::<Vec<_>>(), [7, 8, 9]);
+    }
+}
