@@ -99,6 +99,20 @@ fn the_short_name_of_a_stacks_service_is_not_taken_for_the_start_of_an_id() {
 }
 
 #[test]
+fn the_short_name_of_a_stacks_network_is_not_taken_for_the_start_of_an_id() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(1)) else { return };
+    let h1 = cluster.rconctl("h1");
+    let id = h1.line("network create -d overlay other").unwrap();
+    let short = &id[..8];
+    h1.line(&format!("network inspect {short}")).unwrap();
+    h1.line(&format!("network create -d overlay shop_{short}")).unwrap();
+    let meant = remedy(h1, &format!("network rm {short}"), "shop_");
+    assert_eq!(remedy(h1, &format!("service create {QUICK} --network {short} {IMAGE} true"), "shop_"), meant);
+    h1.line(&format!("network rm {meant}")).unwrap();
+    h1.line("network inspect other").unwrap();
+}
+
+#[test]
 fn the_remedies_for_mistakes_with_stacks_and_nodes_work() {
     let Some(cluster) = machine_can().then(|| Cluster::one_manager(3)) else { return };
     let [h1, h2, h3] = ["h1", "h2", "h3"].map(|host| cluster.rconctl(host));

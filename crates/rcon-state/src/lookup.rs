@@ -7,8 +7,8 @@ use crate::State;
 
 /// The shortest start of an id that names a secret or config.
 const SHORTEST_SECRET_PREFIX: usize = 6;
-/// The most services that a hint names.
-const HINTED_SERVICES: usize = 3;
+/// The most names that a hint lists.
+const HINTED_NAMES: usize = 3;
 
 impl State {
     /// The node of an id, a hostname or an unambiguous start of an id, in this order.
@@ -39,7 +39,11 @@ impl State {
         let exact = reference.parse().ok().and_then(found).or_else(|| self.network_by_name(reference).and_then(found));
         match exact {
             Some(network) => Ok(network),
-            None => found(one_by_prefix("network", reference, self.networks.keys().copied())?).ok_or_else(|| unknown("network", reference)),
+            None => {
+                let names = self.networks.values().filter_map(|network| Some(&network.spec.as_ref()?.name));
+                let id = one_by_prefix_unless_in_stack("network", reference, self.networks.keys().copied(), names)?;
+                found(id).ok_or_else(|| unknown("network", reference))
+            }
         }
     }
 
@@ -52,34 +56,14 @@ impl State {
         match reference.parse().ok().and_then(found).or_else(|| self.service_by_name(reference).and_then(found)) {
             Some(service) => Ok(service),
             None => {
-                let id = self.by_prefix_unless_in_stack("service", reference, self.services().map(|(id, _)| id));
-                found(id.map_err(|failure| self.with_stack_services(failure, reference))?).ok_or_else(|| unknown("service", reference))
+                let id = one_by_prefix_unless_in_stack("service", reference, self.services().map(|(id, _)| id), self.names_of_services())?;
+                found(id).ok_or_else(|| unknown("service", reference))
             }
         }
     }
 
-    /// As [`one_by_prefix`]. But `db`, typed for `shop_db`, must not select something else whose id happens to begin with it.
-    fn by_prefix_unless_in_stack<T: Copy + ToString>(&self, what: &str, prefix: &str, ids: impl Iterator<Item = T>) -> Result<T, Failure> {
-        if self.stack_services(prefix).is_empty() { one_by_prefix(what, prefix, ids) } else { Err(unknown(what, prefix)) }
-    }
-
-    /// The names `STACK_SERVICE` of which a reference is one half.
-    fn stack_services(&self, reference: &str) -> Vec<&String> {
-        let (as_stack, as_service) = (format!("{reference}_"), format!("_{reference}"));
-        let names = self.services().filter_map(|(_, service)| Some(&service.spec.as_ref()?.name));
-        names.filter(|name| name.starts_with(&as_stack) || name.ends_with(&as_service)).collect()
-    }
-
-    /// Names the services of stacks that a reference which was not found may mean.
-    fn with_stack_services(&self, failure: Failure, reference: &str) -> Failure {
-        let mut meant = self.stack_services(reference);
-        if failure.kind != FailureKind::NotFound || meant.is_empty() {
-            return failure;
-        }
-        meant.sort();
-        let shown: Vec<String> = meant.iter().take(HINTED_SERVICES).map(|name| format!("`{name}`")).collect();
-        let more = if meant.len() > shown.len() { ", or another that `rconctl service ls` lists" } else { "" };
-        failure.hint(format!("the services of a stack are named STACK_SERVICE: use {}{more}", shown.join(" or ")))
+    fn names_of_services(&self) -> impl Iterator<Item = &String> {
+        self.services().filter_map(|(_, service)| Some(&service.spec.as_ref()?.name))
     }
 
     /// The secret or config of an id, a name or an unambiguous start of an id, in this order.
@@ -101,10 +85,31 @@ impl State {
     /// # Errors
     /// When there is none, or more than one.
     pub fn task_by_reference(&self, reference: &str) -> Result<(TaskId, &v1::Task), Failure> {
-        let id = reference.parse().or_else(|_| self.by_prefix_unless_in_stack("task", reference, self.tasks().map(|(id, _)| id)));
+        let ids = self.tasks().map(|(id, _)| id);
+        let id = reference.parse().or_else(|_| one_by_prefix_unless_in_stack("task", reference, ids, self.names_of_services()));
         let found = id.and_then(|id| self.task(id).map(|task| (id, task)).ok_or_else(|| unknown("task", reference)));
         found.map_err(|failure| failure.hint("`rconctl service ps SERVICE` lists the tasks of a service"))
     }
+}
+
+/// As [`one_by_prefix`], unless the prefix is one half of one of `names`: `db`, typed for `shop_db`, must not select something else whose id
+/// happens to begin with it.
+fn one_by_prefix_unless_in_stack<'a, T: Copy + ToString>(
+    what: &str,
+    prefix: &str,
+    ids: impl Iterator<Item = T>,
+    names: impl Iterator<Item = &'a String>,
+) -> Result<T, Failure> {
+    let (as_stack, as_member) = (format!("{prefix}_"), format!("_{prefix}"));
+    let mut meant: Vec<&String> = names.filter(|name| name.starts_with(&as_stack) || name.ends_with(&as_member)).collect();
+    if meant.is_empty() {
+        return one_by_prefix(what, prefix, ids);
+    }
+    meant.sort();
+    let shown: Vec<String> = meant.iter().take(HINTED_NAMES).map(|name| format!("`{name}`")).collect();
+    let more = if meant.len() > shown.len() { format!(", or another that `rconctl {what} ls` lists") } else { String::new() };
+    let hint = format!("the {what}s of a stack are named STACK_{}: use {}{more}", what.to_uppercase(), shown.join(" or "));
+    Err(unknown(what, prefix).hint(hint))
 }
 
 /// The only id whose text starts with `prefix`.

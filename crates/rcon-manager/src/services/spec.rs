@@ -192,7 +192,7 @@ fn networks(state: &State, networks: &mut Vec<v1::NetworkAttachment>) -> Result<
         }
         let (id, _) = state.network_by_reference(&attachment.network).map_err(|failure| match failure.kind {
             FailureKind::NotFound => Failure::new(FailureKind::NotFound, format!("{FLAG}: the cluster has no overlay network `{name}`"))
-                .hint(format!("`rconctl network create --driver overlay {name}` creates it")),
+                .hint(format!("`rconctl network create --driver overlay {name}` creates it; {}", failure.hint.unwrap_or_default())),
             _ => failure,
         })?;
         check(id != INGRESS_NETWORK, FLAG, format!("`{name}` belongs to the routing mesh; --publish attaches tasks where needed"))?;
