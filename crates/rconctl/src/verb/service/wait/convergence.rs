@@ -102,14 +102,17 @@ impl Convergence {
         let config = if service.change() == ServiceChange::Rollback { spec.rollback } else { spec.update };
         let monitor_ms = config.and_then(|config| config.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS);
         let serving = || tasks.iter().flat_map(|view| &view.task).filter(|task| task.is_serving());
-        // The tasks are read after the view, and one may have crashed in between.
-        let is_replacing = |task: &v1::Task| task.state() < v1::TaskState::Running && !task.is_meant_to_stop();
-        if (serving().next().is_none() && !tasks.is_empty()) || tasks.iter().flat_map(|view| &view.task).any(is_replacing) {
+        // The tasks are read after the view, and one may have crashed in between. An unhealthy one counts in the view until it has stopped.
+        let is_unready = |task: &v1::Task| task.state() <= v1::TaskState::Running && !task.is_meant_to_stop() && !task.is_serving();
+        if tasks.iter().flat_map(|view| &view.task).any(is_unready) {
             self.stable = None;
             return Verdict::Converging;
         }
+        // A crashed task may have no successor yet. The views during the monitor time then show it.
+        let all_serve = serving().count() as u64 >= view.desired_tasks.min(tasks.len() as u64);
         // The leader does not wait for added replicas, for restarts, or for slots that had no node.
-        if update.is_some_and(|update| serving().all(|task| task.running_ms.saturating_add(monitor_ms) <= update.completed_ms)) {
+        if all_serve && update.is_some_and(|update| serving().all(|task| task.running_ms.saturating_add(monitor_ms) <= update.completed_ms))
+        {
             return Verdict::Converged;
         }
         // A task may have been replaced between two views.
@@ -117,7 +120,7 @@ impl Convergence {
         self.stable.take_if(|(_, known)| *known != ids);
         let (since, _) = self.stable.get_or_insert((now, ids));
         match Duration::from_millis(monitor_ms).saturating_sub(now.saturating_sub(*since)) {
-            Duration::ZERO => Verdict::Converged,
+            Duration::ZERO if all_serve || now > *since => Verdict::Converged,
             left => Verdict::Verifying(Some(left)),
         }
     }
@@ -340,9 +343,42 @@ mod tests {
     #[test]
     fn a_task_that_has_crashed_since_the_view_was_read_is_no_success() {
         let seen = view(true, Some(UpdateState::Completed), |_| {});
-        for state in [v1::TaskState::Failed, v1::TaskState::Preparing] {
-            assert_eq!(verdicts(&seen, &task(state, TaskCause::Restart, ""), [0]), [Verdict::Converging], "{state:?}");
+        for (state, expected) in [(v1::TaskState::Failed, verifying(5)), (v1::TaskState::Preparing, Verdict::Converging)] {
+            assert_eq!(verdicts(&seen, &task(state, TaskCause::Restart, ""), [0]), [expected], "{state:?}");
         }
+    }
+
+    #[test]
+    fn without_a_monitor_time_a_crashed_task_still_needs_another_view() {
+        let update = Some(v1::UpdateConfig { monitor_ms: Some(0), ..Default::default() });
+        let seen = view(true, None, |service| service.spec.as_mut().unwrap().update = update);
+        assert_eq!(verdicts(&seen, &task(v1::TaskState::Failed, TaskCause::New, ""), [0]), [verifying(0)]);
+        assert_eq!(verdicts(&seen, &task(v1::TaskState::Running, TaskCause::New, ""), [0]), [Verdict::Converged]);
+    }
+
+    #[test]
+    fn an_unhealthy_task_that_is_slow_to_stop_is_no_success() {
+        let mut tasks = [v1::TaskState::Running; 2].map(|state| task(state, TaskCause::New, "")).concat();
+        tasks[1].task.as_mut().unwrap().status.as_mut().unwrap().withdrawn = true;
+        assert_eq!(verdicts(&view(true, None, |_| {}), &tasks, [0, 60]), [const { Verdict::Converging }; 2]);
+    }
+
+    #[test]
+    fn one_crashed_replica_is_not_hidden_by_others_that_the_leader_has_monitored() {
+        let completed = view(true, Some(UpdateState::Completed), |service| {
+            service.status.as_mut().unwrap().update.as_mut().unwrap().completed_ms = DEFAULT_MONITOR_MS;
+        });
+        let seen = v1::ServiceView { desired_tasks: 2, ..completed };
+        for (second, expected) in [(v1::TaskState::Running, Verdict::Converged), (v1::TaskState::Failed, verifying(5))] {
+            let tasks = [v1::TaskState::Running, second].map(|state| task(state, TaskCause::New, "")).concat();
+            assert_eq!(verdicts(&seen, &tasks, [0]), [expected], "{second:?}");
+        }
+    }
+
+    #[test]
+    fn the_views_decide_if_the_running_tasks_are_beyond_the_slots_examined() {
+        let ended = task(v1::TaskState::Shutdown, TaskCause::New, "");
+        assert_eq!(verdicts(&view(true, None, |_| {}), &ended, [0, 5]), [verifying(5), Verdict::Converged]);
     }
 
     #[test]
