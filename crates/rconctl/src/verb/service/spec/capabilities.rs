@@ -6,7 +6,7 @@ use rcon_proto::v1;
 use super::values;
 
 /// Changes to the capabilities of a service's containers.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct CapabilityFlags {
     /// Add a Linux capability, or ALL; RESET clears those added so far
     #[arg(long, value_name = "CAP", value_parser = values::capability)]

@@ -16,7 +16,7 @@ use super::{
 use crate::report::{Report, invalid};
 
 /// Changes to the lists of a specification.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Lists (repeatable)")]
 pub struct ListEdits {
     /// Add or update a service label

@@ -191,7 +191,7 @@ fn publish_rm_warns_if_it_removes_nothing_or_a_port_that_it_does_not_name() {
         ("--publish-rm 8081:80", Some("also removes 8080:80/")),
     ] {
         let Service::Update(args) = verb(&format!("update {flags} web")).unwrap() else { panic!("not update") };
-        let warnings = args.warnings(&spec);
+        let warnings = args.warnings(&spec, &spec);
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{flags}: {warnings:?}");
         assert!(expected.is_none_or(|text| warnings[0].contains(text)), "{flags}: {warnings:?}");
     }
@@ -266,7 +266,7 @@ fn routes_are_added_replaced_and_removed_by_host_and_path() {
     assert_eq!(after("--route-rm a.org"), "a.org/api:81");
     assert_eq!(after("--route-rm a.org/api:81 --route-add b.org:80"), "a.org:80 b.org:80");
     let Service::Update(args) = verb("update --route-rm a.org/ap web").unwrap() else { panic!("not update") };
-    assert!(args.warnings(&spec).concat().starts_with("--route-rm: the service has no route for a.org/ap;"));
+    assert!(args.warnings(&spec, &spec).concat().starts_with("--route-rm: the service has no route for a.org/ap;"));
     assert!(create("--route a.org:80 --route a.org/:81 img").unwrap_err().contains("a.org is given twice"));
     assert!(create("--route a.org img").unwrap_err().contains("write HOST[/PATH]:PORT"));
     let shown = json!({"Host": "a.org", "Path": "/api", "Port": 81, "Protocol": "http", "TLS": "auto"});
@@ -303,15 +303,20 @@ fn allow_lists_come_from_flags_or_labels_and_only_a_clear_opens_them() {
 #[test]
 fn a_flag_that_removes_or_starts_nothing_gets_a_warning() {
     let lists = "--label a=1 --container-label b=1 --env C=1 --mount type=tmpfs,dst=/d --secret e --config f --constraint node.id==g";
-    let spec = create(&format!("{lists} --mode replicated-job --schedule @daily img")).unwrap();
+    let more = "--host h:10.0.0.1 --dns 10.0.0.2 --group i --sysctl net.core.somaxconn=9 --device /dev/fuse --ulimit nofile=9";
+    let spec = create(&format!("{lists} {more} --mode replicated-job --schedule @daily img")).unwrap();
     let warnings = |flags: &str| {
         let Service::Update(args) = verb(&format!("update {flags} web")).unwrap() else { panic!("not update") };
-        args.warnings(&spec).len()
+        args.warnings(&spec, &update(spec.clone(), flags).unwrap()).len()
     };
     for removal in
         ["label-rm a", "container-label-rm b", "env-rm C", "mount-rm /d", "secret-rm e", "config-rm f", "constraint-rm node.id==g"]
     {
         assert_eq!([warnings(&format!("--{removal}")), warnings(&format!("--{removal}x"))], [0, 1], "{removal}");
     }
-    assert_eq!(warnings("--force"), 1);
+    for removal in ["host-rm h", "dns-rm 10.0.0.2", "group-rm i", "sysctl-rm net.core.somaxconn", "device-rm /dev/fuse", "ulimit-rm nofile"]
+    {
+        assert_eq!([warnings(&format!("--{removal}")), warnings(&format!("--{removal}0"))], [0, 1], "{removal}");
+    }
+    assert_eq!([warnings("--force"), warnings("--force --schedule ''")], [1, 0]);
 }

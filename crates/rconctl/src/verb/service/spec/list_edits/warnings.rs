@@ -1,11 +1,11 @@
 //! Warnings for `-rm` flags that do not do what they seem to.
 
-use std::path::Path;
+use std::collections::BTreeMap;
 
 use rcon_compat::text::printable;
-use rcon_proto::v1::{self, SecretKind};
+use rcon_proto::v1;
 
-use super::{ListEdits, key_of, removes_port, removes_route, removes_secret, without_spaces};
+use super::{ListEdits, key_of, removes_port, removes_route};
 
 impl ListEdits {
     /// Warnings for `-rm` flags that remove nothing from `spec`, or another published port than they name.
@@ -33,28 +33,44 @@ impl ListEdits {
 
     /// A typo in one of these leaves a variable, a secret or a mount with the tasks.
     fn unmatched_names(&self, spec: &v1::ServiceSpec) -> Vec<String> {
-        let task = spec.task.clone().unwrap_or_default();
-        let (container, constraints) = (task.container.unwrap_or_default(), task.placement.unwrap_or_default().constraints);
-        let has_file = |kind: SecretKind, name: &str| task.secrets.iter().any(|used| used.kind() == kind && removes_secret(name, used));
-        // Without their values, which may be passwords.
-        let keys = |flags: &[String]| flags.iter().map(|flag| key_of(flag).to_owned()).collect::<Vec<_>>();
-        let targets: Vec<String> = self.mount_rm.iter().map(|path| path.display().to_string()).collect();
+        // Without the value, which may be a password.
+        let key = |flag: &String| key_of(flag).to_owned();
         [
-            unmatched("label", &keys(&self.label_rm), |key| spec.labels.contains_key(key)),
-            unmatched("container-label", &keys(&self.container_label_rm), |key| container.labels.contains_key(key)),
-            unmatched("env", &keys(&self.env_rm), |key| container.env.iter().any(|variable| key_of(variable) == key)),
-            unmatched("mount", &targets, |target| container.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(target))),
-            unmatched("secret", &self.secret_rm, |name| has_file(SecretKind::Secret, name)),
-            unmatched("config", &self.config_rm, |name| has_file(SecretKind::Config, name)),
-            unmatched("constraint", &self.constraint_rm, |text| {
-                constraints.iter().any(|kept| without_spaces(kept) == without_spaces(text))
-            }),
+            unmatched(spec, "label", &self.label_rm, |edits| &mut edits.label_rm, key),
+            unmatched(spec, "container-label", &self.container_label_rm, |edits| &mut edits.container_label_rm, key),
+            unmatched(spec, "env", &self.env_rm, |edits| &mut edits.env_rm, key),
+            unmatched(spec, "mount", &self.mount_rm, |edits| &mut edits.mount_rm, |path| path.display().to_string()),
+            unmatched(spec, "secret", &self.secret_rm, |edits| &mut edits.secret_rm, ToString::to_string),
+            unmatched(spec, "config", &self.config_rm, |edits| &mut edits.config_rm, ToString::to_string),
+            unmatched(spec, "constraint", &self.constraint_rm, |edits| &mut edits.constraint_rm, ToString::to_string),
+            unmatched(spec, "placement-pref", &self.placement_pref_rm, |edits| &mut edits.placement_pref_rm, ToString::to_string),
+            unmatched(spec, "generic-resource", &self.generic_resource_rm, |edits| &mut edits.generic_resource_rm, key),
+            unmatched(spec, "host", &self.host_rm, |edits| &mut edits.host_rm, ToString::to_string),
+            unmatched(spec, "dns", &self.dns_rm, |edits| &mut edits.dns_rm, ToString::to_string),
+            unmatched(spec, "dns-search", &self.dns_search_rm, |edits| &mut edits.dns_search_rm, ToString::to_string),
+            unmatched(spec, "dns-option", &self.dns_option_rm, |edits| &mut edits.dns_option_rm, ToString::to_string),
+            unmatched(spec, "group", &self.group_rm, |edits| &mut edits.group_rm, ToString::to_string),
+            unmatched(spec, "sysctl", &self.sysctl_rm, |edits| &mut edits.sysctl_rm, key),
+            unmatched(spec, "ulimit", &self.ulimit_rm, |edits| &mut edits.ulimit_rm, key),
+            unmatched(spec, "device", &self.device_rm, |edits| &mut edits.device_rm, ToString::to_string),
         ]
         .concat()
     }
 }
 
-fn unmatched(list: &str, names: &[String], exists: impl Fn(&str) -> bool) -> Vec<String> {
-    let warning = |name: &String| format!("--{list}-rm: the service has no `{}`, so nothing is removed", printable(name));
-    names.iter().filter(|name| !exists(name)).map(warning).collect()
+/// A warning for each value of a flag that, applied alone, leaves `spec` as it is.
+fn unmatched<T: Clone>(
+    spec: &v1::ServiceSpec,
+    list: &str,
+    values: &[T],
+    flag: fn(&mut ListEdits) -> &mut Vec<T>,
+    shown: impl Fn(&T) -> String,
+) -> Vec<String> {
+    let without = |value: Option<&T>| {
+        let (mut edits, mut spec) = (ListEdits::default(), spec.clone());
+        flag(&mut edits).extend(value.cloned());
+        edits.remove(&mut spec, &BTreeMap::new()).ok().map(|()| spec)
+    };
+    let warning = |value: &T| format!("--{list}-rm: the service has no `{}`, so nothing is removed", printable(&shown(value)));
+    values.iter().filter(|value| without(Some(value)) == without(None)).map(warning).collect()
 }
