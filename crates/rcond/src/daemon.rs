@@ -39,7 +39,11 @@ pub fn run(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
     if rcon_identity::rustls::crypto::ring::default_provider().install_default().is_err() {
         bail!("another cryptographic provider is already installed");
     }
+    #[cfg(target_env = "gnu")]
+    crate::heap::set_thresholds();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("could not start the runtime")?;
+    #[cfg(target_env = "gnu")]
+    runtime.spawn(crate::heap::trim_periodically());
     runtime.block_on(serve(config, set_log_filter))
 }
 

@@ -19,6 +19,8 @@ mod control;
 mod daemon;
 mod docker_sockets;
 mod doctor;
+#[cfg(target_env = "gnu")]
+mod heap;
 mod host_details;
 mod local_services;
 mod locking;
