@@ -1,5 +1,7 @@
 //! The log on disk: raft-log's chunked files, whose records carry our sealed frames, and a mark beside them.
 
+#[cfg(test)]
+mod cache_tests;
 mod group;
 mod mark;
 mod newest;

@@ -168,12 +168,16 @@ impl raft_log::Callback for FlushDone {
     fn send(mut self, result: Result<(), io::Error>) {
         // The mark is first: nothing is acknowledged that it does not cover.
         let result = result.and_then(|()| self.mark.advance(self.synced));
+        let is_synced = result.is_ok();
         self.queue.finish(self.waiters.take().unwrap_or_default(), result);
         let Some(shared) = self.shared.upgrade() else { return };
         let mut guard = shared.write().unwrap_or_else(PoisonError::into_inner);
         let Some(open) = guard.as_mut() else { return };
         if let Err(error) = open.pump(&self.shared) {
             tracing::error!(%error, "the Raft log can no longer be synced");
+        }
+        if is_synced && let Err(error) = open.log.set_flushed_offset(self.synced.offset) {
+            tracing::warn!(%error, "could not open the Raft log for reading; its new entries stay in memory");
         }
     }
 }

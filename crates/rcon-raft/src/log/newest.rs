@@ -1,7 +1,5 @@
 //! The plaintext of the newest entries, which replication and the state machine are about to read.
-//!
-//! raft-log keeps the entries of its open file in memory until they are purged, so it gets only the ciphertext. Smaller files would bound that
-//! further, but each new file loses the space that was preallocated for a full disk.
+//! raft-log's own cache has only the ciphertext.
 
 use std::{
     collections::VecDeque,

@@ -32,12 +32,13 @@ use crate::{
     types::{Entry, LogId, Payload, TypeConfig, Vote},
 };
 
-/// The largest file of the log; one is removed when all its entries are in a snapshot.
+/// The largest file of the log; one is removed when all its entries are in a snapshot. It is large because each new file loses the
+/// space that was preallocated for a full disk.
 const CHUNK_BYTES: usize = 32 << 20;
 /// The most records in a file.
 const CHUNK_RECORDS: usize = 64 << 10;
-/// Memory for entries that followers still need.
-const CACHE_BYTES: usize = 32 << 20;
+/// Memory for entries that are on disk. A follower that is further behind is served from the files.
+const CACHE_BYTES: usize = 2 << 20;
 /// Buffer for reading a file when the log is opened.
 const READ_BUFFER: usize = 1 << 20;
 
@@ -78,6 +79,16 @@ impl LogStore {
 
     /// Opens the log of a Raft directory after every record was looked at.
     pub(crate) fn open(directory: &Path, sealer: Sealer, acknowledge_early: bool) -> Result<Self, RaftError> {
+        Self::open_with_sizes(directory, sealer, acknowledge_early, CHUNK_BYTES, CACHE_BYTES)
+    }
+
+    pub(super) fn open_with_sizes(
+        directory: &Path,
+        sealer: Sealer,
+        acknowledge_early: bool,
+        chunk_bytes: usize,
+        cache_bytes: usize,
+    ) -> Result<Self, RaftError> {
         let path = directory.join("log");
         let mark = Mark::open(&directory.join("synced"))?;
         let scanned = scan::scan(&path, &sealer, mark.synced())?;
@@ -85,13 +96,13 @@ impl LogStore {
             tracing::warn!(path = %path.display(), end = scanned.end, "the last record of the log is incomplete and was never acknowledged; truncating it");
         }
         let mut config = raft_log::Config::new(path.display());
-        config.wal.chunk_max_size = Some(CHUNK_BYTES);
+        config.wal.chunk_max_size = Some(chunk_bytes);
         config.wal.chunk_max_records = Some(CHUNK_RECORDS);
         config.wal.read_buffer_size = Some(READ_BUFFER);
         config.wal.flush_batch_wait = Some(Duration::ZERO);
         // The next flush begins on the thread that frees this memory, which must not wait for itself; openraft bounds what is under way.
         config.wal.flush_queue_max_bytes = Some(usize::MAX / 2);
-        config.log_cache_capacity = Some(CACHE_BYTES);
+        config.log_cache_capacity = Some(cache_bytes);
         let log = RaftLog::<LogTypes>::open(Arc::new(config)).map_err(|source| match source.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::Other => {
                 RaftError::Damaged { path: path.clone(), offset: 0, why: source.to_string() }
