@@ -40,7 +40,7 @@ pub fn run(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<()> {
         bail!("another cryptographic provider is already installed");
     }
     #[cfg(target_env = "gnu")]
-    crate::heap::set_thresholds();
+    crate::heap::configure();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("could not start the runtime")?;
     #[cfg(target_env = "gnu")]
     runtime.spawn(crate::heap::trim_periodically());

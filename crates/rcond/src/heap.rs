@@ -11,12 +11,18 @@ const THRESHOLD_BYTES: c_int = 2 << 20;
 /// How often the free pages between allocations are returned.
 const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Stops glibc from raising its thresholds to the largest buffer that was freed. Call it before the runtime starts.
+/// Stops glibc from raising its thresholds to the largest buffer that was freed, and from creating eight arenas for each core: a trim leaves
+/// the free end of every arena but the first. Call it before the runtime starts.
 #[allow(unsafe_code)]
-pub fn set_thresholds() {
-    for parameter in [libc::M_MMAP_THRESHOLD, libc::M_TRIM_THRESHOLD] {
+pub fn configure() {
+    // One for the main thread and one for each worker.
+    let arenas = std::thread::available_parallelism().map_or(1, usize::from) + 1;
+    let arenas = c_int::try_from(arenas).unwrap_or(c_int::MAX);
+    for (parameter, value) in
+        [(libc::M_MMAP_THRESHOLD, THRESHOLD_BYTES), (libc::M_TRIM_THRESHOLD, THRESHOLD_BYTES), (libc::M_ARENA_MAX, arenas)]
+    {
         // SAFETY: it takes no pointer, and only changes how later allocations are served.
-        unsafe { libc::mallopt(parameter, THRESHOLD_BYTES) };
+        unsafe { libc::mallopt(parameter, value) };
     }
 }
 

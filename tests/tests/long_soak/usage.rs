@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// For the fragmentation of the heap.
 const MEMORY_SLACK_PERCENT: u64 = 5;
-/// The 5,000 entries that outlast a compaction add to the peak of the log's cache only from the second compaction on.
+/// For the free memory at the end of the allocator's arenas (`rcond/src/heap.rs`).
 const MEMORY_SLACK_KIB: u64 = 4 << 10;
 /// Which managers are connected depends on past elections, and on where each node has its session.
 const DESCRIPTOR_SLACK: u64 = 8;
