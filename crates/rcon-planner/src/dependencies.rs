@@ -6,7 +6,11 @@ use rcon_proto::v1::{self, DependencyCondition, ServiceChange, TaskCause, TaskSt
 use rcon_state::State;
 use rcon_types::{ContainerName, Failure, FailureKind, ServiceId, TemplateId};
 
-use crate::{counts::count_tasks, spec::is_current};
+use crate::{
+    counts::count_tasks,
+    orchestrator::{is_on_down_node, is_withdrawn_by_node},
+    spec::is_current,
+};
 
 /// The most dependencies of a service.
 const MAX_DEPENDENCIES: usize = 128;
@@ -80,9 +84,11 @@ fn unmet(state: &State, dependency: &v1::ServiceDependency) -> Option<&'static s
             || state.template_of(task).is_some_and(|old| spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref()))
     };
     let completed = state.tasks_of_service(id).filter(|(_, task)| task.state() == TaskState::Complete && is_same_work(task)).count() as u64;
+    // The counts include such a task, unless its node is down.
+    let is_unhealthy = |task: &v1::Task| is_withdrawn_by_node(task) && !is_on_down_node(state, task);
     let (is_met, goal) = match dependency.condition() {
         DependencyCondition::Started => (counts.converged || tasks().any(|task| has_started(spec, task)), "start"),
-        DependencyCondition::Healthy => (counts.converged, "be healthy"),
+        DependencyCondition::Healthy => (counts.converged && !tasks().any(is_unhealthy), "be healthy"),
         DependencyCondition::CompletedSuccessfully if spec.mode().is_job() => (counts.converged, "complete"),
         DependencyCondition::CompletedSuccessfully => (completed >= counts.desired_tasks, "complete"),
     };

@@ -27,6 +27,7 @@ use rcon_proto::v1::{self, TaskCause};
 use rcon_state::Slot;
 use rcon_types::{NodeId, TaskId};
 use slot::{Decision, SlotPlanner};
+pub(crate) use task::{is_on_down_node, is_withdrawn_by_node};
 
 use crate::{batch::Batch, timers::Timers};
 

@@ -32,6 +32,31 @@ fn a_service_waits_visibly_until_its_dependency_exists_and_is_healthy() {
 }
 
 #[test]
+fn a_dependency_that_has_become_unhealthy_and_still_runs_is_not_healthy() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(database("hangs"));
+    cluster.run(10);
+    cluster.create(after("db", DependencyCondition::Healthy, web(1)));
+    assert!(cluster.run(10).is_empty());
+    assert_eq!(cluster.pending_reasons(), ["waiting for service db to be healthy; `rconctl service ps --no-trunc db` shows its tasks"]);
+    cluster.update(database("postgres"));
+    let events = cluster.run(20);
+    assert!(matches!(&events[..], [.., db, web] if db.ends_with("up 1 postgres") && web.ends_with("up 1 v1")), "{events:?}");
+}
+
+#[test]
+fn a_withdrawn_task_of_a_global_service_holds_nothing_back_once_its_node_is_down() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(global().named("db").image("hangs"));
+    cluster.run(10);
+    cluster.disconnect(1);
+    cluster.add_node(2);
+    cluster.create(after("db", DependencyCondition::Healthy, web(1)));
+    let events = cluster.run(5);
+    assert!(events.iter().any(|event| event.ends_with("up 1 v1")), "{events:?}");
+}
+
+#[test]
 fn services_that_wait_for_each_other_stay_pending_and_say_so() {
     let mut cluster = Cluster::new(1);
     cluster.create(after("db", DependencyCondition::Healthy, web(1)));

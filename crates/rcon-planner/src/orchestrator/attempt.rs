@@ -27,11 +27,9 @@ impl Attempt {
         let settled_ms = running_ms.or(end.map(|end| end.time_ms));
         let missed_ms = deadline_ms(context, task).filter(|deadline| *deadline <= settled_ms.unwrap_or(context.clock.now_ms));
         let monitored_until_ms = running_ms.map_or(u64::MAX, |time_ms| time_ms.saturating_add(context.rollout.monitor_ms));
-        // An unhealthy task is withdrawn by its node long before it has ended.
-        let is_withdrawn = task.state() == TaskState::Running && !task.is_meant_to_stop() && !task.is_serving();
         let ended_early = end
             .is_some_and(|end| end.by_itself && end.time_ms <= monitored_until_ms && !has_finished_its_work(context, task))
-            || (is_withdrawn && context.clock.now_ms < monitored_until_ms);
+            || (task::is_withdrawn_by_node(task) && context.clock.now_ms < monitored_until_ms);
         Self { settled_ms: missed_ms.or(settled_ms), failed: missed_ms.is_some() || ended_early }
     }
 

@@ -133,7 +133,7 @@ impl<'a> Context<'a> {
     }
 
     pub fn is_down(&self, task: &v1::Task) -> bool {
-        self.node_of(task).is_some_and(|node| node.state() == NodeState::Down)
+        super::is_on_down_node(self.state, task)
     }
 
     pub fn is_draining(&self, task: &v1::Task) -> bool {

@@ -2,7 +2,8 @@
 
 use std::sync::LazyLock;
 
-use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_proto::v1::{self, NodeState, TaskCause, TaskState};
+use rcon_state::State;
 
 /// How and when a task ended, or began to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,15 @@ pub(super) fn end(task: &v1::Task) -> Option<End> {
     } else {
         state.is_finished().then_some(End { time_ms, by_itself: state != TaskState::Orphaned })
     }
+}
+
+/// Whether its node has taken a running task out of service. It does so with an unhealthy one long before that has ended.
+pub(crate) fn is_withdrawn_by_node(task: &v1::Task) -> bool {
+    task.state() == TaskState::Running && !task.is_meant_to_stop() && !task.is_serving()
+}
+
+pub(crate) fn is_on_down_node(state: &State, task: &v1::Task) -> bool {
+    task.node().and_then(|id| state.node(id)).is_some_and(|node| node.state() == NodeState::Down)
 }
 
 pub(super) fn status_ms(task: &v1::Task) -> u64 {

@@ -5,6 +5,7 @@
 //! | `missing` | is rejected |
 //! | `not-on-h1` | is rejected by that node |
 //! | `unhealthy` | never gets beyond starting |
+//! | `hangs` | is withdrawn as unhealthy after two seconds, and keeps running |
 //! | `crash` | exits with 1 after two seconds |
 //! | `batch` | exits with 0 after two seconds |
 //! | `stubborn` | takes 100 seconds to stop |
@@ -56,6 +57,9 @@ impl Container {
             (TaskState::Unspecified, ..) => Some(status(TaskState::Ready)),
             (TaskState::Ready, ..) if self.task.desired_state() > TaskState::Ready => Some(status(TaskState::Starting)),
             (TaskState::Starting, image, 1_000..) if image != "unhealthy" => Some(status(TaskState::Running)),
+            (TaskState::Running, "hangs", 2_000..) if !self.status.withdrawn => {
+                Some(v1::TaskStatus { withdrawn: true, ..status(TaskState::Running) })
+            }
             (TaskState::Running, "crash", 2_000..) => Some(exited(1)),
             (TaskState::Running, "batch", 2_000..) => Some(exited(0)),
             _ => None,
@@ -89,7 +93,7 @@ impl Agent {
         for container in self.containers.values_mut() {
             while let Some(status) = container.next_status(now_ms) {
                 let event = match status.state() {
-                    TaskState::Running => Some("up"),
+                    TaskState::Running => Some(if status.withdrawn { "withdrawn" } else { "up" }),
                     TaskState::Rejected => Some("rejected"),
                     state => (state.is_finished() && container.is_alive()).then_some("down"),
                 };

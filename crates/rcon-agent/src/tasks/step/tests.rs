@@ -87,7 +87,7 @@ fn a_task_is_prepared_held_at_ready_and_started() {
 fn health_gates_running_and_an_unhealthy_task_is_stopped_and_fails() {
     assert_eq!(assigned(Some(RUNNING)).health(HealthStatus::Starting).next(), (Some(TaskState::Starting), Action::Wait));
     assert_eq!(assigned(Some(RUNNING)).health(HealthStatus::Healthy).next(), (Some(TaskState::Running), Action::Wait));
-    assert_eq!(serving(Some(RUNNING)).health(HealthStatus::Unhealthy).next(), (None, Action::Stop));
+    assert_eq!(serving(Some(RUNNING)).health(HealthStatus::Unhealthy).next(), (Some(TaskState::Running), Action::Stop));
     let status = serving(Some(exited(0, true))).health(HealthStatus::Unhealthy).step().status.unwrap();
     assert_eq!((status.state(), status.error.as_str()), (TaskState::Failed, "unhealthy container"));
 }
@@ -138,6 +138,13 @@ fn an_unhealthy_task_is_stopped_after_its_withdrawal_or_when_no_manager_answers(
     assert_eq!(withdrawn(case.clone(), 0).sockets(80, 1).next().1, Action::Stop);
     assert_eq!(case.with(|case| case.observed.since_withdrawal = WITHDRAWAL).next().1, Action::Stop);
     assert_eq!(on_overlay(assigned(Some(RUNNING))).health(HealthStatus::Unhealthy).next(), (None, Action::Stop));
+}
+
+#[test]
+fn an_unhealthy_task_without_a_network_is_reported_and_stopped_at_once() {
+    let case = serving(Some(RUNNING)).health(HealthStatus::Unhealthy);
+    assert!(case.step().status.unwrap().withdrawn);
+    assert_eq!(case.next().1, Action::Stop);
 }
 
 #[test]
