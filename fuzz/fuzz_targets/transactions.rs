@@ -46,9 +46,8 @@ fuzz_target!(|input: (Vec<Vec<u8>>, Vec<u8>)| {
     let state = apply(&transactions);
     assert!(state.cluster().is_some() && state.has_consistent_indexes());
     assert_eq!(state.digest(), apply(&transactions).digest());
-    if let Ok(snapshot) = v1::StateSnapshot::decode(&snapshot[..])
-        && let Ok(state) = State::from_snapshot(snapshot)
-    {
-        assert!(state.has_consistent_indexes());
-    }
+    let whole = v1::StateSnapshot::decode(&snapshot[..]).ok().and_then(|snapshot| State::from_snapshot(snapshot).ok());
+    let decoded = State::decode_snapshot(&snapshot).ok();
+    assert_eq!(decoded.as_ref().map(State::digest), whole.as_ref().map(State::digest));
+    assert!(decoded.is_none_or(|state| state.has_consistent_indexes()));
 });

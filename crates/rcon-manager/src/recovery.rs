@@ -64,8 +64,7 @@ fn unpack_open(backup: &[u8]) -> Result<State, Failure> {
     if Sha256::digest(snapshot)[..] != digest[..] {
         return Err(refuse("it is damaged or truncated".to_owned()));
     }
-    let snapshot = v1::StateSnapshot::decode(snapshot).map_err(|error| refuse(error.to_string()))?;
-    let state = State::from_snapshot(snapshot).map_err(|error| refuse(error.to_string()))?;
+    let state = State::decode_snapshot(snapshot).map_err(|error| refuse(error.to_string()))?;
     if state.cluster().is_none() {
         return Err(refuse("it contains no state".to_owned()));
     }

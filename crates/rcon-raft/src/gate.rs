@@ -348,7 +348,6 @@ fn read_snapshot(text: Bytes) -> Result<Received, Failure> {
     let mut rest = text;
     let head = v1::SnapshotHead::decode_length_delimited(&mut rest).map_err(|e| wrong(e.to_string()))?;
     let meta = wire::to_snapshot_meta(&head).map_err(|e| wrong(e.to_string()))?;
-    let snapshot = v1::StateSnapshot::decode(rest).map_err(|e| wrong(e.to_string()))?;
-    let state = State::from_snapshot(snapshot).map_err(|e| wrong(e.to_string()))?;
+    let state = State::decode_snapshot(&rest).map_err(|e| wrong(e.to_string()))?;
     Ok(Snapshot { meta, snapshot: Image(state) })
 }

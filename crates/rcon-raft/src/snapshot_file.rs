@@ -74,8 +74,7 @@ pub(crate) fn read(path: &Path, sealer: &Sealer) -> Result<Option<(SnapshotMeta,
     let mut rest = text.as_slice();
     let head = v1::SnapshotHead::decode_length_delimited(&mut rest).map_err(|e| damaged(HEADER, e.to_string()))?;
     let meta = wire::to_snapshot_meta(&head).map_err(|e| damaged(HEADER, e.to_string()))?;
-    let snapshot = v1::StateSnapshot::decode(rest).map_err(|e| damaged(HEADER, e.to_string()))?;
-    let state = State::from_snapshot(snapshot).map_err(|error| match error {
+    let state = State::decode_snapshot(rest).map_err(|error| match error {
         SnapshotError::FeatureLevel { .. } => RaftError::TooOld { why: error.to_string() },
         damage => damaged(HEADER, damage.to_string()),
     })?;

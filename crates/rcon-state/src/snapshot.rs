@@ -14,16 +14,18 @@ use rcon_types::{
 use sha2::{Digest, Sha256};
 
 use crate::{
-    SnapshotError, State, certificates::Certificates, cursor::AddressCursor, index::EndpointIds, limits::feature_level, volumes::Volumes,
-    workloads::TaskIds,
+    SnapshotError, State, certificates::Certificates, cursor::AddressCursor, index::EndpointIds, limits::feature_level, recent::Recent,
+    volumes::Volumes, workloads::TaskIds,
 };
 
 /// Field numbers of `StateSnapshot`. Each is below 16, so that its key is one byte.
+const LAST_INDEX_FIELD: u8 = 1;
 const NODES_FIELD: u8 = 3;
 const ENDPOINTS_FIELD: u8 = 5;
 const RECENT_FIELD: u8 = 8;
 const TASKS_FIELD: u8 = 14;
-/// Protobuf's wire type of a nested message.
+/// Protobuf's wire types of an integer and of a nested message.
+const VARINT: u8 = 0;
 const LENGTH_DELIMITED: u8 = 2;
 /// A piece of a list ends when it has this many bytes.
 const PIECE_BYTES: usize = 32 << 10;
@@ -159,11 +161,37 @@ impl State {
     /// # Errors
     /// When the snapshot is not one that [`State::snapshot`] makes, or one of a newer feature level.
     pub fn from_snapshot(snapshot: v1::StateSnapshot) -> Result<Self, SnapshotError> {
-        let level = snapshot.cluster.as_ref().map_or(0, |c| c.feature_level);
-        if level > feature_level() {
-            return Err(SnapshotError::FeatureLevel { level });
+        Self::from_parts(Recent::default(), snapshot)
+    }
+
+    /// [`State::from_snapshot`] of an encoded snapshot. It decodes one outcome at a time: all together take about 25 MB, and would leave
+    /// the heap full of holes that cannot be returned to the kernel.
+    ///
+    /// # Errors
+    /// Also when the bytes are not a snapshot.
+    pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
+        let mut rest = bytes;
+        while let Some(next) = skip_field_before_outcomes(rest) {
+            rest = next;
         }
-        let mut state = Self { last_index: snapshot.last_index, cluster: snapshot.cluster.map(Arc::new), ..Self::default() };
+        let mut snapshot = v1::StateSnapshot::decode(&bytes[..bytes.len() - rest.len()]).map_err(|e| malformed("encoding", 0, e))?;
+        // The outcomes of a newer release may look malformed.
+        check_feature_level(&snapshot)?;
+        let mut recent = Recent::default();
+        for position in 0.. {
+            let Some(next) = rest.strip_prefix(&[RECENT_FIELD << 3 | LENGTH_DELIMITED]) else { break };
+            rest = next;
+            let txn = v1::RecentTxn::decode_length_delimited(&mut rest).map_err(|e| malformed("recent", position, e))?;
+            remember(&mut recent, position, txn)?;
+        }
+        snapshot.merge(rest).map_err(|e| malformed("encoding", 0, e))?;
+        Self::from_parts(recent, snapshot)
+    }
+
+    /// The snapshot's outcomes are added to `recent`.
+    fn from_parts(recent: Recent, snapshot: v1::StateSnapshot) -> Result<Self, SnapshotError> {
+        check_feature_level(&snapshot)?;
+        let mut state = Self { last_index: snapshot.last_index, cluster: snapshot.cluster.map(Arc::new), recent, ..Self::default() };
         state.next_vni = Vni::new(snapshot.next_vni).ok_or_else(|| malformed("next_vni", 0, "it does not fit into 24 bits"))?;
         state.last_vtep = convert::ipv4("last_vtep", &snapshot.last_vtep).map_err(|e| malformed("last_vtep", 0, e))?;
         for (id, node) in keyed("nodes", snapshot.nodes, |n: &v1::Node| &n.id)? {
@@ -183,8 +211,7 @@ impl State {
         let tombstones = keyed("tombstones", snapshot.tombstones, |t: &v1::Tombstone| &t.node_id)?;
         state.tombstones = tombstones.into_iter().map(|(id, t)| (id, t.until_ms)).collect();
         for (position, recent) in snapshot.recent.into_iter().enumerate() {
-            let id = Id::from_slice(&recent.id).map_err(|e| malformed("recent", position, e))?;
-            state.recent.push(id, &recent.outcome.unwrap_or_default());
+            remember(&mut state.recent, position, recent)?;
         }
         for (position, (id, wire)) in keyed("cursors", snapshot.cursors, |c: &v1::AddressCursor| &c.network_id)?.into_iter().enumerate() {
             let cursor = cursor(&wire).map_err(|e| malformed("cursors", position, e))?;
@@ -216,6 +243,28 @@ impl State {
         workloads.volumes = Volumes::from_snapshot(snapshot.volumes.unwrap_or_default()).map_err(|e| malformed("volumes", 0, e))?;
         workloads.certificates = Certificates::from_snapshot(snapshot.certificates.unwrap_or_default());
         Ok(state)
+    }
+}
+
+fn check_feature_level(snapshot: &v1::StateSnapshot) -> Result<(), SnapshotError> {
+    let level = snapshot.cluster.as_ref().map_or(0, |cluster| cluster.feature_level);
+    if level > feature_level() { Err(SnapshotError::FeatureLevel { level }) } else { Ok(()) }
+}
+
+fn remember(recent: &mut Recent, position: usize, txn: v1::RecentTxn) -> Result<(), SnapshotError> {
+    let id = Id::from_slice(&txn.id).map_err(|e| malformed("recent", position, e))?;
+    recent.push(id, &txn.outcome.unwrap_or_default());
+    Ok(())
+}
+
+/// What follows the first field of a snapshot, if that is well-formed and has a lower number than the outcomes.
+fn skip_field_before_outcomes(bytes: &[u8]) -> Option<&[u8]> {
+    let (key, mut rest) = bytes.split_first()?;
+    match (key >> 3, key & 7) {
+        (LAST_INDEX_FIELD, VARINT) => rest.get(rest.iter().position(|byte| *byte < 0x80)? + 1..),
+        // The empty message skips the content of any other.
+        (..RECENT_FIELD, LENGTH_DELIMITED) => <()>::decode_length_delimited(&mut rest).ok().map(|()| rest),
+        _ => None,
     }
 }
 

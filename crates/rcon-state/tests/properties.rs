@@ -299,7 +299,7 @@ proptest! {
             let index = 3 + position as u64;
             if position == cut {
                 // Through a snapshot, and on from there.
-                two = State::from_snapshot(v1::StateSnapshot::decode(bytes_of(&two).as_slice()).unwrap()).unwrap();
+                two = State::decode_snapshot(&bytes_of(&two)).unwrap();
             }
             prop_assert_eq!(one.apply(index, txn).unwrap(), two.apply(index, txn).unwrap());
         }

@@ -9,7 +9,7 @@ use rcon_proto::{
     services::INGRESS_NETWORK,
     v1::{self, ServiceChange, TaskState, op::Op},
 };
-use rcon_state::{Slot, State};
+use rcon_state::{Slot, SnapshotError, State};
 use rcon_types::{FailureKind, NodeId, ServiceId, TaskId};
 
 use crate::operations::{World, endpoint, id, network, node};
@@ -109,6 +109,7 @@ impl World {
         let mut encoded = Vec::new();
         self.state.encode_snapshot(&mut encoded);
         assert_eq!(encoded, self.state.snapshot().encode_to_vec());
+        assert_eq!(State::decode_snapshot(&encoded).unwrap().snapshot(), self.state.snapshot());
         let snapshot = v1::StateSnapshot::decode(Bytes::from(encoded)).unwrap();
         assert_eq!(State::from_snapshot(snapshot).unwrap().digest(), self.state.digest());
     }
@@ -293,4 +294,29 @@ fn a_late_assignment_is_skipped_for_a_taken_host_port_or_a_full_node_but_not_for
         world.run([Op::CreateTask(v1::Task { desired_state: TaskState::Ready.into(), ..replacement }), assign(12, 2), assign(11, 3)]);
         assert_eq!([11, 12].map(|task| world.state_of(task)), [TaskState::Assigned; 2]);
     }
+}
+
+#[test]
+fn a_truncated_damaged_or_reordered_snapshot_decodes_as_the_whole_message_does() {
+    let mut snapshot = world().state.snapshot();
+    let bytes = snapshot.encode_to_vec();
+    let first = v1::StateSnapshot { recent: vec![snapshot.recent.remove(0)], ..Default::default() };
+    let reordered = [first.encode_to_vec(), snapshot.encode_to_vec()].concat();
+    assert_eq!(State::decode_snapshot(&reordered).unwrap().snapshot().encode_to_vec(), bytes);
+    for position in 0..bytes.len() {
+        let mut damaged = bytes.clone();
+        damaged[position] ^= 1 << (position % 8);
+        for input in [&bytes[..position], &damaged] {
+            let whole = v1::StateSnapshot::decode(input).ok().and_then(|snapshot| State::from_snapshot(snapshot).ok());
+            assert_eq!(State::decode_snapshot(input).ok().map(|state| state.snapshot()), whole.map(|state| state.snapshot()), "{position}");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_of_a_newer_release_is_not_called_damaged() {
+    let mut snapshot = world().state.snapshot();
+    snapshot.cluster.as_mut().unwrap().feature_level = u32::MAX;
+    snapshot.recent[0].id.clear();
+    assert!(matches!(State::decode_snapshot(&snapshot.encode_to_vec()), Err(SnapshotError::FeatureLevel { .. })));
 }

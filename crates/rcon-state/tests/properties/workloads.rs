@@ -137,7 +137,7 @@ proptest! {
         let (mut one, mut two) = (initial(has_pins), initial(has_pins));
         for (position, commands) in history.iter().enumerate() {
             if position % every == 0 {
-                two = State::from_snapshot(v1::StateSnapshot::decode(bytes_of(&two).as_slice()).unwrap()).unwrap();
+                two = State::decode_snapshot(&bytes_of(&two)).unwrap();
             }
             let (index, txn) = (one.revision().0 + 1, transaction(&one, commands));
             prop_assert_eq!(one.apply(index, &txn).unwrap(), two.apply(index, &txn).unwrap());
