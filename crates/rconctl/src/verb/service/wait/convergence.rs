@@ -104,7 +104,7 @@ impl Convergence {
         let serving = || tasks.iter().flat_map(|view| &view.task).filter(|task| task.is_serving());
         // The tasks are read after the view, and one may have crashed in between. An unhealthy one counts in the view until it has stopped.
         let is_unready = |task: &v1::Task| task.state() <= v1::TaskState::Running && !task.is_meant_to_stop() && !task.is_serving();
-        if tasks.iter().flat_map(|view| &view.task).any(is_unready) {
+        if tasks.iter().filter(|view| view.node_state() != v1::NodeState::Down).flat_map(|view| &view.task).any(is_unready) {
             self.stable = None;
             return Verdict::Converging;
         }
@@ -361,6 +361,8 @@ mod tests {
         let mut tasks = [v1::TaskState::Running; 2].map(|state| task(state, TaskCause::New, "")).concat();
         tasks[1].task.as_mut().unwrap().status.as_mut().unwrap().withdrawn = true;
         assert_eq!(verdicts(&view(true, None, |_| {}), &tasks, [0, 60]), [const { Verdict::Converging }; 2]);
+        tasks[1].set_node_state(v1::NodeState::Down);
+        assert_eq!(verdicts(&view(true, None, |_| {}), &tasks, [0, 60]), [verifying(5), Verdict::Converged], "the view does not count it");
     }
 
     #[test]
