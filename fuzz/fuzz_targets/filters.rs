@@ -4,6 +4,7 @@
 use libfuzzer_sys::fuzz_target;
 use rcon_compat::{container, event, image, network, node, prune, service};
 use rcon_proto::v1;
+use rcon_types::filter;
 
 fuzz_target!(|input: (&str, &str, u64)| {
     let (lines, name, now_ms) = input;
@@ -20,6 +21,6 @@ fuzz_target!(|input: (&str, &str, u64)| {
     let _ = service::ServiceFilter::parse(&filters);
     if let Ok(request) = prune::networks(&filters, now_ms) {
         // 0 would select everything.
-        assert_eq!(request.until_ms != 0, filters.iter().any(|filter| filter.starts_with("until=")));
+        assert_eq!(request.until_ms != 0, filters.iter().filter_map(|text| filter::split(text)).any(|(key, _)| key == "until"));
     }
 });

@@ -4,10 +4,11 @@
 use libfuzzer_sys::fuzz_target;
 use rcon_fuzz::edited;
 use rcon_identity::{JoinSecret, JoinToken, UnlockKey};
+use rcon_types::text::clean_pasted;
 
 fn read(text: &str) {
     match text.parse::<JoinToken>() {
-        Ok(token) => assert_eq!(token.reveal(), text.trim()),
+        Ok(token) => assert_eq!(token.reveal(), clean_pasted(text)),
         // A slip of the pen may be all that is wrong with it.
         Err(error) if text.trim().starts_with("RCTKN") && text.trim().len() > 20 => {
             assert!(!error.to_string().contains(text.trim()), "a secret is repeated");
@@ -18,7 +19,7 @@ fn read(text: &str) {
 
 fn read_key(text: &str) {
     match text.parse::<UnlockKey>() {
-        Ok(key) => assert_eq!(key.reveal(), text.trim()),
+        Ok(key) => assert_eq!(key.reveal(), clean_pasted(text)),
         Err(error) => assert!(text.trim().len() < 20 || !error.to_string().contains(text.trim()), "a secret is repeated"),
     }
 }

@@ -173,3 +173,17 @@ fn a_pinned_name_outlives_a_load_of_the_same_image_with_another_manifest() {
     }
     assert!(rcon_image::unindexed_images(directory.path()).unwrap().is_empty());
 }
+
+#[test]
+fn only_a_layer_of_no_bytes_can_be_restored_without_its_blob() {
+    for layer in [Vec::new(), tar_of(&[])] {
+        let Some((store, directory)) = store() else { return };
+        load(&store, &docker_archive("app:1", &[&layer], &[("0", &layer)])).unwrap();
+        drop(store);
+        let (data_dir, digest) = (directory.path().to_owned(), Digest::of(&layer).hex());
+        fs::remove_dir_all(data_dir.join("layers").join(&digest)).unwrap();
+        fs::remove_file(data_dir.join("content/sha256").join(&digest)).unwrap();
+        let store = ImageStore::open(ImageStoreOptions { data_dir, unpacker: Unpacker::Thread, limits: UnpackLimits::default() }).unwrap();
+        assert_eq!(store.layer_dirs(&store.resolve("app:1").unwrap()).is_ok(), layer.is_empty());
+    }
+}
