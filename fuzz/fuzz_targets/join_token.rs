@@ -6,21 +6,23 @@ use rcon_fuzz::edited;
 use rcon_identity::{JoinSecret, JoinToken, UnlockKey};
 use rcon_types::text::clean_pasted;
 
+/// A refused text may be a secret with a typo. Only long runs of its digits count, as the input can also be the error message itself.
+fn assert_has_no_secret(message: &str, text: &str) {
+    let mut runs = text.split(|character: char| !character.is_ascii_alphanumeric()).filter(|run| run.len() >= 16);
+    assert!(!runs.any(|run| message.contains(run)), "a secret is repeated");
+}
+
 fn read(text: &str) {
     match text.parse::<JoinToken>() {
         Ok(token) => assert_eq!(token.reveal(), clean_pasted(text)),
-        // A slip of the pen may be all that is wrong with it.
-        Err(error) if text.trim().starts_with("RCTKN") && text.trim().len() > 20 => {
-            assert!(!error.to_string().contains(text.trim()), "a secret is repeated");
-        }
-        Err(_) => {}
+        Err(error) => assert_has_no_secret(&error.to_string(), text),
     }
 }
 
 fn read_key(text: &str) {
     match text.parse::<UnlockKey>() {
         Ok(key) => assert_eq!(key.reveal(), clean_pasted(text)),
-        Err(error) => assert!(text.trim().len() < 20 || !error.to_string().contains(text.trim()), "a secret is repeated"),
+        Err(error) => assert_has_no_secret(&error.to_string(), text),
     }
 }
 
