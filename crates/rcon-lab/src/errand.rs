@@ -45,8 +45,10 @@ impl Lab {
             let _ = child.kill();
             let _ = child.wait();
         }
+        // Before the output is awaited: the children of a killed command may keep its pipes open.
+        let status = ended?;
         let [stdout, stderr] = readers.map(|reader| reader.and_then(|reader| reader.join().ok()).unwrap_or_default());
-        Ok(Finished { line, status: ended?, stdout, stderr })
+        Ok(Finished { line, status, stdout, stderr })
     }
 }
 

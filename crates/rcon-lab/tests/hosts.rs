@@ -127,3 +127,13 @@ fn a_small_disk_is_soon_full_and_outlives_a_power_off() {
     test.lab.on("h1").unwrap();
     assert_eq!(test.shell("h1", &format!("cat {}/file", data.display())), "kept");
 }
+
+#[test]
+fn a_command_times_out_although_its_children_keep_its_output_open() {
+    if !machine_can() {
+        return;
+    }
+    let test = TestLab::up(1);
+    let outcome = test.lab.run_within("h1", &["sh", "-c", "sleep infinity | cat"], std::time::Duration::from_secs(1));
+    assert!(matches!(outcome, Err(LabError::Timeout { .. })), "{outcome:?}");
+}

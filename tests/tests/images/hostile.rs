@@ -63,10 +63,14 @@ fn an_image_that_grows_without_end_is_stopped_and_leaves_nothing() {
     }
     let cluster = Cluster::hosts(1);
     let h1 = cluster.rconctl("h1");
-    // 100 GB, were it unpacked to its end. Not of zeros, which would become a hole.
+    // 2 GiB in 2 MB, as repeated gzip members. Not of zeros, which would become a hole. An import stores its whole input first, so that must end.
     let bomb = cluster.lab.directory().join("bomb");
     fs::File::create(&bomb).unwrap().set_len(100 << 30).unwrap();
-    let line = format!("{{ tar -C {} -c bomb | head -c 512; yes; }} | gzip | rconctl import - bomb", cluster.lab.directory().display());
+    let line = format!(
+        "cd {} && yes | head -c 32M | gzip >member && \
+         {{ tar -c bomb | head -c 512 | gzip; for _ in $(seq 64); do cat member; done; }} | rconctl import - bomb",
+        cluster.lab.directory().display()
+    );
     let refused = cluster.lab.run("h1", &["sh", "-c", &line]).unwrap();
     assert!(refused.stderr.contains("too large"), "{refused:?}");
     assert!(h1.rows(&["images"]).unwrap().is_empty());
