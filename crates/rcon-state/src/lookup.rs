@@ -1,7 +1,7 @@
 //! How people name things: by id, by name, by the start of an id.
 
 use rcon_proto::{secrets::SecretId, v1};
-use rcon_types::{Failure, FailureKind, NetworkId, NodeId, ServiceId, TaskId};
+use rcon_types::{Failure, FailureKind, NetworkId, NodeId, ServiceId, TaskId, lookup::is_half_of_stack_name};
 
 use crate::State;
 
@@ -100,8 +100,7 @@ fn one_by_prefix_unless_in_stack<'a, T: Copy + ToString>(
     ids: impl Iterator<Item = T>,
     names: impl Iterator<Item = &'a String>,
 ) -> Result<T, Failure> {
-    let (as_stack, as_member) = (format!("{prefix}_"), format!("_{prefix}"));
-    let mut meant: Vec<&String> = names.filter(|name| name.starts_with(&as_stack) || name.ends_with(&as_member)).collect();
+    let mut meant: Vec<&String> = names.filter(|name| is_half_of_stack_name(prefix, name)).collect();
     if meant.is_empty() {
         return one_by_prefix(what, prefix, ids);
     }

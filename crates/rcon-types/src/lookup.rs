@@ -33,6 +33,13 @@ pub fn best_matches<T>(objects: impl IntoIterator<Item = T>, matches: impl Fn(&T
     matching.into_iter().filter(|(found, _)| Some(*found) == best).map(|(_, object)| object).collect()
 }
 
+/// Whether `reference` is one half of `name`, as `shop` and `db` are of `shop_db`. Such a reference must not be taken for the start of an id.
+#[must_use]
+pub fn is_half_of_stack_name(reference: &str, name: &str) -> bool {
+    name.strip_prefix(reference).is_some_and(|rest| rest.starts_with('_'))
+        || name.strip_suffix(reference).is_some_and(|rest| rest.ends_with('_'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,10 +7,17 @@ use rcon_compat::{
     text::id_text,
 };
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, id::NetworkKind};
+use rcon_types::{
+    Failure, FailureKind,
+    id::NetworkKind,
+    lookup::{Match, is_half_of_stack_name},
+};
 
 use super::host_networks::HostNetworks;
 use crate::cluster::control::Control;
+
+/// The length of an id in `network ls`. No name matches so much of an id by chance.
+const SHORT_ID_LENGTH: usize = 12;
 
 /// Sends each operation to this host or to the cluster, as the rules in [`rcon_compat::network`] say.
 #[derive(Clone)]
@@ -81,11 +88,29 @@ impl Networks {
 
     /// Removes this host's network of that name, or else the cluster's.
     pub async fn remove(&self, reference: &str) -> Result<(), Failure> {
+        if self.is_misread_as_prefix(reference).await {
+            // On a manager, this fails with the full name as its hint.
+            return self.cluster.remove_network(reference).await;
+        }
         match self.host.remove(reference).await {
             Err(failure) if failure.kind == FailureKind::NotFound && self.cluster.is_member() => {
                 self.cluster.remove_network(reference).await
             }
             removed => removed,
         }
+    }
+
+    /// Whether this host would take `reference` for the start of an id, although it is one half of an overlay's name.
+    async fn is_misread_as_prefix(&self, reference: &str) -> bool {
+        if reference.len() >= SHORT_ID_LENGTH {
+            return false;
+        }
+        let here = self.host.describe();
+        if here.iter().filter_map(|network| Match::of(reference, &network.row.id, &network.row.name)).max() != Some(Match::IdPrefix) {
+            return false;
+        }
+        // Local networks can be removed without a quorum.
+        let cluster = self.describe_cluster().await.unwrap_or_default();
+        here.iter().chain(&cluster).any(|network| network.is_in_cluster() && is_half_of_stack_name(reference, &network.row.name))
     }
 }

@@ -1,7 +1,7 @@
 //! From Docker's `ServiceSpec` to rcon's. Managers validate the result.
 
 use rcon_proto::v1::{self, EndpointMode, FailureAction, PublishMode, RestartCondition, ServiceMode, UpdateOrder};
-use rcon_types::{Failure, FailureKind, id::NetworkKind};
+use rcon_types::{Failure, FailureKind, id::NetworkKind, lookup::is_half_of_stack_name};
 
 use super::{
     choose, container, omit_empty,
@@ -102,7 +102,10 @@ fn network_id(reference: &str, networks: &[v1::Network]) -> Result<String, Failu
     }
     let id = |network: &v1::Network| id_text::<NetworkKind>(&network.id);
     let named = networks.iter().find(|network| network.spec.as_ref().is_some_and(|spec| spec.name == reference));
-    let prefixed: Vec<String> = networks.iter().map(id).filter(|id| !reference.is_empty() && id.starts_with(reference)).collect();
+    let mut specs = networks.iter().flat_map(|network| &network.spec);
+    let may_be_prefix = !reference.is_empty() && !specs.any(|spec| is_half_of_stack_name(reference, &spec.name));
+    let prefixed: Vec<String> =
+        networks.iter().map(id).filter(|id| id == reference || (may_be_prefix && id.starts_with(reference))).collect();
     match (named, &prefixed[..]) {
         (_, [id]) if id == reference => Ok(id.clone()),
         (Some(network), _) => Ok(id(network)),

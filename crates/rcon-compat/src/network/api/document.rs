@@ -2,8 +2,9 @@
 
 use rcon_proto::{services::INGRESS_NETWORK, v1};
 use rcon_types::{
-    Failure,
+    Failure, FailureKind,
     id::{EndpointKind, NetworkKind},
+    lookup::is_half_of_stack_name,
     network_options::VXLAN_ID,
 };
 use serde_json::{Map, Value, json};
@@ -66,7 +67,7 @@ impl Described {
 /// The network that `term` means: by its id, else by its name, else by the start of its id.
 ///
 /// # Errors
-/// When several networks match equally well.
+/// When several networks match equally well, or when the start of an id is also one half of an overlay's name.
 pub fn find<'a>(networks: &'a [Described], term: &str) -> Result<Option<&'a Described>, Failure> {
     let unique = |rule: &str, matches: &dyn Fn(&v1::HostNetwork) -> bool| {
         let found: Vec<&'a Described> = networks.iter().filter(|network| matches(&network.row)).collect();
@@ -78,11 +79,15 @@ pub fn find<'a>(networks: &'a [Described], term: &str) -> Result<Option<&'a Desc
     if let Some(network) = networks.iter().find(|network| network.row.id == term) {
         return Ok(Some(network));
     }
-    match unique("name", &|row| row.name == term)? {
-        Some(network) => Ok(Some(network)),
-        // A predefined network may have its name as its id, and `ho` must not mean `host`.
-        None => unique("ID prefix", &|row| row.id != row.name && row.id.starts_with(term)),
+    if let Some(network) = unique("name", &|row| row.name == term)? {
+        return Ok(Some(network));
     }
+    // A predefined network may have its name as its id, and `ho` must not mean `host`.
+    let by_prefix = unique("ID prefix", &|row| row.id != row.name && row.id.starts_with(term))?;
+    if by_prefix.is_some() && networks.iter().any(|network| network.is_in_cluster() && is_half_of_stack_name(term, &network.row.name)) {
+        return Err(Failure::new(FailureKind::NotFound, format!("network {term} not found")));
+    }
+    Ok(by_prefix)
 }
 
 /// An entry of `GET /networks`. Inspect adds [`containers`] and [`peers`].
