@@ -3,7 +3,8 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use rcon_tests::{Cluster, IMAGE, Rconctl, eventually, machine_can};
+use rcon_tests::{Cluster, Docker, IMAGE, Rconctl, eventually, machine_can};
+use serde_json::{Value, json};
 
 /// Flags for a service that starts and stops at once.
 const QUICK: &str = "--no-resolve-image --stop-grace-period 0s --update-monitor 0";
@@ -49,6 +50,7 @@ fn the_remedies_for_mistakes_with_services_work() {
     assert_eq!(follow(h1, &exec.replace("COMMAND", "sh -c 'echo $A'")), "1");
     follow(h1, &remedy(h1, "logs web", "rconctl service logs"));
     follow(h1, &remedy(h1, "logs web.1", "rconctl service logs"));
+    follow(h1, &remedy(h1, "stats --no-stream web", "rconctl service ps"));
     follow(h1, &remedy(h1, "stop web.1", "rconctl service ps"));
 
     let before = h1.wait_for_tasks("web", 1);
@@ -110,6 +112,45 @@ fn the_short_name_of_a_stacks_network_is_not_taken_for_the_start_of_an_id() {
     assert_eq!(remedy(h1, &format!("service create {QUICK} --network {short} {IMAGE} true"), "shop_"), meant);
     h1.line(&format!("network rm {meant}")).unwrap();
     h1.line("network inspect other").unwrap();
+}
+
+#[test]
+fn the_short_name_of_a_stacks_network_removes_no_other_network_through_either_api() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(1)) else { return };
+    let (h1, docker) = (cluster.rconctl("h1"), Docker::rcon(&cluster.lab, "h1"));
+    cluster.import_image("h1");
+    h1.line(&format!("create --name app {IMAGE} true")).unwrap();
+    for driver in ["overlay", "bridge"] {
+        let id = h1.line(&format!("network create -d {driver} other")).unwrap();
+        let short = &id[..8];
+        h1.line(&format!("network create -d overlay shop_{short}")).unwrap();
+        assert_eq!(docker.request("DELETE", &format!("/networks/{short}"), &Value::Null).unwrap().status, 404, "{driver}");
+        let connected = docker.request("POST", &format!("/networks/{short}/connect"), &json!({"Container": "app"})).unwrap();
+        assert_eq!(connected.status, 404, "{driver}");
+        let service = json!({"TaskTemplate": {"ContainerSpec": {"Image": IMAGE}, "Networks": [{"Target": short}]}});
+        assert_eq!(docker.request("POST", "/services/create", &service).unwrap().status, 404, "{driver}");
+        let meant = quoted(&h1.fail(&["network", "rm", short]).unwrap(), "shop_").unwrap();
+        h1.line(&format!("network rm {meant}")).unwrap();
+        h1.line(&format!("network rm {short}")).unwrap();
+    }
+}
+
+#[test]
+fn removing_a_label_that_is_not_there_gets_a_warning() {
+    let Some(cluster) = machine_can().then(|| Cluster::one_manager(1)) else { return };
+    let (h1, file) = (cluster.rconctl("h1"), cluster.lab.directory().join("data"));
+    fs::write(&file, "data").unwrap();
+    for kind in ["secret", "config"] {
+        h1.line(&format!("{kind} create app {}", file.display())).unwrap();
+    }
+    for (kind, name) in [("node", "h1"), ("secret", "app"), ("config", "app")] {
+        h1.line(&format!("{kind} update --label-add disk=ssd {name}")).unwrap();
+        let remove = |key: &str| stderr(h1, &format!("{kind} update --label-rm {key} {name}"));
+        assert!(remove("dsk").contains(&format!("the {kind} has no label `dsk`")), "{kind}");
+        let flag = quoted(&remove("disk=ssd"), "--label-rm").unwrap();
+        assert_eq!(stderr(h1, &format!("{kind} update {flag} {name}")), "");
+        assert!(remove("disk").contains("no label `disk`"), "{kind}");
+    }
 }
 
 #[test]

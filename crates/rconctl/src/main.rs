@@ -13,6 +13,7 @@ mod global_flags;
 mod grammar;
 mod habits;
 mod help;
+mod labels;
 mod listing;
 mod manual;
 mod namesake;

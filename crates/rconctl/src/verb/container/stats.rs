@@ -16,7 +16,7 @@ use crate::{
     connect::Agent,
     listing,
     output::{Column, ListFormat, over_the_last, print, rows_text},
-    remote::split,
+    remote::{split, with_whereabouts},
     report::{Outcome, Report},
 };
 
@@ -58,7 +58,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let format = ListFormat { format: args.format, quiet: false, no_trunc: args.no_trunc };
     let is_table = format.format.as_deref().is_none_or(|format| format == "table");
     let redraw = !args.no_stream && is_table && std::io::stdout().is_terminal();
-    let mut before = sample(agent, &by_node, args.all, false).await?;
+    let mut before = match (sample(agent, &by_node, args.all, false).await, args.containers.as_slice()) {
+        (Err(report), [name]) if split(name).is_none() => return Err(Box::pin(with_whereabouts(report, agent, name)).await),
+        (sampled, _) => sampled?,
+    };
     loop {
         tokio::time::sleep(if args.no_stream { SHORT_INTERVAL } else { INTERVAL }).await;
         // A name that was there may go meanwhile.

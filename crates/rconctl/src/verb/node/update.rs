@@ -7,7 +7,8 @@ use rcon_types::{Availability, Role};
 use super::drain;
 use crate::{
     connect::{Agent, answer},
-    output::line,
+    labels::unmatched_removals,
+    output::{line, warnings},
     reference::parse_pairs,
     report::{Outcome, invalid},
 };
@@ -49,6 +50,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         crate::older_daemon::require_relays(agent).await?;
     }
     let name = args.node.clone();
+    if !args.label_rm.is_empty() {
+        let node = answer(agent.control().inspect_node(v1::NodeReference { node: name.clone() })).await?.node.unwrap_or_default();
+        warnings(&unmatched_removals("node", &node.labels, &args.label_rm));
+    }
     // Before the drain begins, which may end them at once.
     let slots = if args.wait { Some(drain::slots(agent, &name).await?) } else { None };
     let update = v1::UpdateNodeRequest {

@@ -8,6 +8,7 @@ use rcon_proto::v1::{self, SecretKind};
 use super::{client, data};
 use crate::{
     connect::Agent,
+    labels::unmatched_removals,
     output::{line, warnings},
     reference::parse_pairs,
     report::{Outcome, invalid},
@@ -44,6 +45,10 @@ pub async fn run(args: Args, kind: SecretKind, agent: &Agent) -> Outcome {
         return Err(invalid(
             "there is nothing to change: give a file, `-` for standard input, --label-add, --label-rm or --template-driver",
         ));
+    }
+    if !args.label_rm.is_empty() {
+        let secret = client::inspect(agent, kind, args.secret.clone()).await?.secret.unwrap_or_default();
+        warnings(&unmatched_removals(kind.noun(), &secret.labels, &args.label_rm));
     }
     let request = v1::PutSecretRequest {
         kind: kind.into(),

@@ -304,7 +304,7 @@ fn allow_lists_come_from_flags_or_labels_and_only_a_clear_opens_them() {
 fn a_flag_that_removes_or_starts_nothing_gets_a_warning() {
     let lists = "--label a=1 --container-label b=1 --env C=1 --mount type=tmpfs,dst=/d --secret e --config f --constraint node.id==g";
     let more = "--host h:10.0.0.1 --dns 10.0.0.2 --group i --sysctl net.core.somaxconn=9 --device /dev/fuse --ulimit nofile=9";
-    let spec = create(&format!("{lists} {more} --mode replicated-job --schedule @daily img")).unwrap();
+    let spec = create(&format!("{lists} {more} --security-opt no-new-privileges --mode replicated-job --schedule @daily img")).unwrap();
     let warnings = |flags: &str| {
         let Service::Update(args) = verb(&format!("update {flags} web")).unwrap() else { panic!("not update") };
         args.warnings(&spec, &update(spec.clone(), flags).unwrap()).len()
@@ -318,5 +318,6 @@ fn a_flag_that_removes_or_starts_nothing_gets_a_warning() {
     {
         assert_eq!([warnings(&format!("--{removal}")), warnings(&format!("--{removal}0"))], [0, 1], "{removal}");
     }
+    assert_eq!([warnings("--security-opt-rm no-new-privileges"), warnings("--security-opt-rm seccomp")], [0, 1]);
     assert_eq!([warnings("--force"), warnings("--force --schedule ''")], [1, 0]);
 }

@@ -53,6 +53,7 @@ impl ListEdits {
             unmatched(spec, "sysctl", &self.sysctl_rm, |edits| &mut edits.sysctl_rm, key),
             unmatched(spec, "ulimit", &self.ulimit_rm, |edits| &mut edits.ulimit_rm, key),
             unmatched(spec, "device", &self.device_rm, |edits| &mut edits.device_rm, ToString::to_string),
+            unmatched(spec, "security-opt", &self.security_opt_rm, |edits| &mut edits.security_opt_rm, key),
         ]
         .concat()
     }
