@@ -82,12 +82,29 @@ fn kill_leader(story: &mut Story<'_>) -> anyhow::Result<String> {
     watch.wait_for_lines(10)?;
     story.lab_command("kill h2", |lab| lab.kill("h2", None).map(drop))?;
     let killed = Instant::now();
-    let create = "rconctl network create --driver overlay --attachable written-without-a-leader";
-    story.eventually("the next write is accepted", NEXT_WRITE, || story.on("h1", create).map(drop))?;
+    create_network(story, "written-without-a-leader")?;
     let accepted = killed.elapsed();
     let watch = story.watch.as_ref().context("the stream is not watched")?;
     let silence = watch.wait_for_lines(20)?;
     Ok(format!("next write accepted after {} ms; the longest pause of the stream was {} ms", accepted.as_millis(), silence.as_millis()))
+}
+
+/// Creates a network during an election. A write that has timed out may be committed later, and its repetition then finds the network.
+fn create_network(story: &Story<'_>, name: &str) -> anyhow::Result<()> {
+    let mut errors: Vec<String> = Vec::new();
+    story.eventually("the next write is accepted", NEXT_WRITE, || {
+        let Err(error) = story.on("h1", &format!("rconctl network create --driver overlay --attachable {name}")) else { return Ok(()) };
+        errors.push(format!("{error:#}"));
+        errors.dedup();
+        ensure!(was_committed_late(&errors), "{}", errors.join("; then "));
+        Ok(())
+    })
+}
+
+/// Whether the errors of successive attempts show that one with an unknown outcome has created the object.
+fn was_committed_late(errors: &[String]) -> bool {
+    let [earlier @ .., last] = errors else { return false };
+    last.contains("already exists") && earlier.iter().any(|error| error.contains("may still take effect"))
 }
 
 fn come_back(story: &mut Story<'_>) -> anyhow::Result<String> {
