@@ -256,7 +256,8 @@ impl Hands {
             Action::DeleteLink { name } => (vec![message::delete_link(name)], GONE),
             Action::SetMtu { name, mtu } => (vec![message::set_mtu(index(name)?, *mtu)], &[]),
             Action::SetMac { name, mac } => (vec![message::set_mac(index(name)?, *mac)], &[]),
-            Action::SetUp { name, up } => (vec![message::set_up(index(name)?, *up)], &[]),
+            Action::SetUp { name, up: true } => (vec![message::set_up(index(name)?, true)], &[]),
+            Action::SetUp { name, up: false } => (vec![message::set_up(index(name)?, false)], GONE),
             Action::SetPort { name, port } => (message::set_port(index(name)?, index(&port.bridge)?, port).to_vec(), &[]),
             Action::AddAddress { name, address } => (vec![message::add_address(index(name)?, *address)], THERE),
             Action::DeleteAddress { name, address } => (vec![message::delete_address(index(name)?, *address)], GONE),
@@ -368,6 +369,7 @@ fn removes(action: &Action) -> bool {
             | Action::DeleteStation { .. }
             | Action::DeleteTunnelStation { .. }
             | Action::DeleteRoute(_)
+            | Action::SetUp { up: false, .. }
     )
 }
 

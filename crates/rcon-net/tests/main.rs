@@ -13,6 +13,7 @@ mod own_settings;
 mod plain_overlay;
 mod published;
 mod scale;
+mod stopped;
 mod support;
 mod unruly_containers;
 mod vips;

@@ -119,9 +119,13 @@ impl<'a> Planner<'a> {
             if fits || self.gone.contains(&(namespace, name.as_str())) || is_somebody_elses(namespace, name, link) {
                 continue;
             }
-            if !self.goes_by_itself(link) {
-                self.push(self.scope(namespace, name), namespace, Action::DeleteLink { name: name.clone() });
-            }
+            let removal = if self.goes_by_itself(link) {
+                // A socket in another process keeps the namespace alive, and later steps remove the rules that restrict its port.
+                Action::SetUp { name: name.clone(), up: false }
+            } else {
+                Action::DeleteLink { name: name.clone() }
+            };
+            self.push(self.scope(namespace, name), namespace, removal);
             self.gone.insert((namespace, name));
             if let LinkKind::Veth { peer_namespace, peer } = &link.kind {
                 self.gone.insert((*peer_namespace, peer));

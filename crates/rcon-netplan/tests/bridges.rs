@@ -80,6 +80,7 @@ fn a_container_that_comes_or_goes_runs_no_program() {
     let mut ended = applied(&with);
     ended.namespaces.remove(&Namespace::Container(CONTAINER));
     assert!(!steps(&without, &ended).contains("delete"));
+    assert!(steps(&without, &ended).starts_with("host: set rcp04a1ykcf8nmw down\n"));
 }
 
 #[test]

@@ -13,3 +13,4 @@ mod probe;
 mod prober;
 pub mod servers;
 mod setup;
+mod stopped;

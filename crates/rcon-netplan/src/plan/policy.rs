@@ -1,6 +1,6 @@
 //! The steps of network policy. Their place in a plan is what makes it fail closed:
 //!
-//! 1. Ports and forwarding entries that are not wanted go.
+//! 1. Ports and forwarding entries that are not wanted go. A port that the kernel will remove with its container's namespace is set down.
 //! 2. Their addresses leave the sets of clients, while the firewall still keeps others from using them.
 //! 3. The firewall reserves new addresses, and accepts the packets of bridges that are about to be filtered.
 //! 4. Bridges are filtered, and the lists are updated.
