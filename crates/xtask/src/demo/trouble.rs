@@ -89,7 +89,7 @@ fn kill_leader(story: &mut Story<'_>) -> anyhow::Result<String> {
     Ok(format!("next write accepted after {} ms; the longest pause of the stream was {} ms", accepted.as_millis(), silence.as_millis()))
 }
 
-/// Creates a network during an election. A write that has timed out may be committed later, and its repetition then finds the network.
+/// Creates a network during an election. A write with an unknown outcome may be committed later, and its repetition then finds the network.
 fn create_network(story: &Story<'_>, name: &str) -> anyhow::Result<()> {
     let mut errors: Vec<String> = Vec::new();
     story.eventually("the next write is accepted", NEXT_WRITE, || {
