@@ -53,7 +53,8 @@ impl Secrecy {
             return Err("nobody has looked at what is between the hosts".into());
         };
         let sealed = self.sealed.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_secret = |address: &Ipv4Addr| sealed.iter().any(|subnet| subnet.contains(address));
+        // No container has a subnet's network address, but WireGuard's receiver index and counter can spell 02:42:0a:00:00:00.
+        let is_secret = |address: &Ipv4Addr| sealed.iter().any(|subnet| subnet.contains(address) && *address != subnet.network());
         match named.iter().find(|(address, _)| is_secret(address)) {
             Some((address, frame)) => Err(format!("{address} of an encrypted network was named in the clear: {frame:02x?}")),
             None => Ok(()),

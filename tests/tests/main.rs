@@ -70,6 +70,7 @@ mod remote_containers;
 mod resources;
 mod returning;
 mod runtime;
+mod secrecy;
 mod secrets;
 mod service_commands;
 mod service_images;

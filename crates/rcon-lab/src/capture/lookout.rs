@@ -15,6 +15,10 @@ use crate::lab::Lab;
 const LOOKED_AT: usize = 192;
 /// What an Ethernet address that is made of an IPv4 address begins with.
 const PREFIX: [u8; 2] = [0x02, 0x42];
+/// On a network with a policy, a serial number replaces [`PREFIX`] except for these low four bits of the first byte (`MacAddr::with_serial`).
+const SERIAL_MARK: u8 = 0x0e;
+/// What follows a source MAC address: the EtherType and the first byte of an IPv4 or ARP header.
+const AFTER_SOURCE: [[u8; 3]; 2] = [[0x08, 0x00, 0x45], [0x08, 0x06, 0x00]];
 
 /// Somebody who looks at the first bytes of every frame.
 #[derive(Debug)]
@@ -56,6 +60,9 @@ impl Sightings {
             return;
         }
         let named = frame.bytes.windows(6).filter(|window| window.starts_with(&PREFIX));
+        // Four bits alone would match ciphertext by chance.
+        let is_serial = |window: &&[u8]| window[0] & 0x0f == SERIAL_MARK && AFTER_SOURCE.iter().any(|next| window.ends_with(next));
+        let named = named.chain(frame.bytes.windows(9).filter(is_serial));
         for address in named.map(|window| Ipv4Addr::new(window[2], window[3], window[4], window[5])).collect::<Vec<_>>() {
             self.named.entry(address).or_insert_with(|| frame.clone());
         }
