@@ -183,7 +183,7 @@ impl Drop for Cluster {
             eprintln!("{secret}");
         }
         assert!(failed || telling.is_empty(), "a daemon panicked");
-        assert!(failed || kept.is_ok(), "a frame of an encrypted network was on the wire as it is");
+        assert!(failed || kept.is_ok(), "a frame of an encrypted network was on the wire as it is: {kept:?}");
     }
 }
 

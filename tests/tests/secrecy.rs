@@ -6,7 +6,7 @@ use rcon_tests::{Cluster, eventually, machine_can};
 
 const CREATE: &str = "network create --driver overlay --attachable --subnet 10.0.0.0/24";
 
-/// Sends real cleartext between two containers, then gives their subnet to an encrypted network, so that the check must object.
+/// Sends real cleartext between two containers, then gives their subnet to an encrypted network, so that the check must fail.
 fn assert_cleartext_is_reported(run_flags: &str, mac_prefix: &str) {
     let cluster = Cluster::one_manager(2);
     let h1 = cluster.rconctl("h1");
@@ -26,7 +26,8 @@ fn assert_cleartext_is_reported(run_flags: &str, mac_prefix: &str) {
     h1.line(&format!("{CREATE} --opt encrypted private")).unwrap();
 
     let panic = catch_unwind(AssertUnwindSafe(|| drop(cluster))).expect_err("the check missed the cleartext");
-    assert_eq!(panic.downcast_ref::<&str>(), Some(&"a frame of an encrypted network was on the wire as it is"));
+    let message = panic.downcast_ref::<String>().unwrap();
+    assert!(message.contains("was named in the clear"), "{message}");
 }
 
 #[test]
@@ -50,7 +51,7 @@ fn a_wireguard_header_that_spells_a_mac_address_does_not_fail_a_test() {
     }
     let cluster = Cluster::one_manager(2);
     cluster.rconctl("h1").line(&format!("{CREATE} --opt encrypted private")).unwrap();
-    // Type, receiver index and counter. Both headers contain 02:42:0a:00:00:00.
+    // Type, receiver index and counter, sent as the payload of a ping. Both headers contain 02:42:0a:00:00:00.
     for header in ["04000000 03683202 420a000000000000", "04000000 03683207 02420a0000000000"] {
         cluster.lab.run("h2", &["ping", "-c", "1", "-p", &header.replace(' ', ""), "10.99.0.11"]).unwrap().success().unwrap();
     }

@@ -65,3 +65,17 @@ fn whoever_is_named_in_the_clear_is_seen_on_any_port() {
     assert_eq!(sightings.named[&Ipv4Addr::new(10, 70, 0, 5)].port, "h2");
     assert!(!sightings.named.contains_key(&Ipv4Addr::new(10, 70, 0, 6)));
 }
+
+#[test]
+fn a_mac_address_with_a_serial_number_is_seen_only_before_a_known_header() {
+    if !machine_can() {
+        return;
+    }
+    let test = TestLab::up(2);
+    let lookout = test.lab.look_out().unwrap();
+    for (last, next) in [(5, "080045"), (6, "080600"), (7, "86dd60"), (8, "123456")] {
+        test.shell("h2", &format!("ping -c 1 -p 3e010a46000{last}{next} 10.99.0.11"));
+    }
+    let named = lookout.stop().unwrap().named;
+    assert_eq!([5, 6, 7, 8].map(|last| named.contains_key(&Ipv4Addr::new(10, 70, 0, last))), [true, true, true, false]);
+}

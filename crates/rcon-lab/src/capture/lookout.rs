@@ -15,10 +15,10 @@ use crate::lab::Lab;
 const LOOKED_AT: usize = 192;
 /// What an Ethernet address that is made of an IPv4 address begins with.
 const PREFIX: [u8; 2] = [0x02, 0x42];
-/// On a network with a policy, a serial number replaces [`PREFIX`] except for these low four bits of the first byte (`MacAddr::with_serial`).
+/// The low four bits of the first byte of a MAC address from `MacAddr::with_serial`, which networks with an `allow_from` list use.
 const SERIAL_MARK: u8 = 0x0e;
-/// What follows a source MAC address: the EtherType and the first byte of an IPv4 or ARP header.
-const AFTER_SOURCE: [[u8; 3]; 2] = [[0x08, 0x00, 0x45], [0x08, 0x06, 0x00]];
+/// What follows a source MAC address: the EtherType and the first byte of an IPv4, ARP or IPv6 header.
+const AFTER_SOURCE: [[u8; 3]; 3] = [[0x08, 0x00, 0x45], [0x08, 0x06, 0x00], [0x86, 0xdd, 0x60]];
 
 /// Somebody who looks at the first bytes of every frame.
 #[derive(Debug)]
