@@ -12,7 +12,7 @@ use regex::Regex;
 #[test]
 fn every_test_file_belongs_to_a_test_program() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let mut packages = entries(&repository.join("crates"));
+    let mut packages: Vec<PathBuf> = entries(&repository.join("crates")).iter().flat_map(|group| entries(group)).collect();
     assert!(!packages.is_empty());
     packages.push(repository.join("tests"));
     let undeclared: Vec<PathBuf> = packages.iter().flat_map(|package| undeclared_files(package)).collect();

@@ -1,4 +1,4 @@
-//! The page with 200 simulated nodes (`crates/rcon-agent/examples/agents.rs`) and 5,000 tasks.
+//! The page with 200 simulated nodes (`crates/node/rcon-agent/examples/agents.rs`) and 5,000 tasks.
 
 use std::{process::Stdio, time::Duration};
 

@@ -1,0 +1,138 @@
+//! The file that is copied to the hosts: the user's package, or an archive of the programs beside this `rconctl`.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use rcon_provision::{Format, Package};
+use rcon_types::{Failure, FailureKind};
+
+use super::limits;
+
+const PROGRAMS: [&str; 3] = ["rcond", "rconctl", "rcon-shim"];
+
+/// `deploy/package.sh` and all that it reads. A host runs it on the programs, and so gets the same files as from `./dev package`.
+const PACKAGING: [(&str, &str); 15] = [
+    ("LICENSE", include_str!("../../../../../../../LICENSE")),
+    ("deploy/README.md", include_str!("../../../../../../../deploy/README.md")),
+    ("deploy/beside-docker.sh", include_str!("../../../../../../../deploy/beside-docker.sh")),
+    ("deploy/debian/control", include_str!("../../../../../../../deploy/debian/control")),
+    ("deploy/debian/postinst", include_str!("../../../../../../../deploy/debian/postinst")),
+    ("deploy/debian/postrm", include_str!("../../../../../../../deploy/debian/postrm")),
+    ("deploy/debian/prerm", include_str!("../../../../../../../deploy/debian/prerm")),
+    ("deploy/docker-socket.sh", include_str!("../../../../../../../deploy/docker-socket.sh")),
+    ("deploy/package.sh", include_str!("../../../../../../../deploy/package.sh")),
+    ("deploy/rcond.toml", include_str!("../../../../../../../deploy/rcond.toml")),
+    ("deploy/systemd/modules.conf", include_str!("../../../../../../../deploy/systemd/modules.conf")),
+    ("deploy/systemd/rcon-beside-docker.service", include_str!("../../../../../../../deploy/systemd/rcon-beside-docker.service")),
+    ("deploy/systemd/rcond.service", include_str!("../../../../../../../deploy/systemd/rcond.service")),
+    ("deploy/systemd/sysctl.conf", include_str!("../../../../../../../deploy/systemd/sysctl.conf")),
+    ("deploy/systemd/sysusers.conf", include_str!("../../../../../../../deploy/systemd/sysusers.conf")),
+];
+
+/// A package and where it is.
+pub struct Payload {
+    pub package: Package,
+    /// For [`Format::Programs`] it exists after [`Payload::prepare`].
+    pub path: PathBuf,
+}
+
+impl Payload {
+    /// The file of `--package`, or an archive that will be made in `directory`.
+    pub fn choose(file: Option<&Path>, directory: &Path) -> Result<Self, Failure> {
+        let Some(path) = file else {
+            let package = Package::new(Format::Programs, rcon_version::VERSION, std::env::consts::ARCH);
+            let package =
+                package.ok_or_else(|| Failure::new(FailureKind::Internal, "the version of this rconctl is not that of a package"))?;
+            return Ok(Self { package, path: directory.join("programs.tar") });
+        };
+        let invalid = |why: String| Failure::new(FailureKind::InvalidArgument, why).during(format!("could not use `{}`", path.display()));
+        check_size(path).map_err(|error| invalid(error.to_string()))?;
+        let package = of_control_file(path).or_else(|| Package::of_file_name(path.file_name()?.to_str()?));
+        let hint = "give rcon_VERSION_ARCHITECTURE.deb or rcon-VERSION-ARCHITECTURE.tar.gz, as `./dev package` builds and names them";
+        let package = package.ok_or_else(|| invalid("it is neither the package nor the tarball of rcon".to_owned()).hint(hint))?;
+        Ok(Self { package, path: path.to_owned() })
+    }
+
+    /// Makes the archive, if one is needed and not there yet.
+    pub fn prepare(&self) -> Result<(), Failure> {
+        if self.package.format != Format::Programs || self.path.exists() {
+            return Ok(());
+        }
+        let packed = std::env::current_exe().and_then(|own| pack(own.parent().unwrap_or(Path::new("/")), &self.path));
+        packed.and_then(|()| check_size(&self.path)).map_err(|error| {
+            Failure::new(FailureKind::FailedPrecondition, error.to_string())
+                .during("could not pack the programs beside this rconctl")
+                .hint("install rcond and rcon-shim into the directory of rconctl, or give --package")
+        })
+    }
+}
+
+fn check_size(path: &Path) -> io::Result<()> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > limits::MAX_PACKAGE_BYTES {
+        return Err(io::Error::other(format!("it is not a regular file of at most {} GiB", limits::MAX_PACKAGE_BYTES >> 30)));
+    }
+    File::open(path).map(drop)
+}
+
+/// Recognises a Debian package under any name, where this machine has dpkg.
+fn of_control_file(path: &Path) -> Option<Package> {
+    let shown =
+        Command::new("dpkg-deb").args(["--show", "--showformat=${Package}_${Version}_${Architecture}.deb", "--"]).arg(path).output();
+    Package::of_file_name(&String::from_utf8_lossy(&shown.ok()?.stdout))
+}
+
+fn pack(programs: &Path, to: &Path) -> io::Result<()> {
+    let mut archive = tar::Builder::new(File::create(to)?);
+    archive.mode(tar::HeaderMode::Deterministic);
+    archive.sparse(false);
+    for name in PROGRAMS {
+        let path = programs.join(name);
+        let added = archive.append_path_with_name(&path, format!("programs/{name}"));
+        added.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
+    }
+    for (name, text) in PACKAGING {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(1);
+        archive.append_data(&mut header, name, text.as_bytes())?;
+    }
+    archive.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn the_archive_has_all_that_its_script_needs_to_make_both_packages() {
+        if Command::new("dpkg-deb").arg("--version").output().is_err() {
+            eprintln!("SKIPPED: there is no dpkg-deb");
+            return;
+        }
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
+        for name in PROGRAMS {
+            fs::write(directory.join(name), "#!/bin/sh\n# GLIBC_2.34\n").unwrap();
+            fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        pack(directory, &directory.join("upload")).unwrap();
+        let script = "tar -xf upload && sh deploy/package.sh programs 1.2 . >made && mv rcon_1.2_*.deb renamed && head -n 1 made";
+        let output = Command::new("sh").args(["-c", script]).env("RCON_STRIP", "true").current_dir(directory).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        for (name, format) in [(String::from_utf8_lossy(&output.stdout).trim(), Format::Tarball), ("renamed", Format::Deb)] {
+            let package = Payload::choose(Some(&directory.join(name)), directory).unwrap().package;
+            assert_eq!(Some(package), Package::new(format, "1.2", std::env::consts::ARCH));
+        }
+        assert!(["upload", "missing", "programs"].into_iter().all(|name| Payload::choose(Some(&directory.join(name)), directory).is_err()));
+    }
+}
