@@ -14,13 +14,13 @@ use rcon_types::NodeId;
 use tonic::{
     body::Body,
     codegen::{
-        Service,
+        BoxFuture, Service,
         http::{HeaderValue, Request, Response, Uri},
     },
     transport::Endpoint,
 };
 
-use crate::{Address, deadline, dial, limits};
+use crate::{Address, ByteStream, deadline, dial, limits};
 
 /// The request metadata that asks a manager to forward a call: a node's host name, its id, or the start of its id.
 pub const NODE_HEADER: &str = "rcon-node";
@@ -187,11 +187,19 @@ where
     Connecting: Future<Output = Result<S, dial::ConnectError>> + Send + 'static,
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
 {
-    let connector = tower::service_fn(move |_: Uri| {
+    let connector: Connector = Box::new(move |_| {
         let connecting = connect();
-        async move { connecting.await.map(TokioIo::new) }
+        Box::pin(async move { Ok(TokioIo::new(Box::new(connecting.await?) as Box<dyn ByteStream>)) })
     });
-    endpoint.connect_with_connector_lazy(connector)
+    boxed_transport(&endpoint, connector)
+}
+
+type Connector = Box<dyn Fn(Uri) -> BoxFuture<TokioIo<Box<dyn ByteStream>>, dial::ConnectError> + Send>;
+
+/// Not generic, so that the HTTP/2 client is compiled once.
+#[inline(never)]
+fn boxed_transport(endpoint: &Endpoint, connector: Connector) -> tonic::transport::Channel {
+    endpoint.connect_with_connector_lazy(tower::service_fn(connector))
 }
 
 impl Service<Request<Body>> for Channel {

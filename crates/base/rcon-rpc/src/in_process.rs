@@ -46,5 +46,5 @@ pub fn in_process(
             }
         }
     };
-    (channel, service.run(accepting, shutdown))
+    (channel, async move { service.run(Box::pin(accepting), Box::pin(shutdown)).await })
 }

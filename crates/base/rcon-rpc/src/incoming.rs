@@ -10,26 +10,26 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
-use crate::caller::Connection;
+use crate::{ByteStream, caller::Connection};
 
 /// Completes when a connection must end though its peer has not closed it.
 pub(crate) type End = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A connection that is ready for HTTP/2.
-pub(crate) struct Accepted<S> {
-    stream: S,
+pub(crate) struct Accepted {
+    stream: Box<dyn ByteStream>,
     connection: Connection,
     end: End,
     ended: bool,
 }
 
-impl<S> Accepted<S> {
-    pub(crate) fn new(stream: S, connection: Connection, end: End) -> Self {
-        Self { stream, connection, end, ended: false }
+impl Accepted {
+    pub(crate) fn new(stream: impl ByteStream + 'static, connection: Connection, end: End) -> Self {
+        Self { stream: Box::new(stream), connection, end, ended: false }
     }
 }
 
-impl<S> Connected for Accepted<S> {
+impl Connected for Accepted {
     type ConnectInfo = Connection;
 
     fn connect_info(&self) -> Connection {
@@ -37,7 +37,7 @@ impl<S> Connected for Accepted<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Accepted<S> {
+impl AsyncRead for Accepted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.ended {
             self.ended = self.end.as_mut().poll(cx).is_ready();
@@ -49,7 +49,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Accepted<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Accepted<S> {
+impl AsyncWrite for Accepted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }

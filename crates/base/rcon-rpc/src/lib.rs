@@ -21,6 +21,7 @@ mod places;
 pub mod server;
 mod service;
 pub mod status;
+mod stub;
 mod transports;
 
 /// The generated clients and servers.

@@ -65,7 +65,7 @@ pub async fn serve_listener(
 ) -> Result<(), ServeError> {
     let (service, accepted) = Service::new(Clients::OnThisHost, routes);
     let ending = service.ending();
-    service.run(accept(listener, group, accepted, ending), shutdown).await
+    service.run(Box::pin(accept(listener, group, accepted, ending)), Box::pin(shutdown)).await
 }
 
 /// The socket gets its mode and group under a name of its own, so that nobody can connect before it has them.
@@ -97,7 +97,7 @@ fn remove_if_there(path: &Path) -> io::Result<()> {
 }
 
 /// Never stops accepting: an administrator's command must get through however many clients wait for containers, logs or events.
-async fn accept(listener: UnixListener, group: Option<u32>, accepted: mpsc::Sender<Accepted<UnixStream>>, ending: Ending) {
+async fn accept(listener: UnixListener, group: Option<u32>, accepted: mpsc::Sender<Accepted>, ending: Ending) {
     let clients = Arc::new(Semaphore::new(limits::max_local()));
     let overflow = Places::new(limits::MAX_LOCAL_OVERFLOW);
     loop {

@@ -17,7 +17,7 @@ use crate::{
     incoming::Accepted,
     limits,
     places::{Place, Places},
-    service::{Clients, Ending, Service},
+    service::{BoxFuture, Clients, Ending, Service},
 };
 
 /// Why a server could not serve.
@@ -54,6 +54,16 @@ pub async fn serve(
     routes: Routes,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), ServeError> {
+    serve_boxed(listener, &identity, routes, Box::pin(shutdown)).await
+}
+
+/// Not generic, so that the TLS server is compiled here and not in each caller.
+fn serve_boxed<'a>(
+    listener: TcpListener,
+    identity: &Arc<Identity>,
+    routes: Routes,
+    shutdown: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, Result<(), ServeError>> {
     let (service, accepted) = Service::new(Clients::OnOthers, routes);
     let door = Arc::new(Door {
         acceptor: TlsAcceptor::from(identity.server_config()),
@@ -62,14 +72,14 @@ pub async fn serve(
         handshakes: Places::new(limits::MAX_HANDSHAKES),
         anonymous: Places::new(limits::MAX_ANONYMOUS),
     });
-    service.run(accept(listener, door), shutdown).await
+    service.run(Box::pin(accept(listener, door)), shutdown)
 }
 
 /// What each handshake needs.
 struct Door {
     acceptor: TlsAcceptor,
     ending: Ending,
-    accepted: mpsc::Sender<Accepted<TlsStream<TcpStream>>>,
+    accepted: mpsc::Sender<Accepted>,
     handshakes: Arc<Places>,
     anonymous: Arc<Places>,
 }
@@ -138,7 +148,7 @@ impl Door {
         }
     }
 
-    fn admit(&self, stream: TlsStream<TcpStream>, remote: SocketAddr) -> Option<Accepted<TlsStream<TcpStream>>> {
+    fn admit(&self, stream: TlsStream<TcpStream>, remote: SocketAddr) -> Option<Accepted> {
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let Some(certificate) = shown else {
             let mut place = self.anonymous.take(remote.ip());

@@ -7,10 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    sync::{mpsc, oneshot, watch},
-};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{
     Status,
@@ -28,6 +25,8 @@ use crate::{
     limits,
 };
 
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// Where clients are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clients {
@@ -38,10 +37,10 @@ pub(crate) enum Clients {
 }
 
 /// Handlers, and the queue of connections that are ready for them.
-pub(crate) struct Service<S> {
+pub(crate) struct Service {
     clients: Clients,
     routes: Routes,
-    accepted: mpsc::Receiver<Accepted<S>>,
+    accepted: mpsc::Receiver<Accepted>,
     end: watch::Sender<bool>,
 }
 
@@ -62,8 +61,8 @@ impl Ending {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Service<S> {
-    pub(crate) fn new(clients: Clients, routes: Routes) -> (Self, mpsc::Sender<Accepted<S>>) {
+impl Service {
+    pub(crate) fn new(clients: Clients, routes: Routes) -> (Self, mpsc::Sender<Accepted>) {
         let (sender, accepted) = mpsc::channel(limits::ACCEPTED_QUEUE);
         (Self { clients, routes, accepted, end: watch::Sender::new(false) }, sender)
     }
@@ -74,19 +73,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Service<S> {
 
     /// Serves what `accepting` puts into the queue until `shutdown` completes; then no new connection is taken, open requests
     /// have [`limits::SHUTDOWN_GRACE`], and what is left is cut.
-    pub(crate) async fn run(
-        self,
-        accepting: impl Future<Output = ()> + Send,
-        shutdown: impl Future<Output = ()> + Send,
-    ) -> Result<(), ServeError> {
+    #[inline(never)]
+    pub(crate) fn run<'a>(self, accepting: BoxFuture<'a, ()>, shutdown: BoxFuture<'a, ()>) -> BoxFuture<'a, Result<(), ServeError>> {
+        // Unboxed, the future would be compiled in each crate that awaits it, and the HTTP/2 server with it.
+        Box::pin(self.serve(accepting, shutdown))
+    }
+
+    async fn serve(self, mut accepting: BoxFuture<'_, ()>, shutdown: BoxFuture<'_, ()>) -> Result<(), ServeError> {
         let (stop, stopped) = oneshot::channel::<()>();
         let incoming = ReceiverStream::new(self.accepted).map(Ok::<_, Infallible>);
         let mut serving = pin!(server(self.clients).add_routes(self.routes).serve_with_incoming_shutdown(incoming, async {
             // An error means the same: nobody wants this server any more.
             let _ = stopped.await;
         }));
-        // Boxed, so that it can be dropped, and with it the listener, before the rest ends.
-        let mut accepting = Box::pin(accepting);
         tokio::select! {
             result = &mut serving => return result.map_err(ServeError::Stopped),
             () = &mut accepting => {}

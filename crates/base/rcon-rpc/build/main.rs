@@ -1,5 +1,7 @@
 //! Generates the gRPC stubs; their messages are those of `rcon-proto`.
 
+mod stubs;
+
 use std::{error::Error, path::PathBuf};
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -28,6 +30,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     ]
     .map(|name| root.join(format!("rcon/v1/{name}.proto")));
     let descriptors = protox::compile(files, [&root])?;
-    tonic_prost_build::configure().build_transport(false).extern_path(".rcon.v1", "::rcon_proto::v1").compile_fds(descriptors)?;
+    prost_build::Config::new()
+        .service_generator(Box::<stubs::Stubs>::default())
+        .extern_path(".rcon.v1", "::rcon_proto::v1")
+        .compile_fds(descriptors)?;
     Ok(())
 }
