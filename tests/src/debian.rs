@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
-use rcon_lab::{Binaries, Daemon, HostOptions, Lab, LabName, LabOptions, debian};
+use rcon_lab::{Binaries, Daemon, HostOptions, Lab, LabName, LabOptions, debian, registry_guard};
 
 use crate::condition::eventually;
 
@@ -72,6 +72,7 @@ impl Debian {
             fs::create_dir_all(place.join(part)).unwrap();
         }
         fs::write(place.join("changes/etc/hostname"), format!("{host}\n")).unwrap();
+        registry_guard::install(&place.join("changes")).unwrap();
         fs::create_dir_all(self.shared(host)).unwrap();
         let (place, tree, shared) = (place.display(), tree.display(), self.shared(host));
         let line = format!(

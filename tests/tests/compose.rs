@@ -29,6 +29,7 @@ impl Engine {
         fs::write(place.join("daemon.json"), "{}").unwrap();
         let log = File::create(place.join("docker.log")).unwrap();
         let mut command = engine.lab.command("h1", "dockerd").unwrap();
+        command.envs(rcon_lab::registry_guard::OTHER_DAEMONS);
         command.arg("--config-file").arg(place.join("daemon.json")).arg("--data-root").arg(place.join("docker"));
         engine.daemon = Some(command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
         eventually("the Docker Engine answers", || Ok(engine.lab.run("h1", &["docker", "version"])?.success()?));

@@ -29,6 +29,7 @@ mod fitness;
 mod forwarding;
 mod full_disk;
 mod garbage;
+mod helpers;
 mod history;
 mod host_networks;
 mod https;

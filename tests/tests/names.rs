@@ -192,9 +192,9 @@ fn a_thousand_names_a_second_are_found_while_another_container_asks_without_end(
         stop.store(false, Ordering::Relaxed);
         let (answered, flooded) = thread::scope(|scope| {
             let flood = scope.spawn(flood);
-            let answered = scope.spawn(ask).join().unwrap();
+            let answered = scope.spawn(ask).join();
             stop.store(true, Ordering::Relaxed);
-            (answered, flood.join().unwrap())
+            (answered.unwrap(), flood.join().unwrap())
         });
         ensure!(flooded > 10 * u64::from(QUESTIONS), "{flooded} questions are no flood");
         ensure!(answered == usize::from(QUESTIONS), "{answered} were answered");

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
+    sync::LazyLock,
 };
 
 use regex::Regex;
@@ -70,7 +71,8 @@ pub fn files(package: &str) -> Vec<(Module, String)> {
 
 /// Every path in `code` that begins with `crate::` or `super::`, from the crate's root.
 fn paths_in(code: &str, module: &Module) -> Vec<Module> {
-    let tokens: Vec<&str> = Regex::new(r"\w+|::|\S").unwrap().find_iter(code).map(|token| token.as_str()).collect();
+    static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\w+|::|\S").unwrap());
+    let tokens: Vec<&str> = TOKEN.find_iter(code).map(|token| token.as_str()).collect();
     let mut found = Vec::new();
     let mut rest = &tokens[..];
     while !rest.is_empty() {

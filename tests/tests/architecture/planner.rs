@@ -13,7 +13,7 @@ const LAYERS: &[&[&str]] = &[
     &["ingress", "policy", "status"],
     &["spec"],
     &["constraint"],
-    &["cron", "platform", "timers"],
+    &["cron", "pending_detail", "platform", "timers"],
 ];
 
 #[test]

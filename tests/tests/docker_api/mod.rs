@@ -3,6 +3,7 @@
 mod comparison;
 mod containers;
 mod differential;
+mod reasons;
 mod redaction;
 mod resources;
 mod sockets;

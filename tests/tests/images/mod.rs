@@ -3,6 +3,7 @@
 mod archives;
 mod distribution;
 mod hostile;
+mod lab_guard;
 mod logins;
 mod pulls;
 

@@ -9,8 +9,11 @@ use super::{REPOSITORY, files, read, user_pages};
 #[test]
 fn every_link_resolves() {
     let for_contributors = ["CONTRIBUTING.md", "crates/README.md", "fuzz/README.md", "tests/features.md", "tests/fixtures/README.md"];
+    let entries = Path::new(REPOSITORY).join("crates").read_dir().unwrap().map(Result::unwrap);
+    let of_folders =
+        entries.filter(|entry| entry.path().is_dir()).map(|entry| Path::new("crates").join(entry.file_name()).join("README.md"));
     let mut broken = Vec::new();
-    for page in user_pages().into_iter().chain(for_contributors.map(PathBuf::from)) {
+    for page in user_pages().into_iter().chain(for_contributors.map(PathBuf::from)).chain(of_folders) {
         for link in links(&read(&page)) {
             let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };

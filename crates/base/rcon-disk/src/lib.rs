@@ -1,9 +1,10 @@
-//! Disk space that the daemon sets aside, so that it can start and remove things when its disk is full.
+//! Atomic file replacement ([`Replace`]), and disk space that the daemon sets aside, so that it can start and remove things on a full disk.
 //!
 //! Whatever filled the disk usually keeps writing, and takes any block that becomes free. So reserved space is used in place where
 //! possible: a file that is updated has blocks allocated beyond its end ([`preallocate`]), and a file that is replaced as a whole is
 //! swapped with a spare file of the [`Reserve`]. Only where that cannot work is space released to the file system ([`Reserve::retry`]).
 
+mod replace;
 mod reserve;
 
 use std::{error::Error, fs::File, io, os::unix::fs::MetadataExt, path::Path};
@@ -13,6 +14,7 @@ use rustix::{
     io::Errno,
 };
 
+pub use replace::{Replace, sync_directory};
 pub use reserve::{Priority, Reserve, create_empty, replace_if_full};
 
 /// The unit of `st_blocks` in bytes (stat(2)).

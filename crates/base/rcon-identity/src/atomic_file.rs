@@ -3,10 +3,10 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
+use rcon_disk::Replace;
 use zeroize::Zeroizing;
 
 use crate::IdentityError;
@@ -18,13 +18,8 @@ const MAX_FILE_BYTES: u64 = 256 * 1024;
 pub(crate) fn write(directory: &Path, name: &str, contents: &[u8]) -> Result<(), IdentityError> {
     let path = directory.join(name);
     let temporary = directory.join(format!(".{name}.new"));
-    let failed = |source| IdentityError::File { action: "write", path: path.clone(), source };
-    remove_if_there(&temporary).map_err(failed)?;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary).map_err(failed)?;
-    file.write_all(contents).map_err(failed)?;
-    file.sync_all().map_err(failed)?;
-    fs::rename(&temporary, &path).map_err(failed)?;
-    sync_directory(directory)
+    let written = Replace::file(&path).temporary(temporary).write(contents);
+    written.map_err(|source| IdentityError::File { action: "write", path, source })
 }
 
 /// As [`write`], with the data directory's reserve if the disk is full. Not for keys: the previous version stays in the reserve.
@@ -97,11 +92,7 @@ fn wipe(file: io::Result<File>, path: &Path) {
 
 /// Makes the names in a directory durable.
 pub(crate) fn sync_directory(directory: &Path) -> Result<(), IdentityError> {
-    File::open(directory).and_then(|directory| directory.sync_all()).map_err(|source| IdentityError::File {
-        action: "sync",
-        path: directory.to_owned(),
-        source,
-    })
+    rcon_disk::sync_directory(directory).map_err(|source| IdentityError::File { action: "sync", path: directory.to_owned(), source })
 }
 
 fn remove_if_there(path: &Path) -> io::Result<()> {

@@ -15,10 +15,11 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     str::FromStr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use chacha20poly1305::{AeadInOut as _, KeyInit as _, Tag, XChaCha20Poly1305, XNonce};
+use rcon_types::MutexExt;
 use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, Zeroizing};
 
@@ -154,20 +155,16 @@ impl Lock {
         Ok(Self { directory: Some(directory.to_owned()), inside: Mutex::new(inside), following: Mutex::new(()) })
     }
 
-    fn inside(&self) -> MutexGuard<'_, Inside> {
-        self.inside.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether people have to unlock this node before it can be a manager again.
     #[must_use]
     pub fn is_locked(&self) -> bool {
-        matches!(*self.inside(), Inside::Locked { .. })
+        matches!(*self.inside.locked(), Inside::Locked { .. })
     }
 
     /// Whether there is a lock at all, open or not.
     #[must_use]
     pub fn exists(&self) -> bool {
-        !matches!(*self.inside(), Inside::Off)
+        !matches!(*self.inside.locked(), Inside::Off)
     }
 
     /// Opens the lock.
@@ -175,7 +172,7 @@ impl Lock {
     /// # Errors
     /// When it is another lock's key.
     pub fn unlock(&self, key: &UnlockKey) -> Result<(), IdentityError> {
-        let mut inside = self.inside();
+        let mut inside = self.inside.locked();
         let Inside::Locked { sealed } = &*inside else { return Ok(()) };
         let opened = open_with(&key.0, LOCK, sealed).filter(|own| own.len() == 32).ok_or(IdentityError::WrongUnlockKey)?;
         let mut own = Zeroizing::new([0; 32]);
@@ -193,7 +190,7 @@ impl Lock {
         if !bytes.starts_with(SEALED) {
             return Ok(Some(bytes));
         }
-        match &*self.inside() {
+        match &*self.inside.locked() {
             Inside::Locked { .. } => Err(IdentityError::Locked),
             Inside::Off => Err(damaged(path, "it is encrypted, and its lock file is missing")),
             Inside::Open { own, .. } => open_with(own, &name(path), &bytes)
@@ -207,7 +204,7 @@ impl Lock {
     /// # Errors
     /// When the lock is not open, there is no randomness, or the file system refuses.
     pub fn write(&self, path: &Path, secret: &[u8]) -> Result<(), IdentityError> {
-        let sealed = match &*self.inside() {
+        let sealed = match &*self.inside.locked() {
             Inside::Off => None,
             Inside::Locked { .. } => return Err(IdentityError::Locked),
             Inside::Open { own, .. } => Some(seal_with(own, &name(path), secret)?),
@@ -222,9 +219,9 @@ impl Lock {
     /// When the lock is not open, or a file cannot be read or written.
     pub fn follow(&self, key: Option<&UnlockKey>, files: &[PathBuf]) -> Result<bool, IdentityError> {
         let Some(directory) = &self.directory else { return Ok(false) };
-        let _following = self.following.lock().unwrap_or_else(PoisonError::into_inner);
+        let _following = self.following.locked();
         let path = directory.join(LOCK);
-        let (is_off, is_as_wanted) = match &*self.inside() {
+        let (is_off, is_as_wanted) = match &*self.inside.locked() {
             Inside::Locked { .. } => return Err(IdentityError::Locked),
             Inside::Off => (true, key.is_none()),
             Inside::Open { sealed_with, .. } => (false, key.is_some() && sealed_with.as_ref() == key),
@@ -245,12 +242,12 @@ impl Lock {
                 self.rewrite(files, |secret, path| self.write(path, secret))?;
                 let own = self.own_key()?;
                 atomic_file::replace_and_wipe(&path, &seal_with(&key.0, LOCK, own.as_ref())?)?;
-                *self.inside() = Inside::Open { own, sealed_with: Some(key.clone()) };
+                *self.inside.locked() = Inside::Open { own, sealed_with: Some(key.clone()) };
             }
             None => {
                 self.rewrite(files, |secret, path| atomic_file::replace_and_wipe(path, secret))?;
                 atomic_file::remove(&path)?;
-                *self.inside() = Inside::Off;
+                *self.inside.locked() = Inside::Off;
             }
         }
         Ok(true)
@@ -258,11 +255,11 @@ impl Lock {
 
     /// The lock goes with the membership that it was of.
     pub(crate) fn forget(&self) {
-        *self.inside() = Inside::Off;
+        *self.inside.locked() = Inside::Off;
     }
 
     fn own_key(&self) -> Result<Zeroizing<[u8; 32]>, IdentityError> {
-        match &*self.inside() {
+        match &*self.inside.locked() {
             Inside::Open { own, .. } => Ok(own.clone()),
             Inside::Off | Inside::Locked { .. } => Err(IdentityError::Locked),
         }
@@ -271,7 +268,7 @@ impl Lock {
     fn keep_open(&self, path: &Path, own: Zeroizing<[u8; 32]>) -> Result<(), IdentityError> {
         let text = Zeroizing::new([OPEN.as_slice(), own.as_ref()].concat());
         atomic_file::replace_and_wipe(path, &text)?;
-        *self.inside() = Inside::Open { own, sealed_with: None };
+        *self.inside.locked() = Inside::Open { own, sealed_with: None };
         Ok(())
     }
 
@@ -302,7 +299,7 @@ impl Default for Lock {
 
 impl fmt::Debug for Lock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let inside = match &*self.inside() {
+        let inside = match &*self.inside.locked() {
             Inside::Off => "off",
             Inside::Open { .. } => "open",
             Inside::Locked { .. } => "locked",

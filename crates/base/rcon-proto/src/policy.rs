@@ -49,7 +49,7 @@ pub fn normalise(policy: Option<v1::NetworkPolicy>) -> Result<Option<v1::Network
         Ok(v1::PolicyMode::Audit) => Mode::Audit,
         Err(_) => {
             let failure = Failure::new(FailureKind::InvalidArgument, format!("--policy-mode: unknown mode {}", policy.mode));
-            return Err(failure.hint("use enforce or audit"));
+            return Err(failure.field("--policy-mode").hint("use enforce or audit"));
         }
     };
     let allow_from = check_list("--allow-from", policy.allow_from)?;
@@ -67,11 +67,7 @@ pub fn denies_by_default(spec: &v1::NetworkSpec) -> bool {
 /// # Errors
 /// As [`parse_list`], with `setting` before the message.
 pub fn parse_setting<R: FromStr<Err = Failure> + Ord>(setting: &str, texts: &[String]) -> Result<BTreeSet<R>, Failure> {
-    parse_list(texts).map_err(|failure| of_setting(setting, failure))
-}
-
-fn of_setting(setting: &str, failure: Failure) -> Failure {
-    Failure { message: format!("{setting}: {}", failure.message), ..failure }
+    parse_list(texts).map_err(|failure| failure.in_field(setting))
 }
 
 fn read_list<R: FromStr + Ord>(list: &v1::AllowList) -> BTreeSet<R> {

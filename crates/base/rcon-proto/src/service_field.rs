@@ -1,16 +1,19 @@
 //! The field of a service's specification that a flag of `rconctl service create` sets.
 
+use rcon_types::failure::untyped;
+
 use crate::v1::ServiceField;
 
 impl ServiceField {
-    /// The field whose flag a refusal names first. Quoted values, which are the user's text, are not searched.
+    /// The field whose flag an older manager's refusal names first. Quoted values, which are the user's text, are not searched.
     #[must_use]
     pub fn named_in(message: &str) -> Self {
-        let subject = message.split('`').next().unwrap_or_default();
-        subject.split([' ', ':']).find_map(Self::of_flag).unwrap_or_default()
+        untyped::flag_candidates(message).find_map(Self::of_flag).unwrap_or_default()
     }
 
-    fn of_flag(flag: &str) -> Option<Self> {
+    /// The field that a flag sets, such as the `field` of a failure.
+    #[must_use]
+    pub fn of_flag(flag: &str) -> Option<Self> {
         Some(match flag {
             "--replicas" => Self::Replicas,
             "--max-concurrent" => Self::MaxConcurrent,
@@ -20,8 +23,7 @@ impl ServiceField {
             "--replicas-max-per-node" => Self::MaxReplicasPerNode,
             "depends_on" => Self::DependsOn,
             "--network" => Self::Networks,
-            // Older managers refuse a taken port without its flag.
-            "--publish" | "port" => Self::Ports,
+            "--publish" => Self::Ports,
             "--route" => Self::Routes,
             "--allow-from" => Self::AllowFrom,
             "--allow-to" => Self::AllowTo,

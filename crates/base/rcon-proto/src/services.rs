@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 pub use rcon_types::registry::registry_host;
-use rcon_types::{EndpointId, NetworkId, NodeId, TaskId};
+use rcon_types::{Backoff, EndpointId, NetworkId, NodeId, TaskId};
 
 use crate::v1::{self, TaskState};
 
@@ -153,7 +153,8 @@ impl v1::TaskRestartPolicy {
     #[must_use]
     pub fn delay_after_ms(&self, crashes: u32) -> u64 {
         let doublings = if self.max_attempts > 0 && self.window_ms > 0 { 0 } else { crashes };
-        self.delay_ms.unwrap_or_else(|| DEFAULT_RESTART_DELAY_MS.saturating_mul(2_u64.saturating_pow(doublings)).min(MAX_RESTART_DELAY_MS))
+        let [first, limit] = [DEFAULT_RESTART_DELAY_MS, MAX_RESTART_DELAY_MS].map(std::time::Duration::from_millis);
+        self.delay_ms.unwrap_or_else(|| Backoff::new(first, limit).delay(doublings).as_millis() as u64)
     }
 }
 

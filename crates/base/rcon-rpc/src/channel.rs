@@ -3,14 +3,14 @@
 use std::{
     fmt,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::Duration,
 };
 
 use hyper_util::rt::TokioIo;
 use rcon_identity::{Identity, IdentityError, JoinToken};
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 use tonic::{
     body::Body,
     codegen::{
@@ -50,7 +50,7 @@ struct Line {
 impl Line {
     /// The newest connection, made now if the certificate was replaced since the last one.
     fn newest(&self) -> (u64, tonic::transport::Channel) {
-        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = self.newest.locked();
         let replaced = self.identity.replaced();
         if newest.0 != replaced {
             *newest = (replaced, (self.dial)());

@@ -5,9 +5,10 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv6Addr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
+use rcon_types::MutexExt;
 use tokio::sync::oneshot;
 
 /// A number of places.
@@ -44,14 +45,10 @@ impl Places {
         Arc::new(Self { most, taken: Mutex::default() })
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A place, if need be that of somebody who has more.
     pub(crate) fn take(self: &Arc<Self>, remote: IpAddr) -> Place {
         let source = source(remote);
-        let mut taken = self.taken();
+        let mut taken = self.taken.locked();
         if taken.by_source.values().map(BTreeMap::len).sum::<usize>() >= self.most {
             taken.free_one();
         }
@@ -91,7 +88,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.places.taken().free(self.source, self.number);
+        self.places.taken.locked().free(self.source, self.number);
     }
 }
 

@@ -4,7 +4,7 @@
 use std::error::Error;
 
 use rcon_proto::{Message, v1};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, failure::Reason};
 use tonic::{Code, Status};
 
 use crate::{ConnectError, limits};
@@ -19,6 +19,9 @@ pub fn failure_to_status(failure: Failure) -> Status {
         causes: failure.causes.iter().take(limits::MAX_CAUSES).map(|cause| cut(cause, limits::MAX_CAUSE)).collect(),
         hint: failure.hint.as_deref().map(|hint| cut(hint, limits::MAX_FAILURE_TEXT)),
         exit_code: failure.exit_code.map(u32::from),
+        reason: failure.reason.map(Reason::name).unwrap_or_default(),
+        // A label's name can have any length, and a part of it would name another setting.
+        field: failure.field.filter(|field| field.len() <= limits::MAX_CAUSE).map(String::from),
     };
     while detail.encoded_len() > limits::MAX_DETAIL_BYTES && detail.causes.pop().is_some() {}
     Status::with_details(code(failure.kind), message, detail.encode_to_vec().into())
@@ -81,7 +84,8 @@ fn from_detail(status: &Status) -> Option<Failure> {
     let detail = v1::FailureDetail::decode(status.details()).ok()?;
     let kind = kind_from_wire(detail.kind())?;
     let exit_code = detail.exit_code.and_then(|code| u8::try_from(code).ok());
-    Some(Failure { kind, message: detail.message, causes: detail.causes, hint: detail.hint, exit_code })
+    let (reason, field) = (Reason::named(&detail.reason), detail.field.map(Box::from));
+    Some(Failure { kind, message: detail.message, causes: detail.causes, hint: detail.hint, exit_code, reason, field })
 }
 
 fn find_source<T: Error + 'static>(error: &dyn Error) -> Option<&T> {
@@ -182,6 +186,18 @@ mod tests {
             Failure::new(FailureKind::Conflict, "could not create network `b`\u{e9}").during("outer").hint("read again and retry");
         assert_eq!(status_to_failure(failure_to_status(failure.clone())), failure);
         assert_eq!(failure_to_status(failure).code(), Code::Aborted);
+    }
+
+    #[test]
+    fn reason_and_field_survive_and_an_unknown_reason_is_none() {
+        let failure = Failure::new(FailureKind::AlreadyExists, "taken").reason(Reason::PortInUse).in_field("--publish").during("outer");
+        let status = failure_to_status(failure.clone());
+        let detail = v1::FailureDetail::decode(status.details()).unwrap();
+        assert_eq!((detail.reason.as_str(), detail.field()), ("port_in_use", "--publish"));
+        assert_eq!(status_to_failure(status), failure);
+
+        let newer = v1::FailureDetail { reason: "of_a_newer_release".to_owned(), ..detail }.encode_to_vec();
+        assert_eq!(status_to_failure(Status::with_details(Code::AlreadyExists, "", newer.into())), Failure { reason: None, ..failure });
     }
 
     #[test]

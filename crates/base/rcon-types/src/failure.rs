@@ -1,7 +1,11 @@
 //! The one shape in which a failure crosses a process boundary: what failed, why, and how to mend it.
 
+mod reason;
+pub mod untyped;
+
 use std::{error::Error, fmt};
 
+pub use reason::Reason;
 use serde::{Deserialize, Serialize};
 
 /// What a caller can do about a failure. Maps one to one to a gRPC status code (in `rcon-rpc`).
@@ -50,13 +54,19 @@ pub struct Failure {
     /// What a command that met this ends with, where that is not its usual code: Docker's 126 and 127 of a program that cannot be run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<u8>,
+    /// Which failure of its kind it is, where a caller acts on that. Like `field`, it travels in gRPC and is not part of the JSON form.
+    #[serde(skip)]
+    pub reason: Option<Reason>,
+    /// The refused setting, by its flag where it has one, such as `--publish`.
+    #[serde(skip)]
+    pub field: Option<Box<str>>,
 }
 
 impl Failure {
     /// A failure without causes or hint.
     #[must_use]
     pub fn new(kind: FailureKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), causes: Vec::new(), hint: None, exit_code: None }
+        Self { kind, message: message.into(), causes: Vec::new(), hint: None, exit_code: None, reason: None, field: None }
     }
 
     /// A failure from an error: its text is the message, its sources are the causes.
@@ -68,7 +78,7 @@ impl Failure {
             causes.push(cause.to_string());
             next = cause.source();
         }
-        Self { kind, message: error.to_string(), causes, hint: None, exit_code: None }
+        Self { causes, ..Self::new(kind, error.to_string()) }
     }
 
     /// The same with a remedy.
@@ -83,6 +93,24 @@ impl Failure {
     pub const fn exit_code(mut self, code: Option<u8>) -> Self {
         self.exit_code = code;
         self
+    }
+
+    /// The same with a reason.
+    #[must_use]
+    pub fn reason(self, reason: Reason) -> Self {
+        Self { reason: Some(reason), ..self }
+    }
+
+    /// The same with the refused setting.
+    #[must_use]
+    pub fn field(self, field: &str) -> Self {
+        Self { field: Some(field.into()), ..self }
+    }
+
+    /// As [`Failure::field`], and puts the setting before the message.
+    #[must_use]
+    pub fn in_field(self, field: &str) -> Self {
+        Self { message: format!("{field}: {}", self.message), ..self }.field(field)
     }
 
     /// The same as the cause of a wider operation: `message` names that one, the old message becomes the first cause.

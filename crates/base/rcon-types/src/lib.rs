@@ -4,6 +4,7 @@
 //! randomness for an id hands the bytes in. Text is parsed at the edge (`FromStr`) and trusted afterwards.
 
 pub mod api_socket;
+mod backoff;
 pub mod boolean;
 pub mod cluster;
 pub mod device;
@@ -14,6 +15,7 @@ pub mod go_json;
 pub mod id;
 pub mod id_map;
 pub mod list;
+mod lock;
 pub mod lookup;
 pub mod mount;
 pub mod name;
@@ -28,10 +30,12 @@ pub mod ssh;
 pub mod system_paths;
 pub mod text;
 
+pub use backoff::Backoff;
 pub use cluster::{Availability, NodeState, Role};
 pub use failure::{Failure, FailureKind};
 pub use id::{ClusterId, ContainerId, EndpointId, Id, NetworkId, NodeId, ParseIdError, ServiceId, TaskId, TemplateId};
 pub use id_map::{HostIds, IdMap};
+pub use lock::{MutexExt, RwLockExt};
 pub use mount::{Mount, MountError, MountSource};
 pub use name::{ContainerName, NameError, NetworkName, NodeName, VolumeName};
 pub use net::{MacAddr, Mtu, Vni};

@@ -67,7 +67,7 @@ pub async fn read(file: &str) -> Result<Pieces, Report> {
     };
     let meter = meter(size);
     let (sender, pieces) = mpsc::channel(4);
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         loop {
             let mut piece = vec![0; PIECE_BYTES];
             let piece = match source.read(&mut piece).await {

@@ -3,7 +3,7 @@
 use std::{any::TypeId, ffi::OsString, process::ExitCode};
 
 use clap::{
-    Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches, Parser,
+    Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches,
     builder::{Resettable, StyledStr},
     error::ErrorKind,
 };
@@ -67,10 +67,11 @@ pub fn described() -> Command {
 
 /// Parses a command line, including the program's name.
 pub fn parse(mut words: Vec<OsString>) -> Result<Cli, Error> {
-    let root = Cli::command();
+    let mut root = Cli::command();
     translate_top_level(&root, &mut words)?;
     passthrough::end_flags(&root, &mut words);
-    match Cli::try_parse_from(&words) {
+    let matches = root.try_get_matches_from_mut(&words);
+    match matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))) {
         Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) => {
             Err(help::grouped(described()).try_get_matches_from(words).err().unwrap_or(error))
         }

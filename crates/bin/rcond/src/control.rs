@@ -6,8 +6,8 @@ use rcon_agent::LocalManager as _;
 use rcon_proto::v1;
 use rcon_rpc::{
     Channel, failure_to_status, status_to_failure,
-    tonic::{self, Request, Response, Status, Streaming},
-    v1::{control_client::ControlClient, control_server::Control},
+    tonic::{Request, Response, Status, Streaming},
+    v1::{control_client::ControlClient, control_server::ControlHandler},
 };
 use rcon_types::Failure;
 
@@ -33,8 +33,7 @@ fn told(status: Status) -> Status {
     failure_to_status(status_to_failure(status))
 }
 
-#[tonic::async_trait]
-impl Control for LocalControl {
+impl ControlHandler for LocalControl {
     async fn get_cluster(&self, request: Request<v1::GetClusterRequest>) -> Result<Response<v1::GetClusterResponse>, Status> {
         self.client()?.get_cluster(request.into_inner()).await.map_err(told)
     }

@@ -57,7 +57,7 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     // Before the agent starts containers, which may mount them.
     let docker_sockets = open_docker_sockets(&config, group, &engine)?;
     let store = Arc::new(IdentityStore::open(&config.data_dir).map_err(Failure::from)?);
-    let capabilities = tokio::task::spawn_blocking(rcon_net::probe).await?;
+    let capabilities = rcon_spawn::blocking(rcon_net::probe).await?;
     for missing in &capabilities.missing {
         warn!(what = missing.what, failure = %missing.failure, "this host lacks a feature; networks that need it will report an error");
     }
@@ -119,8 +119,8 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let stop = CancellationToken::new();
     let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group };
     let listener = socket.listen()?;
-    let attended = tokio::spawn(supervisor::attend(socket.path.clone()));
-    let local = tokio::spawn(rcon_rpc::serve_listener(listener, group, routes, stop.clone().cancelled_owned()));
+    let attended = rcon_spawn::task(supervisor::attend(socket.path.clone()));
+    let local = rcon_spawn::task(rcon_rpc::serve_listener(listener, group, routes, stop.clone().cancelled_owned()));
     let docker = docker_sockets.serve(&agent.operations(), &socket.path, &stop);
     engine.refresh_socket_mounts().await;
     info!(version = rcon_version::VERSION, data_dir = %config.data_dir.display(), "rcond is up");

@@ -30,7 +30,7 @@ pub fn configure() {
 pub async fn trim_periodically() {
     loop {
         tokio::time::sleep(TRIM_INTERVAL).await;
-        drop(tokio::task::spawn_blocking(trim).await);
+        drop(rcon_spawn::blocking(trim).await);
     }
 }
 

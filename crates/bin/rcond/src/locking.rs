@@ -1,16 +1,16 @@
 //! Keeps what a manager has on disk locked with the key that the cluster's state says, or open where it says none.
 
 use std::{
-    fs::{self, File},
-    io::Write,
+    fs,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
+use rcon_disk::Replace;
 use rcon_identity::{IdentityStore, UnlockKey};
 use rcon_raft::Consensus;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 use tokio::time::sleep;
 use tracing::{error, info};
 
@@ -51,17 +51,14 @@ impl Locked {
     /// The same unless later settings than those of `version` were followed already. Raft does not sync what it knows to be committed: after a loss
     /// of power the state is an earlier one until there is a leader, and the keys must not lie open meanwhile.
     fn set_as_of(&self, version: u64, key: Option<&UnlockKey>) -> Result<(), Failure> {
-        let _following = FOLLOWING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _following = FOLLOWING.locked();
         let path = self.raft.join(FOLLOWED);
         let followed = fs::read_to_string(&path).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
         if version < followed {
             return Ok(());
         }
         if version > followed && (key.is_some() || self.store.lock().exists()) {
-            let new = path.with_extension("new");
-            let written = File::create(&new).and_then(|mut file| write!(file, "{version}").and_then(|()| file.sync_all()));
-            let kept = written.and_then(|()| fs::rename(&new, &path)).and_then(|()| File::open(&self.raft)?.sync_all());
-            kept.map_err(|error| {
+            Replace::file(&path).mode(0o666).write(version.to_string().as_bytes()).map_err(|error| {
                 Failure::from_error(FailureKind::Internal, &error).during(format!("could not write `{}`", path.display()))
             })?;
         }
@@ -88,7 +85,7 @@ impl Locked {
         let wanted = consensus.state().cluster().map(|cluster| (cluster.version, UnlockKey::from_slice(&cluster.unlock_key)));
         let Some((version, key)) = wanted else { return Ok(()) };
         let locked = Arc::clone(self);
-        let set = tokio::task::spawn_blocking(move || locked.set_as_of(version, key.as_ref())).await;
+        let set = rcon_spawn::blocking(move || locked.set_as_of(version, key.as_ref())).await;
         set.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?
     }
 

@@ -5,10 +5,11 @@
 
 use std::{
     io::{self, Write},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use rcon_types::MutexExt;
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::log_escape::EscapedLine;
@@ -38,7 +39,7 @@ impl MakeWriter<'_> for LimitedStderr {
     /// Called once for each line.
     fn make_writer(&self) -> Self::Writer {
         let Some(window) = &self.window else { return Box::new(EscapedLine::new(io::stderr(), self.is_json)) };
-        let Some(dropped) = window.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now()) else {
+        let Some(dropped) = window.locked().admit(Instant::now()) else {
             return Box::new(io::sink());
         };
         if dropped > 0 {

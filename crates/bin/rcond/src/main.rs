@@ -5,6 +5,7 @@
 //! - `rcond dns …` answers the containers' queries;
 //! - `rcond relay …` holds the host's published ports;
 //! - `rcond peer-paths …` chooses the paths to nodes that may need a relay;
+//! - `rcond paths-broker` does for it what needs privileges;
 //! - `rcond peer-relay …` forwards encrypted packets between nodes that have no direct path;
 //! - `rcond ingress …` is the HTTP and HTTPS proxy for routes;
 //! - `rcond unpack …` writes an image's layer to disk in a sandbox;
@@ -40,7 +41,9 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let _program = arguments.next();
     let role = arguments.next().and_then(|role| role.into_string().ok());
-    if let Some(role @ ("tunnel" | "dns" | "relay" | "peer-paths" | "peer-relay" | "ingress" | "unpack" | "builder")) = role.as_deref() {
+    if let Some(role @ ("tunnel" | "dns" | "relay" | "peer-paths" | "paths-broker" | "peer-relay" | "ingress" | "unpack" | "builder")) =
+        role.as_deref()
+    {
         // Started as /proc/self/exe, it would be `exe` to `top`, `ss` and the doctor. It works under that name, too.
         let _ = std::fs::write("/proc/self/comm", format!("rcond-{role}"));
     }
@@ -49,6 +52,7 @@ fn main() -> ExitCode {
         Some("dns") => roles::dns(arguments.collect()),
         Some("relay") => roles::relay(arguments.collect()),
         Some("peer-paths") => roles::peer_paths(arguments.collect()),
+        Some("paths-broker") => roles::paths_broker(),
         Some("peer-relay") => roles::peer_relay(arguments.collect()),
         Some("ingress") => roles::ingress(arguments.collect()),
         Some("unpack") => roles::unpack(arguments.collect()),

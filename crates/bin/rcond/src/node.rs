@@ -157,7 +157,7 @@ impl Node {
         let stop = CancellationToken::new();
         let gates = Gates::default();
         let server = rcon_rpc::serve(listener, identity.clone(), gates.routes(&self.for_members), stop.clone().cancelled_owned());
-        let server = tokio::spawn(async move {
+        let server = rcon_spawn::task(async move {
             if let Err(failure) = server.await {
                 error!(%failure, "the server for other nodes stopped");
             }
@@ -173,7 +173,7 @@ impl Node {
             error!(%failure, "could not apply the cluster's autolock setting to this manager's data; retrying");
         }
         let (following, until) = (locked.follow(consensus.clone()), running.stop.clone());
-        running.tasks.push(tokio::spawn(async move { until.run_until_cancelled(following).await.unwrap_or(()) }));
+        running.tasks.push(rcon_spawn::task(async move { until.run_until_cancelled(following).await.unwrap_or(()) }));
         let raft_id = consensus.raft_id();
         let mut stopped = consensus.stopped();
         let mut manager = Manager::new(consensus, running.identity.clone(), &running.gates.manager);
@@ -184,7 +184,7 @@ impl Node {
         self.manager.store(Some(Arc::new((channel, raft_id))));
         let (slot, stop, lost, gate) =
             (self.manager.clone(), running.stop.clone(), self.manager_lost.clone(), running.gates.manager.clone());
-        running.tasks.push(tokio::spawn(async move {
+        running.tasks.push(rcon_spawn::task(async move {
             let left_behind = stopped.wait_for(|why| matches!(why.as_deref(), Some(RaftError::LeftBehind { .. } | RaftError::RolledBack)));
             if matches!(stop.run_until_cancelled(left_behind).await, Some(Ok(_))) {
                 // The agent turns to the others, and hears from them what this node is now.
@@ -194,7 +194,7 @@ impl Node {
                 lost.notify_one();
             }
         }));
-        running.tasks.push(tokio::spawn(async move {
+        running.tasks.push(rcon_spawn::task(async move {
             if let Err(failure) = server.await {
                 error!(%failure, "the in-process server stopped");
             }
@@ -274,7 +274,7 @@ async fn listen_at(address: SocketAddr) -> Result<TcpListener, Failure> {
 
 /// Makes the Raft directory of a cluster's only manager; returns where the one of before is kept.
 async fn plant(directory: PathBuf, node: NodeId, lock: Arc<Lock>, state: State) -> Result<String, Failure> {
-    let planted = tokio::task::spawn_blocking(move || rcon_raft::plant(&directory, node, &lock, &state)).await;
+    let planted = rcon_spawn::blocking(move || rcon_raft::plant(&directory, node, &lock, &state)).await;
     let kept = planted.map_err(|error| Failure::from_error(FailureKind::Internal, &error))??;
     Ok(kept.map(|path| path.display().to_string()).unwrap_or_default())
 }

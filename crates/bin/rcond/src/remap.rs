@@ -1,13 +1,20 @@
 //! Which users of the host those of containers become (`userns_remap`), from the host's files of subordinate ids (subuid(5), subgid(5)).
 
+mod shadow_lock;
+
 use std::{
-    fs, io,
+    fs::{self, Permissions},
+    io::{self, Write},
+    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context, bail};
 use nix::unistd::{Gid, Group, Uid, User};
+use rcon_disk::Replace;
 use rcon_types::{HostIds, IdMap};
+use shadow_lock::ShadowLock;
 
 /// Whose ids `default` means. Nobody logs in as it: it has lines in the two files, so that no other tool gives these ids away.
 const OWN: &str = "rconremap";
@@ -15,6 +22,8 @@ const OWN: &str = "rconremap";
 const COUNT: u32 = 65_536;
 /// Below are the host's own users (login.defs(5), SUB_UID_MIN).
 const LEAST: u32 = 100_000;
+/// As long as lckpwdf(3) waits.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The ids that a setting names: `default`, `USER[:GROUP]`, by name or number.
 ///
@@ -62,6 +71,11 @@ fn of(file: &PathBuf, names: &[String]) -> anyhow::Result<HostIds> {
 
 /// Our own range, taken where we have none yet.
 fn own(file: &PathBuf) -> anyhow::Result<HostIds> {
+    // Reading needs no lock, so a read-only `/etc` that has the line works.
+    if let Some(ids) = HostIds::subordinate(&read(file)?, &[OWN]) {
+        return Ok(ids);
+    }
+    let _lock = ShadowLock::acquire(file, LOCK_TIMEOUT)?;
     let text = read(file)?;
     if let Some(ids) = HostIds::subordinate(&text, &[OWN]) {
         return Ok(ids);
@@ -69,8 +83,13 @@ fn own(file: &PathBuf) -> anyhow::Result<HostIds> {
     let Some(ids) = HostIds::free(&text, LEAST, COUNT) else { bail!("`{}` has no {COUNT} ids left", file.display()) };
     let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     let text = format!("{text}{end}{OWN}:{}:{}\n", ids.first, ids.count);
-    let new = file.with_extension("rcond");
-    fs::write(&new, text).and_then(|()| fs::rename(&new, file)).with_context(|| format!("could not write `{}`", file.display()))?;
+    let old = fs::metadata(file).ok();
+    let written = Replace::file(file).temporary(file.with_extension("rcond")).write_with(&mut |new| {
+        fchown(&*new, old.as_ref().map(MetadataExt::uid), old.as_ref().map(MetadataExt::gid))?;
+        new.set_permissions(Permissions::from_mode(old.as_ref().map_or(0o644, MetadataExt::mode)))?;
+        new.write_all(text.as_bytes())
+    });
+    written.with_context(|| format!("could not write `{}`", file.display()))?;
     Ok(ids)
 }
 
@@ -99,5 +118,25 @@ mod tests {
             assert_eq!(ids("default").unwrap(), (165_536, 100_000));
         }
         assert_eq!(fs::read_to_string(etc.path().join("subuid")).unwrap().lines().count(), 3);
+    }
+
+    #[test]
+    fn the_files_keep_their_mode_and_change_only_under_the_lock() {
+        let etc = tempfile::tempdir().unwrap();
+        let [users, groups, lock] = ["subuid", "subgid", "subuid.lock"].map(|name| etc.path().join(name));
+        fs::write(&users, "").unwrap();
+        fs::set_permissions(&users, Permissions::from_mode(0o640)).unwrap();
+        fs::write(&lock, format!("{}\0", std::os::unix::process::parent_id())).unwrap();
+        std::thread::scope(|scope| {
+            let waiting = scope.spawn(|| ids_in(etc.path(), "default").unwrap());
+            // It has read the file once when it opens the first lock.
+            while !etc.path().join(".pwd.lock").exists() && !waiting.is_finished() {
+                std::thread::yield_now();
+            }
+            fs::write(&users, "anna:100000:65536\n").unwrap();
+            fs::remove_file(&lock).unwrap();
+        });
+        assert_eq!(fs::read_to_string(&users).unwrap(), "anna:100000:65536\nrconremap:165536:65536\n");
+        assert_eq!([users, groups].map(|file| fs::metadata(file).unwrap().mode() & 0o777), [0o640, 0o644]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
 
+use anyhow::Context;
 use clap::{CommandFactory, Parser};
 
 use crate::{
@@ -27,6 +28,12 @@ struct TunnelFlags {
     /// Encrypt and decrypt one packet at a time, with ring only
     #[arg(long)]
     no_batch_cipher: bool,
+    /// Directory below which the private key may be read
+    #[arg(long, default_value = "/")]
+    keys: PathBuf,
+    /// Inode of that directory, by which rcond notices that it has been replaced
+    #[arg(long = "keys-id", value_name = "INODE")]
+    _keys_id: Option<u64>,
 }
 
 fn parse<T: Parser>(role: &str, arguments: Vec<OsString>) -> Result<T, ExitCode> {
@@ -37,23 +44,26 @@ fn parse<T: Parser>(role: &str, arguments: Vec<OsString>) -> Result<T, ExitCode>
     })
 }
 
+fn helper<T: Parser>(role: &str, arguments: Vec<OsString>, run: fn(T) -> anyhow::Result<()>) -> ExitCode {
+    logging::start(logging::LogFormat::Text);
+    parse(role, arguments).map_or_else(|code| code, |flags| finish(run(flags)))
+}
+
 /// The encrypted datapath.
 pub fn tunnel(arguments: Vec<OsString>) -> ExitCode {
-    let flags: TunnelFlags = match parse("tunnel", arguments) {
-        Ok(flags) => flags,
-        Err(code) => return code,
-    };
-    logging::start(logging::LogFormat::Text);
-    let options = rcon_tunnel::Options {
-        control_socket: flags.socket,
-        state_file: flags.state,
-        tap_namespace: flags.namespace,
-        batch_cipher: !flags.no_batch_cipher,
-        processors: None,
-        // Where `wg show` looks (wg(8)).
-        wg_socket: Some(PathBuf::from("/var/run/wireguard").join(format!("{}.sock", rcon_netplan::names::WIREGUARD))),
-    };
-    finish(rcon_tunnel::run(options).map_err(anyhow::Error::new))
+    helper("tunnel", arguments, |flags: TunnelFlags| {
+        let mut options = rcon_tunnel::Options {
+            control_socket: flags.socket,
+            state_file: flags.state,
+            tap_namespace: flags.namespace,
+            batch_cipher: !flags.no_batch_cipher,
+            processors: None,
+            // Where `wg show` looks (wg(8)).
+            wg_socket: Some(PathBuf::from("/var/run/wireguard").join(format!("{}.sock", rcon_netplan::names::WIREGUARD))),
+        };
+        rcon_tunnel::confine(&mut options, &flags.keys).context("could not drop privileges")?;
+        Ok(rcon_tunnel::run(options)?)
+    })
 }
 
 /// `rcond dns`: started by the agent, outlives it.
@@ -63,6 +73,9 @@ struct DnsFlags {
     /// File with the DNS records
     #[arg(long)]
     snapshot: PathBuf,
+    /// Inode of that file's directory, by which rcond notices that it has been replaced
+    #[arg(long = "directory-id", value_name = "INODE")]
+    _directory_id: Option<u64>,
     /// Control socket to listen on
     #[arg(long)]
     socket: PathBuf,
@@ -70,17 +83,9 @@ struct DnsFlags {
 
 /// The containers' name server.
 pub fn dns(arguments: Vec<OsString>) -> ExitCode {
-    let flags: DnsFlags = match parse("dns", arguments) {
-        Ok(flags) => flags,
-        Err(code) => return code,
-    };
-    logging::start(logging::LogFormat::Text);
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let options = rcon_dns::Options { snapshot: flags.snapshot, socket: flags.socket };
-        runtime.block_on(async { rcon_dns::run(options, terminated()?).await.map_err(anyhow::Error::new) })
-    };
-    finish(run())
+    helper("dns", arguments, |flags: DnsFlags| {
+        Ok(rcon_dns::run_confined(rcon_dns::Options { snapshot: flags.snapshot, socket: flags.socket }, terminated())?)
+    })
 }
 
 /// `rcond relay`: started by the agent, outlives it.
@@ -94,19 +99,9 @@ struct RelayFlags {
 
 /// The holder of published ports.
 pub fn relay(arguments: Vec<OsString>) -> ExitCode {
-    let flags: RelayFlags = match parse("relay", arguments) {
-        Ok(flags) => flags,
-        Err(code) => return code,
-    };
-    logging::start(logging::LogFormat::Text);
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
-            let options = rcon_relay::Options { socket: flags.socket };
-            rcon_relay::run(options, terminated()?).await.map_err(anyhow::Error::new)
-        })
-    };
-    finish(run())
+    helper("relay", arguments, |flags: RelayFlags| {
+        Ok(rcon_relay::run_confined(&rcon_relay::Options { socket: flags.socket }, terminated())?)
+    })
 }
 
 /// `rcond peer-paths`: started by the agent, outlives it.
@@ -120,17 +115,15 @@ struct PeerPathsFlags {
 
 /// The choice between direct and relayed paths.
 pub fn peer_paths(arguments: Vec<OsString>) -> ExitCode {
-    let flags: PeerPathsFlags = match parse("peer-paths", arguments) {
-        Ok(flags) => flags,
-        Err(code) => return code,
-    };
+    helper("peer-paths", arguments, |flags: PeerPathsFlags| {
+        Ok(rcon_peer_paths::run_confined(&rcon_peer_paths::Options { socket: flags.socket }, terminated())?)
+    })
+}
+
+/// The privileged child of `rcond peer-paths`.
+pub fn paths_broker() -> ExitCode {
     logging::start(logging::LogFormat::Text);
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let options = rcon_peer_paths::Options { socket: flags.socket };
-        runtime.block_on(async { rcon_peer_paths::run(options, terminated()?).await.map_err(anyhow::Error::new) })
-    };
-    finish(run())
+    finish(rcon_peer_paths::run_broker().context("could not serve `rcond peer-paths` on the standard input"))
 }
 
 /// `rcond peer-relay`: started by the agent, outlives it.
@@ -144,12 +137,7 @@ struct PeerRelayFlags {
 
 /// The relay for other nodes. It has nothing to save, so signals keep their default actions.
 pub fn peer_relay(arguments: Vec<OsString>) -> ExitCode {
-    let flags: PeerRelayFlags = match parse("peer-relay", arguments) {
-        Ok(flags) => flags,
-        Err(code) => return code,
-    };
-    logging::start(logging::LogFormat::Text);
-    finish(rcon_peer_relay::run(&rcon_peer_relay::Options { socket: flags.socket }).map_err(anyhow::Error::new))
+    helper("peer-relay", arguments, |flags: PeerRelayFlags| Ok(rcon_peer_relay::run(&rcon_peer_relay::Options { socket: flags.socket })?))
 }
 
 /// `rcond ingress`: started by the agent, outlives it.
@@ -172,19 +160,17 @@ struct IngressFlags {
 
 /// The proxy for routes. Signals keep their default actions.
 pub fn ingress(arguments: Vec<OsString>) -> ExitCode {
-    let flags: IngressFlags = match parse("ingress", arguments) {
-        Ok(flags) => flags,
-        Err(code) => return code,
-    };
-    logging::start(logging::LogFormat::Text);
-    let options = rcon_ingress::Options { socket: flags.socket, namespace: flags.namespace, access_log: flags.access_log };
-    finish(rcon_ingress::run(&options).map_err(anyhow::Error::new))
+    helper("ingress", arguments, |flags: IngressFlags| {
+        Ok(rcon_ingress::run(&rcon_ingress::Options { socket: flags.socket, namespace: flags.namespace, access_log: flags.access_log })?)
+    })
 }
 
-/// Completes with SIGTERM.
-fn terminated() -> std::io::Result<impl Future<Output = ()>> {
-    let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
-    Ok(async move { terminate.recv().await.unwrap_or(()) })
+/// Completes with SIGTERM. Until it is polled, and if no handler can be installed, the signal keeps its default action.
+async fn terminated() {
+    match tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) {
+        Ok(mut terminate) => terminate.recv().await.unwrap_or(()),
+        Err(_) => std::future::pending().await,
+    }
 }
 
 /// An image's layer, written to disk in a sandbox.

@@ -8,28 +8,20 @@ pub mod certificate;
 pub mod cluster_summary;
 pub mod container;
 pub mod denial;
-pub mod dockerignore;
 pub mod event;
-pub mod filters;
 pub mod image;
 pub mod info;
-pub mod labels;
-pub mod log_driver;
 pub mod network;
 pub mod node;
 pub mod policy;
 pub mod prune;
 pub mod route;
-pub mod schema;
 pub mod secret;
 pub mod service;
 pub mod swarm;
-pub mod task_template;
-pub mod template;
-pub mod text;
 pub mod volume;
-pub mod when;
 
+pub use rcon_rules::{dockerignore, filters, labels, log_driver, schema, task_template, template, text, when};
 use rcon_types::{Failure, FailureKind};
 
 fn invalid(message: impl Into<String>) -> Failure {

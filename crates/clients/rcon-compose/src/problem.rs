@@ -7,7 +7,7 @@ use std::{
     rc::Rc,
 };
 
-use rcon_types::{Failure, text::escape_controls};
+use rcon_types::{Failure, failure::untyped, text::escape_controls};
 
 use crate::Host;
 
@@ -78,8 +78,7 @@ impl Position {
     /// A daemon's refusal of what is at this position, without the flag of `service create` that it may start with.
     #[must_use]
     pub fn refusal(&self, failure: &Failure) -> Problem {
-        let message =
-            failure.message.split_once(": ").filter(|(flag, _)| flag.starts_with("--")).map_or(&*failure.message, |(_, rest)| rest);
+        let (_, message) = untyped::split_flag(&failure.message);
         let message = [message].into_iter().chain(failure.causes.iter().map(String::as_str)).collect::<Vec<_>>().join(": ");
         self.problem(message, failure.hint.as_deref().unwrap_or("change the setting, and deploy again"))
     }

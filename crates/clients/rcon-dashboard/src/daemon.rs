@@ -1,9 +1,6 @@
 //! The gRPC calls of the dashboard. All of them only read.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use rcon_proto::v1;
 use rcon_rpc::{
@@ -18,7 +15,7 @@ use rcon_rpc::{
         monitoring_client::MonitoringClient, services_client::ServicesClient, system_client::SystemClient, volumes_client::VolumesClient,
     },
 };
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 
 use crate::limits;
 
@@ -38,7 +35,7 @@ impl Daemon {
 
     /// Replaces the channel. One over ssh does not log in again after a failed attempt.
     pub fn reconnect(&self) {
-        *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = (self.reconnect)();
+        *self.channel.locked() = (self.reconnect)();
     }
 
     pub async fn info(&self) -> Result<v1::InfoResponse, Failure> {
@@ -143,7 +140,7 @@ impl Daemon {
     }
 
     fn channel(&self) -> Channel {
-        self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.channel.locked().clone()
     }
 
     fn channel_to(&self, node: &str) -> Result<Channel, Failure> {

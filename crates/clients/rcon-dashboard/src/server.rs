@@ -1,6 +1,6 @@
 //! The HTTP routes, the checks in front of them, and the headers of every response.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use axum::{
     Router,
@@ -12,7 +12,7 @@ use axum::{
     routing::{get, post},
 };
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -88,10 +88,6 @@ impl Server {
         (self.announce)(&format!("http://127.0.0.1:{}/#token={token}", self.port));
     }
 
-    fn access(&self) -> MutexGuard<'_, Access> {
-        self.access.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn stream<F: Future<Output = Option<()>> + Send + 'static>(&self, feed: impl FnOnce(Arc<Hub>, Browser) -> F) -> Response {
         match self.streams.clone().try_acquire_owned() {
             Ok(permit) => stream::respond(permit, |browser| feed(self.hub.clone(), browser)),
@@ -113,7 +109,7 @@ async fn require_own_site(State(server): Shared, request: Request, next: Next) -
 }
 
 async fn require_session(State(server): Shared, request: Request, next: Next) -> Response {
-    let is_admitted = server.access().admits(bearer(request.headers()));
+    let is_admitted = server.access.locked().admits(bearer(request.headers()));
     if is_admitted { next.run(request).await } else { unauthorised("this browser is not signed in") }
 }
 
@@ -122,7 +118,7 @@ async fn open_session(State(server): Shared, headers: HeaderMap) -> Response {
         Ok(secrets) => secrets,
         Err(failure) => return reply(StatusCode::INTERNAL_SERVER_ERROR, &Message::from(failure)),
     };
-    if !server.access().redeem(bearer(&headers), &session, &token) {
+    if !server.access.locked().redeem(bearer(&headers), &session, &token) {
         return unauthorised("the token is wrong, or has been used");
     }
     server.announce(&token);

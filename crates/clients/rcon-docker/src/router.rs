@@ -67,7 +67,7 @@ impl Routes {
             return Ok(self.router.oneshot(request).await.into_response());
         }
         // In a task of its own, a change runs to its end even if the client goes away.
-        tokio::spawn(self.router.oneshot(request)).await.map(IntoResponse::into_response).map_err(|cause| {
+        rcon_spawn::task(self.router.oneshot(request)).await.map(IntoResponse::into_response).map_err(|cause| {
             error!(%cause, "a Docker API handler failed");
             ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the log of rcond")
         })

@@ -2,7 +2,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use hyper::{
     header::{DATE, RETRY_AFTER},
 };
 use instant_acme::{BodyWrapper, BytesResponse, HttpClient, Problem};
+use rcon_types::MutexExt;
 use reqwest::{Client, ClientBuilder, redirect::Policy};
 use rustls::{ClientConfig, RootCertStore};
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
@@ -48,7 +49,7 @@ impl Http {
     }
 
     pub(crate) fn last_response(&self) -> (HeaderMap, Bytes) {
-        self.last_response.as_ref().map(|last| last.lock().unwrap_or_else(PoisonError::into_inner).clone()).unwrap_or_default()
+        self.last_response.as_ref().map(|last| last.locked().clone()).unwrap_or_default()
     }
 
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, AcmeError> {
@@ -67,7 +68,7 @@ impl Http {
             return Err(AcmeError::throttled(status == StatusCode::TOO_MANY_REQUESTS, &detail, retry_after(&headers)));
         }
         if let Some(last) = &self.last_response {
-            *last.lock().unwrap_or_else(PoisonError::into_inner) = (headers.clone(), body.clone());
+            *last.locked() = (headers.clone(), body.clone());
         }
         let (mut parts, ()) = Response::new(()).into_parts();
         (parts.status, parts.headers) = (status, headers);

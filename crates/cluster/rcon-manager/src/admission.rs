@@ -8,14 +8,14 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Mutex};
 use rcon_proto::v1;
 use rcon_raft::MembershipView;
 use rcon_state::{ObjectKey, State};
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     limits::{BEAT, DUPLICATE_POLL, DUPLICATE_SILENCE, EPOCH_LEAD, EPOCH_PAUSE, REFUSAL_SHOWN},
     replica::Change,
     reports::heard_of,
-    shared::{ManagerGate, Shared, lock},
+    shared::{ManagerGate, Shared},
 };
 
 /// What this manager remembers of refused sessions.
@@ -38,13 +38,13 @@ struct Refusal {
 impl Admission {
     /// Why a session of this node was refused lately, in one line.
     pub fn warning(&self, node: NodeId) -> Option<String> {
-        let refusals = lock(&self.refusals);
+        let refusals = self.refusals.locked();
         let refusal = refusals.get(&node).filter(|refusal| refusal.at.elapsed() < REFUSAL_SHOWN)?;
         Some(refusal.failure.to_string().replace("\n ", ";"))
     }
 
     fn refuse(&self, node: NodeId, failure: Failure, ahead_in: Option<u64>) -> Failure {
-        let mut refusals = lock(&self.refusals);
+        let mut refusals = self.refusals.locked();
         refusals.retain(|_, refusal| refusal.at.elapsed() < REFUSAL_SHOWN);
         if refusals.insert(node, Refusal { at: Instant::now(), failure: failure.clone(), ahead_in }).is_none() {
             tracing::error!(%node, %failure, "refused a node's session");
@@ -54,7 +54,7 @@ impl Admission {
 
     /// Limits how often nodes can make this manager send full sets to all.
     fn may_raise_epoch(&self) -> bool {
-        lock(&self.epoch_raised).is_none_or(|at| at.elapsed() >= EPOCH_PAUSE)
+        self.epoch_raised.locked().is_none_or(|at| at.elapsed() >= EPOCH_PAUSE)
     }
 }
 
@@ -63,7 +63,7 @@ impl ManagerGate {
     #[must_use]
     pub fn epoch_of_nodes_ahead(&self) -> Option<u64> {
         let shared = self.shared().ok()?;
-        let refusals = lock(&shared.admission.refusals);
+        let refusals = shared.admission.refusals.locked();
         refusals.values().filter(|refusal| refusal.at.elapsed() < REFUSAL_SHOWN).filter_map(|refusal| refusal.ahead_in).max()
     }
 }
@@ -77,7 +77,7 @@ pub(crate) async fn admit(shared: &Shared, node: NodeId, hello: &v1::Hello, sour
             .hint("its data directory is a copy: run `rconctl swarm leave --force` there, and join it as a new node");
         return Err(shared.admission.refuse(node, failure, None));
     }
-    lock(&shared.admission.refusals).retain(|refused, refusal| *refused != node || refusal.ahead_in.is_none());
+    shared.admission.refusals.locked().retain(|refused, refusal| *refused != node || refusal.ahead_in.is_none());
     Ok(())
 }
 
@@ -116,7 +116,7 @@ async fn catch_up(shared: &Shared, node: NodeId, hello: &v1::Hello) -> Result<()
         Ok(raised.map(|cluster| Change::new(vec![v1::op::Op::PutCluster(cluster)]).relying_on(ObjectKey::Cluster)))
     };
     if shared.replica.change(raise).await.map_err(|_| try_another())?.applied.is_some() {
-        *lock(&shared.admission.epoch_raised) = Some(Instant::now());
+        *shared.admission.epoch_raised.locked() = Some(Instant::now());
         tracing::warn!(%node, epoch = hello.epoch + 1, "the managers were restored from an older snapshot; all nodes go back to its state");
     }
     Ok(())

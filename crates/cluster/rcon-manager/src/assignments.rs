@@ -1,6 +1,6 @@
 //! What a node must know, as a pure function of the replicated state and the node's id.
 //!
-//! State in, a set in canonical order out ([`crate::change`] has what changes between two states). Of the cluster's secrets none
+//! State in, a set in canonical order out (`crate::fanout` has what changes between two states). Of the cluster's secrets none
 //! is ever in it: no CA key, no token.
 
 use std::collections::BTreeSet;

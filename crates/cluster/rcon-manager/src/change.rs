@@ -1,49 +1,40 @@
-//! What changed of a node's assignments between two states, found out from the objects that changed: it costs what they cost, however much
-//! the node must know.
+//! What changed of a node's assignments between two states. Pure.
 //!
-//! The same as [`rcon_proto::assignments::delta`] of the two sets, which are never made here.
+//! The part that a node shares with no other is found here from the objects that changed, and `crate::fanout` adds the rest. The comparison
+//! of the whole sets is the fallback, and the oracle of tests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use rcon_proto::{
-    assignments::{difference, ingress_difference},
-    convert,
-    services::INGRESS_NETWORK,
-    v1,
+    assignments::{delta, difference, ingress_difference},
+    convert, v1,
 };
 use rcon_state::{ObjectKey, State};
-use rcon_types::{EndpointId, NetworkId, NodeId, ServiceId};
+use rcon_types::{NetworkId, NodeId};
 
 use crate::{
-    assignments::{Underlay, addresses_on, cluster_view, managers, peer, templates},
-    ingress, mesh,
+    assignments::{Underlay, assignments, cluster_view, managers, templates},
+    ingress,
 };
 
-/// The change that leads from the set of node `id` in one state to that in a later one of the same epoch. `keys` has all objects that were
-/// written or removed in between while they interested the node; others do no harm.
+/// The change that leads from the set of node `id` in one state to that in a later one of the same epoch; empty if either lacks the node.
+/// It compares the whole sets, so the keys of the changed objects are not needed.
 #[must_use]
-pub fn change(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
-    let between = Between::new(id, before, after, keys);
-    let mut out = settings_and_tasks(&between, keys);
-    between.endpoints(&mut out);
-    between.peers(keys, &mut out);
-    between.services(keys, &mut out);
-    out
+pub fn change(id: NodeId, before: &State, after: &State, _keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
+    compare(id, before, after).unwrap_or_default()
 }
 
-/// The same without endpoints, peers, service addresses and the routing mesh. `keys` has all networks that changed in between.
+/// The difference of the node's whole sets; `None` if a state lacks the node.
+pub(crate) fn compare(id: NodeId, before: &State, after: &State) -> Option<v1::AssignmentsDelta> {
+    Some(delta(&assignments(before, id)?, &assignments(after, id)?))
+}
+
+/// The delta of node `id` without revisions, endpoints, peers, service addresses and the routing mesh. `keys` has its own objects and all
+/// networks that changed in between.
 pub(crate) fn unshared(id: NodeId, before: &State, after: &State, keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
-    settings_and_tasks(&Between::new(id, before, after, &BTreeSet::new()), keys)
-}
-
-fn settings_and_tasks(between: &Between<'_>, keys: &BTreeSet<ObjectKey>) -> v1::AssignmentsDelta {
-    let Between { id, before, after, .. } = *between;
-    let mut out = v1::AssignmentsDelta {
-        epoch: after.epoch(),
-        revision: after.revision().0,
-        from_revision: before.revision().0,
-        ..v1::AssignmentsDelta::default()
-    };
+    let [had, has] = [before, after].map(|state| state.networks_of_node(id).collect());
+    let between = Between { id, before, after, had, has };
+    let mut out = v1::AssignmentsDelta::default();
     if before.node(id) != after.node(id) {
         out.node = after.node(id).cloned();
     }
@@ -75,39 +66,13 @@ struct Between<'a> {
     /// The networks that the node was on, and is on.
     had: BTreeSet<NetworkId>,
     has: BTreeSet<NetworkId>,
-    /// Those of both that it may have left in between: meanwhile nobody told it of them.
-    missed: BTreeSet<NetworkId>,
-    /// The endpoints that may differ, but for those of networks that the node came to or left.
-    endpoints: BTreeSet<EndpointId>,
 }
 
-impl<'a> Between<'a> {
-    fn new(id: NodeId, before: &'a State, after: &'a State, keys: &BTreeSet<ObjectKey>) -> Self {
-        let networks = |state: &State| state.networks_of_node(id).filter(|network| state.network(*network).is_some()).collect();
-        let (had, has): (BTreeSet<_>, BTreeSet<_>) = (networks(before), networks(after));
-        let mut endpoints: BTreeSet<EndpointId> =
-            keys.iter().filter_map(|key| if let ObjectKey::Endpoint(id) = key { Some(*id) } else { None }).collect();
-        let own_before = endpoints.iter().filter_map(|id| before.endpoint(*id).and_then(Place::of)).filter(|place| place.node == id);
-        let mut missed: BTreeSet<NetworkId> = own_before.map(|place| place.network).filter(|network| has.contains(network)).collect();
-        if !missed.is_empty() {
-            // An endpoint that nobody has touched has held the node on its network all the time.
-            let held = after.endpoints_of_node(id).filter(|(id, now)| before.endpoint(*id).is_some_and(|then| then.version == now.version));
-            for place in held.filter_map(|(_, endpoint)| Place::of(endpoint)) {
-                missed.remove(&place.network);
-            }
-        }
-        for network in &missed {
-            endpoints.extend(before.endpoints_known_to(id, *network).chain(after.endpoints_known_to(id, *network)).map(|(id, _)| id));
-        }
-        Self { id, before, after, had, has, missed, endpoints }
-    }
-
-    /// The networks that the node came to or may have missed changes of, those that changed, and all of them if the underlay did.
+impl Between<'_> {
+    /// The networks that the node came to, those that changed, and all of them if the underlay did.
     fn networks(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
         let (old, new) = (Underlay::of(self.before), Underlay::of(self.after));
-        let may_differ = |id: &&NetworkId| {
-            old != new || !self.had.contains(*id) || self.missed.contains(*id) || keys.contains(&ObjectKey::Network(**id))
-        };
+        let may_differ = |id: &&NetworkId| old != new || !self.had.contains(*id) || keys.contains(&ObjectKey::Network(**id));
         for (id, network) in self.has.iter().filter(may_differ).filter_map(|id| Some((id, self.after.network(*id)?))) {
             let known = self.before.network(*id).filter(|_| self.had.contains(id));
             if known.is_none_or(|known| known.version != network.version) {
@@ -120,52 +85,6 @@ impl<'a> Between<'a> {
             }
         }
         out.removed_networks = self.had.difference(&self.has).map(|id| convert::id_bytes(*id)).collect();
-    }
-
-    /// Those of a network that the node comes to, and of the others those that changed. What goes with its network is not named.
-    fn endpoints(&self, out: &mut v1::AssignmentsDelta) {
-        let mut come: BTreeMap<(NetworkId, EndpointId), &v1::Endpoint> = BTreeMap::new();
-        for network in self.has.difference(&self.had) {
-            come.extend(self.after.endpoints_known_to(self.id, *network).map(|(id, endpoint)| ((*network, id), endpoint)));
-        }
-        for (id, old, new) in self.changed_endpoints() {
-            let old = old.filter(|place| self.had.contains(&place.network));
-            match (old, new.filter(|place| self.has.contains(&place.network))) {
-                (old, Some(new)) if old.is_none_or(|old| old.endpoint.version != new.endpoint.version) => {
-                    come.insert((new.network, id), new.endpoint);
-                }
-                (Some(old), None) if self.has.contains(&old.network) => out.removed_endpoints.push(convert::id_bytes(id)),
-                _ => {}
-            }
-        }
-        out.endpoints = come.into_values().cloned().collect();
-    }
-
-    /// Whoever may have come to a network of this node or left one, or describes itself otherwise.
-    fn peers(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
-        let mut candidates: BTreeSet<NodeId> = BTreeSet::new();
-        for key in keys {
-            candidates.extend(if let ObjectKey::Node(id) = key { Some(*id) } else { None });
-        }
-        for (_, old, new) in self.changed_endpoints() {
-            candidates.extend([old, new].into_iter().flatten().map(|place| place.node));
-        }
-        for network in self.had.symmetric_difference(&self.has).chain(&self.missed).filter(|network| **network != INGRESS_NETWORK) {
-            candidates.extend(self.before.nodes_of_network(*network).chain(self.after.nodes_of_network(*network)));
-        }
-        let known = |state: &State, networks: &BTreeSet<NetworkId>, node: NodeId| {
-            let is_known =
-                node == self.id || networks.iter().any(|network| *network != INGRESS_NETWORK && state.is_on_network(node, *network));
-            state.node(node).filter(|_| is_known).map(peer)
-        };
-        for node in candidates {
-            let (old, new) = (known(self.before, &self.had, node), known(self.after, &self.has, node));
-            match new {
-                Some(new) if old.as_ref() != Some(&new) => out.peers.push(new),
-                None if old.is_some() => out.removed_peers.push(convert::id_bytes(node)),
-                _ => {}
-            }
-        }
     }
 
     /// Templates are compared whole, but only when they may have changed.
@@ -181,65 +100,18 @@ impl<'a> Between<'a> {
             (out.templates, out.removed_templates) = difference(templates(before, id), templates(after, id));
         }
     }
-
-    /// Addresses are compared whole, but only when they may have changed.
-    fn services(&self, keys: &BTreeSet<ObjectKey>, out: &mut v1::AssignmentsDelta) {
-        let Self { id, before, after, .. } = *self;
-        let any_service = keys.iter().any(|key| matches!(key, ObjectKey::Service(_)));
-        let may_differ = |network: &&NetworkId| {
-            any_service || self.had.contains(*network) != self.has.contains(*network) || self.missed.contains(*network)
-        };
-        // Two states share the services that did not change.
-        let is_affected = |network: NetworkId, service: ServiceId| {
-            let is_shared = before.service(service).zip(after.service(service)).is_some_and(|(old, new)| std::ptr::eq(old, new));
-            !is_shared || self.had.contains(&network) != self.has.contains(&network)
-        };
-        (out.service_addresses, out.removed_service_addresses) = difference(
-            &addresses_on(before, self.had.iter().filter(may_differ).copied(), is_affected),
-            &addresses_on(after, self.has.iter().filter(may_differ).copied(), is_affected),
-        );
-        if any_service || keys.iter().any(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Network(_))) {
-            mesh::add_changes(id, [before, after], keys, out);
-        }
-    }
-
-    /// The endpoints that may differ, as they were and as they are.
-    fn changed_endpoints(&self) -> impl Iterator<Item = (EndpointId, Option<Place<'_>>, Option<Place<'_>>)> {
-        let is_known = |place: &Place<'_>| place.network != INGRESS_NETWORK || place.node == self.id;
-        self.endpoints.iter().map(move |id| {
-            let [old, new] = [self.before, self.after].map(|state| state.endpoint(*id).and_then(Place::of).filter(is_known));
-            (*id, old, new)
-        })
-    }
-}
-
-/// Where an endpoint is.
-#[derive(Clone, Copy)]
-struct Place<'a> {
-    endpoint: &'a v1::Endpoint,
-    network: NetworkId,
-    node: NodeId,
-}
-
-impl<'a> Place<'a> {
-    fn of(endpoint: &'a v1::Endpoint) -> Option<Self> {
-        let (network, node) = (NetworkId::from_slice(&endpoint.network_id).ok()?, NodeId::from_slice(&endpoint.node_id).ok()?);
-        Some(Self { endpoint, network, node })
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::{collection, prelude::*};
-    use rcon_proto::{
-        assignments::{apply_delta, delta},
-        v1::op::Op,
-    };
-    use rcon_state::Audience;
+    use rcon_proto::v1::op::Op;
     use rcon_types::Role;
 
     use super::*;
-    use crate::{assignments::assignments, fixture::Fixture};
+    use crate::{certificates::tests::upload, fanout::tests::Harness, fixture::Fixture};
 
     const NODES: std::ops::Range<u8> = 2..7;
     const NETWORKS: usize = 4;
@@ -292,6 +164,14 @@ mod tests {
             node: u8,
         },
         Rotate,
+        /// Uploads a certificate for the route of a service.
+        Certify {
+            service: u8,
+        },
+        /// Chooses whether only managers are ingress nodes.
+        Constrain {
+            to_managers: bool,
+        },
         Replace {
             network: usize,
         },
@@ -300,6 +180,7 @@ mod tests {
             number: u8,
             network: Option<usize>,
             published: bool,
+            routed: bool,
             remove: bool,
         },
         /// Changes only the stack and the allow lists of a service.
@@ -312,7 +193,7 @@ mod tests {
             service: u8,
             node: u8,
         },
-        /// The next step of a task: it runs, is withdrawn, or ends.
+        /// The next step of a task: it runs, is withdrawn, is released, or ends.
         Advance {
             nth: usize,
         },
@@ -331,13 +212,15 @@ mod tests {
             1 => node.clone().prop_map(|node| Event::Promote { node }),
             1 => node.clone().prop_map(|node| Event::Demote { node }),
             1 => node.clone().prop_map(|node| Event::Remove { node }),
-            3 => (0_u8..3, proptest::option::of(network.clone()), any::<bool>(), proptest::bool::weighted(0.2))
-                .prop_map(|(number, network, published, remove)| Event::Service { number, network, published, remove }),
+            3 => (0_u8..3, proptest::option::of(network.clone()), any::<[bool; 2]>(), proptest::bool::weighted(0.2))
+                .prop_map(|(number, network, [published, routed], remove)| Event::Service { number, network, published, routed, remove }),
             3 => (0_u8..3, 0_u8..2, 0_u8..3).prop_map(|(service, stack, sources)| Event::Restrict { service, stack, sources }),
             5 => (0_u8..3, node.clone()).prop_map(|(service, node)| Event::Assign { service, node }),
             6 => (0_usize..4).prop_map(|nth| Event::Advance { nth }),
             1 => node.prop_map(|node| Event::Come { node }),
             1 => Just(Event::Rotate),
+            1 => (0_u8..3).prop_map(|service| Event::Certify { service }),
+            1 => any::<bool>().prop_map(|to_managers| Event::Constrain { to_managers }),
             1 => network.prop_map(|network| Event::Replace { network }),
         ]
     }
@@ -394,14 +277,15 @@ mod tests {
                 Event::Detach { nth } => {
                     Some(vec![Op::RemoveEndpoint(convert::id_bytes(state.endpoints().filter(|(_, e)| e.task_id.is_empty()).nth(nth)?.0))])
                 }
-                Event::Service { number, network, published, remove } => {
+                Event::Service { number, network, published, routed, remove } => {
                     let (name, port) = (format!("s{number}"), published.then_some(8080 + u32::from(number)));
                     let networks = Vec::from_iter(network.map(|network| self.networks[network]));
+                    let mut spec = crate::fixture::service_spec(&name, &networks, port);
+                    spec.routes.extend(routed.then(|| rcon_proto::routes::parse(&format!("{name}.test:80")).unwrap()));
                     let Ok((_, known)) = state.service_by_reference(&name) else {
-                        self.fixture.add_service(&name, &networks, port);
+                        self.fixture.create_service(spec);
                         return None;
                     };
-                    let mut spec = crate::fixture::service_spec(&name, &networks, port);
                     spec.labels.insert("revision".to_owned(), state.revision().to_string());
                     let (service_id, spec_version, change) = (known.id.clone(), known.spec_version, v1::ServiceChange::Update.into());
                     let update =
@@ -430,6 +314,7 @@ mod tests {
                 Event::Advance { nth } => {
                     let (id, task) = state.tasks().filter(|(_, task)| task.is_active()).nth(nth)?;
                     match task.state() {
+                        _ if task.withdrawn_revision != 0 && nth % 2 == 0 => return Some(vec![Op::ReleaseTask(task.id.clone())]),
                         _ if task.is_meant_to_stop() => self.fixture.report_task(id, v1::TaskState::Shutdown),
                         v1::TaskState::Running => self.fixture.stop_task(id),
                         _ => self.fixture.report_task(id, v1::TaskState::Running),
@@ -482,6 +367,15 @@ mod tests {
                     self.nodes.insert(number, id);
                     None
                 }
+                Event::Certify { service } => {
+                    upload(&mut self.fixture, "own", &[&format!("s{service}.test")], 400);
+                    None
+                }
+                Event::Constrain { to_managers } => {
+                    let constraints = Vec::from_iter(to_managers.then(|| "node.role==manager".to_owned()));
+                    let ingress = Some(v1::IngressSettings { constraints, ..Default::default() });
+                    Some(vec![Op::PutCluster(v1::Cluster { ingress, ..state.cluster()?.clone() })])
+                }
                 Event::Rotate => {
                     let cluster = state.cluster()?.clone();
                     Some(vec![Op::PutCluster(v1::Cluster { key_generation: cluster.key_generation + 1, ..cluster })])
@@ -508,7 +402,7 @@ mod tests {
         #[test]
         fn shared_parts_lead_to_the_whole_sets(events in collection::vec((event(), any::<bool>(), any::<u8>()), 1..80)) {
             let mut cluster = Cluster::new();
-            let harness = crate::fanout::tests::Harness::new(&cluster.fixture);
+            let harness = Harness::new(&cluster.fixture);
             let mut followers = BTreeMap::new();
             for (event, ends_step, flushing) in events {
                 cluster.happen(event);
@@ -527,22 +421,11 @@ mod tests {
         fn what_changed_objects_say_is_what_differs_between_the_sets(flushes in collection::vec(collection::vec(event(), 1..8), 1..16)) {
             let mut cluster = Cluster::new();
             for flush in flushes {
-                let (before, told) = (cluster.fixture.state.clone(), cluster.fixture.told.len());
+                let harness = Harness::new(&cluster.fixture);
+                let followers: Vec<_> = cluster.fixture.state.nodes().map(|(id, _)| harness.follow(&cluster.fixture, id)).collect();
                 flush.into_iter().for_each(|event| cluster.happen(event));
-                let after = &cluster.fixture.state;
-                for id in before.nodes().map(|(id, _)| id).filter(|id| after.node(*id).is_some()) {
-                    let (old, new) = (assignments(&before, id).unwrap(), assignments(after, id).unwrap());
-                    // As a mailbox has them: a node that nothing interests is told nothing.
-                    let mut keys: BTreeSet<ObjectKey> = BTreeSet::new();
-                    for dirty in &cluster.fixture.told[told..] {
-                        keys.extend(dirty.unaddressed().filter(|_| dirty.everyone || dirty.nodes.contains(&id)));
-                        let addressed = dirty.addressed.iter().filter(|(_, to)| [Audience::Everyone, Audience::Node(id)].contains(to));
-                        keys.extend(addressed.map(|(key, _)| *key));
-                    }
-                    let change = change(id, &before, after, &keys);
-                    prop_assert_eq!(&change, &delta(&old, &new), "{:?}", keys);
-                    prop_assert_eq!(apply_delta(old, change).unwrap(), new);
-                }
+                harness.step(&cluster.fixture);
+                followers.into_iter().for_each(|mut follower| follower.check(&cluster.fixture.state));
             }
         }
     }

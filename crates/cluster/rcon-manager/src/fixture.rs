@@ -17,7 +17,7 @@ use crate::{
 pub struct Fixture {
     pub state: State,
     pub founded: Founded,
-    /// Whom each of them but the first concerns.
+    /// What each of them but the first changed.
     pub told: Vec<Dirty>,
 }
 

@@ -35,7 +35,7 @@ pub const EPOCH_LEAD: u64 = 1_000;
 /// Sessions that one manager serves.
 pub const SESSIONS: usize = 20_000;
 
-/// From this many nodes on, sessions share the work on changes.
+/// From this many nodes on a cluster is large: changes, confirmations and whole sets may be delayed to save work.
 pub const FANOUT_NODES: usize = 256;
 /// There, a change that concerns this many sessions of one manager is sent in a round.
 pub const ROUND_SESSIONS: usize = 64;
@@ -63,6 +63,8 @@ pub const OWN_KEYS: usize = 1_024;
 pub const HISTORY_OBJECTS: usize = 131_072;
 /// The same in batches of applied entries.
 pub const HISTORY_STEPS: usize = 4_096;
+/// The same in a small cluster, where no session waits for a round.
+pub const SMALL_HISTORY_STEPS: usize = 128;
 
 /// How often a read-check-propose is tried when somebody else's change came in between.
 pub const CONFLICT_RETRIES: usize = 5;

@@ -14,6 +14,7 @@ use rcon_rpc::{
     },
 };
 use rcon_state::State;
+use rcon_types::MutexExt;
 use tokio::{sync::broadcast, task::JoinSet};
 
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
     secrets::SecretsApi,
     services::ServicesApi,
     session_service::SessionService,
-    shared::{ManagerGate, Shared, lock},
+    shared::{ManagerGate, Shared},
     task_reports::propose_loop,
 };
 
@@ -67,23 +68,23 @@ impl Manager {
     pub fn new(consensus: Consensus, identity: Arc<Identity>, gate: &ManagerGate) -> Self {
         let shared = Arc::new(Shared::new(Replica::new(consensus), identity));
         let mut work = JoinSet::new();
-        work.spawn(report_loop(Arc::clone(&shared)));
-        work.spawn(lead_loop(Arc::clone(&shared)));
-        work.spawn(propose_loop(Arc::clone(&shared)));
-        work.spawn(crate::fanout::run(Arc::clone(&shared)));
+        work.spawn(rcon_spawn::boxed(report_loop(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(lead_loop(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(propose_loop(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(crate::fanout::run(Arc::clone(&shared))));
         gate.set(Some(Arc::clone(&shared)));
         Self { shared, gate: gate.clone(), work, counters: Arc::default() }
     }
 
     /// Sends the events of services, secrets, configs, nodes and networks from now on, and counts for [`Manager::metrics`]. Call it once.
     pub fn observe(&mut self, events: broadcast::Sender<v1::HostEvent>) {
-        self.work.spawn(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters)));
+        self.work.spawn(rcon_spawn::boxed(observe::run(self.shared.replica.clone(), events, Arc::clone(&self.counters))));
     }
 
     /// The metrics of services, routes and certificates as this manager has applied them, in Prometheus' text format.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let counters = lock(&self.counters).clone();
+        let counters = self.counters.locked().clone();
         let state = self.state();
         counters.text(&state) + &observe::route_metrics(&state, rcon_clock::now_ms())
     }

@@ -1,14 +1,11 @@
 //! What one node must know of the routing mesh: its backends and its entries, as [`MeshFilter`] admits them. Pure.
 
-mod change;
-
 use std::collections::BTreeSet;
 
 use rcon_proto::{convert, v1};
 use rcon_state::{MeshBackend, MeshFilter, State};
 use rcon_types::{NetworkId, NodeId, ServiceId, TemplateId};
 
-pub use self::change::add_changes;
 use crate::{
     assignments::{Underlay, peer},
     limits::MESH_BACKENDS,
@@ -43,6 +40,14 @@ impl Mesh {
 pub fn mtu(state: &State) -> u32 {
     let encrypted = v1::NetworkSpec { encrypted: true, ..v1::NetworkSpec::default() };
     state.mesh_services().next().map_or(0, |_| Underlay::of(state).mtu_of(&encrypted).0)
+}
+
+/// The filter of the service of a template, if its tasks may get traffic through the mesh.
+pub fn filter_of_template(state: &State, template: &v1::Template) -> Option<MeshFilter> {
+    let id = ServiceId::from_slice(&template.service_id).ok()?;
+    let has_port = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.mode() == v1::PublishMode::Ingress);
+    let has_routes = !template.routes.is_empty() || state.service(id).is_some_and(|service| !service.mesh_routes.is_empty());
+    (has_port || has_routes).then(|| MeshFilter::of(state, id))
 }
 
 /// The backends and entries of a service.
@@ -83,7 +88,6 @@ pub fn wire_backend((node, backend): (NodeId, MeshBackend)) -> v1::MeshBackend {
 }
 
 /// How one node selects its backends and entries of one service.
-#[derive(Clone, Copy, PartialEq, Eq)]
 struct Selection {
     own: NodeId,
     service: ServiceId,

@@ -10,13 +10,12 @@ use rcon_rpc::{
     Address, Channel, Keepalive, connect_with, status_to_failure, tonic::Request, v1::session_reports_client::SessionReportsClient,
 };
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NodeId, TaskId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId, TaskId};
 
 use crate::{
     assignments::control_address,
     limits::{BEAT, PEER_DEADLINE},
     liveness::core::Heard,
-    shared::lock,
 };
 
 /// Channels to other managers, one for each.
@@ -67,7 +66,7 @@ impl PeerClient {
     pub(crate) fn channel(&self, to: NodeId, state: &State) -> Result<Channel, Failure> {
         let unavailable = |why: &str| Failure::new(FailureKind::Unavailable, why.to_owned());
         let address = control_address(state.node(to).ok_or_else(|| unavailable("the manager is not in the state"))?);
-        let mut channels = lock(&self.channels);
+        let mut channels = self.channels.locked();
         if let Some((at, channel)) = channels.get(&to)
             && at == address
         {

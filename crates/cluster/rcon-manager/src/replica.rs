@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use rcon_proto::{heartbeat::Interval, v1};
 use rcon_raft::{Consensus, Mailbox, MembershipView};
 use rcon_state::{ObjectKey, State};
-use rcon_types::{Failure, FailureKind, NodeId, Revision};
+use rcon_types::{Failure, FailureKind, Revision};
 use tokio::sync::watch;
 
 use crate::{
@@ -52,12 +52,6 @@ impl Replica {
     #[must_use]
     pub const fn new(consensus: Consensus) -> Self {
         Self { consensus }
-    }
-
-    /// Told of what interests a node. Subscribe first, then read.
-    #[must_use]
-    pub fn subscribe(&self, node: NodeId) -> Mailbox {
-        self.consensus.subscribe(node)
     }
 
     /// Told of every change. Subscribe first, then read.

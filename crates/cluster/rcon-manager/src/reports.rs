@@ -9,9 +9,9 @@ use std::{
 use rcon_proto::{services::REPORT_BATCH, v1};
 use rcon_rpc::{
     tonic::{Request, Response, Status},
-    v1::session_reports_server::SessionReports,
+    v1::session_reports_server::SessionReportsHandler,
 };
-use rcon_types::{Failure, FailureKind, NodeId, TaskId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId, TaskId};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     liveness::core::Heard,
     peer_client::{digest, heard},
     replica::heartbeat_interval,
-    shared::{ManagerGate, Shared, lock, reply},
+    shared::{ManagerGate, Shared, reply},
 };
 
 /// The leader's side.
@@ -38,8 +38,7 @@ impl ReportService {
     }
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl SessionReports for ReportService {
+impl SessionReportsHandler for ReportService {
     async fn report(&self, request: Request<v1::SessionReport>) -> Result<Response<v1::SessionReportReply>, Status> {
         let at = self.gate.admit(&table::REPORT_SESSIONS, &request).await?;
         let taken = at.caller.node().and_then(|by| {
@@ -75,7 +74,7 @@ fn not_leading() -> Failure {
 /// Takes a report into the leader's table; false where this manager does not lead.
 fn take(shared: &Shared, by: NodeId, sessions: Vec<Heard>) -> bool {
     let now = shared.sessions.now();
-    let taken = lock(&shared.liveness).as_mut().map(|table| table.report(by, sessions, now)).is_some();
+    let taken = shared.liveness.locked().as_mut().map(|table| table.report(by, sessions, now)).is_some();
     if taken {
         shared.liveness_changed.notify_one();
     }
@@ -84,7 +83,7 @@ fn take(shared: &Shared, by: NodeId, sessions: Vec<Heard>) -> bool {
 
 fn own_table(shared: &Shared, only: Option<NodeId>) -> Option<BTreeMap<NodeId, Heard>> {
     let now = shared.sessions.now();
-    lock(&shared.liveness).as_ref().map(|table| match only {
+    shared.liveness.locked().as_ref().map(|table| match only {
         Some(node) => table.heard_of(node, now).map(|h| (node, h)).into_iter().collect(),
         None => table.heard(now).map(|h| (h.node, h)).collect(),
     })

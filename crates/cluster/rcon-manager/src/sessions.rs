@@ -6,12 +6,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Instant,
 };
 
 use rcon_proto::heartbeat::Interval;
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 use tokio::sync::{Notify, watch};
 
 use crate::{
@@ -75,7 +75,7 @@ impl Sessions {
     /// When this manager serves as many as it may.
     pub fn begin(&self, node: NodeId) -> Result<Registration<'_>, Failure> {
         let (sender, displaced) = watch::channel(false);
-        let mut table = self.lock();
+        let mut table = self.table.locked();
         if table.entries.len() >= SESSIONS && !table.entries.contains_key(&node) {
             return Err(Failure::new(FailureKind::ResourceExhausted, format!("this manager has reached its limit of {SESSIONS} sessions"))
                 .hint("the node tries another manager automatically"));
@@ -104,19 +104,19 @@ impl Sessions {
     #[must_use]
     pub fn heard(&self) -> Vec<Heard> {
         let now = self.now();
-        self.lock().entries.iter().map(|(node, entry)| entry.heard(*node, now)).collect()
+        self.table.locked().entries.iter().map(|(node, entry)| entry.heard(*node, now)).collect()
     }
 
     /// What this manager hears of one node.
     #[must_use]
     pub fn heard_of(&self, node: NodeId) -> Option<Heard> {
-        self.lock().entries.get(&node).map(|entry| entry.heard(node, self.now()))
+        self.table.locked().entries.get(&node).map(|entry| entry.heard(node, self.now()))
     }
 
     /// The sessions for the next report. A leader that `has_previous` is sent only those that changed, if there are many.
     #[must_use]
     pub fn take_report(&self, has_previous: bool) -> Vec<Heard> {
-        let mut table = self.lock();
+        let mut table = self.table.locked();
         let (changed, now) = (std::mem::take(&mut table.unreported), self.now());
         if has_previous && table.entries.len() > FULL_REPORT_SESSIONS {
             return changed.into_iter().filter_map(|node| Some(table.entries.get(&node)?.heard(node, now))).collect();
@@ -127,13 +127,13 @@ impl Sessions {
     /// Where the connection of a node's session here comes from.
     #[must_use]
     pub fn source(&self, node: NodeId) -> Option<IpAddr> {
-        self.lock().entries.get(&node)?.source
+        self.table.locked().entries.get(&node)?.source
     }
 
     /// Where a node with a session here is seen, if that is none of its own addresses.
     #[must_use]
     pub fn translated(&self, node: NodeId) -> Option<IpAddr> {
-        self.lock().entries.get(&node)?.translated
+        self.table.locked().entries.get(&node)?.translated
     }
 
     /// Waits until a session has begun or ended since the last call.
@@ -148,17 +148,13 @@ impl Sessions {
 
     /// Ends all sessions: their nodes look for another manager.
     pub fn end_all(&self) {
-        for entry in self.lock().entries.values() {
+        for entry in self.table.locked().entries.values() {
             entry.displaced.send_replace(true);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn update(&self, node: NodeId, number: u64, change: impl FnOnce(&mut Entry)) {
-        let mut table = self.lock();
+        let mut table = self.table.locked();
         if let Some(entry) = table.entries.get_mut(&node).filter(|entry| entry.number == number) {
             change(entry);
             table.unreported.insert(node);
@@ -209,7 +205,7 @@ impl Registration<'_> {
 
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
-        let mut table = self.sessions.lock();
+        let mut table = self.sessions.table.locked();
         if table.entries.get(&self.node).is_some_and(|entry| entry.number == self.number) {
             table.entries.remove(&self.node);
             table.unreported.remove(&self.node);

@@ -1,6 +1,6 @@
 //! What all services of one manager share, and the gate before them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
 use rcon_identity::{Identity, PeerIdentity};
@@ -34,9 +34,9 @@ pub struct Shared {
     pub identity: Arc<Identity>,
     /// The sessions it serves.
     pub sessions: Sessions,
-    /// How they learn of changes in a large cluster.
+    /// How they learn of changes.
     pub fanout: Fanout,
-    /// Paces their first messages there.
+    /// Paces their first messages in a large cluster.
     pub whole_sets: Throttle,
     /// The sessions it has refused.
     pub admission: Admission,
@@ -57,11 +57,11 @@ impl Shared {
     #[must_use]
     pub fn new(replica: Replica, identity: Arc<Identity>) -> Self {
         Self {
+            fanout: Fanout::new(&replica),
             replica,
             peers: PeerClient::new(Arc::clone(&identity)),
             identity,
             sessions: Sessions::default(),
-            fanout: Fanout::default(),
             whole_sets: Throttle::default(),
             admission: Admission::default(),
             task_reports: TaskReports::default(),
@@ -70,11 +70,6 @@ impl Shared {
             join_failures: Mutex::new(FailureLimiter::default()),
         }
     }
-}
-
-/// Locks a mutex whose holders never leave it half changed.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Where the manager of this node stands, or will stand: the services are served from the start, on every node, and say that this node is

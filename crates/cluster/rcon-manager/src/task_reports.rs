@@ -14,7 +14,7 @@ use rcon_proto::{
     v1,
 };
 use rcon_state::{State, limits::MAX_STATUS_TEXT};
-use rcon_types::{NodeId, TaskId};
+use rcon_types::{MutexExt, NodeId, TaskId};
 use tokio::{
     sync::Notify,
     time::{sleep, timeout},
@@ -22,7 +22,7 @@ use tokio::{
 
 use crate::{
     limits::{FLUSH_INTERVAL, HELLO_REPORTS, HELLO_REPORTS_POLL, STATUS_BYTES, STATUS_SWEEP},
-    shared::{Shared, lock},
+    shared::Shared,
 };
 
 /// At most one entry for each task of the state in either map.
@@ -48,17 +48,17 @@ impl TaskReports {
             }
             if task.needs(&status) {
                 let report = v1::TaskReport { task_id: report.task_id, node_id: convert::id_bytes(node), status: Some(status) };
-                lock(&self.to_propose).insert(id, report);
+                self.to_propose.locked().insert(id, report);
                 self.arrived.notify_one();
             } else if is_ahead(&status, task) {
-                lock(&self.in_memory).insert(id, status);
+                self.in_memory.locked().insert(id, status);
             }
         }
     }
 
     /// The statuses of these tasks that are only in memory.
     pub fn in_memory(&self, tasks: impl IntoIterator<Item = TaskId>) -> Vec<v1::TaskReport> {
-        let known = lock(&self.in_memory);
+        let known = self.in_memory.locked();
         let report = |id: TaskId| {
             Some(v1::TaskReport { task_id: convert::id_bytes(id), status: Some(known.get(&id)?.clone()), ..v1::TaskReport::default() })
         };
@@ -69,12 +69,12 @@ impl TaskReports {
     fn drain(&self, state: &State) -> Vec<v1::op::Op> {
         let is_news =
             |id: TaskId, report: &v1::TaskReport| state.task(id).zip(report.status.as_ref()).is_some_and(|(task, new)| task.needs(new));
-        let reports = std::mem::take(&mut *lock(&self.to_propose));
+        let reports = std::mem::take(&mut *self.to_propose.locked());
         reports.into_iter().filter(|(id, report)| is_news(*id, report)).map(|(_, report)| v1::op::Op::ReportTask(report)).collect()
     }
 
     fn forget_outdated(&self, state: &State) {
-        lock(&self.in_memory).retain(|id, status| state.task(*id).is_some_and(|task| is_ahead(status, task)));
+        self.in_memory.locked().retain(|id, status| state.task(*id).is_some_and(|task| is_ahead(status, task)));
     }
 }
 

@@ -40,7 +40,7 @@ impl WorkPermit {
     pub fn finish(self) {
         let took = self.began.elapsed();
         if took >= THROTTLED_WORK.0 {
-            tokio::spawn(async move {
+            rcon_spawn::task(async move {
                 sleep(took.min(THROTTLED_WORK.1)).await;
                 drop(self.permit);
             });

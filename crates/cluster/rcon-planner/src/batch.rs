@@ -1,11 +1,11 @@
 //! Collects the operations of one plan, and shows their effects to the scheduler at once, so that later decisions build on them.
 
-use rcon_compat::task_template;
 use rcon_proto::{
     convert::id_bytes,
     devices,
     v1::{self, TaskState, op::Op},
 };
+use rcon_rules::task_template;
 use rcon_state::State;
 use rcon_types::{NodeId, TaskId};
 

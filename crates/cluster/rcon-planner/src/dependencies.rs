@@ -49,7 +49,7 @@ pub(crate) fn awaited<'a>(state: &'a State, template: &v1::Template) -> Option<&
 
 /// Checks the dependencies of a specification.
 pub(crate) fn validate(spec: &v1::ServiceSpec) -> Result<(), Failure> {
-    let refuse = |why: String| Err(Failure::new(FailureKind::InvalidArgument, format!("depends_on: {why}")));
+    let refuse = |why: String| Err(Failure::new(FailureKind::InvalidArgument, why).in_field("depends_on"));
     if spec.depends_on.len() > MAX_DEPENDENCIES {
         return refuse(format!("a service has at most {MAX_DEPENDENCIES} dependencies"));
     }

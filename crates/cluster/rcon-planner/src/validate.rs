@@ -43,13 +43,15 @@ pub fn validate(spec: &v1::ServiceSpec) -> Result<(), Failure> {
     let restart = spec.task.as_ref().and_then(|task| task.restart.as_ref());
     if restart.is_some_and(|restart| restart.window_ms > 0 && restart.max_attempts > MAX_WINDOW_ATTEMPTS) {
         let message = format!("--restart-max-attempts is at most {MAX_WINDOW_ATTEMPTS} with --restart-window");
-        return Err(invalid(message).hint("use a shorter window, or 0 for unlimited attempts"));
+        return Err(invalid(message).field("--restart-max-attempts").hint("use a shorter window, or 0 for unlimited attempts"));
     }
     if spec.schedule.is_empty() {
         return Ok(());
     }
     if !spec.mode().is_job() {
-        return Err(invalid("--schedule applies only to jobs".to_owned()).hint("add --mode replicated-job or --mode global-job"));
+        return Err(invalid("--schedule applies only to jobs".to_owned())
+            .field("--schedule")
+            .hint("add --mode replicated-job or --mode global-job"));
     }
     check_list("--schedule", std::slice::from_ref(&spec.schedule), 1, SCHEDULE_FORM, |text| text.parse::<Schedule>().map(drop))
 }
@@ -61,6 +63,7 @@ fn check_list<E: std::fmt::Display>(
     hint: &str,
     check: impl Fn(&str) -> Result<(), E>,
 ) -> Result<(), Failure> {
+    let invalid = |message| invalid(message).field(flag);
     if list.len() > limit {
         return Err(invalid(format!("a service has at most {limit} values of {flag}")).hint("remove some"));
     }

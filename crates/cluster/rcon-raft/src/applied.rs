@@ -2,13 +2,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use arc_swap::ArcSwap;
 use rcon_proto::v1;
 use rcon_state::State;
-use rcon_types::Revision;
+use rcon_types::{MutexExt, Revision};
 use tokio::sync::watch;
 
 use crate::{
@@ -71,12 +71,12 @@ impl Applied {
 
     /// The time by the cluster's clock, if this manager leads.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now_ms(Reading::now())
+        self.clock.locked().now_ms(Reading::now())
     }
 
     /// Notes the time of an applied transaction.
     pub(crate) fn observe_time(&self, time_ms: u64) {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).observe(time_ms, Reading::now());
+        self.clock.locked().observe(time_ms, Reading::now());
     }
 
     /// Gives a transaction this manager's time. The leader does so last.
@@ -111,7 +111,7 @@ impl Applied {
 
     /// Remembers a state that is about to be published, in which `changes` objects differ from the one before.
     pub(crate) fn remember(&self, state: State, changes: usize) {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = self.past.locked();
         // A core that was started again replays what is known.
         if past.states.back().is_none_or(|(last, _)| last.revision() < state.revision()) {
             past.states.push_back((state.without_outcomes(), changes));
@@ -131,14 +131,14 @@ impl Applied {
 
     /// Forgets all states of past entries.
     pub(crate) fn forget(&self) {
-        let past = std::mem::take(&mut *self.past.lock().unwrap_or_else(PoisonError::into_inner));
+        let past = std::mem::take(&mut *self.past.locked());
         // Without the lock: many objects may go.
         drop(past);
     }
 
     /// The state as of an entry, while it is remembered. It has no outcomes of transactions.
     pub(crate) fn as_of(&self, revision: Revision) -> Option<State> {
-        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let past = self.past.locked();
         past.states.binary_search_by_key(&revision, |(state, _)| state.revision()).ok().map(|position| past.states[position].0.clone())
     }
 

@@ -9,6 +9,7 @@ use std::{
 
 use rcon_identity::{Identity, Lock};
 use rcon_proto::{convert, v1};
+use rcon_spawn::BoxFuture;
 use rcon_state::{State, limits::FIRST_RAFT_ID};
 use rcon_types::{Failure, FailureKind, NodeId, Revision};
 use tokio::sync::watch;
@@ -56,24 +57,31 @@ impl Consensus {
     ///
     /// # Errors
     /// When the directory belongs to a cluster, cannot be written, or the state machine refuses `init`. Nothing is left then.
-    pub async fn bootstrap(options: RaftOptions, identity: Arc<Identity>, gate: &RaftGate, init: v1::Txn) -> Result<Self, RaftError> {
-        let proposal = Proposal(check(&init)?);
-        let epoch = init.ops.iter().find_map(|op| match &op.op {
-            Some(v1::op::Op::InitCluster(cluster)) => Some(cluster.epoch),
-            _ => None,
-        });
-        let epoch = epoch.ok_or_else(|| RaftError::Options { why: "the first transaction does not create the cluster".to_owned() })?;
-        let me = ManagerIdentity { node_id: options.node_id, cluster_id: identity.cluster_id(), raft_id: FIRST_RAFT_ID, epoch };
-        check_options(&options, &identity)?;
-        let directory = options.directory.clone();
-        prepare(&directory, me.node_id, &options.lock)?;
-        let consensus = Self::assemble(options, identity, gate, me);
-        let outcome = consensus.initialize(proposal).await;
-        if outcome.is_err() {
-            consensus.shutdown().await;
-            manager_file::clear(&directory)?;
-        }
-        outcome.map(|()| consensus)
+    pub fn bootstrap(
+        options: RaftOptions,
+        identity: Arc<Identity>,
+        gate: &RaftGate,
+        init: v1::Txn,
+    ) -> BoxFuture<'_, Result<Self, RaftError>> {
+        Box::pin(async move {
+            let proposal = Proposal(check(&init)?);
+            let epoch = init.ops.iter().find_map(|op| match &op.op {
+                Some(v1::op::Op::InitCluster(cluster)) => Some(cluster.epoch),
+                _ => None,
+            });
+            let epoch = epoch.ok_or_else(|| RaftError::Options { why: "the first transaction does not create the cluster".to_owned() })?;
+            let me = ManagerIdentity { node_id: options.node_id, cluster_id: identity.cluster_id(), raft_id: FIRST_RAFT_ID, epoch };
+            check_options(&options, &identity)?;
+            let directory = options.directory.clone();
+            prepare(&directory, me.node_id, &options.lock)?;
+            let consensus = Self::assemble(options, identity, gate, me);
+            let outcome = consensus.initialize(proposal).await;
+            if outcome.is_err() {
+                consensus.shutdown().await;
+                manager_file::clear(&directory)?;
+            }
+            outcome.map(|()| consensus)
+        })
     }
 
     async fn initialize(&self, init: Proposal) -> Result<(), RaftError> {
@@ -102,47 +110,60 @@ impl Consensus {
     ///
     /// # Errors
     /// When the directory belongs to a cluster, or no manager takes the node in.
-    pub async fn join(options: RaftOptions, identity: Arc<Identity>, gate: &RaftGate, managers: &[String]) -> Result<Self, RaftError> {
-        check_options(&options, &identity)?;
-        prepare(&options.directory, options.node_id, &options.lock)?;
-        let joined = ask_to_join(&options, &identity, managers).await?;
-        let me =
-            ManagerIdentity { node_id: options.node_id, cluster_id: identity.cluster_id(), raft_id: joined.raft_id, epoch: joined.epoch };
-        // From here on the id is used, and never given up for another: a crash goes on with `open`.
-        manager_file::write(&options.directory, me)?;
-        let mut joining = Joining { consensus: Self::assemble(options, identity, gate, me), joined: false };
-        let consensus = joining.consensus.clone();
-        consensus.manager.start().await?;
-        until(CATCH_UP_WITHIN, "catching up", || consensus.with_state(|state| state.node_by_raft_id(me.raft_id) == Some(me.node_id)))
-            .await?;
-        joining.joined = true;
-        Ok(consensus)
+    pub fn join<'a>(
+        options: RaftOptions,
+        identity: Arc<Identity>,
+        gate: &'a RaftGate,
+        managers: &'a [String],
+    ) -> BoxFuture<'a, Result<Self, RaftError>> {
+        Box::pin(async move {
+            check_options(&options, &identity)?;
+            prepare(&options.directory, options.node_id, &options.lock)?;
+            let joined = ask_to_join(&options, &identity, managers).await?;
+            let me = ManagerIdentity {
+                node_id: options.node_id,
+                cluster_id: identity.cluster_id(),
+                raft_id: joined.raft_id,
+                epoch: joined.epoch,
+            };
+            // From here on the id is used, and never given up for another: a crash goes on with `open`.
+            manager_file::write(&options.directory, me)?;
+            let mut joining = Joining { consensus: Self::assemble(options, identity, gate, me), joined: false };
+            let consensus = joining.consensus.clone();
+            consensus.manager.start().await?;
+            until(CATCH_UP_WITHIN, "catching up", || consensus.with_state(|state| state.node_by_raft_id(me.raft_id) == Some(me.node_id)))
+                .await?;
+            joining.joined = true;
+            Ok(consensus)
+        })
     }
 
     /// Starts a manager again from its directory. Returns as soon as its own log is replayed up to what it knew as committed.
     ///
     /// # Errors
     /// When the directory belongs to no cluster or another one, or its log or snapshot is damaged.
-    pub async fn open(options: RaftOptions, identity: Arc<Identity>, gate: &RaftGate) -> Result<Self, RaftError> {
-        check_options(&options, &identity)?;
-        let directory = &options.directory;
-        let me = manager_file::read(directory)?.ok_or_else(|| RaftError::NotMember { path: directory.clone() })?;
-        let foreign = |what| RaftError::Foreign { path: directory.clone(), what };
-        if me.cluster_id != identity.cluster_id() {
-            return Err(foreign("cluster"));
-        }
-        if me.node_id != options.node_id {
-            return Err(foreign("node"));
-        }
-        let consensus = Self::assemble(options, identity, gate, me);
-        consensus.manager.context.stop_if_marked();
-        match consensus.manager.start().await {
-            Ok(()) => Ok(consensus),
-            Err(error) => {
-                gate.open_for(None);
-                Err(error)
+    pub fn open(options: RaftOptions, identity: Arc<Identity>, gate: &RaftGate) -> BoxFuture<'_, Result<Self, RaftError>> {
+        Box::pin(async move {
+            check_options(&options, &identity)?;
+            let directory = &options.directory;
+            let me = manager_file::read(directory)?.ok_or_else(|| RaftError::NotMember { path: directory.clone() })?;
+            let foreign = |what| RaftError::Foreign { path: directory.clone(), what };
+            if me.cluster_id != identity.cluster_id() {
+                return Err(foreign("cluster"));
             }
-        }
+            if me.node_id != options.node_id {
+                return Err(foreign("node"));
+            }
+            let consensus = Self::assemble(options, identity, gate, me);
+            consensus.manager.context.stop_if_marked();
+            match consensus.manager.start().await {
+                Ok(()) => Ok(consensus),
+                Err(error) => {
+                    gate.open_for(None);
+                    Err(error)
+                }
+            }
+        })
     }
 
     /// Whether a directory is that of a manager, so that [`Consensus::open`] is the way to start.
@@ -167,9 +188,11 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`]; when too few managers answer, within 2 s.
-    pub async fn propose(&self, mut txn: v1::Txn) -> Result<v1::Applied, ProposeError> {
-        self.manager.context.applied.stamp(&mut txn);
-        self.manager.propose(&txn).await
+    pub fn propose(&self, mut txn: v1::Txn) -> BoxFuture<'_, Result<v1::Applied, ProposeError>> {
+        Box::pin(async move {
+            self.manager.context.applied.stamp(&mut txn);
+            self.manager.propose(&txn).await
+        })
     }
 
     /// On the leader: the time that a transaction would get now, in milliseconds since 1970-01-01 UTC.
@@ -182,17 +205,19 @@ impl Consensus {
     ///
     /// # Errors
     /// When no quorum confirms it; within 2 s when too few managers answer.
-    pub async fn read(&self) -> Result<State, RaftError> {
-        if crate::Planted::COMPILED_IN && self.manager.context.options.planted.read_without_quorum {
-            return Ok(self.state());
-        }
-        let index = self.manager.read_index().await.map_err(|error| match error {
-            ProposeError::Deadline { seconds } => RaftError::ReadDeadline { seconds },
-            other => other.into(),
-        })?;
-        let reached = tokio::time::timeout(PATIENCE, self.manager.context.applied.reached(index)).await;
-        reached.map_err(|_| RaftError::ReadDeadline { seconds: PATIENCE.as_secs() })?;
-        Ok(self.state())
+    pub fn read(&self) -> BoxFuture<'_, Result<State, RaftError>> {
+        Box::pin(async move {
+            if crate::Planted::COMPILED_IN && self.manager.context.options.planted.read_without_quorum {
+                return Ok(self.state());
+            }
+            let index = self.manager.read_index().await.map_err(|error| match error {
+                ProposeError::Deadline { seconds } => RaftError::ReadDeadline { seconds },
+                other => other.into(),
+            })?;
+            let reached = tokio::time::timeout(PATIENCE, self.manager.context.applied.reached(index)).await;
+            reached.map_err(|_| RaftError::ReadDeadline { seconds: PATIENCE.as_secs() })?;
+            Ok(self.state())
+        })
     }
 
     /// The state as far as it is applied here, in O(1), without asking anybody.
@@ -211,10 +236,10 @@ impl Consensus {
         self.manager.context.applied.with(look)
     }
 
-    /// Told of every change that interests `node`. Subscribe first, then read the state.
+    /// The same as [`Consensus::subscribe_to_all`], which includes every change that interests the node.
     #[must_use]
-    pub fn subscribe(&self, node: NodeId) -> Mailbox {
-        self.manager.context.applied.mailboxes.subscribe(node)
+    pub fn subscribe(&self, _node: NodeId) -> Mailbox {
+        self.subscribe_to_all()
     }
 
     /// Told of every change. Subscribe first, then read the state.
@@ -270,25 +295,27 @@ impl Consensus {
     ///
     /// # Errors
     /// When the node is no voter or does not take over in time.
-    pub async fn transfer_leader(&self, to: NodeId) -> Result<(), RaftError> {
-        self.manager.on_leader(LeaderRequest::HandOver { node_id: to }).await?;
-        until(PATIENCE, "the election of the new leader", || self.leader() == Some(to)).await
+    pub fn transfer_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), RaftError>> {
+        Box::pin(async move {
+            self.manager.on_leader(LeaderRequest::HandOver { node_id: to }).await?;
+            until(PATIENCE, "the election of the new leader", || self.leader() == Some(to)).await
+        })
     }
 
     /// On the leader: exactly these Raft ids vote from now on; voters that are left out become learners.
     ///
     /// # Errors
     /// When this is not the leader, one of them does not take part, or the voters that answer would be no quorum.
-    pub async fn set_voters(&self, raft_ids: BTreeSet<u64>) -> Result<(), RaftError> {
-        self.manager.set_voters(raft_ids).await
+    pub fn set_voters(&self, raft_ids: BTreeSet<u64>) -> BoxFuture<'_, Result<(), RaftError>> {
+        Box::pin(async move { self.manager.set_voters(raft_ids).await })
     }
 
     /// On the leader: takes a learner out of Raft. No error where it is out already.
     ///
     /// # Errors
     /// When this is not the leader, or it votes.
-    pub async fn remove_learner(&self, raft_id: u64) -> Result<(), RaftError> {
-        self.manager.remove_learner(raft_id).await
+    pub fn remove_learner(&self, raft_id: u64) -> BoxFuture<'_, Result<(), RaftError>> {
+        Box::pin(async move { self.manager.remove_learner(raft_id).await })
     }
 
     /// On the leader: notes in the state that a node has no place in Raft. Nothing where it has one, or is being given one.
@@ -306,15 +333,17 @@ impl Consensus {
     }
 
     /// Stops taking part and closes the log; a leader hands over first. Afterwards [`RaftGate`] says that this node is no manager.
-    pub async fn shutdown(&self) {
-        if *self.manager.leads.borrow() {
-            let view = self.membership();
-            if let Some(heir) = view.participants.iter().find(|p| p.votes && p.reachable && p.caught_up && !p.leads) {
-                drop(tokio::time::timeout(SUCCESSOR_WITHIN, self.manager.hand_over_to(heir.raft_id)).await);
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if *self.manager.leads.borrow() {
+                let view = self.membership();
+                if let Some(heir) = view.participants.iter().find(|p| p.votes && p.reachable && p.caught_up && !p.leads) {
+                    drop(tokio::time::timeout(SUCCESSOR_WITHIN, self.manager.hand_over_to(heir.raft_id)).await);
+                }
             }
-        }
-        self.gate.open_for(None);
-        self.manager.close().await;
+            self.gate.open_for(None);
+            self.manager.close().await;
+        })
     }
 
     /// Stops as a power-off would, without handing anything over; what is on disk stays. For tests.
@@ -336,7 +365,7 @@ impl Drop for Joining {
         if !self.joined {
             self.consensus.gate.open_for(None);
             let manager = Arc::clone(&self.consensus.manager);
-            tokio::spawn(async move { manager.close().await });
+            rcon_spawn::task(async move { manager.close().await });
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -11,7 +11,7 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use rcon_proto::{Message, convert, v1};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 
 use crate::{RaftError, RaftOptions, applied::Applied, digest::Digest, disk::Disk, manager_file::ManagerIdentity, peers::Peers};
 
@@ -34,7 +34,7 @@ impl Context {
     /// A message to another manager.
     pub(crate) fn envelope(&self, to: u64, payload: &impl Message) -> v1::RaftMessage {
         let leads = self.believes_to_lead.load(Ordering::Relaxed);
-        let digest = self.applied.digests.lock().unwrap_or_else(PoisonError::into_inner).to_send(leads);
+        let digest = self.applied.digests.locked().to_send(leads);
         v1::RaftMessage {
             to,
             from: self.me.raft_id,
@@ -78,7 +78,7 @@ impl Context {
         let Some(wire) = &message.digest else { return };
         let Ok(sha256) = <[u8; 32]>::try_from(&wire.sha256[..]) else { return };
         let digest = Digest { index: wire.index, sha256 };
-        let mut digests = self.applied.digests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut digests = self.applied.digests.locked();
         let wrong = if wire.agreed {
             digests.contradicts(digest)
         } else {

@@ -6,13 +6,15 @@ use std::{
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use nix::fcntl::{FallocateFlags, fallocate};
+use rcon_disk::Replace;
+use rcon_types::MutexExt;
 
 use crate::{DiskLimits, RaftError, admission::Purpose, log::last_chunk};
 
@@ -131,7 +133,7 @@ impl Disk {
 
     /// Forgets the last observation, so that the next question looks again.
     pub(crate) fn look_again(&self) {
-        *self.observed.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.observed.locked() = None;
     }
 }
 
@@ -148,23 +150,10 @@ fn free_bytes(directory: &Path) -> Option<u64> {
 /// Makes the entry of `path` in its directory durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), RaftError> {
     let parent = path.parent().unwrap_or(path);
-    File::open(parent).and_then(|directory| directory.sync_all()).map_err(|source| RaftError::Io {
-        what: "sync",
-        path: parent.to_owned(),
-        source,
-    })
+    rcon_disk::sync_directory(parent).map_err(|source| RaftError::Io { what: "sync", path: parent.to_owned(), source })
 }
 
 /// Replaces a file as a whole: temporary file, fsync, rename, fsync of the directory.
-pub(crate) fn replace_file(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> Result<(), RaftError> {
-    let temporary = path.with_extension("new");
-    let failed = |what| {
-        let path = temporary.clone();
-        move |source| RaftError::Io { what, path, source }
-    };
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary).map_err(failed("create"))?;
-    write(&mut file).map_err(failed("write"))?;
-    file.sync_all().map_err(failed("sync"))?;
-    fs::rename(&temporary, path).map_err(failed("rename"))?;
-    sync_directory(path)
+pub(crate) fn replace_file(path: &Path, mut write: impl FnMut(&mut File) -> io::Result<()>) -> Result<(), RaftError> {
+    Replace::file(path).write_with(&mut write).map_err(|source| RaftError::Io { what: "write", path: path.to_owned(), source })
 }

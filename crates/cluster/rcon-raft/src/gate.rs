@@ -6,7 +6,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Instant,
@@ -19,11 +19,11 @@ use rcon_identity::PeerIdentity;
 use rcon_proto::{Message, convert, v1};
 use rcon_rpc::{
     Caller, failure_to_status,
-    tonic::{self, Request, Response, Status, Streaming},
-    v1::raft_server::{Raft as RaftService, RaftServer},
+    tonic::{Request, Response, Status, Streaming},
+    v1::raft_server::{RaftHandler, RaftServer},
 };
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NodeId, Role};
+use rcon_types::{Failure, FailureKind, NodeId, Role, RwLockExt};
 
 use crate::{
     machine::Image,
@@ -60,11 +60,11 @@ impl RaftGate {
     }
 
     pub(crate) fn open_for(&self, manager: Option<Arc<Manager>>) {
-        *self.behind.write().unwrap_or_else(PoisonError::into_inner) = manager;
+        *self.behind.write_locked() = manager;
     }
 
     fn manager(&self) -> Result<Arc<Manager>, Status> {
-        let behind = self.behind.read().unwrap_or_else(PoisonError::into_inner);
+        let behind = self.behind.read_locked();
         behind.clone().ok_or_else(|| failure_to_status(Failure::new(FailureKind::FailedPrecondition, "this node is not a manager")))
     }
 
@@ -182,8 +182,7 @@ impl Line {
     }
 }
 
-#[tonic::async_trait]
-impl RaftService for RaftGate {
+impl RaftHandler for RaftGate {
     type AppendStream = Pin<Box<dyn Stream<Item = Result<v1::RaftMessage, Status>> + Send>>;
 
     async fn append(&self, request: Request<Streaming<v1::RaftMessage>>) -> Result<Response<Self::AppendStream>, Status> {
@@ -191,7 +190,7 @@ impl RaftService for RaftGate {
         let (requests, mut accepted) = tokio::sync::mpsc::channel(READ_AHEAD);
         let (refuse, refused) = tokio::sync::oneshot::channel();
         // The answer begins before the first request: a leader opens its stream when it has nothing to say yet.
-        tokio::spawn(read_requests(Arc::clone(&line), request.into_inner(), requests, refuse));
+        rcon_spawn::task(read_requests(Arc::clone(&line), request.into_inner(), requests, refuse));
         let input = futures::stream::poll_fn(move |cx| accepted.poll_recv(cx));
         let raft = Arc::clone(&line.raft);
         let to = Arc::clone(&line.speaker);
@@ -237,7 +236,7 @@ impl RaftService for RaftGate {
             done = chunk.done;
         }
         let (from, vote) = head.filter(|_| done).ok_or_else(|| unavailable("the snapshot transfer was interrupted"))?;
-        let read = tokio::task::spawn_blocking(move || read_snapshot(Bytes::from(text)));
+        let read = rcon_spawn::blocking(move || read_snapshot(Bytes::from(text)));
         let snapshot = read.await.map_err(|e| unavailable(e.to_string()))?.map_err(failure_to_status)?;
         let reply = line.raft.install_full_snapshot(vote, snapshot).await.map_err(|e| unavailable(e.to_string()))?;
         Ok(line.reply(from, &v1::SnapshotReply { vote: Some(wire::vote(&reply.vote)) }))

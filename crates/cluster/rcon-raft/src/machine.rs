@@ -3,7 +3,7 @@
 use std::{
     io,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use futures::{Stream, StreamExt as _};
@@ -13,6 +13,7 @@ use openraft::{
 };
 use rcon_proto::{Message, v1};
 use rcon_state::{ApplyError, Dirty, State};
+use rcon_types::MutexExt;
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -100,9 +101,9 @@ impl StateMachine {
     fn digest(&self) {
         let Ok(permit) = Arc::clone(&self.digests_running).try_acquire_owned() else { return };
         let (state, applied) = (self.state.clone(), Arc::clone(&self.applied));
-        tokio::task::spawn_blocking(move || {
+        rcon_spawn::blocking(move || {
             let digest = Digest { index: state.revision().0, sha256: state.digest() };
-            applied.digests.lock().unwrap_or_else(PoisonError::into_inner).add(digest);
+            applied.digests.locked().add(digest);
             drop(permit);
         });
     }
@@ -197,7 +198,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> io::Result<Option<Snapshot<crate::types::LeaderId, u64, crate::types::ManagerNode, Image>>> {
-        let current = self.files.current.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let current = self.files.current.locked().clone();
         Ok(current.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
@@ -209,8 +210,8 @@ impl Files {
     /// must not replace it.
     async fn store(&self, meta: SnapshotMeta, image: Image) -> io::Result<()> {
         let files = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let mut stored = files.applied.snapshot_stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = rcon_spawn::blocking(move || {
+            let mut stored = files.applied.snapshot_stored.locked();
             if meta.last_log_id < *stored {
                 return Ok(());
             }
@@ -219,7 +220,7 @@ impl Files {
                 other => io::Error::other(other.to_string()),
             })?;
             *stored = meta.last_log_id;
-            *files.current.lock().unwrap_or_else(PoisonError::into_inner) = Some((meta, image));
+            *files.current.locked() = Some((meta, image));
             Ok(())
         });
         written.await.map_err(io::Error::other)?

@@ -87,7 +87,7 @@ impl Manager {
             started => started?,
         }
         self.context.disk.reserve_headroom();
-        tokio::spawn(Arc::clone(self).supervise());
+        rcon_spawn::task(Arc::clone(self).supervise());
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Manager {
 
     async fn start_core(&self) -> Result<(), RaftError> {
         let context = Arc::clone(&self.context);
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = rcon_spawn::blocking(move || {
             let directory = &context.options.directory;
             let sealer = Sealer::open(&key_file(directory), context.me.node_id, &context.options.lock, false)?;
             let mut log = open_log(directory, &sealer, context.options.planted.acknowledge_before_fsync)?;

@@ -167,7 +167,7 @@ impl Link {
         } else {
             // Dropping an open stream would reset it, and HTTP/2 servers limit resets.
             drop(stream.requests);
-            tokio::spawn(tokio::time::timeout(ANSWER_WITHIN, stream.answers.take(1).count()));
+            rcon_spawn::task(tokio::time::timeout(ANSWER_WITHIN, stream.answers.take(1).count()));
         }
         Ok(result)
     }
@@ -272,7 +272,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let failed = |failure: &Failure| StreamingError::Unreachable(unreachable(failure));
         let Snapshot { meta, snapshot: Image(state) } = snapshot;
-        let text = tokio::task::spawn_blocking(move || Bytes::from(snapshot_file::encode(&meta, &state)));
+        let text = rcon_spawn::blocking(move || Bytes::from(snapshot_file::encode(&meta, &state)));
         let text = text.await.map_err(|e| StreamingError::Unreachable(Unreachable::new(&e)))?;
         let head =
             self.context.envelope(self.peer.raft_id, &v1::SnapshotHead { vote: Some(wire::vote(&vote)), ..v1::SnapshotHead::default() });

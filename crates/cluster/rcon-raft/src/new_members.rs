@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -13,7 +13,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use rcon_identity::PeerIdentity;
 use rcon_proto::{convert, v1};
 use rcon_state::State;
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 
 use crate::manager::Manager;
 
@@ -33,19 +33,15 @@ struct Lookup {
 }
 
 impl NewMembers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Lookup>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_confirmed(&self, raft_id: u64, caller: &PeerIdentity) -> bool {
-        let lookups = self.lock();
+        let lookups = self.0.locked();
         let confirmed = lookups.get(&caller.node_id).and_then(|lookup| lookup.confirmed.as_ref());
         confirmed.is_some_and(|(id, member)| *id == raft_id && describes(member, caller))
     }
 
     /// Whether a lookup for this caller may start now.
     fn start_lookup(&self, caller: NodeId, now: Instant) -> bool {
-        let mut lookups = self.lock();
+        let mut lookups = self.0.locked();
         if lookups.get(&caller).is_some_and(|lookup| now < lookup.started + LOOKUP_PAUSE) {
             return false;
         }
@@ -83,7 +79,7 @@ impl Manager {
             return true;
         }
         if self.new_members.start_lookup(caller.node_id, Instant::now()) {
-            tokio::spawn(Arc::clone(self).look_up(raft_id, caller.clone()));
+            rcon_spawn::task(Arc::clone(self).look_up(raft_id, caller.clone()));
         }
         false
     }
@@ -97,7 +93,7 @@ impl Manager {
         while let Some(answer) = answers.next().await {
             let Some(member) = answer.ok().map(|answer| answer.into_inner()).filter(|member| describes(member, &caller)) else { continue };
             tracing::info!(raft_id, node = %caller.node_id, "accepting a manager that joined while this one was down");
-            self.new_members.lock().entry(caller.node_id).and_modify(|lookup| lookup.confirmed = Some((raft_id, member)));
+            self.new_members.0.locked().entry(caller.node_id).and_modify(|lookup| lookup.confirmed = Some((raft_id, member)));
             return;
         }
     }
@@ -115,6 +111,6 @@ mod tests {
         assert!(!members.start_lookup(node(0), begin + LOOKUP_PAUSE / 2));
         assert!(members.start_lookup(node(0), begin + LOOKUP_PAUSE));
         assert!((1..=200).all(|number| members.start_lookup(node(number), begin + 2 * LOOKUP_PAUSE)));
-        assert_eq!(members.lock().len(), MAX_CALLERS);
+        assert_eq!(members.0.locked().len(), MAX_CALLERS);
     }
 }

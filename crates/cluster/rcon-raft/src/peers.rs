@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -10,7 +10,7 @@ use rcon_identity::Identity;
 use rcon_proto::v1;
 use rcon_rpc::{Address, Channel, Keepalive, tonic::Status, v1::raft_client::RaftClient};
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 
 use crate::{applied::Applied, types::ManagerNode};
 
@@ -51,10 +51,6 @@ struct Lines {
     requests: Channel,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Where a node's 2377/tcp is: what people set, what the node says, where it was when it became a manager.
 pub(crate) fn address_of(state: &State, node: &ManagerNode) -> String {
     let known = state.node(node.node_id);
@@ -77,7 +73,7 @@ impl Peers {
 
     /// The manager of a Raft id.
     pub(crate) fn peer(&self, raft_id: u64, node: &ManagerNode) -> Arc<Peer> {
-        let mut peers = lock(&self.peers);
+        let mut peers = self.peers.locked();
         let fresh = || Arc::new(Peer { raft_id, node: node.clone(), lines: Mutex::new(None) });
         let peer = peers.entry(raft_id).or_insert_with(fresh);
         if peer.node != *node {
@@ -108,7 +104,7 @@ impl Peers {
 
     fn lines(&self, peer: &Peer) -> Result<Lines, Failure> {
         let address = self.applied.with(|state| address_of(state, &peer.node));
-        let mut lines = lock(&peer.lines);
+        let mut lines = peer.lines.locked();
         if let Some(lines) = lines.as_ref().filter(|lines| lines.address == address) {
             return Ok(lines.clone());
         }
@@ -123,41 +119,41 @@ impl Peers {
     /// Notes that a manager lives.
     pub(crate) fn hear(&self, raft_id: u64) {
         let now = Instant::now();
-        lock(&self.heard).entry(raft_id).or_insert(Heard { at: now, full: false }).at = now;
+        self.heard.locked().entry(raft_id).or_insert(Heard { at: now, full: false }).at = now;
     }
 
     /// Notes what a manager says of itself with each message.
     pub(crate) fn hear_message(&self, raft_id: u64, message: &v1::RaftMessage) {
-        lock(&self.heard).insert(raft_id, Heard { at: Instant::now(), full: message.full });
+        self.heard.locked().insert(raft_id, Heard { at: Instant::now(), full: message.full });
     }
 
     /// Whether a manager was heard within this time.
     pub(crate) fn heard_within(&self, raft_id: u64, time: Duration) -> bool {
-        lock(&self.heard).get(&raft_id).is_some_and(|heard| heard.at.elapsed() <= time)
+        self.heard.locked().get(&raft_id).is_some_and(|heard| heard.at.elapsed() <= time)
     }
 
     /// Whether a manager said that its disk has no room for proposals.
     pub(crate) fn is_full(&self, raft_id: u64) -> bool {
-        lock(&self.heard).get(&raft_id).is_some_and(|heard| heard.full)
+        self.heard.locked().get(&raft_id).is_some_and(|heard| heard.full)
     }
 
     /// Notes that a manager has the committed entries up to this index on its disk.
     pub(crate) fn note_durable(&self, raft_id: u64, index: u64) {
-        let mut durable = lock(&self.durable);
+        let mut durable = self.durable.locked();
         let known = durable.entry(raft_id).or_default();
         *known = index.max(*known);
     }
 
     /// The highest index that was noted for a manager; 0 if none was.
     pub(crate) fn durable_index(&self, raft_id: u64) -> u64 {
-        lock(&self.durable).get(&raft_id).copied().unwrap_or(0)
+        self.durable.locked().get(&raft_id).copied().unwrap_or(0)
     }
 
     /// Forgets the managers that do not take part any more.
     pub(crate) fn keep(&self, takes_part: impl Fn(u64) -> bool) {
-        lock(&self.peers).retain(|raft_id, _| takes_part(*raft_id));
-        lock(&self.heard).retain(|raft_id, _| takes_part(*raft_id));
-        lock(&self.durable).retain(|raft_id, _| takes_part(*raft_id));
+        self.peers.locked().retain(|raft_id, _| takes_part(*raft_id));
+        self.heard.locked().retain(|raft_id, _| takes_part(*raft_id));
+        self.durable.locked().retain(|raft_id, _| takes_part(*raft_id));
     }
 }
 

@@ -12,6 +12,7 @@ use std::{
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use rcon_identity::Lock;
+use rcon_spawn::BoxFuture;
 use rcon_state::State;
 use rcon_types::NodeId;
 
@@ -40,29 +41,31 @@ const BATCH: u64 = 1024;
 ///
 /// # Errors
 /// When the directory is no manager's, or damaged.
-pub async fn salvage(directory: &Path, node_id: NodeId, lock: &Arc<Lock>) -> Result<State, RaftError> {
-    let (path, lock) = (directory.to_owned(), Arc::clone(lock));
-    let opened = tokio::task::spawn_blocking(move || {
-        let sealer = Sealer::open(&key_file(&path), node_id, &lock, false)?;
-        let (_, state) = snapshot_file::read(&path.join("snapshot"), &sealer)?.unwrap_or_default();
-        Ok::<_, RaftError>((open_log(&path, &sealer, false)?, state))
-    });
-    let (mut log, mut state) = opened.await.map_err(|error| RaftError::Stopped { why: error.to_string() })??;
-    let failed = |source| RaftError::Io { what: "read", path: directory.join("log"), source };
-    let last = log.get_log_state().await.map_err(failed)?.last_log_id.map_or(0, |id| id.index);
-    let mut reader = log.get_log_reader().await;
-    while state.revision().0 < last {
-        let from = state.revision().0 + 1;
-        let entries = reader.try_get_log_entries(from..=last.min(from + BATCH)).await.map_err(failed)?;
-        if entries.first().is_none_or(|entry| entry.log_id.index != from) {
-            let why = format!("entry {from} is missing and in no snapshot");
-            return Err(RaftError::Damaged { path: directory.join("log"), offset: 0, why });
+pub fn salvage<'a>(directory: &'a Path, node_id: NodeId, lock: &'a Arc<Lock>) -> BoxFuture<'a, Result<State, RaftError>> {
+    Box::pin(async move {
+        let (path, lock) = (directory.to_owned(), Arc::clone(lock));
+        let opened = rcon_spawn::blocking(move || {
+            let sealer = Sealer::open(&key_file(&path), node_id, &lock, false)?;
+            let (_, state) = snapshot_file::read(&path.join("snapshot"), &sealer)?.unwrap_or_default();
+            Ok::<_, RaftError>((open_log(&path, &sealer, false)?, state))
+        });
+        let (mut log, mut state) = opened.await.map_err(|error| RaftError::Stopped { why: error.to_string() })??;
+        let failed = |source| RaftError::Io { what: "read", path: directory.join("log"), source };
+        let last = log.get_log_state().await.map_err(failed)?.last_log_id.map_or(0, |id| id.index);
+        let mut reader = log.get_log_reader().await;
+        while state.revision().0 < last {
+            let from = state.revision().0 + 1;
+            let entries = reader.try_get_log_entries(from..=last.min(from + BATCH)).await.map_err(failed)?;
+            if entries.first().is_none_or(|entry| entry.log_id.index != from) {
+                let why = format!("entry {from} is missing and in no snapshot");
+                return Err(RaftError::Damaged { path: directory.join("log"), offset: 0, why });
+            }
+            for entry in &entries {
+                machine::apply(&mut state, entry, drop)?;
+            }
         }
-        for entry in &entries {
-            machine::apply(&mut state, entry, drop)?;
-        }
-    }
-    Ok(state)
+        Ok(state)
+    })
 }
 
 /// Makes `directory` that of the only manager of a cluster with this state, in which the node has a Raft id. What was there before is kept under the

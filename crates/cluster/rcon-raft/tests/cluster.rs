@@ -296,14 +296,14 @@ async fn a_directory_has_one_membership_and_planted_bugs_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscriber_hears_what_interests_its_node_and_nothing_else() {
+async fn a_subscriber_hears_what_changes_and_nothing_else() {
     let cluster = Cluster::new(3).await;
     let consensus = cluster.hosts[1].consensus();
     // A follower may not have heard yet that this node has joined.
     consensus.read().await.unwrap();
-    let mailbox = consensus.subscribe(cluster.hosts[2].node_id);
-    consensus.propose(cluster.network("quiet")).await.unwrap();
-    assert!(mailbox.take().is_none(), "a network without endpoints interests nobody");
+    let mailbox = consensus.subscribe_to_all();
+    consensus.propose(cluster.txn(Vec::new())).await.unwrap();
+    assert!(mailbox.take().is_none(), "an empty transaction changes nothing");
     let node = v1::SetNodeState {
         node_id: rcon_proto::convert::id_bytes(cluster.hosts[2].node_id),
         state: v1::NodeState::Ready.into(),
@@ -326,12 +326,13 @@ async fn a_manager_that_is_far_behind_gets_a_snapshot_and_the_log_stays_short() 
     }
     let mailbox = {
         cluster.hosts[behind].start().await;
-        cluster.hosts[behind].consensus().subscribe(cluster.hosts[0].node_id)
+        cluster.hosts[behind].consensus().subscribe_to_all()
     };
     let back = cluster.hosts[behind].consensus();
     assert_eq!(back.read().await.unwrap().networks().count(), 150);
     assert!(cluster.hosts[behind].directory.join("snapshot").exists());
-    if let Some(changes) = mailbox.take() {
+    // It had no network when it was killed, so changes that begin with networks are the entries after the snapshot.
+    if let Some(changes) = mailbox.take().filter(|changes| changes.before.networks().next().is_none()) {
         assert!(changes.everything, "a snapshot changes everything");
     } else {
         eprintln!("SKIPPED: the notice of a snapshot: it was installed before the test subscribed");

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_compat::container::{
+use rcon_oci::{Architecture, CgroupVersion, HostFacts, KernelVersion, rules, signal};
+use rcon_proto::{mounts, v1};
+use rcon_rules::container::{
     names,
     options::{check_log_driver, check_log_settings},
 };
-use rcon_oci::{Architecture, CgroupVersion, HostFacts, KernelVersion, rules, signal};
-use rcon_proto::{mounts, v1};
 use rcon_types::{ContainerId, Failure, FailureKind};
 
 use crate::convert;
@@ -22,7 +22,7 @@ pub fn check(container: &v1::CreateContainerRequest) -> Result<(), Failure> {
     process(container)?;
     of_flag("--mount", mount_list(&container.mounts))?;
     of_flag("--log-driver", container.log.iter().try_for_each(|log| check_log_driver(&log.driver)))?;
-    container.log.iter().try_for_each(|log| check_log_settings(log).map(drop))?;
+    container.log.iter().try_for_each(|log| check_log_settings(log).map(drop)).map_err(|failure| failure.field("--log-opt"))?;
     container.names.iter().try_for_each(names::check)?;
     container.resources.iter().try_for_each(|limits| resources(limits, &host))?;
     let Some(wanted) = &container.security else { return Ok(()) };
@@ -102,9 +102,5 @@ fn security(wanted: &v1::Security, host: &HostFacts) -> Result<(), Failure> {
 }
 
 fn of_flag<T>(flag: &str, result: Result<T, impl Into<Failure>>) -> Result<(), Failure> {
-    result.map(drop).map_err(|error| {
-        let mut failure: Failure = error.into();
-        failure.message = format!("{flag}: {}", failure.message);
-        failure
-    })
+    result.map(drop).map_err(|error| error.into().in_field(flag))
 }

@@ -18,16 +18,13 @@ mod task;
 mod token;
 mod volume;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use rcon_proto::{Message, services::INGRESS_NETWORK, v1};
-use rcon_types::{NetworkId, NodeId, ServiceId};
+use rcon_proto::{Message, v1};
+use rcon_types::ServiceId;
 
 use crate::{
-    ApplyError, Audience, Dirty, MeshFilter, ObjectKey, State, TxnId,
+    ApplyError, Dirty, ObjectKey, State, TxnId,
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_OPERATIONS, MAX_TXN_BYTES},
@@ -38,7 +35,7 @@ use crate::{
 pub struct Outcome {
     /// What it wrote, one object for each operation that records one; or why it changed nothing.
     pub result: Result<v1::Applied, v1::Rejected>,
-    /// Who is interested; empty where nothing changed.
+    /// The objects that it changed.
     pub dirty: Dirty,
     /// Whether the transaction had been applied before, and this is the recorded outcome.
     pub repeated: bool,
@@ -119,8 +116,6 @@ impl State {
             time_ms: txn.time_ms,
             initialised: false,
             dirty: Dirty::default(),
-            networks: BTreeSet::new(),
-            backends: BTreeMap::new(),
             services_with_changed_tasks: BTreeSet::new(),
             released_secrets: BTreeSet::new(),
         };
@@ -141,9 +136,7 @@ impl State {
         }
         transition.release_unused_addresses();
         transition.migrate_logins();
-        transition.tell_mesh(self);
         *self = transition.state;
-        transition.dirty.nodes.extend(transition.networks.iter().flat_map(|network| self.nodes_of_network(*network)));
         Ok(Outcome { result: Ok(v1::Applied { index, written }), dirty: transition.dirty, repeated: false })
     }
 
@@ -196,10 +189,6 @@ struct Transition {
     /// Whether this transaction creates the cluster.
     initialised: bool,
     dirty: Dirty,
-    /// Networks whose nodes are interested. They are listed once, at the end, however many operations name a network.
-    networks: BTreeSet<NetworkId>,
-    /// The nodes on which a published service has more or fewer tasks.
-    backends: BTreeMap<ServiceId, BTreeSet<NodeId>>,
     /// Services of which a task has ended or is to stop. Their addresses are checked once, at the end.
     services_with_changed_tasks: BTreeSet<ServiceId>,
     /// Secrets that may have unused versions. Each is checked once for an operation, however many services that changes.
@@ -260,38 +249,7 @@ impl Transition {
 
     /// Notes that an endpoint was written or removed.
     fn endpoint_changed(&mut self, ids: EndpointIds) {
-        let key = ObjectKey::Endpoint(ids.endpoint);
-        if ids.network == INGRESS_NETWORK {
-            return self.dirty.address(key, Audience::Node(ids.node));
-        }
-        self.dirty.keys.insert(key);
-        // With its last endpoint a node leaves the network.
-        self.dirty.nodes.insert(ids.node);
-        self.networks.insert(ids.network);
-    }
-
-    /// Notes that a node was written or removed. Any node may have any other as a peer in the routing mesh.
-    fn node_changed(&mut self, node: NodeId) {
-        self.dirty.keys.insert(ObjectKey::Node(node));
-        self.dirty.nodes.insert(node);
-        self.networks.extend(self.state.shared_networks_of_node(node));
-        if self.state.mesh_services().next().is_some() {
-            self.dirty.address(ObjectKey::Node(node), Audience::Everyone);
-        }
-    }
-
-    /// Notes the entries of the routing mesh that the changed backends concern.
-    fn tell_mesh(&mut self, before: &State) {
-        for (service, backends) in &self.backends {
-            let key = ObjectKey::Service(*service);
-            match MeshFilter::audience([before, &self.state], *service, backends) {
-                Some(nodes) => {
-                    self.dirty.keys.insert(key);
-                    self.dirty.nodes.extend(nodes);
-                }
-                None => self.dirty.address(key, Audience::Everyone),
-            }
-        }
+        self.dirty.keys.insert(ObjectKey::Endpoint(ids.endpoint));
     }
 
     /// The only way in which an endpoint goes.

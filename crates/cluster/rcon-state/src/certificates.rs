@@ -102,8 +102,6 @@ impl State {
     }
 
     /// The certificates, challenges and thumbprint of an ingress node's assignments. A certificate has the id and version of its secret.
-    ///
-    /// When this changes for the same routes, [`crate::ObjectKey::Certificates`] is addressed to everyone.
     #[must_use]
     pub fn assigned_certificates(&self) -> v1::IngressAssignment {
         let mut served: BTreeMap<&[u8], v1::AssignedCertificate> = BTreeMap::new();
@@ -129,6 +127,6 @@ fn is_users(certificate: &v1::Certificate) -> bool {
     certificate.source() == v1::CertificateSource::User
 }
 
-pub(crate) fn challenge(certificate: &v1::Certificate) -> Option<&v1::AcmeChallenge> {
+fn challenge(certificate: &v1::Certificate) -> Option<&v1::AcmeChallenge> {
     certificate.order.as_ref()?.challenge.as_ref()
 }

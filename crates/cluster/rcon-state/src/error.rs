@@ -1,7 +1,7 @@
 //! What stops a node, and how a rejection reaches people.
 
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, failure::untyped};
 use thiserror::Error;
 
 use crate::limits::feature_level;
@@ -90,7 +90,8 @@ pub fn rejected_failure(rejected: &v1::Rejected) -> Failure {
         Ok(v1::RejectedKind::Invalid) => FailureKind::InvalidArgument,
         Ok(v1::RejectedKind::Unspecified) | Err(_) => FailureKind::Internal,
     };
-    let failure = Failure::new(kind, rejected.message.clone());
+    let (reason, (flag, _)) = (untyped::rejection_reason(&rejected.message), untyped::split_flag(&rejected.message));
+    let failure = Failure { reason, field: flag.map(Box::from), ..Failure::new(kind, rejected.message.clone()) };
     if rejected.hint.is_empty() { failure } else { failure.hint(rejected.hint.clone()) }
 }
 

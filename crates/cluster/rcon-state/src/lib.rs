@@ -1,6 +1,6 @@
 //! The replicated state machine: what a transaction does to the cluster's state, and what the state is.
 //!
-//! Raft entries flow in through [`State::apply`]; what was written and who is interested ([`Outcome`]) flows out. The
+//! Raft entries flow in through [`State::apply`]; what was written ([`Outcome`]) flows out. The
 //! state is persistent maps, so a [`Clone`] is a handful of reference counts and a reader never waits for a writer.
 //!
 //! Nothing here reads a clock, a file, the environment or randomness: ids and times are in the transaction, and
@@ -30,7 +30,7 @@ mod volumes;
 mod workloads;
 
 pub use apply::Outcome;
-pub use dirty::{Audience, Dirty};
+pub use dirty::Dirty;
 pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};
 pub use mesh::{MeshBackend, MeshFilter};

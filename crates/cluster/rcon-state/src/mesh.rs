@@ -5,15 +5,10 @@
 //! entries choose only among the hashes below a cutoff that depends on the number of backends alone, and a backend accepts every entry
 //! whose hash is below it. Both sides then take O(nodes).
 
-use std::collections::BTreeSet;
-
 use rcon_proto::v1;
 use rcon_types::{NodeId, ServiceId};
 
 use crate::{State, limits::MESH_BACKENDS};
-
-/// When more backends of a service change at once, all nodes are told without finding out which are affected.
-const FILTERED_BACKENDS: usize = 8;
 
 /// The cutoffs of one service in one state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,16 +80,6 @@ impl MeshFilter {
         move |backend: &MeshBackend| {
             Some(absorb(prefix, backend.node.to_bytes())).filter(|hash| *hash <= backend.cutoff && entry != backend.node)
         }
-    }
-
-    /// The nodes whose part of the mesh may have changed because the tasks of `backends` have; `None` for all nodes.
-    pub(crate) fn audience([before, after]: [&State; 2], service: ServiceId, backends: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
-        let filter = Self::of(after, service);
-        if filter.serving_cutoff == u64::MAX || backends.len() > FILTERED_BACKENDS || filter != Self::of(before, service) {
-            return None;
-        }
-        let entries = after.nodes.keys().filter(|entry| backends.iter().any(|backend| filter.may_choose(**entry, *backend)));
-        Some(entries.chain(backends).copied().collect())
     }
 }
 

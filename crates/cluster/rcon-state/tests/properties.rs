@@ -308,32 +308,23 @@ proptest! {
     }
 
     #[test]
-    fn whoever_sees_a_change_is_told_of_it(txns in proptest::collection::vec(transaction(), 1..60)) {
+    fn every_object_that_changes_is_named(txns in proptest::collection::vec(transaction(), 1..60)) {
         let mut state = initial();
         for (position, txn) in txns.iter().enumerate() {
             let before = state.clone();
             let outcome = state.apply(3 + position as u64, txn).unwrap();
-            for (id, _) in before.nodes().chain(state.nodes()) {
-                if view(&before, id) != view(&state, id) {
-                    prop_assert!(outcome.dirty.interests(id), "node {} sees a change of {:?}", id, outcome.dirty.keys);
-                }
+            for (key, _) in assignable(&before).symmetric_difference(&assignable(&state)) {
+                prop_assert!(outcome.dirty.keys.contains(key), "{} is not among {:?}", key, outcome.dirty.keys);
             }
         }
     }
 }
 
-/// What a node's assignments are made of: itself, the cluster, its networks with their endpoints, its neighbours, the managers.
-fn view(state: &State, node: NodeId) -> Vec<Vec<u8>> {
-    let mut view: Vec<Vec<u8>> = vec![state.cluster().map_or_else(Vec::new, Message::encode_to_vec)];
-    view.extend(state.managers().map(|(id, node)| [&id.to_bytes()[..], &node.manager.as_ref().unwrap().encode_to_vec()].concat()));
-    view.push(state.smallest_underlay_mtu().unwrap_or(0).to_be_bytes().to_vec());
-    view.push(vec![state.has_ipv6_underlay().into()]);
-    for network in state.networks_of_node(node) {
-        view.push(state.network(network).unwrap().encode_to_vec());
-        view.extend(state.endpoints_of_network(network).map(|(_, endpoint)| endpoint.encode_to_vec()));
-    }
-    // Assignments have neither the role nor the version of a neighbour.
-    let as_peer = |node: &v1::Node| v1::Node { role: 0, version: 0, ..node.clone() }.encode_to_vec();
-    view.extend(state.neighbours(node).into_iter().filter_map(|id| state.node(id)).map(as_peer));
-    view
+/// The objects that assignments are made of, encoded.
+fn assignable(state: &State) -> BTreeSet<(ObjectKey, Vec<u8>)> {
+    let mut all = BTreeSet::from_iter(state.cluster().map(|cluster| (ObjectKey::Cluster, cluster.encode_to_vec())));
+    all.extend(state.nodes().map(|(id, node)| (ObjectKey::Node(id), node.encode_to_vec())));
+    all.extend(state.networks().map(|(id, network)| (ObjectKey::Network(id), network.encode_to_vec())));
+    all.extend(state.endpoints().map(|(id, endpoint)| (ObjectKey::Endpoint(id), endpoint.encode_to_vec())));
+    all
 }

@@ -2,14 +2,11 @@
 
 use std::{io, path::Path};
 
+use rcon_helper::control::{self, DEADLINE};
 use rcon_netplan::dns::{DnsReply, DnsRequest, DnsUpdate};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    time::timeout,
-};
+use tokio::net::UnixStream;
 
-use crate::{DnsError, limits};
+use crate::DnsError;
 
 /// Tells the server at `socket` that the snapshot was replaced. What it says is true for the queries from then on.
 ///
@@ -44,24 +41,13 @@ pub async fn status(socket: &Path) -> Result<DnsReply, DnsError> {
 
 async fn ask(socket: &Path, request: DnsRequest, update: Option<&DnsUpdate>) -> Result<DnsReply, DnsError> {
     let failed = |source| DnsError::Ask { path: socket.to_owned(), source };
-    let asking = async {
-        let mut stream = BufReader::new(UnixStream::connect(socket).await?);
-        let mut line = serde_json::to_vec(&request)?;
-        line.push(b'\n');
-        if let Some(update) = update {
-            serde_json::to_writer(&mut line, update)?;
-            line.push(b'\n');
+    let stream = &mut UnixStream::connect(socket).await.map_err(failed)?;
+    let reply = match update {
+        Some(update) => {
+            control::write(stream, &request).await.map_err(failed)?;
+            control::ask("dns", stream, update, DEADLINE).await
         }
-        stream.write_all(&line).await?;
-        let mut reply = Vec::new();
-        (&mut stream).take(limits::MAX_CONTROL_REPLY).read_until(b'\n', &mut reply).await?;
-        if reply.is_empty() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(serde_json::from_slice(&reply)?)
+        None => control::ask("dns", stream, &request, DEADLINE).await,
     };
-    match timeout(limits::CONTROL_TIMEOUT, asking).await {
-        Ok(result) => result.map_err(failed),
-        Err(_) => Err(failed(io::ErrorKind::TimedOut.into())),
-    }
+    reply.map_err(|failure| failed(io::Error::other(failure)))
 }

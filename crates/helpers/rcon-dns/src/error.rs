@@ -2,6 +2,7 @@
 
 use std::{io, path::PathBuf};
 
+use rcon_helper::StartError;
 use rcon_types::{Failure, FailureKind};
 use thiserror::Error;
 
@@ -38,6 +39,9 @@ pub enum DnsError {
         #[source]
         source: io::Error,
     },
+    /// Privileges could not be dropped, or a runtime not be started.
+    #[error("could not set up the process")]
+    Process(#[source] io::Error),
     /// The server does not answer on its control socket.
     #[error("could not query the DNS server at `{}`", path.display())]
     Ask {
@@ -57,6 +61,16 @@ pub enum DnsError {
     },
 }
 
+impl From<StartError> for DnsError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Listen { path, source } => Self::Listen { path, source },
+            StartError::TakeOver { path, source } => Self::TakeOver { path, source },
+            StartError::Process(source) => Self::Process(source),
+        }
+    }
+}
+
 impl From<DnsError> for Failure {
     fn from(error: DnsError) -> Self {
         let (kind, hint) = match &error {
@@ -64,7 +78,7 @@ impl From<DnsError> for Failure {
             DnsError::Snapshot { .. } | DnsError::Refused { .. } => {
                 (FailureKind::Internal, "rcond rewrites the snapshot with the next change")
             }
-            DnsError::Thread(_) => (FailureKind::Internal, "check TasksMax= of rcond.service"),
+            DnsError::Thread(_) | DnsError::Process(_) => (FailureKind::Internal, "check TasksMax= of rcond.service"),
             DnsError::Listen { .. } | DnsError::TakeOver { .. } => (FailureKind::Internal, "check that the run directory belongs to root"),
         };
         Failure::from_error(kind, &error).hint(hint)

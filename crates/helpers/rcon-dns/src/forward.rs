@@ -8,11 +8,12 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Instant,
 };
 
 use hickory_proto::op::ResponseCode;
+use rcon_types::MutexExt;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, UdpSocket},
@@ -40,13 +41,9 @@ struct Last {
 }
 
 impl Silent {
-    fn known(&self) -> MutexGuard<'_, HashMap<SocketAddr, Last>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What came of a question that was asked at `begin`. Where others were answered since, the name is slow and not the upstream.
     fn note(&self, upstream: SocketAddr, begin: Instant, answered: bool) {
-        let mut known = self.known();
+        let mut known = self.0.locked();
         if answered || !known.get(&upstream).is_some_and(|last| last.answered && last.at >= begin) {
             known.insert(upstream, Last { at: Instant::now(), answered });
         }
@@ -54,7 +51,7 @@ impl Silent {
 
     /// Those that may answer, then those that did not; otherwise as they were.
     fn last(&self, upstreams: &[SocketAddr]) -> Vec<SocketAddr> {
-        let mut known = self.known();
+        let mut known = self.0.locked();
         known.retain(|_, last| last.at.elapsed() < limits::SILENCE_REMEMBERED);
         let mut ordered = upstreams.to_vec();
         ordered.sort_by_key(|upstream| known.get(upstream).is_some_and(|last| !last.answered));

@@ -1,9 +1,8 @@
 //! What a name server hands to its successor: each container's sockets, in the steps of [`rcon_helper::handover`].
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
-use rcon_helper::handover::{self, TakingOver};
-use rcon_netplan::dns::DnsRequest;
+use rcon_helper::{StartError, Starting, handover};
 use rcon_types::ContainerId;
 
 use crate::namespace::{NamespaceId, Sockets, check};
@@ -14,14 +13,14 @@ pub(crate) type Handed = handover::Handed<(ContainerId, NamespaceId), 2>;
 /// Sockets that a predecessor gave.
 pub(crate) type Taken = BTreeMap<ContainerId, (NamespaceId, Sockets)>;
 
-/// Asks the server at `path` for its sockets; none where nobody listens there. Blocks, for a bounded time.
-pub(crate) fn take(path: &Path) -> io::Result<Option<(TakingOver, Taken)>> {
-    let Some((predecessor, all)) = handover::take(path, &DnsRequest::HandOver)? else { return Ok(None) };
+/// Begins a start, with the sockets of the server at `path` if one listens there. Blocks, for a bounded time.
+pub(crate) fn take(path: &Path) -> Result<(Starting, Taken), StartError> {
+    let mut starting = Starting::begin(path)?;
     let mut taken = Taken::new();
-    for ((container, namespace), [udp, tcp]) in all {
+    for ((container, namespace), [udp, tcp]) in starting.take_over()? {
         let sockets = Sockets { udp: udp.into(), tcp: tcp.into() };
-        check(&sockets)?;
+        check(&sockets).map_err(|error| starting.unusable(error))?;
         taken.insert(container, (namespace, sockets));
     }
-    Ok(Some((predecessor, taken)))
+    Ok((starting, taken))
 }

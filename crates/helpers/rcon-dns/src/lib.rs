@@ -11,7 +11,6 @@ pub mod answer;
 mod burst;
 mod client;
 mod container;
-mod control;
 mod error;
 mod forward;
 pub mod handover;
@@ -26,4 +25,4 @@ pub mod zone;
 
 pub use client::{reload, status, update};
 pub use error::DnsError;
-pub use server::{Options, run};
+pub use server::{Options, run, run_confined};

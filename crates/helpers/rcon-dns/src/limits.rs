@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+pub use rcon_helper::control::{
+    DEADLINE as CONTROL_TIMEOUT, MAX_CLIENTS as MAX_CONTROL_CLIENTS, MAX_LINE as MAX_CONTROL_LINE, MAX_LINE as MAX_CONTROL_REPLY,
+};
+
 /// The life of an answer in a resolver's cache, in seconds: short, because endpoints move.
 pub const TTL_S: u32 = 5;
 /// How long one upstream may take; Docker's too.
@@ -34,18 +38,10 @@ pub const UDP_MOST: usize = 4096;
 pub const EDNS_PAYLOAD: u16 = 1232;
 /// The largest query that is looked at, in bytes: a name of 255 bytes and an OPT record leave room in it.
 pub const MAX_QUERY: usize = 4096;
-/// The largest snapshot or update that is read, in bytes.
+/// The largest snapshot that is read, in bytes.
 pub const MAX_SNAPSHOT: u64 = 256 * 1024 * 1024;
 /// How often everything is looked at again without being told to: failed namespaces, vanished ones, a missed reload.
 pub const RESYNC: Duration = Duration::from_secs(5);
-/// The longest line on the control socket, in bytes.
-pub const MAX_CONTROL_LINE: u64 = 4096;
-/// The longest reply on the control socket, in bytes.
-pub const MAX_CONTROL_REPLY: u64 = 16 * 1024 * 1024;
-/// How long either side of the control socket waits for the other.
-pub const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many clients of the control socket are served at a moment.
-pub const MAX_CONTROL_CLIENTS: usize = 16;
 /// How long a predecessor goes on with the queries that it has taken: three upstreams may be asked for each.
 pub const DRAIN: Duration = Duration::from_secs(13);
 /// How long a serving loop rests after the system refused a connection (no more descriptors).

@@ -8,11 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use rcon_helper::{Starting, control as socket, handover::TakingOver};
-use rcon_netplan::dns::{DnsReply, DnsSnapshot, DnsUpdate};
+use rcon_helper::{Allowed, Capability, Files, Requests, Starting, control};
+use rcon_netplan::dns::{DnsReply, DnsRequest, DnsSnapshot, DnsUpdate};
 use rcon_types::ContainerId;
 use tokio::{
-    sync::mpsc,
     task::JoinSet,
     time::{MissedTickBehavior, interval, timeout},
 };
@@ -20,7 +19,6 @@ use tokio::{
 use crate::{
     DnsError,
     container::{Container, Everyones},
-    control::{self, Command},
     handover::{self, Handed, Taken},
     limits,
     namespace::{self, NamespaceId, Sockets},
@@ -44,20 +42,31 @@ pub struct Options {
 /// # Errors
 /// When the snapshot is damaged, the control socket cannot be made, or a predecessor does not let go; then it goes on.
 pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) -> Result<(), DnsError> {
-    rcon_helper::raise_descriptor_limit();
-    let listen_failed = |source| DnsError::Listen { path: options.socket.clone(), source };
-    let lock = Starting::lock(&options.socket).await.map_err(listen_failed)?;
-    let (predecessor, taken) = take_over(&options.socket).await?;
-    let mut server = Server::new(options.snapshot.clone(), Opener::start().map_err(DnsError::Thread)?);
+    let socket = options.socket.clone();
+    let taken = tokio::task::spawn_blocking(move || handover::take(&socket)).await.map_err(|error| DnsError::Process(error.into()))?;
+    serve(options, taken?, shutdown).await
+}
+
+/// [`run`], with only the rights that it needs. Call it in a process that has no other thread. The snapshot's directory must exist, and the
+/// containers' namespaces must be in `netns/` beside the socket.
+pub fn run_confined(options: Options, shutdown: impl Future<Output = ()>) -> Result<(), DnsError> {
+    let taken = handover::take(&options.socket)?;
+    let (run_dir, namespaces) = (options.socket.with_file_name("."), options.socket.with_file_name("netns"));
+    std::fs::create_dir_all(&namespaces).map_err(DnsError::Process)?;
+    let files = &[(&*options.snapshot.with_file_name("."), Files::Read), (&*namespaces, Files::Read), (&*run_dir, Files::Sockets)];
+    // To enter a container's namespace, to bind port 53 there, and to enlarge that socket's queue.
+    let capabilities = &[Capability::SYS_ADMIN, Capability::NET_BIND_SERVICE, Capability::NET_ADMIN];
+    rcon_helper::confine(Allowed { root: true, capabilities, files, bind: true, connect: true, directory: None })
+        .map_err(DnsError::Process)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().map_err(DnsError::Process)?;
+    runtime.block_on(serve(options, taken, shutdown))
+}
+
+async fn serve(options: Options, (mut starting, taken): (Starting, Taken), shutdown: impl Future<Output = ()>) -> Result<(), DnsError> {
+    let mut server = Server::new(options.snapshot, Opener::start().map_err(DnsError::Thread)?);
     server.load(taken).await?;
-    let (sender, mut commands) = mpsc::channel(limits::MAX_CONTROL_CLIENTS);
-    let listener = socket::listen(&options.socket).map_err(listen_failed)?;
-    let mut control = JoinSet::new();
-    control.spawn(control::serve(listener, sender));
-    if let Some(predecessor) = predecessor {
-        predecessor.confirm().map_err(|source| DnsError::TakeOver { path: options.socket.clone(), source })?;
-    }
-    drop(lock);
+    let mut requests = Requests::new(starting.listen()?, &options.socket).map_err(DnsError::Process)?;
+    starting.confirm();
     tracing::info!(revision = server.snapshot.revision, containers = server.served.len(), "the DNS server is up");
 
     let mut resync = interval(limits::RESYNC);
@@ -67,26 +76,19 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) ->
         tokio::select! {
             () = &mut shutdown => return Ok(()),
             _ = resync.tick() => server.resync().await,
-            command = commands.recv() => match command {
-                Some(Command::Reload(reply)) => {
-                    // An asker that is gone needs no reply.
-                    let _ = reply.send(server.reload().await);
-                }
-                Some(Command::Update(update, reply)) => {
-                    let _ = reply.send(server.update(update).await);
-                }
-                Some(Command::Status(reply)) => {
-                    let _ = reply.send(server.reply(None));
-                }
-                Some(Command::Copy(reply)) => {
-                    let _ = reply.send(server.copy());
-                }
-                Some(Command::TakenOver) | None => break,
+            request = requests.next() => match request {
+                Some((DnsRequest::Reload, client)) => requests.reply(client, &server.reload().await),
+                Some((DnsRequest::Status, client)) => requests.reply(client, &server.reply(None)),
+                Some((DnsRequest::Update, mut client)) => match timeout(control::DEADLINE, control::read(&mut client)).await {
+                    Ok(Ok(Some(update))) => requests.reply(client, &server.update(update).await),
+                    outcome => tracing::warn!(?outcome, "could not read an update"),
+                },
+                Some((DnsRequest::HandOver, client)) => if requests.hand_over(client, server.copy()).await { break },
+                None => break,
             },
         }
     }
-    drop(control);
-    tracing::info!("a successor has taken over");
+    drop(requests);
     server.drain().await;
     Ok(())
 }
@@ -268,16 +270,6 @@ fn look(targets: Vec<Target>) -> Vec<(Target, io::Result<Found>)> {
         (target, found)
     };
     targets.into_iter().map(find).collect()
-}
-
-async fn take_over(socket: &Path) -> Result<(Option<TakingOver>, Taken), DnsError> {
-    let failed = |source| DnsError::TakeOver { path: socket.to_owned(), source };
-    let path = socket.to_owned();
-    let taken = tokio::task::spawn_blocking(move || handover::take(&path)).await.map_err(|e| failed(io::Error::other(e)))?;
-    Ok(match taken.map_err(failed)? {
-        Some((predecessor, sockets)) => (Some(predecessor), sockets),
-        None => (None, Taken::new()),
-    })
 }
 
 /// An error with its causes in one line.

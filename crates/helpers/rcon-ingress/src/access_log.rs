@@ -25,11 +25,12 @@ use hyper::{
     header::{HeaderValue, USER_AGENT},
     http::request::Parts,
 };
+use rcon_types::MutexExt;
 use rustix::fs::{Mode, OFlags, openat, renameat};
 use serde::Serialize;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use crate::{limits, lock, rules::headers::FORWARDED_FOR};
+use crate::{limits, rules::headers::FORWARDED_FOR};
 
 const FILE: &str = "access.log";
 const OLDER_FILE: &str = "access.log.1";
@@ -139,7 +140,7 @@ impl AccessLog {
             backend: entry.backend,
             user_agent: entry.user_agent.as_ref().map(text),
         };
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.locked();
         if pending.len() < limits::ACCESS_LOG_BUFFER && serde_json::to_writer(&mut *pending, &line).is_ok() {
             pending.push(b'\n');
         } else {
@@ -148,12 +149,12 @@ impl AccessLog {
     }
 
     pub(crate) fn has_pending(&self) -> bool {
-        !lock(&self.pending).is_empty()
+        !self.pending.locked().is_empty()
     }
 
     /// Blocks.
     pub(crate) fn flush(&self) {
-        let lines = mem::take(&mut *lock(&self.pending));
+        let lines = mem::take(&mut *self.pending.locked());
         let written = self.write(&lines);
         let was_failing = self.is_failing.swap(written.is_err(), Relaxed);
         if let Err(error) = written {
@@ -194,7 +195,7 @@ mod tests {
         log.flush();
         assert_eq!(fs::read_to_string(directory.path().join(FILE)).unwrap().lines().count(), 1);
         assert_eq!(fs::metadata(directory.path().join(OLDER_FILE)).unwrap().len(), limits::ACCESS_LOG_BYTES);
-        lock(&log.pending).resize(limits::ACCESS_LOG_BUFFER, b' ');
+        log.pending.locked().resize(limits::ACCESS_LOG_BUFFER, b' ');
         log.add(&entry, true, Duration::ZERO);
         assert_eq!(log.drops(), 1);
     }

@@ -6,16 +6,15 @@
 use std::{collections::BTreeMap, fmt, io, net::SocketAddr, os::fd::OwnedFd, time::Duration};
 
 use ipnet::IpNet;
-use rcon_helper::handover;
-use rcon_types::{Failure, FailureKind};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    time::timeout,
+use rcon_helper::{
+    control::{self, unavailable, unexpected},
+    handover,
 };
+use rcon_types::Failure;
+use serde::{Deserialize, Serialize};
+use tokio::net::UnixStream;
 
-use crate::limits;
+const ROLE: &str = "ingress";
 
 /// The upper bounds of [`RouteStatus::durations`], in seconds.
 pub const DURATION_BOUNDS: [f64; 8] = [0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0, 60.0];
@@ -171,7 +170,7 @@ pub struct RouteStatus {
 pub enum Request {
     /// Replaces the configuration. Answered with [`Reply::Applied`].
     SetTables(Tables),
-    /// Answered with [`Reply::Done`] when the requests on retired connections have ended, or after [`limits::RETIRE`].
+    /// Answered with [`Reply::Done`] when the requests on retired connections have ended, or after [`crate::limits::RETIRE`].
     Drain,
     /// Answered with [`Reply::Done`]; listening sockets follow, as in [`rcon_helper::handover`].
     Listen,
@@ -204,7 +203,7 @@ pub enum Reply {
 /// A connection to the control socket. Every method fails when the process refuses or does not answer; the connection is useless then.
 #[derive(Debug)]
 pub struct Client {
-    stream: BufReader<UnixStream>,
+    stream: UnixStream,
     deadline: Duration,
 }
 
@@ -212,7 +211,7 @@ impl Client {
     /// Uses a new connection to the control socket.
     #[must_use]
     pub fn new(stream: UnixStream) -> Self {
-        Self { stream: BufReader::new(stream), deadline: limits::CONTROL }
+        Self { stream, deadline: control::DEADLINE }
     }
 
     /// Waits `deadline` for each reply.
@@ -225,11 +224,11 @@ impl Client {
     pub async fn set_tables(&mut self, tables: Tables) -> Result<Applied, Failure> {
         match self.ask(&Request::SetTables(tables)).await? {
             Reply::Applied(applied) => Ok(applied),
-            _ => Err(unexpected()),
+            _ => Err(unexpected(ROLE)),
         }
     }
 
-    /// Waits for the requests on retired connections, at most [`limits::RETIRE`].
+    /// Waits for the requests on retired connections, at most [`crate::limits::RETIRE`].
     pub async fn drain(&mut self) -> Result<(), Failure> {
         self.order(&Request::Drain).await
     }
@@ -237,20 +236,20 @@ impl Client {
     /// Passes a listening socket. The proxy accepts on it when this returns.
     pub async fn listen(mut self, port: Port, socket: OwnedFd) -> Result<(), Failure> {
         self.order(&Request::Listen).await?;
-        let stream = self.stream.into_inner().into_std().map_err(|error| unavailable(&error))?;
+        let stream = self.stream.into_std().map_err(|error| unavailable(ROLE, &error))?;
         let given = tokio::task::spawn_blocking(move || handover::give(stream, &[(port, [socket])])).await;
-        given.map_err(io::Error::other).flatten().map_err(|error| unavailable(&error))
+        given.map_err(io::Error::other).flatten().map_err(|error| unavailable(ROLE, &error))
     }
 
     /// The state and counters.
     pub async fn status(&mut self) -> Result<Status, Failure> {
         match self.ask(&Request::Status).await? {
             Reply::Status(status) => Ok(status),
-            _ => Err(unexpected()),
+            _ => Err(unexpected(ROLE)),
         }
     }
 
-    /// Closes the ports and the control socket. The process ends when its open requests have, or after [`limits::STOP_DRAIN`].
+    /// Closes the ports and the control socket. The process ends when its open requests have, or after [`crate::limits::STOP_DRAIN`].
     pub async fn stop(&mut self) -> Result<(), Failure> {
         self.order(&Request::Stop).await
     }
@@ -259,48 +258,18 @@ impl Client {
     pub async fn export(&mut self) -> Result<Tables, Failure> {
         match self.ask(&Request::Export).await? {
             Reply::Exported(tables) => Ok(tables),
-            _ => Err(unexpected()),
+            _ => Err(unexpected(ROLE)),
         }
     }
 
     async fn order(&mut self, request: &Request) -> Result<(), Failure> {
         match self.ask(request).await? {
             Reply::Done => Ok(()),
-            _ => Err(unexpected()),
+            _ => Err(unexpected(ROLE)),
         }
     }
 
     async fn ask(&mut self, request: &Request) -> Result<Reply, Failure> {
-        let deadline = self.deadline;
-        let exchange = async {
-            write_line(&mut self.stream, request).await?;
-            read_line::<Reply>(&mut self.stream).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
-        };
-        match timeout(deadline, exchange).await.map_err(io::Error::from).flatten() {
-            Ok(Reply::Failed(failure)) => Err(failure.during("`rcond ingress` refused the request")),
-            Ok(reply) => Ok(reply),
-            Err(error) => Err(unavailable(&error)),
-        }
+        control::ask(ROLE, &mut self.stream, request, self.deadline).await
     }
-}
-
-pub(crate) async fn write_line(stream: &mut BufReader<UnixStream>, message: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    stream.write_all(&line).await
-}
-
-/// `None` at the end of the stream.
-pub(crate) async fn read_line<T: DeserializeOwned>(stream: &mut BufReader<UnixStream>) -> io::Result<Option<T>> {
-    let mut line = Vec::new();
-    stream.take(limits::CONTROL_LINE).read_until(b'\n', &mut line).await?;
-    if line.is_empty() { Ok(None) } else { Ok(Some(serde_json::from_slice(&line)?)) }
-}
-
-fn unavailable(error: &io::Error) -> Failure {
-    Failure::from_error(FailureKind::Unavailable, error).during("could not talk to `rcond ingress`")
-}
-
-fn unexpected() -> Failure {
-    Failure::new(FailureKind::Internal, "`rcond ingress` sent an unexpected response")
 }

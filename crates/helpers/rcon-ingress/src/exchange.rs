@@ -14,13 +14,14 @@ use hyper::{
     upgrade::OnUpgrade,
 };
 use hyper_util::rt::TokioIo;
+use rcon_types::MutexExt;
 
 use crate::{
     access_log::Entry,
     backend::{self, Lease, SendError},
     body::{Content, RequestBody, ResponseBody},
     client::Peer,
-    limits, lock,
+    limits,
     rules::{
         head::{self, Framing},
         headers::{self, Hop, Origin},
@@ -60,7 +61,7 @@ pub(crate) fn begin(peer: Arc<Peer>, request: Request<Incoming>) -> impl Future<
     let (head, body) = request.into_parts();
     let is_trusted = peer.proxy.table.load().trusts(peer.address);
     let origin = Origin { address: peer.address_text.clone(), is_tls: peer.is_tls, is_trusted };
-    let framing = Framing { has_body: !body.is_end_stream(), had_length: lock(&peer.watchdog).begin_request() };
+    let framing = Framing { has_body: !body.is_end_stream(), had_length: peer.watchdog.locked().begin_request() };
     let has_room = peer.proxy.admission.begin_request(&peer.requests, is_trusted);
     let log = peer.proxy.access_log.as_ref().map(|_| Box::new(Entry::new(&head, peer.address, is_trusted)));
     let is_http1 = head.version != Version::HTTP_2;
@@ -198,7 +199,7 @@ impl Exchange {
     /// The response has a part for the client.
     pub(crate) fn offer(&mut self, bytes: usize) {
         if !std::mem::replace(&mut self.has_offer, true) {
-            lock(&self.peer.watchdog).offered();
+            self.peer.watchdog.locked().offered();
         }
         if let Some(log) = &mut self.log {
             log.bytes += bytes as u64;
@@ -208,7 +209,7 @@ impl Exchange {
     /// The client is ready for the next part.
     pub(crate) fn taken(&mut self) {
         if std::mem::take(&mut self.has_offer) {
-            lock(&self.peer.watchdog).taken();
+            self.peer.watchdog.locked().taken();
         }
     }
 }
@@ -217,7 +218,7 @@ impl Drop for Exchange {
     fn drop(&mut self) {
         self.taken();
         let Peer { proxy, requests, watchdog, is_tls, .. } = &*self.peer;
-        lock(watchdog).end_request(self.is_http1);
+        watchdog.locked().end_request(self.is_http1);
         proxy.admission.end_request(requests);
         if let (Some(log), Some(entry)) = (&proxy.access_log, &self.log) {
             log.add(entry, *is_tls, self.started.elapsed());

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use rcon_helper::control::{DEADLINE as CONTROL, MAX_LINE as CONTROL_LINE};
+
 /// How often a client's connection is checked against the time limits below.
 pub const TICK: Duration = Duration::from_secs(1);
 /// For the TLS handshake, for the first request's head, and for each later HTTP/1.1 head from its first byte.
@@ -92,11 +94,7 @@ pub const ACCESS_LOG_BUFFER: usize = 4 * 1024 * 1024;
 /// How often the access log is written.
 pub const ACCESS_LOG_FLUSH: Duration = Duration::from_millis(200);
 
-/// For one request on the control socket.
-pub const CONTROL: Duration = Duration::from_secs(10);
 /// For a predecessor's answer to a request that is passed on to it.
 pub const CONTROL_PREDECESSOR: Duration = Duration::from_secs(3);
-/// The longest line on the control socket.
-pub const CONTROL_LINE: u64 = 64 * 1024 * 1024;
 /// Concurrent connections to the control socket.
 pub const CONTROL_CONNECTIONS: usize = 256;

@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use hyper_util::{rt::TokioExecutor, server::conn::auto};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
@@ -21,7 +21,7 @@ use crate::{
     client::{self, Admission},
     control::{Applied, Status, Tables},
     keys::KeyStore,
-    limits, lock,
+    limits,
     rules::refusal::Refusal,
     table::Table,
 };
@@ -72,7 +72,7 @@ impl Proxy {
     /// Puts tables in force. The result says nothing about ports.
     pub(crate) fn set_tables(&self, mut tables: Tables) -> Applied {
         // The lock also keeps two changes apart.
-        let mut retired = lock(&self.retired);
+        let mut retired = self.retired.locked();
         let applied = self.keys.set(std::mem::take(&mut tables.certificates));
         let (table, unused) = self.table.load().followed_by(tables);
         // In this order, a request that meets a retired pool finds the new table.
@@ -88,7 +88,7 @@ impl Proxy {
 
     /// Waits for the requests on the pools that have been retired so far.
     pub(crate) async fn drain(&self) {
-        let retired = lock(&self.retired).clone();
+        let retired = self.retired.locked().clone();
         while retired.iter().any(|(pool, until)| pool.is_busy() && Instant::now() < *until) {
             sleep(limits::DRAIN_POLL).await;
         }
@@ -99,7 +99,7 @@ impl Proxy {
     }
 
     pub(crate) fn count(&self, refusal: Refusal) {
-        *lock(&self.refusals).entry(refusal).or_default() += 1;
+        *self.refusals.locked().entry(refusal).or_default() += 1;
     }
 
     /// The state, without the ports.
@@ -110,7 +110,7 @@ impl Proxy {
             connections: self.admission.connections() as u64,
             requests: self.admission.requests.load(Relaxed) as u64,
             routes: self.table.load().statuses(),
-            refusals: lock(&self.refusals).iter().map(|(refusal, count)| (refusal.label().to_owned(), *count)).collect(),
+            refusals: self.refusals.locked().iter().map(|(refusal, count)| (refusal.label().to_owned(), *count)).collect(),
             access_log_drops: self.access_log.as_ref().map_or(0, AccessLog::drops),
         }
     }

@@ -8,12 +8,13 @@ use std::{
 use rcon_net::{WireguardDevice, WireguardPeer, tunnel_client};
 use rcon_packet::control::{Endpoint, PeerStatus, PublicKey};
 use rcon_types::{Failure, FailureKind};
+use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 
 use crate::control::Backend;
 
 /// What WireGuard knows of one peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reading {
     pub(crate) public_key: PublicKey,
     pub(crate) endpoint: Option<SocketAddr>,
@@ -27,7 +28,7 @@ pub(crate) type Readings = HashMap<Ipv4Addr, Reading>;
 /// A backend with the connection to it.
 #[derive(Debug)]
 pub(crate) struct Wireguard {
-    pub(crate) backend: Backend,
+    backend: Backend,
     connection: Option<Connection>,
 }
 
@@ -86,6 +87,6 @@ impl Wireguard {
     }
 }
 
-fn unavailable(error: &std::io::Error) -> Failure {
+pub(crate) fn unavailable(error: &std::io::Error) -> Failure {
     Failure::from_error(FailureKind::Unavailable, error)
 }

@@ -4,21 +4,17 @@
 
 use std::{
     collections::BTreeMap,
-    io,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
 };
 
+use rcon_helper::control::{DEADLINE, ask, unexpected};
 pub use rcon_peer_relay::Credentials;
-use rcon_types::{Failure, FailureKind, NodeId};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    time::timeout,
-};
+use rcon_types::{Failure, NodeId};
+use serde::{Deserialize, Serialize};
+use tokio::net::UnixStream;
 
-use crate::limits;
+const ROLE: &str = "peer-paths";
 
 /// A request of `rcond`, or of a successor.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -67,9 +63,9 @@ pub struct Tables {
     pub wireguard_port: u16,
     /// Which WireGuard carries the packets.
     pub backend: Backend,
-    /// The managed peers, at most [`limits::MAX_PEERS`]. The tunnel's tables must have no endpoint for them.
+    /// The managed peers, at most [`crate::limits::MAX_PEERS`]. The tunnel's tables must have no endpoint for them.
     pub peers: Vec<Peer>,
-    /// The relays, at most [`limits::MAX_RELAYS`]. This node's own relay is reached over the loopback, whatever its address here.
+    /// The relays, at most [`crate::limits::MAX_RELAYS`]. This node's own relay is reached over the loopback, whatever its address here.
     pub relays: Vec<Relay>,
     /// This node's TLS identity; absent while the node is locked, when only direct paths are used.
     pub credentials: Option<Credentials>,
@@ -204,9 +200,9 @@ pub struct RelayStatus {
 /// # Errors
 /// When the process refuses them or does not answer; the previous tables stay.
 pub async fn set_tables(stream: &mut UnixStream, tables: Tables) -> Result<(), Failure> {
-    match ask(stream, &Request::SetTables(Box::new(tables))).await? {
+    match ask(ROLE, stream, &Request::SetTables(Box::new(tables)), DEADLINE).await? {
         Reply::Applied => Ok(()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected(ROLE)),
     }
 }
 
@@ -215,48 +211,19 @@ pub async fn set_tables(stream: &mut UnixStream, tables: Tables) -> Result<(), F
 /// # Errors
 /// When the process does not answer.
 pub async fn status(stream: &mut UnixStream) -> Result<Status, Failure> {
-    match ask(stream, &Request::Status).await? {
+    match ask(ROLE, stream, &Request::Status, DEADLINE).await? {
         Reply::Status(status) => Ok(*status),
-        _ => Err(unexpected()),
+        _ => Err(unexpected(ROLE)),
     }
 }
 
-/// Ends the process. Its control socket is gone, and no loopback endpoint is left, when this returns.
+/// Ends the process. Its control socket refuses connections, and no loopback endpoint is left, when this returns.
 ///
 /// # Errors
 /// When the process does not answer.
 pub async fn stop(stream: &mut UnixStream) -> Result<(), Failure> {
-    match ask(stream, &Request::Stop).await? {
+    match ask(ROLE, stream, &Request::Stop, DEADLINE).await? {
         Reply::Stopping => Ok(()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected(ROLE)),
     }
-}
-
-pub(crate) async fn ask(stream: &mut UnixStream, request: &Request) -> Result<Reply, Failure> {
-    let exchange = async {
-        write(stream, request).await?;
-        read(stream).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
-    };
-    match timeout(limits::CONTROL, exchange).await.map_err(io::Error::from).flatten() {
-        Ok(Reply::Failed(failure)) => Err(failure.during("`rcond peer-paths` refused the request")),
-        Ok(reply) => Ok(reply),
-        Err(error) => Err(Failure::from_error(FailureKind::Unavailable, &error).during("could not talk to `rcond peer-paths`")),
-    }
-}
-
-/// Reads the one message of this direction; `None` if the other side has closed the connection instead.
-pub(crate) async fn read<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<Option<T>> {
-    let mut line = Vec::new();
-    BufReader::new(stream.take(limits::CONTROL_LINE)).read_until(b'\n', &mut line).await?;
-    if line.is_empty() { Ok(None) } else { Ok(Some(serde_json::from_slice(&line)?)) }
-}
-
-pub(crate) async fn write(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    stream.write_all(&line).await
-}
-
-pub(crate) fn unexpected() -> Failure {
-    Failure::new(FailureKind::Internal, "`rcond peer-paths` sent an unexpected response")
 }

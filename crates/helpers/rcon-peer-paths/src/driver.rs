@@ -16,12 +16,13 @@ use rcon_types::{Failure, FailureKind, NodeId};
 use tokio::{sync::mpsc, time::sleep_until};
 
 use crate::{
-    backend::{Readings, Wireguard},
+    backend::Readings,
+    broker::Broker,
     candidates::local_addresses,
     control::{Backend, Path, Status, Tables},
     drops::DropReason,
     forward::{Outbound, RelayedProbe},
-    limits::{MAX_PEERS, MAX_RELAYS, NEW_PEER_WAIT, PROBE_QUEUE, REFRESH, RETRY, TIMER_SLACK},
+    limits::{LINK_BUFFER, MAX_PEERS, MAX_RELAYS, NEW_PEER_WAIT, PROBE_QUEUE, REFRESH, RETRY, TIMER_SLACK},
     link::{Link, Links},
     peer::{ManagedPeer, Sender},
     raw::{Datagram, RawPort},
@@ -39,6 +40,9 @@ pub(crate) enum Event {
 
 /// Everything but the control socket.
 pub(crate) struct Driver {
+    pub(crate) broker: Arc<Broker>,
+    /// The raw sockets, until the first tables.
+    raw: Option<io::Result<RawPort>>,
     links: Arc<Links>,
     outbound: Outbound,
     relays: Relays,
@@ -52,7 +56,7 @@ pub(crate) struct Driver {
 struct Node {
     tables: Tables,
     local: Local,
-    wireguard: Wireguard,
+    wireguard: Arc<Broker>,
     /// Without it there are only relayed paths, and those that WireGuard finds by itself.
     raw: io::Result<RawPort>,
     /// The latest failure to read WireGuard's endpoints, and to set them.
@@ -65,10 +69,10 @@ struct Node {
 }
 
 impl Driver {
-    pub(crate) fn new() -> io::Result<Self> {
+    pub(crate) fn new(broker: Broker, raw: io::Result<RawPort>) -> io::Result<Self> {
         let (links, (sender, probes)) = (Arc::new(Links::default()), mpsc::channel(PROBE_QUEUE));
         let (outbound, relays) = (Outbound::start(Arc::clone(&links))?, Relays::new(Arc::clone(&links), sender));
-        Ok(Self { links, outbound, relays, probes, peers: BTreeMap::new(), node: None })
+        Ok(Self { broker: Arc::new(broker), raw: Some(raw), links, outbound, relays, probes, peers: BTreeMap::new(), node: None })
     }
 
     pub(crate) fn tables(&self) -> Option<&Tables> {
@@ -80,30 +84,27 @@ impl Driver {
         self.peers.iter().map(|(node, peer)| Ok((*node, [peer.link.socket.as_fd().try_clone_to_owned()?]))).collect()
     }
 
-    pub(crate) async fn apply(&mut self, tables: Tables) -> Result<(), Failure> {
-        self.resume(tables, &Status::default(), Vec::new()).await
+    pub(crate) fn apply(&mut self, tables: Tables) -> Result<(), Failure> {
+        self.resume(tables, &Status::default(), Vec::new())
     }
 
     /// Puts tables in force, with the sockets and the relays that a predecessor was using.
-    pub(crate) async fn resume(&mut self, tables: Tables, before: &Status, sockets: Vec<(NodeId, OwnedFd)>) -> Result<(), Failure> {
-        check(&tables)?;
-        let secret = read_key(&tables).map_err(|error| failed("could not read the WireGuard private key", &error))?;
-        let identity = tables.credentials.as_ref().map(|credentials| credentials.identity().map(Arc::new)).transpose();
-        let identity = identity.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
+    pub(crate) fn resume(&mut self, tables: Tables, before: &Status, sockets: Vec<(NodeId, OwnedFd)>) -> Result<(), Failure> {
+        let (secret, identity) = load_keys(&tables, &self.broker)?;
         let links = self.open_links(&tables, sockets).map_err(|error| failed("could not open a loopback socket for a peer", &error))?;
         for peer in &before.peers {
             if let (Path::Relay { node, .. }, Some(link)) = (peer.path, links.get(&peer.node)) {
                 link.relay.store(Some(Arc::new(node)));
             }
         }
-        self.replace_links(&links).await.map_err(|error| failed("could not serve the loopback sockets", &error))?;
-        let connected = self.relays.configure(&tables, identity);
+        self.replace_links(&links).map_err(|error| failed("could not serve the loopback sockets", &error))?;
+        let connected = self.relays.configure(&tables, identity, &self.broker);
         self.outbound.set_clients(self.relays.clients());
 
-        let node = self.node.take();
-        let node = self.node.insert(Node::new(tables, secret, node));
+        let raw = self.node.take().map(|node| node.raw).or(self.raw.take()).unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()));
+        let node = self.node.insert(Node::new(tables, secret, Arc::clone(&self.broker), raw));
         (node.local.relays, node.local.observed) = (self.relays.connected(), self.relays.observed());
-        let (readings, now) = (node.read().await.unwrap_or_default(), Instant::now());
+        let (readings, now) = (node.read().unwrap_or_default(), Instant::now());
         for config in &node.tables.peers {
             let link = &links[&config.node];
             let new = || ManagedPeer::new(config.clone(), Arc::clone(link), &node.local, readings.get(&config.vtep));
@@ -111,13 +112,13 @@ impl Driver {
             peer.config = config.clone();
             peer.configure(now, &node.local);
         }
-        self.poll_all().await;
+        self.poll_all();
         connected.map_err(|error| failed("could not start a connection to a relay", &error))
     }
 
     /// Stops managing all peers.
-    pub(crate) async fn release(&mut self) {
-        if let Err(error) = self.replace_links(&BTreeMap::new()).await {
+    pub(crate) fn release(&mut self) {
+        if let Err(error) = self.replace_links(&BTreeMap::new()) {
             tracing::warn!(%error, "could not close the loopback sockets");
         }
     }
@@ -143,7 +144,7 @@ impl Driver {
     ///
     /// All probes that wait are taken before any decision. Otherwise an overloaded host would fall further behind with each one, and give
     /// up paths whose answers it has not read yet.
-    pub(crate) async fn handle(&mut self, event: Event) -> io::Result<()> {
+    pub(crate) fn handle(&mut self, event: Event) -> io::Result<()> {
         let (mut direct, mut relayed, mut is_general) = (Vec::new(), Vec::new(), false);
         match event {
             Event::Direct(datagram) => direct.push(datagram),
@@ -174,9 +175,9 @@ impl Driver {
                 self.relays.check_now();
             }
             self.update_local(has_changed);
-            self.poll_all().await;
+            self.poll_all();
         } else {
-            self.poll(&Vec::from_iter(senders)).await;
+            self.poll(&Vec::from_iter(senders));
         }
         Ok(())
     }
@@ -199,7 +200,11 @@ impl Driver {
         for peer in &tables.peers {
             let link = match self.peers.get(&peer.node).filter(|known| is_same_node && known.link.vtep == peer.vtep) {
                 Some(known) => Arc::clone(&known.link),
-                None => Arc::new(Link::open(peer.vtep, tables.wireguard_port, sockets.remove(&peer.node))?),
+                None => {
+                    let link = Link::open(peer.vtep, tables.wireguard_port, sockets.remove(&peer.node))?;
+                    self.broker.set_buffers(link.socket.as_fd(), LINK_BUFFER);
+                    Arc::new(link)
+                }
             };
             links.insert(peer.node, link);
         }
@@ -207,25 +212,25 @@ impl Driver {
     }
 
     /// Serves `links` from now on, and leaves WireGuard no endpoint that leads to any other link.
-    async fn replace_links(&mut self, links: &BTreeMap<NodeId, Arc<Link>>) -> io::Result<()> {
+    fn replace_links(&mut self, links: &BTreeMap<NodeId, Arc<Link>>) -> io::Result<()> {
         let is_gone = |node: &NodeId, peer: &mut ManagedPeer| !links.get(node).is_some_and(|link| Arc::ptr_eq(link, &peer.link));
         let gone: Vec<ManagedPeer> = self.peers.extract_if(.., is_gone).map(|(_, peer)| peer).collect();
         // First while their sockets still forward; then again, as a relayed packet may have moved an endpoint back in between.
-        self.restore_endpoints(&gone).await;
+        self.restore_endpoints(&gone);
         self.outbound.set_links(links.values().map(|link| (link.vtep, Arc::clone(link))).collect())?;
-        self.restore_endpoints(&gone).await;
+        self.restore_endpoints(&gone);
         Ok(())
     }
 
-    async fn restore_endpoints(&mut self, peers: &[ManagedPeer]) {
+    fn restore_endpoints(&mut self, peers: &[ManagedPeer]) {
         let Some(node) = self.node.as_mut().filter(|_| !peers.is_empty()) else { return };
         // Where WireGuard is gone, so are its endpoints.
-        let readings = node.wireguard.read().await.unwrap_or_default();
+        let readings = node.wireguard.read().unwrap_or_default();
         let restored = |peer: &ManagedPeer| {
             let reading = readings.get(&peer.config.vtep).filter(|reading| reading.endpoint.is_none_or(|at| at.ip().is_loopback()))?;
             Some(Endpoint { public_key: reading.public_key, address: peer.direct_endpoint()? })
         };
-        node.set(peers.iter().filter_map(restored).collect()).await;
+        node.set(peers.iter().filter_map(restored).collect());
     }
 
     /// Gives a probe to its sender's state machine, and returns that peer if it is accepted.
@@ -254,10 +259,10 @@ impl Driver {
     }
 
     /// Does all that is due, and sets the timer anew.
-    async fn poll_all(&mut self) {
+    fn poll_all(&mut self) {
         let Some(node) = &mut self.node else { return };
         if Instant::now() >= node.read_at {
-            let readings = if self.peers.is_empty() { None } else { node.read().await };
+            let readings = if self.peers.is_empty() { None } else { node.read() };
             let now = Instant::now();
             if let Some(readings) = &readings {
                 self.peers.values_mut().for_each(|peer| peer.take_reading(now, readings.get(&peer.config.vtep)));
@@ -270,10 +275,10 @@ impl Driver {
         let later = self.peers.values().map(|peer| peer.path.deadline()).filter(|at| *at > now).chain(observe_at);
         node.wake_at = later.fold(node.read_at.min(node.refresh_at), Instant::min).max(now + TIMER_SLACK);
         let due: Vec<NodeId> = self.peers.iter().filter(|(_, peer)| peer.path.deadline() <= now).map(|(node, _)| *node).collect();
-        self.poll(&due).await;
+        self.poll(&due);
     }
 
-    async fn poll(&mut self, due: &[NodeId]) {
+    fn poll(&mut self, due: &[NodeId]) {
         let Some(node) = &mut self.node else { return };
         let (now, mut endpoints) = (Instant::now(), Vec::new());
         let mut sender = Sender { raw: node.raw.as_mut().ok(), relays: &mut self.relays };
@@ -288,18 +293,13 @@ impl Driver {
             }
             node.wake_at = node.wake_at.min(peer.path.deadline().max(now + TIMER_SLACK));
         }
-        node.set(endpoints).await;
+        node.set(endpoints);
     }
 }
 
 impl Node {
-    /// Keeps the sockets of `before` where they still fit.
-    fn new(tables: Tables, secret: SecretKey, before: Option<Self>) -> Self {
-        let (wireguard, raw) = before.map(|before| (before.wireguard, before.raw)).unzip();
-        let wireguard = wireguard.filter(|wireguard| wireguard.backend == tables.backend);
-        let wireguard = wireguard.unwrap_or_else(|| Wireguard::new(tables.backend.clone()));
-        let raw = raw.and_then(Result::ok).filter(|raw| raw.port == tables.wireguard_port);
-        let raw = raw.map_or_else(|| RawPort::open(tables.wireguard_port), Ok);
+    fn new(tables: Tables, secret: SecretKey, wireguard: Arc<Broker>, raw: io::Result<RawPort>) -> Self {
+        let raw = raw.and_then(|raw| raw.with_port(tables.wireguard_port));
         if let Err(error) = &raw {
             tracing::warn!(%error, "could not open a raw socket, so no direct path is probed");
         }
@@ -329,7 +329,7 @@ impl Node {
         self.refresh_at = now + REFRESH;
         // An endpoint that is still wrong would have been set again by now.
         self.errors[1].take_if(|_| now >= self.set_at + REFRESH);
-        let secret = read_key(&self.tables).ok().filter(|secret| secret.public_key() != self.local.secret.public_key());
+        let secret = self.wireguard.key().ok().map(SecretKey::new).filter(|secret| secret.public_key() != self.local.secret.public_key());
         let addresses = read_addresses(&self.tables).filter(|addresses| *addresses != self.local.addresses);
         let has_changed = secret.is_some() || addresses.is_some();
         if let Some(secret) = secret {
@@ -341,14 +341,14 @@ impl Node {
         has_changed
     }
 
-    async fn read(&mut self) -> Option<Readings> {
-        note(&mut self.errors[0], "could not read WireGuard's endpoints", self.wireguard.read().await)
+    fn read(&mut self) -> Option<Readings> {
+        note(&mut self.errors[0], "could not read WireGuard's endpoints", self.wireguard.read())
     }
 
-    async fn set(&mut self, endpoints: Vec<Endpoint>) {
+    fn set(&mut self, endpoints: Vec<Endpoint>) {
         if !endpoints.is_empty() {
             self.set_at = Instant::now();
-            note(&mut self.errors[1], "could not set WireGuard's endpoints", self.wireguard.set(endpoints).await);
+            note(&mut self.errors[1], "could not set WireGuard's endpoints", self.wireguard.set(endpoints));
         }
     }
 
@@ -367,8 +367,14 @@ fn note<T>(latest: &mut Option<String>, what: &str, result: Result<T, Failure>) 
     result.ok()
 }
 
-fn read_key(tables: &Tables) -> io::Result<SecretKey> {
-    rcon_net::wireguard_private_key(&tables.private_key_file).map(SecretKey::new)
+/// Validates tables, and loads the keys that they name.
+pub(crate) fn load_keys(tables: &Tables, broker: &Broker) -> Result<(SecretKey, Option<Arc<rcon_identity::Identity>>), Failure> {
+    check(tables)?;
+    broker.configure(tables)?;
+    let secret = SecretKey::new(broker.key().map_err(|failure| failure.during("could not read the WireGuard private key"))?);
+    let identity = tables.credentials.as_ref().map(|credentials| credentials.identity().map(Arc::new)).transpose();
+    let identity = identity.map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error))?;
+    Ok((secret, identity))
 }
 
 fn read_addresses(tables: &Tables) -> Option<Vec<SocketAddr>> {

@@ -6,10 +6,11 @@
 //! ```text
 //! WireGuard <--> a loopback socket for each peer (link, forward) <--> relay clients (relays) <--> relays
 //!     ^                                                                     | probes
-//!     +-- endpoints (backend) <-- state machines (driver, peer) <-----------+--> WireGuard's port (raw) <--> peers
+//!     +-- endpoints (broker) <--- state machines (driver, peer) <-----------+--> WireGuard's port (raw) <--> peers
 //! ```
 
 mod backend;
+mod broker;
 mod candidates;
 pub mod control;
 mod driver;
@@ -22,7 +23,8 @@ mod process;
 mod raw;
 mod relays;
 
-pub use process::{Options, PathsError, run};
+pub use broker::run_broker;
+pub use process::{Options, PathsError, run, run_confined};
 
 /// What the fuzz target needs of the private modules.
 #[cfg(fuzzing)]

@@ -7,13 +7,7 @@ pub const MAX_PEERS: usize = 4096;
 /// Most relays.
 pub const MAX_RELAYS: usize = 8;
 
-/// How long one exchange on the control socket may take.
-pub(crate) const CONTROL: Duration = Duration::from_secs(10);
-/// Most bytes of a message on the control socket.
-pub(crate) const CONTROL_LINE: u64 = 8 << 20;
-/// Most connections to the control socket that are served at once.
-pub(crate) const CONTROL_CLIENTS: usize = 16;
-/// The pause after a failed `accept`, and between readings while WireGuard does not have a new peer yet.
+/// The pause between readings while WireGuard does not have a new peer yet.
 pub(crate) const RETRY: Duration = Duration::from_millis(20);
 /// How long after new tables WireGuard is read that often.
 pub(crate) const NEW_PEER_WAIT: Duration = Duration::from_secs(2);
@@ -43,5 +37,7 @@ pub(crate) const READY_LINKS: usize = 64;
 pub(crate) const RECEIVES_PER_TURN: usize = 8;
 /// Bytes of a loopback socket's buffers; the kernel doubles it (socket(7)).
 pub(crate) const LINK_BUFFER: i32 = 4 << 20;
+/// The same for the socket of a relay's client, and the most that the broker grants.
+pub(crate) const RELAY_BUFFER: i32 = 8 << 20;
 /// The TTL of WireGuard's packets that are sent through the raw socket: the default of Linux.
 pub(crate) const BYPASS_TTL: u8 = 64;

@@ -6,7 +6,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     os::fd::OwnedFd,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Instant,
@@ -15,7 +15,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use rcon_packet::wireguard::Message;
 use rcon_peer_relay::client::Packets;
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 use rcon_udp::{Run, UdpSocket};
 
 use crate::{
@@ -78,7 +78,7 @@ impl Link {
     pub(crate) fn note_sent(&self, packets: Packets<'_>) {
         self.tx_bytes.fetch_add(packets.bytes.len() as u64, Relaxed);
         if Message::of(packets.bytes) == Some(Message::HandshakeInitiation) {
-            *self.initiation.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), packets.bytes.to_vec()));
+            *self.initiation.locked() = Some((Instant::now(), packets.bytes.to_vec()));
         }
     }
 
@@ -86,7 +86,7 @@ impl Link {
     pub(crate) fn deliver(&self, packets: Packets<'_>) -> usize {
         self.rx_bytes.fetch_add(packets.bytes.len() as u64, Relaxed);
         if matches!(Message::of(packets.bytes), Some(Message::HandshakeResponse { .. })) {
-            *self.initiation.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.initiation.locked() = None;
         }
         let is_sent = |bytes: &[u8], size| self.socket.send(&[Run { to: self.wireguard, bytes, size }]).1.is_ok();
         // The first error may also be that of an earlier datagram, which found WireGuard's port closed.
@@ -95,7 +95,7 @@ impl Link {
 
     /// The handshake initiation that is still unanswered, if there is one.
     pub(crate) fn pending_initiation(&self) -> Option<Vec<u8>> {
-        let initiation = self.initiation.lock().unwrap_or_else(PoisonError::into_inner);
+        let initiation = self.initiation.locked();
         initiation.as_ref().filter(|(sent, _)| sent.elapsed() < INITIATION_LIFE).map(|(_, message)| message.clone())
     }
 }

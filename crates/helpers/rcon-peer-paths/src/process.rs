@@ -1,29 +1,16 @@
 //! The process: takes over from a predecessor, serves the control socket, and runs the [`Driver`].
 
-use std::{
-    fs,
-    future::Future,
-    io,
-    os::{fd::OwnedFd, unix::fs::MetadataExt},
-    path::PathBuf,
-};
+use std::{future::Future, io, path::PathBuf};
 
-use rcon_helper::{
-    Starting,
-    handover::{self, Handed, TakingOver},
-};
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_helper::{Allowed, Requests, StartError, Starting, control};
+use rcon_types::NodeId;
 use thiserror::Error;
-use tokio::{
-    net::{UnixListener, UnixStream},
-    task::JoinSet,
-    time::{MissedTickBehavior, interval, sleep, timeout},
-};
 
 use crate::{
-    control::{self, Reply, Request, Status, Tables},
-    driver::Driver,
-    limits,
+    broker::Broker,
+    control::{Reply, Request},
+    driver::{Driver, load_keys},
+    raw::RawPort,
 };
 
 /// Where the process is controlled.
@@ -54,17 +41,25 @@ pub enum PathsError {
         #[source]
         source: io::Error,
     },
+    /// Privileges could not be dropped, or a runtime not be started.
+    #[error("could not set up the process")]
+    Process(#[source] io::Error),
+    /// The broker could not start, has ended, or does not fit the tables.
+    #[error("could not use `rcond paths-broker`")]
+    Broker(#[source] io::Error),
     /// The thread that forwards packets could not start, or has failed.
     #[error("could not forward packets between WireGuard and the relays")]
     Forward(#[source] io::Error),
 }
 
-/// What a predecessor passes on.
-struct Inheritance {
-    predecessor: TakingOver,
-    tables: Option<Box<Tables>>,
-    status: Box<Status>,
-    sockets: Vec<(NodeId, OwnedFd)>,
+impl From<StartError> for PathsError {
+    fn from(error: StartError) -> Self {
+        match error {
+            StartError::Listen { path, source } => Self::Listen { path, source },
+            StartError::TakeOver { path, source } => Self::TakeOver { path, source },
+            StartError::Process(source) => Self::Process(source),
+        }
+    }
 }
 
 /// Serves until `shutdown` completes, a [`Request::Stop`] arrives, or a successor has taken over. Must run in a tokio runtime in the
@@ -73,124 +68,90 @@ struct Inheritance {
 /// # Errors
 /// When the control socket cannot be created, a predecessor does not hand over, or forwarding fails.
 pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) -> Result<(), PathsError> {
-    rcon_helper::raise_descriptor_limit();
-    let (mut driver, listener) = start(&options).await?;
-    let mut clients = JoinSet::new();
-    // A successor that is too slow to confirm still takes the control socket. Two processes would then compete for the relays for good.
-    let socket_inode = || fs::metadata(&options.socket).map(|metadata| metadata.ino()).ok();
-    let (own_inode, mut may_have_successor, mut inode_check) = (socket_inode(), false, interval(limits::REFRESH));
-    inode_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let broker = Broker::on_thread().map_err(PathsError::Broker)?;
+    let started = tokio::task::spawn_blocking(move || start(&options, broker, None)).await;
+    serve(started.map_err(|error| PathsError::Process(error.into()))??, shutdown).await
+}
+
+/// [`run`], as `nobody` with a child process for what needs privileges. Call it in an `rcond` that has no other thread.
+pub fn run_confined(options: &Options, shutdown: impl Future<Output = ()>) -> Result<(), PathsError> {
+    let (broker, allowed) = (Broker::spawn().map_err(PathsError::Broker)?, Allowed { connect: true, ..Allowed::default() });
+    rcon_helper::runtime().map_err(PathsError::Process)?.block_on(async { serve(start(options, broker, Some(allowed))?, shutdown).await })
+}
+
+fn start(options: &Options, broker: Broker, allowed: Option<Allowed<'_>>) -> Result<(Driver, Requests<Request>), StartError> {
+    let mut starting = Starting::begin(&options.socket)?;
+    let exported = starting.export()?;
+    // The predecessor can go on only as long as it has the control socket.
+    let usable = match &exported {
+        Some((Reply::Exported(Some(tables), _), _)) => load_keys(tables, &broker).map(drop),
+        Some((Reply::Exported(None, _), _)) | None => Ok(()),
+        Some(_) => Err(control::unexpected("peer-paths")),
+    };
+    usable.map_err(|failure| starting.unusable(io::Error::other(failure)))?;
+    let sockets = starting.take_over::<NodeId, 1>()?.into_iter().map(|(node, [socket])| (node, socket)).collect();
+    let (raw, requests) = (RawPort::open(0), Requests::new(starting.listen()?, &options.socket).map_err(StartError::Process)?);
+    allowed.map_or(Ok(()), rcon_helper::confine).map_err(StartError::Process)?;
+    let mut driver = Driver::new(broker, raw).map_err(StartError::Process)?;
+    if let Some((Reply::Exported(Some(tables), status), _)) = exported
+        && let Err(failure) = driver.resume(*tables, &status, sockets)
+    {
+        tracing::warn!(%failure, "could not use the tables of the previous process; waiting for new ones");
+    }
+    starting.confirm();
+    Ok((driver, requests))
+}
+
+async fn serve((mut driver, mut requests): (Driver, Requests<Request>), shutdown: impl Future<Output = ()>) -> Result<(), PathsError> {
     tokio::pin!(shutdown);
     loop {
+        driver.broker.check().map_err(PathsError::Broker)?;
         tokio::select! {
             () = &mut shutdown => {
-                driver.release().await;
+                driver.release();
                 return Ok(());
             }
-            _ = inode_check.tick(), if may_have_successor => if socket_inode() != own_inode {
-                tracing::info!("a successor has taken over late");
-                return Ok(());
-            },
-            event = driver.next_event() => driver.handle(event).await.map_err(PathsError::Forward)?,
-            accepted = listener.accept(), if clients.len() < limits::CONTROL_CLIENTS => match accepted {
-                Ok((stream, _)) => drop(clients.spawn(read_request(stream))),
-                Err(error) => {
-                    tracing::warn!(%error, "could not accept on the control socket; retrying");
-                    sleep(limits::RETRY).await;
-                }
-            },
-            Some(finished) = clients.join_next() => {
-                let Ok(Some((mut stream, request))) = finished else { continue };
+            event = driver.next_event() => driver.handle(event).map_err(PathsError::Forward)?,
+            request = requests.next() => {
+                let Some((request, mut client)) = request else { return Ok(()) };
                 let reply = match request {
-                    Request::SetTables(tables) => driver.apply(*tables).await.map_or_else(Reply::Failed, |()| Reply::Applied),
+                    Request::SetTables(tables) => driver.apply(*tables).map_or_else(Reply::Failed, |()| Reply::Applied),
                     Request::Status => Reply::Status(Box::new(driver.status())),
                     Request::Export => Reply::Exported(driver.tables().cloned().map(Box::new), Box::new(driver.status())),
                     Request::Stop => {
-                        driver.release().await;
+                        driver.release();
                         // Whoever connects from now on starts another process.
-                        let _ = fs::remove_file(&options.socket);
-                        let _ = timeout(limits::CONTROL, control::write(&mut stream, &Reply::Stopping)).await;
+                        drop(requests);
+                        // A client that has left needs no answer.
+                        let _ = control::write(client.get_mut(), &Reply::Stopping).await;
                         return Ok(());
                     }
-                    Request::HandOver => match hand_over(&mut driver, stream).await {
-                        Ok(()) => return Ok(()),
-                        Err(error) => {
-                            tracing::warn!(%error, "a successor did not take over");
-                            may_have_successor = true;
-                            continue;
+                    Request::HandOver => {
+                        // Packets are forwarded until the successor confirms.
+                        if requests.hand_over(client, driver.sockets()).await {
+                            return Ok(());
                         }
-                    },
+                        continue;
+                    }
                 };
-                clients.spawn(async move {
-                    // A client that has left needs no answer.
-                    let _ = timeout(limits::CONTROL, control::write(&mut stream, &reply)).await;
-                    None
-                });
+                requests.reply(client, &reply);
             }
         }
     }
-}
-
-async fn read_request(mut stream: UnixStream) -> Option<(UnixStream, Request)> {
-    match timeout(limits::CONTROL, control::read(&mut stream)).await.ok()? {
-        Ok(request) => Some((stream, request?)),
-        Err(error) => {
-            let reply = Reply::Failed(Failure::from_error(FailureKind::InvalidArgument, &error));
-            let _ = timeout(limits::CONTROL, control::write(&mut stream, &reply)).await;
-            None
-        }
-    }
-}
-
-async fn start(options: &Options) -> Result<(Driver, UnixListener), PathsError> {
-    let path = &options.socket;
-    let not_listening = |source| PathsError::Listen { path: path.clone(), source };
-    let not_taken = |source| PathsError::TakeOver { path: path.clone(), source };
-    let _lock = Starting::lock(path).await.map_err(not_listening)?;
-    let mut driver = Driver::new().map_err(PathsError::Forward)?;
-    let Some(Inheritance { predecessor, tables, status, sockets }) = take_over(options).await.map_err(not_taken)? else {
-        return Ok((driver, rcon_helper::control::listen(path).map_err(not_listening)?));
-    };
-    if let Some(tables) = tables {
-        driver.resume(*tables, &status, sockets).await.map_err(|failure| not_taken(io::Error::other(failure)))?;
-    }
-    let listener = rcon_helper::control::listen(path).map_err(not_listening)?;
-    if let Err(error) = predecessor.confirm() {
-        tracing::warn!(%error, "the previous process ended during the handover");
-    }
-    Ok((driver, listener))
-}
-
-async fn take_over(options: &Options) -> io::Result<Option<Inheritance>> {
-    let mut stream = match UnixStream::connect(&options.socket).await {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => return Ok(None),
-        connected => connected?,
-    };
-    let Reply::Exported(tables, status) = control::ask(&mut stream, &Request::Export).await.map_err(io::Error::other)? else {
-        return Err(io::Error::other(control::unexpected()));
-    };
-    let path = options.socket.clone();
-    let taken = tokio::task::spawn_blocking(move || handover::take::<NodeId, 1>(&path, &Request::HandOver)).await??;
-    Ok(taken.map(|(predecessor, sockets)| {
-        let sockets = sockets.into_iter().map(|(node, [socket])| (node, socket)).collect();
-        Inheritance { predecessor, tables, status, sockets }
-    }))
-}
-
-/// Packets are forwarded until the successor confirms.
-async fn hand_over(driver: &mut Driver, stream: UnixStream) -> io::Result<()> {
-    let sockets: Vec<Handed<NodeId, 1>> = driver.sockets()?;
-    let stream = stream.into_std()?;
-    tokio::task::spawn_blocking(move || handover::give(stream, &sockets)).await??;
-    tracing::info!("a successor has taken over");
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use rcon_helper::handover;
+    use tokio::{
+        net::UnixStream,
+        time::{sleep, timeout},
+    };
+
     use super::*;
+    use crate::{control, limits};
 
     #[tokio::test]
     async fn the_process_ends_when_a_successor_takes_its_control_socket_after_a_failed_handover() {

@@ -64,6 +64,15 @@ impl RawPort {
         Ok(Self { port, v4: open(AddressFamily::Inet, port)?, v6, sent: 0 })
     }
 
+    /// Moves to another port, which needs no privilege.
+    pub(crate) fn with_port(self, port: u16) -> io::Result<Self> {
+        if port != self.port {
+            attach_filter(self.v4.get_ref(), AddressFamily::Inet, port)?;
+            self.v6.iter().try_for_each(|socket| attach_filter(socket.get_ref(), AddressFamily::Inet6, port))?;
+        }
+        Ok(Self { port, ..self })
+    }
+
     /// Sends one datagram from the address that WireGuard would use for `to`. `ttl` limits its hops.
     pub(crate) fn send(&mut self, to: SocketAddr, payload: &[u8], ttl: Option<u8>) -> io::Result<()> {
         // GRO would append a probe to the datagram before it, where the filter does not see it. It merges only packets of equal TTL.
@@ -152,6 +161,12 @@ pub(crate) fn parse(from: IpAddr, packet: &[u8], port: u16) -> Option<Datagram> 
 
 fn open(family: AddressFamily, port: u16) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
     let socket = socket(family, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, SockProtocol::Udp)?;
+    attach_filter(&socket, family, port)?;
+    // SAFETY: the `Arc` keeps the descriptor open, and the same, for as long as it is registered.
+    Ok(unsafe { AsyncFd::register_with_interest(Arc::new(socket), Interest::READABLE) }?)
+}
+
+fn attach_filter(socket: &OwnedFd, family: AddressFamily, port: u16) -> io::Result<()> {
     let program = filter(family, port);
     let value = libc::sock_fprog { len: program.len() as u16, filter: program.as_ptr().cast_mut() };
     let length = size_of_val(&value) as libc::socklen_t;
@@ -159,8 +174,7 @@ fn open(family: AddressFamily, port: u16) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
     if unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, (&raw const value).cast(), length) } < 0 {
         return Err(io::Error::last_os_error());
     }
-    // SAFETY: the `Arc` keeps the descriptor open, and the same, for as long as it is registered.
-    Ok(unsafe { AsyncFd::register_with_interest(Arc::new(socket), Interest::READABLE) }?)
+    Ok(())
 }
 
 /// Classic BPF that accepts datagrams for `port` whose first byte is no WireGuard message type.

@@ -1,17 +1,18 @@
 //! The connections to the relays, and this node's public address as each of them sees it.
 
-use std::{collections::BTreeMap, io, net::Ipv4Addr, sync::Arc, time::Instant};
+use std::{collections::BTreeMap, io, net::Ipv4Addr, os::fd::AsFd, sync::Arc, time::Instant};
 
 use rcon_identity::Identity;
 use rcon_path_choice::{self as choice, Observation, limits::OBSERVE_INTERVAL};
 use rcon_peer_relay::client::{self, Client, Packets, SendBuffer, Target};
-use rcon_types::NodeId;
+use rcon_types::{Backoff, NodeId};
 use tokio::sync::{Notify, mpsc};
 
 use crate::{
+    broker::Broker,
     control::{RelayStatus, Tables, Transport},
     forward::{Clients, Inbound, RelayedProbe},
-    limits::{OBSERVE_ATTEMPTS, OBSERVE_RETRY},
+    limits::{OBSERVE_ATTEMPTS, OBSERVE_RETRY, RELAY_BUFFER},
     link::Links,
     raw::{Datagram, RawPort},
 };
@@ -41,7 +42,7 @@ impl Connection {
     fn next_request(&self, now: Instant) -> Option<Instant> {
         let wait = match self.unanswered {
             _ if self.is_stale => OBSERVE_RETRY,
-            attempt @ 1..OBSERVE_ATTEMPTS => OBSERVE_RETRY * (1 << (attempt - 1)),
+            attempt @ 1..OBSERVE_ATTEMPTS => Backoff::new(OBSERVE_RETRY, OBSERVE_INTERVAL).delay(attempt - 1),
             _ => OBSERVE_INTERVAL,
         };
         let is_remote = !self.client.target().address.ip().is_loopback();
@@ -55,7 +56,7 @@ impl Relays {
     }
 
     /// Connects to the relays of `tables` and leaves all others. Without an identity there are none.
-    pub(crate) fn configure(&mut self, tables: &Tables, identity: Option<Arc<Identity>>) -> io::Result<()> {
+    pub(crate) fn configure(&mut self, tables: &Tables, identity: Option<Arc<Identity>>, broker: &Broker) -> io::Result<()> {
         let Some(identity) = identity else {
             self.connections.clear();
             return Ok(());
@@ -73,6 +74,7 @@ impl Relays {
             }
             let (links, probes, changed) = (Arc::clone(&self.links), self.probes.clone(), Arc::clone(&self.changed));
             let client = Arc::new(Client::start(target, Arc::clone(&identity), Inbound { relay: target.node, links, probes, changed })?);
+            broker.set_buffers(client.socket().as_fd(), RELAY_BUFFER);
             let connection = Connection { client, transport: None, observed: None, asked_at: None, unanswered: 0, is_stale: false };
             self.connections.insert(target.node, connection);
         }

@@ -2,18 +2,15 @@
 //!
 //! The whole configuration is sent each time ([`Tables`]). [`set_tables`], [`status`] and [`stop`] are the client's side.
 
-use std::{collections::BTreeMap, io, net::Ipv4Addr};
+use std::{collections::BTreeMap, net::Ipv4Addr};
 
+use rcon_helper::control::{DEADLINE, ask, unexpected};
 use rcon_identity::{Credentials, KeyDigest};
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, NodeId};
 use serde::{Deserialize, Serialize};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    time::timeout,
-};
+use tokio::net::UnixStream;
 
-use crate::limits;
+const ROLE: &str = "peer-relay";
 
 /// A request of `rcond`, or of a successor.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -66,7 +63,7 @@ pub struct Tables {
     pub credentials: Credentials,
     /// The port, for UDP and TCP on all addresses. With 0 the kernel chooses one.
     pub port: u16,
-    /// The nodes that may use the relay, this one included; at most [`limits::MAX_MEMBERS`]. The sessions of all others end at once.
+    /// The nodes that may use the relay, this one included; at most [`crate::limits::MAX_MEMBERS`]. The sessions of all others end at once.
     pub members: Vec<Member>,
 }
 
@@ -123,9 +120,9 @@ pub struct Traffic {
 /// # Errors
 /// When the process refuses them or does not answer; the previous tables stay.
 pub async fn set_tables(stream: &mut UnixStream, tables: Tables) -> Result<Outcome, Failure> {
-    match ask(stream, &Request::SetTables(Box::new(tables))).await? {
+    match ask(ROLE, stream, &Request::SetTables(Box::new(tables)), DEADLINE).await? {
         Reply::Tables(outcome) => Ok(outcome),
-        _ => Err(unexpected()),
+        _ => Err(unexpected(ROLE)),
     }
 }
 
@@ -134,9 +131,9 @@ pub async fn set_tables(stream: &mut UnixStream, tables: Tables) -> Result<Outco
 /// # Errors
 /// When the process does not answer.
 pub async fn status(stream: &mut UnixStream) -> Result<Status, Failure> {
-    match ask(stream, &Request::Status).await? {
+    match ask(ROLE, stream, &Request::Status, DEADLINE).await? {
         Reply::Status(status) => Ok(*status),
-        _ => Err(unexpected()),
+        _ => Err(unexpected(ROLE)),
     }
 }
 
@@ -146,39 +143,8 @@ pub async fn status(stream: &mut UnixStream) -> Result<Status, Failure> {
 /// # Errors
 /// When the process does not answer.
 pub async fn stop(stream: &mut UnixStream) -> Result<(), Failure> {
-    match ask(stream, &Request::Stop).await? {
+    match ask(ROLE, stream, &Request::Stop, DEADLINE).await? {
         Reply::Stopping => Ok(()),
-        _ => Err(unexpected()),
+        _ => Err(unexpected(ROLE)),
     }
-}
-
-pub(crate) async fn export(stream: &mut UnixStream) -> Result<Option<Tables>, Failure> {
-    match ask(stream, &Request::Export).await? {
-        Reply::Exported(tables) => Ok(tables.map(|tables| *tables)),
-        _ => Err(unexpected()),
-    }
-}
-
-async fn ask(stream: &mut UnixStream, request: &Request) -> Result<Reply, Failure> {
-    let exchange = async {
-        stream.write_all(&to_line(request)?).await?;
-        let mut line = Vec::new();
-        BufReader::new(stream.take(limits::CONTROL_LINE as u64)).read_until(b'\n', &mut line).await?;
-        Ok::<Reply, io::Error>(serde_json::from_slice(&line)?)
-    };
-    match timeout(limits::CONTROL, exchange).await.map_err(io::Error::from).flatten() {
-        Ok(Reply::Failed(failure)) => Err(failure.during("`rcond peer-relay` refused the request")),
-        Ok(reply) => Ok(reply),
-        Err(error) => Err(Failure::from_error(FailureKind::Unavailable, &error).during("could not talk to `rcond peer-relay`")),
-    }
-}
-
-pub(crate) fn to_line(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    Ok(line)
-}
-
-fn unexpected() -> Failure {
-    Failure::new(FailureKind::Internal, "`rcond peer-relay` sent an unexpected response")
 }

@@ -13,8 +13,6 @@ pub const MAX_HANDSHAKES: usize = 256;
 pub(crate) const MIN_BATCHED_BYTES: usize = 32;
 /// Most bytes of a line on the control socket.
 pub(crate) const CONTROL_LINE: usize = 8 << 20;
-/// How long a request on the control socket may take.
-pub(crate) const CONTROL: Duration = Duration::from_secs(10);
 /// Most connections to the control socket; a new one displaces the oldest.
 pub(crate) const MAX_CONTROL_CONNECTIONS: usize = 16;
 

@@ -8,7 +8,6 @@
 //! ends by itself some time after the last port is gone, and hands its sockets to a successor ([`rcon_helper::handover`]).
 
 mod budget;
-mod control;
 mod holder;
 pub mod limits;
 mod server;
@@ -16,4 +15,5 @@ mod sockets;
 mod tcp;
 mod udp;
 
-pub use server::{Options, RelayError, run};
+pub use rcon_helper::StartError as RelayError;
+pub use server::{Options, run, run_confined};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use rcon_helper::control::{DEADLINE as CONTROL, MAX_LINE as CONTROL_LINE};
+
 /// How many connections one port can borrow from the pool while no other port does.
 pub const CONNECTIONS: usize = 4096;
 /// How many connections and UDP clients all ports share. A port borrows at most as many as are left.
@@ -35,9 +37,5 @@ pub const DATAGRAM: usize = 64 << 10;
 pub const BACKLOG: i32 = 1024;
 /// How long a serving loop rests after the system refused a connection (no more descriptors).
 pub const REST: Duration = Duration::from_millis(100);
-/// How long a client of the control socket may take to say what it wants.
-pub const CONTROL: Duration = Duration::from_secs(2);
-/// The longest line on the control socket, in bytes: every port of every protocol fits.
-pub const CONTROL_LINE: u64 = 64 << 20;
 /// Without a port for this long, the process ends: containers often come back.
 pub const IDLE: Duration = Duration::from_secs(60);

@@ -1,20 +1,12 @@
 //! The process: it holds the ports that it was told, and nothing else.
 
-use std::{fs, future::Future, io, path::PathBuf, time::Duration};
+use std::{future::Future, os::unix::net::UnixListener, path::PathBuf};
 
-use rcon_helper::{
-    Starting, control as socket,
-    handover::{self, Handed, TakingOver},
-};
+use rcon_helper::{Allowed, Capability, Requests, Starting, handover::Handed};
 use rcon_netplan::relay::{HeldPort, RelayReply, RelayRequest};
-use thiserror::Error;
-use tokio::{
-    io::BufReader,
-    net::UnixStream,
-    time::{Instant, sleep, sleep_until, timeout},
-};
+use tokio::time::sleep;
 
-use crate::{control, holder::Holder, limits};
+use crate::{RelayError, holder::Holder, limits};
 
 /// Where the relay is spoken to.
 #[derive(Debug, Clone)]
@@ -23,28 +15,7 @@ pub struct Options {
     pub socket: PathBuf,
 }
 
-/// Why the relay could not start.
-#[derive(Debug, Error)]
-pub enum RelayError {
-    /// The control socket could not be made.
-    #[error("could not listen on `{}`", path.display())]
-    Listen {
-        /// Its file.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: io::Error,
-    },
-    /// The relay that runs did not hand over its ports.
-    #[error("could not take over from the relay at `{}`", path.display())]
-    TakeOver {
-        /// Its socket's file.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: io::Error,
-    },
-}
+type Started = (Vec<Handed<HeldPort, 1>>, UnixListener, Starting);
 
 /// Serves until `shutdown` completes, no port was to be held for a while, or a successor has taken over and the last client is gone. Takes
 /// over from a predecessor, where there is one: no port is free for a moment, and no client is sent away. Must run in a tokio runtime in the
@@ -53,94 +24,46 @@ pub enum RelayError {
 /// # Errors
 /// When the control socket cannot be made, or a predecessor does not let go; then it goes on.
 pub async fn run(options: Options, shutdown: impl Future<Output = ()> + Send) -> Result<(), RelayError> {
-    rcon_helper::raise_descriptor_limit();
-    let failed = |source| RelayError::Listen { path: options.socket.clone(), source };
-    let lock = Starting::lock(&options.socket).await.map_err(failed)?;
-    let (predecessor, left) = take_over(&options).await?;
+    let started = tokio::task::spawn_blocking(move || start(&options)).await.map_err(|error| RelayError::Process(error.into()))??;
+    serve(started, shutdown).await
+}
+
+/// [`run`], as `nobody` who may bind low ports. Call it in a process that has no other thread.
+pub fn run_confined(options: &Options, shutdown: impl Future<Output = ()>) -> Result<(), RelayError> {
+    let started = start(options)?;
+    let allowed = Allowed { capabilities: &[Capability::NET_BIND_SERVICE], bind: true, connect: true, ..Allowed::default() };
+    rcon_helper::confine(allowed).and_then(|()| rcon_helper::runtime()).map_err(RelayError::Process)?.block_on(serve(started, shutdown))
+}
+
+fn start(options: &Options) -> Result<Started, RelayError> {
+    let mut starting = Starting::begin(&options.socket)?;
+    Ok((starting.take_over()?, starting.listen()?, starting))
+}
+
+async fn serve((left, listener, mut starting): Started, shutdown: impl Future<Output = ()>) -> Result<(), RelayError> {
+    let mut requests = Requests::new(listener, starting.socket()).map_err(RelayError::Process)?;
     let mut holder = Holder::new(left);
-    let listener = socket::listen(&options.socket).map_err(failed)?;
-    if let Some(predecessor) = predecessor {
-        predecessor.confirm().map_err(|source| RelayError::TakeOver { path: options.socket.clone(), source })?;
-    }
-    drop(lock);
-    let mut end = Instant::now() + limits::IDLE;
+    starting.confirm();
     tokio::pin!(shutdown);
     loop {
         tokio::select! {
             () = &mut shutdown => return Ok(()),
-            () = sleep_until(end), if holder.is_empty() => {
-                // A successor that is starting must find one of us.
-                if let Some(_alone) = Starting::try_lock(&options.socket) {
-                    // Whoever comes now starts another one; who has come already finds the connection closed, and asks again.
-                    let _ = fs::remove_file(&options.socket);
-                    return Ok(());
-                }
-            }
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => match obey(&mut holder, stream).await {
-                    Ok(Next::GoOn) => {}
-                    Ok(Next::Retire) => break,
-                    Err(error) => tracing::warn!(%error, "dropped a client of the control socket"),
-                },
-                Err(error) => {
-                    tracing::warn!(%error, "could not accept on the control socket; retrying");
-                    sleep(limits::REST).await;
-                }
+            // A successor that is starting must find one of us.
+            () = sleep(limits::IDLE), if holder.is_empty() => if starting.lock_again() {
+                // Whoever comes now starts another one; who has come already finds the connection closed, and asks again.
+                return Ok(());
+            },
+            request = requests.next() => match request {
+                Some((RelayRequest::Hold(ports), client)) => requests.reply(client, &RelayReply { refused: holder.hold(ports).await }),
+                Some((RelayRequest::HandOver, client)) => if requests.hand_over(client, holder.copy()).await { break },
+                None => break,
             },
         }
-        end = Instant::now() + limits::IDLE;
     }
-    drop(listener);
-    tracing::info!("a successor has taken over");
+    drop(requests);
     tokio::select! {
         () = &mut shutdown => {}
         () = holder.retire() => {}
     }
     Ok(())
-}
-
-/// What follows a question.
-enum Next {
-    GoOn,
-    Retire,
-}
-
-async fn obey(holder: &mut Holder, stream: UnixStream) -> io::Result<Next> {
-    let mut stream = BufReader::new(stream);
-    match timeout(limits::CONTROL, control::question(&mut stream)).await {
-        Ok(Ok(Some(RelayRequest::Hold(ports)))) => {
-            let refused = holder.hold(ports).await;
-            timeout(limits::CONTROL, control::answer(&mut stream, &RelayReply { refused })).await??;
-        }
-        Ok(Ok(Some(RelayRequest::HandOver))) => {
-            let (all, stream) = (holder.copy()?, stream.into_inner().into_std()?);
-            tokio::task::spawn_blocking(move || handover::give(stream, &all)).await.map_err(io::Error::other)??;
-            return Ok(Next::Retire);
-        }
-        Ok(Ok(None)) => {}
-        Ok(Err(error)) => return Err(error),
-        Err(_) => tracing::debug!("a client of the control socket timed out"),
-    }
-    Ok(Next::GoOn)
-}
-
-/// How often a predecessor may turn out to end just when it is asked.
-const ATTEMPTS: usize = 3;
-/// Between these.
-const PAUSE: Duration = Duration::from_millis(20);
-
-async fn take_over(options: &Options) -> Result<(Option<TakingOver>, Vec<Handed<HeldPort, 1>>), RelayError> {
-    let mut last = None;
-    for _ in 0..ATTEMPTS {
-        let path = options.socket.clone();
-        let taking = tokio::task::spawn_blocking(move || handover::take(&path, &RelayRequest::HandOver));
-        match taking.await.map_err(io::Error::other).flatten() {
-            Ok(Some((predecessor, left))) => return Ok((Some(predecessor), left)),
-            Ok(None) => return Ok((None, Vec::new())),
-            Err(error) => last = Some(error),
-        }
-        sleep(PAUSE).await;
-    }
-    let source = last.unwrap_or_else(|| io::ErrorKind::TimedOut.into());
-    Err(RelayError::TakeOver { path: options.socket.clone(), source })
 }

@@ -2,19 +2,17 @@
 
 use std::{
     fs, io,
-    os::unix::{
-        fs::PermissionsExt,
-        net::{UnixListener, UnixStream},
-    },
+    os::unix::net::{UnixListener, UnixStream},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
 };
 
 use rcon_packet::control::{Command, Reply, Request, Tables, VERSION, ValidTables};
+use rcon_types::MutexExt;
 
 use crate::{
     TunnelError,
@@ -59,7 +57,7 @@ impl Service {
 
     /// Writes the tables in force down. A file that cannot be written does not stop them.
     fn keep_tables(&self) {
-        let _one = self.keeping.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.keeping.locked();
         let Some(tables) = self.datapath.tables() else { return };
         if let Err(error) = state_file::save(&self.state_file, &tables) {
             tracing::warn!(failure = %error.failure(), "could not save the configuration; a restarted tunnel will use an older one");
@@ -148,14 +146,7 @@ pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
     if let Some(directory) = path.parent() {
         fs::create_dir_all(directory)?;
     }
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let listener = UnixListener::bind(path)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
+    rcon_helper::control::bind(path)
 }
 
 /// Accepts connections until the tunnel is over: control requests, and questions of `wg` where there is a socket for them.

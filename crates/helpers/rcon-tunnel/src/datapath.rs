@@ -2,13 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    os::fd::{AsFd, AsRawFd, RawFd},
+    os::fd::{AsFd, BorrowedFd},
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, atomic::Ordering},
 };
 
 use rcon_packet::control::{Descriptor, Endpoint, Reply, Status, Tables, ValidTables};
-use rcon_types::{Revision, Vni};
+use rcon_types::{MutexExt, Revision, Vni};
 
 use crate::{
     TunnelError,
@@ -71,7 +71,7 @@ impl Datapath {
     /// Puts tables in force. When this returns, packets follow them; on failure nothing has changed. Tells whether they lead elsewhere than
     /// those before.
     pub(crate) fn apply(&self, tables: ValidTables) -> Result<bool, TunnelError> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.locked();
         if state.ended {
             return Err(TunnelError::Ending);
         }
@@ -126,7 +126,7 @@ impl Datapath {
 
     /// Gives peers new endpoints. The lock keeps new tables and a handover from copying a peer's endpoint in the meantime.
     pub(crate) fn set_endpoints(&self, endpoints: &[Endpoint]) -> Result<(), TunnelError> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.locked();
         if state.ended {
             return Err(TunnelError::Ending);
         }
@@ -230,34 +230,34 @@ impl Datapath {
 
     /// Whether it was stopped or handed over.
     pub(crate) fn has_ended(&self) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).ended
+        self.state.locked().ended
     }
 
     /// Stops forwarding; there is no way back.
     pub(crate) fn stop(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.locked();
         state.ended = true;
         self.shared.stop();
         state.threads.join();
     }
 
     /// Stops forwarding and gives `pass_on` every descriptor with what it is, and the peers; the descriptors are closed afterwards.
-    pub(crate) fn hand_over<T>(&self, pass_on: impl FnOnce(Reply, &[RawFd]) -> T) -> T {
+    pub(crate) fn hand_over<T>(&self, pass_on: impl FnOnce(Reply, &[BorrowedFd<'_>]) -> T) -> T {
         self.stop();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.locked();
         let forwarding = self.shared.forwarding.swap(None);
         let peers = forwarding.iter().flat_map(|forwarding| &forwarding.peers).map(|peer| peer.hand_over()).collect();
         let port = self.shared.port.swap(None);
         let (mut descriptors, mut fds) = (Vec::new(), Vec::new());
         if let Some(port) = &port {
             descriptors.extend(Lane::all().map(|_| Descriptor::Udp { port: port.number }));
-            fds.extend(Lane::all().map(|lane| port.socket(lane).as_fd().as_raw_fd()));
+            fds.extend(Lane::all().map(|lane| port.socket(lane).as_fd()));
         }
         let taps = std::mem::take(&mut state.taps);
         for tap in taps.values() {
             for fd in (0..tap.queues()).filter_map(|queue| tap.queue(queue)) {
                 descriptors.push(Descriptor::Tap { vni: tap.vni, name: tap.name.clone() });
-                fds.push(fd.as_raw_fd());
+                fds.push(fd);
             }
         }
         pass_on(Reply::HandedOver { descriptors, peers }, &fds)

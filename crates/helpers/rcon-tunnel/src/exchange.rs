@@ -1,16 +1,14 @@
 //! One control message at a time over a unix socket, and the descriptors of a handover.
 
-#![allow(unsafe_code)]
-
 use std::{
-    io::{self, IoSlice, IoSliceMut, Read, Write},
+    io::{self, Read, Write},
     os::{
-        fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
+        fd::{BorrowedFd, OwnedFd},
         unix::net::UnixStream,
     },
 };
 
-use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
+use rcon_helper::handover;
 use rcon_packet::control::{self, DESCRIPTORS_PER_MESSAGE, HEADER_BYTES, Reply, Request};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -47,31 +45,18 @@ pub(crate) fn ask(stream: &mut UnixStream, request: &Request) -> Result<Reply, T
 }
 
 /// Passes descriptors on, some with each byte.
-pub(crate) fn send_descriptors(stream: &UnixStream, descriptors: &[RawFd]) -> Result<(), TunnelError> {
-    for chunk in descriptors.chunks(DESCRIPTORS_PER_MESSAGE) {
-        let rights = [ControlMessage::ScmRights(chunk)];
-        sendmsg::<()>(stream.as_raw_fd(), &[IoSlice::new(&[0])], &rights, MsgFlags::MSG_NOSIGNAL, None)
-            .map_err(|errno| TunnelError::Exchange(errno.into()))?;
-    }
-    Ok(())
+pub(crate) fn send_descriptors(stream: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> Result<(), TunnelError> {
+    const { assert!(DESCRIPTORS_PER_MESSAGE <= handover::MAX_DESCRIPTORS) };
+    let mut chunks = descriptors.chunks(DESCRIPTORS_PER_MESSAGE);
+    chunks.try_for_each(|chunk| handover::send_bytes(stream, &[0], chunk)).map_err(TunnelError::Exchange)
 }
 
 /// Takes `count` descriptors.
 pub(crate) fn receive_descriptors(stream: &UnixStream, count: usize) -> Result<Vec<OwnedFd>, TunnelError> {
     let mut received: Vec<OwnedFd> = Vec::new();
     while received.len() < count {
-        let mut byte = [0];
-        let mut slices = [IoSliceMut::new(&mut byte)];
-        let mut space = nix::cmsg_space!([RawFd; DESCRIPTORS_PER_MESSAGE]);
-        let message = recvmsg::<()>(stream.as_raw_fd(), &mut slices, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)
-            .map_err(|errno| TunnelError::Exchange(errno.into()))?;
         let before = received.len();
-        for control in message.cmsgs().map_err(|errno| TunnelError::Exchange(errno.into()))? {
-            if let ControlMessageOwned::ScmRights(descriptors) = control {
-                // SAFETY: the kernel has just opened these for this process, and nobody else knows them.
-                received.extend(descriptors.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
-            }
-        }
+        received.extend(handover::receive_bytes(stream, &mut [0]).map_err(TunnelError::Exchange)?);
         if received.len() == before {
             return Err(TunnelError::Handover { what: "received fewer file descriptors than announced".to_owned() });
         }

@@ -3,12 +3,7 @@
 //! Sessions are passed on, too: what is on its way in them is opened by the successor, which also goes on sealing with them until it has shaken
 //! hands with the peers itself. So no packet is lost.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    os::{fd::OwnedFd, unix::net::UnixStream},
-    path::Path,
-};
+use std::{collections::BTreeMap, os::fd::OwnedFd, path::Path};
 
 use rcon_packet::control::{Command, Descriptor, HandedPeer, Reply, Request};
 use rcon_types::Vni;
@@ -26,13 +21,9 @@ pub(crate) struct Inherited {
 impl Inherited {
     /// Asks the tunnel that serves `control_socket` for all it has; nothing where none does. It has ended afterwards.
     pub(crate) fn take_over(control_socket: &Path) -> Result<Self, TunnelError> {
-        let mut stream = match UnixStream::connect(control_socket) {
-            Ok(stream) => stream,
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => return Ok(Self::default()),
-            Err(source) => return Err(TunnelError::ControlSocket { path: control_socket.to_owned(), source }),
-        };
-        stream.set_read_timeout(Some(MESSAGE_DEADLINE)).map_err(TunnelError::Exchange)?;
-        stream.set_write_timeout(Some(MESSAGE_DEADLINE)).map_err(TunnelError::Exchange)?;
+        let failed = |source| TunnelError::ControlSocket { path: control_socket.to_owned(), source };
+        let stream = rcon_helper::handover::connect(control_socket, MESSAGE_DEADLINE).map_err(failed)?;
+        let Some(mut stream) = stream else { return Ok(Self::default()) };
         match exchange::ask(&mut stream, &Request::new(Command::Handover))? {
             Reply::HandedOver { descriptors, peers } => {
                 let received = exchange::receive_descriptors(&stream, descriptors.len())?;

@@ -16,6 +16,7 @@
 //! per acknowledgement cost more.
 
 mod backlog;
+mod confine;
 mod congestion;
 mod control_server;
 mod counters;
@@ -48,6 +49,7 @@ mod transmit;
 mod tunnel;
 mod wg_socket;
 
+pub use confine::confine;
 pub use error::TunnelError;
 pub use options::Options;
 pub use tunnel::Tunnel;
@@ -56,7 +58,6 @@ use std::time::Duration;
 
 use nix::sys::{
     prctl,
-    resource::{Resource, getrlimit, setrlimit},
     signal::{SigSet, SigmaskHow, Signal, pthread_sigmask},
     signalfd::{SfdFlags, SignalFd},
 };
@@ -77,9 +78,7 @@ pub fn run(options: Options) -> Result<(), TunnelError> {
     pthread_sigmask(SigmaskHow::SIG_BLOCK, Some(&signals), None).map_err(failed)?;
     let signal = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC).map_err(failed)?;
     // Each queue of each TAP is an open file.
-    if let Err(error) = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most)) {
-        tracing::warn!(%error, "could not raise the open file limit");
-    }
+    rcon_helper::raise_descriptor_limit();
     // Buffers are large and mostly untouched; with transparent huge pages each would be resident from its first frame on.
     if let Err(error) = prctl::set_thp_disable(true) {
         tracing::debug!(%error, "transparent huge pages stay on");

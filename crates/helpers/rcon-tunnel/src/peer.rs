@@ -8,7 +8,7 @@ mod repeat;
 use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
@@ -28,7 +28,7 @@ use rcon_packet::{
     control::{self, HandedPeer, HandedSession, PeerStatus, PublicKey, SessionKey},
     wireguard,
 };
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 
 use self::repeat::Repeats;
 use crate::{
@@ -225,7 +225,7 @@ impl Peer {
     /// The sessions that still serve, the one to seal with first. There are no others from now on.
     fn legacy(&self) -> Vec<Inherited> {
         let now = Instant::now();
-        let tunn = self.tunn.lock().unwrap_or_else(PoisonError::into_inner);
+        let tunn = self.tunn.locked();
         self.succeeded.store(true, Ordering::Relaxed);
         let (age, current) = (tunn.time_since_last_handshake(), tunn.current_session());
         drop(tunn);
@@ -299,7 +299,7 @@ impl Peer {
     }
 
     fn forget_path_mtu(&self) {
-        *self.search.lock().unwrap_or_else(PoisonError::into_inner) = Search::default();
+        *self.search.locked() = Search::default();
         self.free_path();
     }
 
@@ -407,7 +407,7 @@ impl Peer {
             }
             tunn.is_handshake_in_progress() && (unanswered || tunn.has_queued_packets())
         });
-        let mut repeats = self.repeats.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut repeats = self.repeats.locked();
         if received_messages > 0 {
             repeats.heard();
         }
@@ -416,7 +416,7 @@ impl Peer {
     }
 
     fn note_talk(&self, sent: bool, received: bool) {
-        let mut talk = self.talk.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut talk = self.talk.locked();
         if received {
             talk.1 = Some(Instant::now());
         }
@@ -426,7 +426,7 @@ impl Peer {
 
     /// What went on at the last tick.
     pub(crate) fn talk(&self) -> Talk {
-        self.talk.lock().unwrap_or_else(PoisonError::into_inner).0
+        self.talk.locked().0
     }
 
     /// Largest inner IP packet that the path to this peer carries, where it is known to be less than the network's.
@@ -434,7 +434,7 @@ impl Peer {
         if !self.path_limited.load(Ordering::Relaxed) {
             return None;
         }
-        let mut limit = self.path_limit.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limit = self.path_limit.locked();
         if limit.is_some_and(|(_, since)| since.elapsed() > PATH_MTU_LIFE) {
             *limit = None;
             self.path_limited.store(false, Ordering::Relaxed);
@@ -444,7 +444,7 @@ impl Peer {
 
     /// The path to this peer carries inner IP packets of `bytes` only.
     pub(crate) fn limit_path(&self, bytes: u32) {
-        let before = self.path_limit.lock().unwrap_or_else(PoisonError::into_inner).replace((bytes, Instant::now()));
+        let before = self.path_limit.locked().replace((bytes, Instant::now()));
         if before.is_none_or(|(known, _)| known != bytes) {
             tracing::warn!(node = %self.node, mtu = bytes, "the path MTU to a peer is below the MTU of its networks");
         }
@@ -455,7 +455,7 @@ impl Peer {
     pub(crate) fn free_path(&self) {
         if self.path_limited.swap(false, Ordering::Relaxed) {
             tracing::info!(node = %self.node, "the path MTU to a peer has recovered");
-            *self.path_limit.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.path_limit.locked() = None;
         }
     }
 
@@ -487,10 +487,10 @@ impl Peer {
             large.resize(largest, 0);
             &mut large[..]
         };
-        let mut tunn = self.tunn.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tunn = self.tunn.locked();
         let result = act(&mut tunn, scratch, &mut messages);
         self.publish(&tunn);
-        self.repeats.lock().unwrap_or_else(PoisonError::into_inner).note(&messages, Instant::now());
+        self.repeats.locked().note(&messages, Instant::now());
         drop(tunn);
         let bytes: usize = messages.iter().map(<[u8]>::len).sum();
         self.tx_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

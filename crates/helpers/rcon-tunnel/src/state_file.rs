@@ -2,10 +2,10 @@
 //! private one, never the private key itself.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::{Path, PathBuf},
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::DirBuilderExt,
+    path::Path,
 };
 
 use rcon_packet::control::{self, Tables, ValidTables};
@@ -18,17 +18,7 @@ pub(crate) fn save(path: &Path, tables: &Tables) -> Result<(), TunnelError> {
     let body = serde_json::to_vec(tables).map_err(|error| failed("encode")(error.into()))?;
     let directory = path.parent().unwrap_or(Path::new("."));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed("create the directory of"))?;
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = PathBuf::from(temporary);
-    let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(&body)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        File::open(directory)?.sync_all()
-    };
-    rcon_disk::replace_if_full(write(), path, &body, rcon_disk::Priority::Background).map_err(failed("write"))
+    rcon_disk::Replace::file(path).write_or_use_reserve(&body, rcon_disk::Priority::Background).map_err(failed("write"))
 }
 
 /// The tables in the file, or `None` where there is no file.

@@ -3,7 +3,7 @@
 use std::{
     os::fd::AsFd,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -15,6 +15,7 @@ use nix::{
         eventfd::{EfdFlags, EventFd},
     },
 };
+use rcon_types::MutexExt;
 
 use crate::TunnelError;
 
@@ -33,7 +34,7 @@ impl Outcome {
     /// The tunnel is over; the first reason counts.
     pub(crate) fn end(&self, error: Option<TunnelError>) {
         if let Some(error) = error {
-            self.error.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+            self.error.locked().get_or_insert(error);
         }
         signal(&self.event);
     }
@@ -45,7 +46,7 @@ impl Outcome {
 
     /// Why it is over, if not by request.
     pub(crate) fn take_error(&self) -> Option<TunnelError> {
-        self.error.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.error.locked().take()
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
     path::PathBuf,
 };
 
+use rcon_disk::Replace;
 use rcon_netplan::{
     Action, KernelState, Namespace, Scope, Step, Wanted,
     applied::{Applied, OwnSettings},
@@ -135,11 +136,9 @@ impl AppliedStore {
     }
 
     fn save(&self, container: ContainerId) {
-        let (path, temporary) = (self.path(container), self.directory.join("new"));
         let write = || -> io::Result<()> {
             fs::create_dir_all(&self.directory)?;
-            fs::write(&temporary, serde_json::to_vec(&self.records.get(&container))?)?;
-            fs::rename(&temporary, &path)
+            Replace::file(&self.path(container)).mode(0o666).synced(false).write(&serde_json::to_vec(&self.records.get(&container))?)
         };
         if let Err(error) = write() {
             self.delete(container);

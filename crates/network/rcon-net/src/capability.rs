@@ -35,7 +35,7 @@ pub struct MissingCapability {
     pub failure: Failure,
 }
 
-/// What is tried: the word, who needs it, the remedy, and the trial in a fresh namespace.
+/// What is tried: the word, who needs it, the remedy, and the trial. All trials share one namespace, in this order.
 struct Trial {
     what: &'static str,
     plain: bool,
@@ -92,22 +92,24 @@ impl Capabilities {
 /// Tries everything once; takes some ten milliseconds and blocks. Leaves nothing behind.
 #[must_use]
 pub fn probe() -> Capabilities {
-    let kernel_wireguard = in_new_namespace(try_wireguard).is_ok();
-    let mut missing: Vec<MissingCapability> = Vec::new();
-    if let Err(error) = in_new_namespace(|| Ok(())) {
+    in_new_namespace(|| Ok(run_trials())).unwrap_or_else(|error| {
         let failure = refused("network namespaces", &error).hint("rcond needs to run as root (CAP_SYS_ADMIN)");
-        missing.push(MissingCapability { what: "namespaces", plain: true, encrypted: true, failure });
-    } else {
-        let backend_needs = |trial: &&Trial| !(trial.what == "tun" && kernel_wireguard);
-        missing.extend(TRIALS.iter().filter(backend_needs).filter_map(|trial| {
-            let error = in_new_namespace(trial.attempt).err()?;
-            let (what, plain, encrypted) = (trial.what, trial.plain, trial.encrypted || (trial.what == "vxlan" && kernel_wireguard));
-            let upgrade = matches!(what, "nftables" | "connlimit").then(nft_version::remedy).flatten();
-            let failure = refused(what, &error).hint(upgrade.unwrap_or_else(|| trial.remedy.to_owned()));
-            Some(MissingCapability { what, plain, encrypted, failure })
-        }));
-        CAN_LIMIT_CONNECTIONS.get_or_init(|| missing.iter().all(|missing| missing.what != "connlimit"));
-    }
+        let missing = vec![MissingCapability { what: "namespaces", plain: true, encrypted: true, failure }];
+        Capabilities { backend: EncryptedBackend::Userspace, missing }
+    })
+}
+
+fn run_trials() -> Capabilities {
+    let kernel_wireguard = try_wireguard().is_ok();
+    let backend_needs = |trial: &&Trial| !(trial.what == "tun" && kernel_wireguard);
+    let missing = Vec::from_iter(TRIALS.iter().filter(backend_needs).filter_map(|trial| {
+        let error = (trial.attempt)().err()?;
+        let (what, plain, encrypted) = (trial.what, trial.plain, trial.encrypted || (trial.what == "vxlan" && kernel_wireguard));
+        let upgrade = matches!(what, "nftables" | "connlimit").then(nft_version::remedy).flatten();
+        let failure = refused(what, &error).hint(upgrade.unwrap_or_else(|| trial.remedy.to_owned()));
+        Some(MissingCapability { what, plain, encrypted, failure })
+    }));
+    CAN_LIMIT_CONNECTIONS.get_or_init(|| missing.iter().all(|missing| missing.what != "connlimit"));
     let backend = if kernel_wireguard { EncryptedBackend::Kernel } else { EncryptedBackend::Userspace };
     Capabilities { backend, missing }
 }
@@ -126,7 +128,7 @@ pub(crate) fn refused(what: &str, error: &io::Error) -> Failure {
     Failure::new(FailureKind::Unimplemented, error.to_string()).during(format!("this host has no usable {what}"))
 }
 
-pub(crate) fn in_new_namespace(attempt: fn() -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn in_new_namespace<T: Send>(attempt: fn() -> io::Result<T>) -> io::Result<T> {
     namespace::in_own_thread(|| {
         unshare(CloneFlags::CLONE_NEWNET)?;
         link_up::loopback()?;
@@ -153,8 +155,8 @@ fn try_veth() -> io::Result<()> {
 }
 
 fn try_port() -> io::Result<()> {
-    try_bridge()?;
-    let mut socket = create("rcp0", LinkKind::Veth { peer_namespace: Namespace::Overlay, peer: "rcp1".into() })?;
+    // The bridge and the veth pair are those of the trials before this one.
+    let mut socket = Netlink::route()?;
     let (port, bridge) = (reading::index_of(&mut socket, "rcp0")?, reading::index_of(&mut socket, "rcb0")?);
     let wanted = Port { bridge: "rcb0".into(), suppresses_neighbours: true, locked: true, ..Port::default() };
     for result in socket.batch(&message::set_port(port, bridge, &wanted))? {
@@ -191,7 +193,7 @@ fn try_nftables() -> io::Result<()> {
 
 fn try_connection_limit() -> io::Result<()> {
     let rules = ConnectionLimit { table_size: 1 << 16 }.declarations("inner", Some("inner"));
-    load(&format!("table inet rcon {{\n\tset inner {{\n\t\ttype ifname;\n\t}}\n{rules}}}\n"))
+    load(&format!("table inet rcon-limit {{\n\tset inner {{\n\t\ttype ifname;\n\t}}\n{rules}}}\n"))
 }
 
 pub(crate) fn load(script: &str) -> io::Result<()> {

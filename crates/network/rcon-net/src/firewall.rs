@@ -17,7 +17,7 @@ use crate::{
     element_change::ElementChange,
     handle::Handle,
     listing::Listing,
-    nf_tables::{self, FAMILY_INET, GET_TABLE, SUBSYSTEM},
+    nf_tables::{self, FAMILY_BRIDGE, FAMILY_INET, GET_TABLE, SUBSYSTEM},
     socket::{Message, Netlink},
 };
 
@@ -111,9 +111,7 @@ impl Firewall {
 
     /// Makes a table that is somebody else's from then on, where it is missing. Ours do not need it.
     fn make_beside(&mut self, namespace: Namespace, handle: &mut Handle, beside: Beside) {
-        let body = Attributes::after(&nf_tables::header(FAMILY_INET, 0)).text(1, beside.name).finish();
-        let there = handle.netfilter.get(&Message { kind: GET_TABLE, flags: 0, body });
-        if !there.is_err_and(|error| error.raw_os_error() == Some(libc::ENOENT)) {
+        if !is_absent(handle, FAMILY_INET, beside.name) {
             return;
         }
         if let Err(error) = self.change_other_table(namespace, handle, |handle| run(handle, beside.script)) {
@@ -186,10 +184,17 @@ impl Loaded {
     }
 }
 
-fn unknown(handle: &Handle, wanted: &NamespaceState) -> BTreeMap<&'static str, Table> {
-    let ours = [rcon_netplan::firewall::INET, rcon_netplan::firewall::BRIDGE];
-    let unwanted = ours.into_iter().filter(|name| !wanted.tables.contains_key(name));
-    unwanted.filter(|name| list(handle, name).is_some()).map(|name| (name, Table::default())).collect()
+fn unknown(handle: &mut Handle, wanted: &NamespaceState) -> BTreeMap<&'static str, Table> {
+    let ours = [(rcon_netplan::firewall::INET, FAMILY_INET), (rcon_netplan::firewall::BRIDGE, FAMILY_BRIDGE)];
+    let unwanted = ours.into_iter().filter(|(name, _)| !wanted.tables.contains_key(name));
+    let found = unwanted.filter(|(name, family)| !is_absent(handle, *family, "rcon") && list(handle, name).is_some());
+    found.map(|(name, _)| (name, Table::default())).collect()
+}
+
+/// Whether the kernel says that there is no such table. Asking it is much cheaper than starting `nft`.
+fn is_absent(handle: &mut Handle, family: u8, name: &str) -> bool {
+    let body = Attributes::after(&nf_tables::header(family, 0)).text(1, name).finish();
+    handle.netfilter.get(&Message { kind: GET_TABLE, flags: 0, body }).is_err_and(|error| error.raw_os_error() == Some(libc::ENOENT))
 }
 
 /// A table as `nft` prints it, without counters; `None` where it is not there.

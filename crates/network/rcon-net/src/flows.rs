@@ -7,12 +7,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::IpAddr,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, PoisonError},
     thread,
     time::{Duration, Instant},
 };
 
 use rcon_netplan::Namespace;
+use rcon_types::MutexExt;
 
 use crate::{conntrack, socket::Netlink};
 
@@ -109,13 +110,9 @@ impl Masqueraded {
 }
 
 impl Settling {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Forgets the connections of `addresses` soon. All that wait are looked for in one walk.
     pub(crate) fn forget(&self, namespace: Namespace, addresses: &BTreeSet<IpAddr>, sockets: Sockets) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.shared.state.locked();
         state.waiting.entry(namespace).or_default().extend(addresses);
         state.sockets = Some(sockets);
         if !state.runs {
@@ -129,7 +126,7 @@ impl Settling {
     fn run(&self) {
         let mut sockets = None;
         loop {
-            let mut state = self.state();
+            let mut state = self.shared.state.locked();
             sockets = state.sockets.take().or(sockets);
             state.current = std::mem::take(&mut state.waiting);
             let current = state.current.clone();
@@ -149,13 +146,13 @@ impl Settling {
 
     /// The addresses of this host's own networks that nobody should get yet.
     pub(crate) fn addresses(&self) -> BTreeSet<IpAddr> {
-        let state = self.state();
+        let state = self.shared.state.locked();
         [&state.waiting, &state.current].into_iter().filter_map(|addresses| addresses.get(&Namespace::Host)).flatten().copied().collect()
     }
 
     /// Waits until none of `addresses` has a connection of the owner before, in whichever namespace.
     pub(crate) fn wait(&self, addresses: impl Iterator<Item = IpAddr>) {
-        let mut state = self.state();
+        let mut state = self.shared.state.locked();
         if state.waiting.is_empty() && state.current.is_empty() {
             return;
         }

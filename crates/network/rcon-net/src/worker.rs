@@ -21,7 +21,7 @@ use rcon_netplan::{
         denials::{Denials, DeniedFlow},
     },
 };
-use rcon_types::{ContainerId, Mtu, NetworkId};
+use rcon_types::{Backoff, ContainerId, Mtu, NetworkId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
@@ -145,7 +145,7 @@ struct Worker {
     /// When to look at everything, whatever is heard.
     periodic: Instant,
     /// How long to wait when the last look did not succeed.
-    patience: Duration,
+    patience: Backoff,
     /// Steps that damage was mended with.
     mended: usize,
 }
@@ -167,7 +167,7 @@ impl Worker {
         reports: watch::Sender<Report>,
     ) -> Result<Self, NetError> {
         let host = Monitor::open(Namespace::Host, &mut network.hands.host)?;
-        let (due, patience) = (Instant::now() + PERIOD, DAMAGE_DELAY);
+        let (due, patience) = (Instant::now() + PERIOD, Backoff::new(DAMAGE_DELAY, MAX_PATIENCE));
         let periodic = Instant::now() + PERIOD;
         Ok(Self {
             network,
@@ -196,7 +196,7 @@ impl Worker {
                     Err(mpsc::error::TryRecvError::Disconnected) => return,
                 }
             }
-            self.listen(self.patience.min(BROKEN_DELAY));
+            self.listen(self.patience.current().min(BROKEN_DELAY));
             if Instant::now() >= self.due {
                 self.mend();
             }
@@ -289,7 +289,7 @@ impl Worker {
     fn pass(&mut self, desired: &Arc<HostNetwork>, look: Look, cause: Cause) -> Result<Report, NetError> {
         if look == Look::Unknown {
             // What was heard so far is compared with what there was so far.
-            self.listen(self.patience.min(BROKEN_DELAY));
+            self.listen(self.patience.current().min(BROKEN_DELAY));
         }
         let mut result = self.network.pass(desired, look);
         if let Ok(report) = &mut result {
@@ -310,7 +310,7 @@ impl Worker {
         self.host.wires = desired.macvlans.values().map(|network| network.parent.clone()).collect();
         self.host.switches = self.network.switches();
         // What a failed pass has done itself is no reason to hurry with the next.
-        self.listen(self.patience);
+        self.listen(self.patience.current());
         if let Ok(report) = &result {
             self.publish(report);
         }
@@ -359,9 +359,9 @@ impl Worker {
                 false
             }
         };
-        self.patience = if well { DAMAGE_DELAY } else { (self.patience * 2).min(MAX_PATIENCE) };
+        self.patience.record(well);
         if !well {
-            self.due = Instant::now() + self.patience;
+            self.due = Instant::now() + self.patience.current();
         }
     }
 }

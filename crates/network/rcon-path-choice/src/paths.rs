@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rcon_types::NodeId;
+use rcon_types::{Backoff, NodeId};
 use ring::digest;
 
 use crate::{
@@ -178,7 +178,7 @@ impl Paths {
     }
 
     fn interval(&self, path: &Path, demand: Demand) -> Option<Duration> {
-        let backoff = |limit: Duration| (FAST_INTERVAL * (1 << path.unanswered.saturating_sub(1).min(10))).min(limit);
+        let backoff = |limit: Duration| Backoff::new(FAST_INTERVAL, limit).delay(path.unanswered.saturating_sub(1));
         let is_listed = path.origin == Origin::Listed;
         let in_burst = path.is_in_burst(demand.now) && (!path.is_confirmed() || path.is_recovering());
         let Some(current) = self.current() else {

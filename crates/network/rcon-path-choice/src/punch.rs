@@ -5,11 +5,9 @@
 //! and raise the TTL step by step; the one that is farther from the relays starts. After a failure both stay silent until the routers
 //! have forgotten the attempt.
 
-use std::{
-    cmp::Ordering,
-    net::IpAddr,
-    time::{Duration, Instant},
-};
+use std::{cmp::Ordering, net::IpAddr, time::Instant};
+
+use rcon_types::Backoff;
 
 use crate::{
     limits::{LOW_TTLS, MAX_SILENCE, PUNCH_WINDOW, SILENCE, STEP_TIMEOUT},
@@ -100,8 +98,8 @@ impl Punch {
 
     fn silent_until(&self) -> Option<Instant> {
         // The second attempt comes as early as the first: it may have the other node start.
-        let silence: Duration = SILENCE * (1 << self.failures.saturating_sub(2).min(4));
-        self.silent_since.map(|since| since + silence.min(MAX_SILENCE))
+        let silence = Backoff::new(SILENCE, MAX_SILENCE).delay(self.failures.saturating_sub(2).into());
+        self.silent_since.map(|since| since + silence)
     }
 }
 

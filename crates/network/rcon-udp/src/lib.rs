@@ -10,10 +10,11 @@ use std::{
     mem::{MaybeUninit, size_of},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6},
     os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
-    sync::{Mutex, Once, PoisonError},
+    sync::{Mutex, Once},
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use rcon_types::MutexExt;
 
 /// Bytes of a socket's send and receive buffer; the kernel doubles it (socket(7)).
 const SOCKET_BUFFER: libc::c_int = 8 << 20;
@@ -170,7 +171,7 @@ impl UdpSocket {
 
     /// As [`UdpSocket::send`], whatever the path carries; each run must be one datagram.
     pub fn send_in_fragments(&self, runs: &[Run<'_>]) -> (usize, io::Result<()>) {
-        let _held = self.fragmenting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = self.fragmenting.locked();
         if let Err(error) = self.may_fragment(true) {
             return (0, Err(error));
         }

@@ -18,6 +18,7 @@ use rcon_rpc::{
         doctor_server::DoctorServer,
     },
 };
+use rcon_spawn::BoxFuture;
 use rcon_types::{ContainerId, Failure, FailureKind, Revision};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -36,7 +37,7 @@ use crate::{
     network::{
         attachments::Attachments,
         cni::Plugs,
-        helpers::tunnel_helper,
+        helpers::Supervisor,
         ingress::Ingress,
         lingering::Lingering,
         local::{BridgeMtu, LocalNetworks},
@@ -145,59 +146,73 @@ impl Agent {
     ///
     /// # Errors
     /// When its files cannot be read, or it cannot serve where it must.
-    pub async fn start(options: AgentOptions) -> Result<Self, Failure> {
-        let facts = Facts::read().map_err(|e| internal("could not read the hostname", &e))?;
-        file::make_directory(&options.data_dir.join("agent")).map_err(|e| internal("could not create the agent's directory", &e))?;
-        let ledger = Ledger::open(options.data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
-        let (ledger, events) = (Arc::new(ledger), Arc::<EventLog>::default());
-        options.engine.record_events(events.clone());
-        let (networking, reconciler) = open_network(&options, &ledger, &events)?;
-        let markers = StartMarkers::open(options.data_dir.join("agent/started-tasks"), options.run_dir.join("started-tasks"));
-        let markers = markers.map_err(|e| internal("could not read which tasks were started", &e))?;
-        let statuses = watch::Sender::<Statuses>::default();
-        let membership = Membership::new(Parts {
-            version: options.version,
-            data_dir: options.data_dir.clone(),
-            store: options.store.clone(),
-            ledger: ledger.clone(),
-            networking: networking.clone(),
-            side: options.side.clone(),
-            applied: networking.ingress.applied(),
-            net: options.net.clone(),
-            attributes: options.attributes.clone(),
-            statuses: statuses.subscribe(),
-            withdrawals: Withdrawals::default(),
-        });
-        let peers = Peers::new(Members::new(membership.clone()));
-        let starter = Starter::new(options.engine.clone(), networking.clone());
-        let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
-        let log_forwarder = LogForwarder::start(options.engine.clone());
-        let copies = ImageCopies::new(peers.clone(), Members::new(membership.clone()), options.transfers.clone(), ledger.clone());
-        let denials = Arc::new(Collector::new(options.net.clone(), networking.clone()));
-        let wiring =
-            Wiring { options, denials, copies, log_forwarder, facts, ledger, events, networking, membership, peers, starter, inventory };
+    pub fn start(options: AgentOptions) -> BoxFuture<'static, Result<Self, Failure>> {
+        Box::pin(async move {
+            let facts = Facts::read().map_err(|e| internal("could not read the hostname", &e))?;
+            file::make_directory(&options.data_dir.join("agent")).map_err(|e| internal("could not create the agent's directory", &e))?;
+            let ledger = Ledger::open(options.data_dir.join("agent/ledger")).map_err(|e| Failure::from_error(FailureKind::Internal, &e))?;
+            let (ledger, events) = (Arc::new(ledger), Arc::<EventLog>::default());
+            options.engine.record_events(events.clone());
+            let (networking, reconciler) = open_network(&options, &ledger, &events)?;
+            let markers = StartMarkers::open(options.data_dir.join("agent/started-tasks"), options.run_dir.join("started-tasks"));
+            let markers = markers.map_err(|e| internal("could not read which tasks were started", &e))?;
+            let statuses = watch::Sender::<Statuses>::default();
+            let membership = Membership::new(Parts {
+                version: options.version,
+                data_dir: options.data_dir.clone(),
+                store: options.store.clone(),
+                ledger: ledger.clone(),
+                networking: networking.clone(),
+                side: options.side.clone(),
+                applied: networking.ingress.applied(),
+                net: options.net.clone(),
+                attributes: options.attributes.clone(),
+                statuses: statuses.subscribe(),
+                withdrawals: Withdrawals::default(),
+            });
+            let peers = Peers::new(Members::new(membership.clone()));
+            let starter = Starter::new(options.engine.clone(), networking.clone());
+            let inventory = VolumeInventory::new(options.engine.clone(), membership.clone(), ledger.clone());
+            let log_forwarder = LogForwarder::start(options.engine.clone());
+            let copies = ImageCopies::new(peers.clone(), Members::new(membership.clone()), options.transfers.clone(), ledger.clone());
+            let denials = Arc::new(Collector::new(options.net.clone(), networking.clone()));
+            let wiring = Wiring {
+                options,
+                denials,
+                copies,
+                log_forwarder,
+                facts,
+                ledger,
+                events,
+                networking,
+                membership,
+                peers,
+                starter,
+                inventory,
+            };
 
-        let stop = CancellationToken::new();
-        let mut tasks = wiring.spawn_loops(reconciler, &stop);
-        let operations = wiring.operations();
-        wiring.serve_peers(&operations);
-        tasks.extend(wiring.serve_metrics(&stop).await);
-        wiring.membership.resume().await;
-        // Not earlier: what it starts may be on networks of the cluster.
-        tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
-        tasks.extend(wiring.spawn_image_loops(&operations, &stop));
-        let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
-        let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
-        tasks.push(until(&stop, runner.run()));
-        let routes = wiring.local_routes(&operations);
-        Ok(Self {
-            membership: wiring.membership,
-            ledger: wiring.ledger,
-            operations,
-            routes,
-            stop,
-            tasks,
-            log_forwarder: wiring.log_forwarder,
+            let stop = CancellationToken::new();
+            let mut tasks = wiring.spawn_loops(reconciler, &stop);
+            let operations = wiring.operations();
+            wiring.serve_peers(&operations);
+            tasks.extend(wiring.serve_metrics(&stop).await);
+            wiring.membership.resume().await;
+            // Not earlier: what it starts may be on networks of the cluster.
+            tasks.push(until(&stop, Caretaker::new(wiring.options.engine.clone(), wiring.starter.clone()).run()));
+            tasks.extend(wiring.spawn_image_loops(&operations, &stop));
+            let files = TaskFiles { markers, secrets: SecretFiles::new(wiring.options.run_dir.join("secrets")) };
+            let runner = Runner::new(operations.clone(), wiring.membership.clone(), wiring.ledger.clone(), files, statuses);
+            tasks.push(until(&stop, runner.run()));
+            let routes = wiring.local_routes(&operations);
+            Ok(Self {
+                membership: wiring.membership,
+                ledger: wiring.ledger,
+                operations,
+                routes,
+                stop,
+                tasks,
+                log_forwarder: wiring.log_forwarder,
+            })
         })
     }
 
@@ -266,8 +281,8 @@ impl Wiring {
         let ingress = self.networking.ingress.clone().run(reconciler.applied.subscribe(), self.ledger.validity());
         let denials = self.denials.clone().run(reconciler.attachments.clone());
         vec![
-            tokio::spawn(self.ledger.clone().persist()),
-            tokio::spawn(reconciler.run(stop.clone())),
+            rcon_spawn::task(self.ledger.clone().persist()),
+            rcon_spawn::task(reconciler.run(stop.clone())),
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
             until(stop, relay),
@@ -406,12 +421,12 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
     let plugs = Plugs::open(data_dir.join("agent/cni")).map_err(|e| internal("could not read the CNI attachments", &e))?;
     let journal = Journal::open(data_dir.join("agent/network-plugins"));
     let journal = journal.map_err(|e| internal("could not read the records of network plugins", &e))?;
-    let names = Arc::new(NameServer::new(data_dir, run_dir, attachments.clone()));
-    let tunnel = Arc::new(tunnel_helper(data_dir, run_dir, options.batch_cipher));
-    let relays = Arc::new(RelayHelpers::new(data_dir, run_dir));
-    let ports = Arc::new(Ports::new(run_dir, attachments.clone(), options.publish_address));
-    let access_log = options.access_log.then(|| data_dir.join("ingress"));
-    let ingress = Arc::new(Ingress::new(run_dir, net.overlay_namespace(), access_log));
+    let helpers = Supervisor::new(data_dir, run_dir, options.batch_cipher, options.access_log);
+    let names = Arc::new(NameServer::new(data_dir, helpers.dns.clone(), attachments.clone()));
+    let tunnel = helpers.tunnel.clone();
+    let relays = Arc::new(RelayHelpers::new(data_dir, &helpers));
+    let ports = Arc::new(Ports::new(helpers.relay.clone(), attachments.clone(), options.publish_address));
+    let ingress = Arc::new(Ingress::new(helpers.ingress.clone()));
     let passes = watch::Sender::new(Pass::default());
     let tunnel_wish = Arc::<TunnelWish>::default();
     let networking = Networking::new(NetworkingParts {
@@ -426,6 +441,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         events: events.clone(),
         ports: ports.clone(),
         ingress: ingress.clone(),
+        helpers: Arc::new(helpers),
         names: names.clone(),
         journal,
         bridge_mtu: options.bridge_mtu,
@@ -462,7 +478,7 @@ fn internal(what: &str, error: &dyn std::fmt::Display) -> Failure {
 
 fn until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let stop = stop.clone();
-    tokio::spawn(async move { stop.run_until_cancelled_owned(task).await.unwrap_or(()) })
+    rcon_spawn::task(async move { stop.run_until_cancelled_owned(task).await.unwrap_or(()) })
 }
 
 /// Now and then, and first of all after a start: what belongs to no living container goes.

@@ -5,12 +5,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{SystemTime, UNIX_EPOCH},
 };
 
 use rcon_engine::{ContainerRecord, Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
 use rcon_proto::{Message, v1};
+use rcon_types::MutexExt;
 use tokio::sync::{
     broadcast::{self, error::RecvError},
     watch,
@@ -54,7 +55,7 @@ impl EventLog {
     /// Adds an event that happens now to a thing of a kind, such as `container`.
     pub fn tell(&self, kind: &str, action: impl Into<String>, id: String, attributes: impl IntoIterator<Item = (String, String)>) {
         // First, so that events are kept in the order of their times.
-        let mut kept = self.kept();
+        let mut kept = self.kept.locked();
         let time_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX));
         let event =
             v1::HostEvent { time_ns, kind: kind.to_owned(), action: action.into(), id, attributes: attributes.into_iter().collect() };
@@ -83,17 +84,13 @@ impl EventLog {
     /// Begins to read: with what is kept from `since_ms` on, or with what happens next.
     #[must_use]
     pub fn read(self: Arc<Self>, since_ms: Option<u64>) -> Reader {
-        let kept = self.kept();
+        let kept = self.kept.locked();
         let coming = self.next.subscribe();
         let last = *coming.borrow();
         let wanted = |(time_ns, _): &&(u64, _)| since_ms.is_some_and(|since| time_ns / 1_000_000 >= since);
         let next = last - kept.events.iter().rev().take_while(wanted).count() as u64;
         drop(kept);
         Reader { log: self, next, coming }
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -102,7 +99,7 @@ impl Reader {
     pub async fn next(&mut self) -> Found {
         // The sender lives as long as we do.
         let _ = self.coming.wait_for(|next| *next > self.next).await;
-        let kept = self.log.kept();
+        let kept = self.log.kept.locked();
         let first = *self.log.next.borrow() - kept.events.len() as u64;
         if self.next < first {
             let missed = first - self.next;
@@ -220,7 +217,7 @@ mod tests {
         assert_eq!(ids(&mut slow, 2).await, ["missed 2", "2"]);
         // A few large ones push many small ones out.
         log.tell("container", "start", "large".into(), [("label".to_owned(), "x".repeat(limits::EVENT_BYTES - 1000))]);
-        let left = log.kept().events.len();
+        let left = log.kept.locked().events.len();
         assert!(left < 100, "{left}");
         assert_eq!(ids(&mut log.clone().read(Some(0)), left).await.last().unwrap(), "large");
     }

@@ -2,10 +2,11 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    io,
     path::Path,
 };
+
+use rcon_disk::Replace;
 
 /// Whether a replaced file must survive the loss of power, or only that of this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,32 +19,16 @@ pub enum Durability {
 
 /// Replaces `path` with `bytes`, readable by its owner alone. On a full disk it uses the data directory's reserve.
 pub fn replace(path: &Path, bytes: &[u8], durability: Durability) -> io::Result<()> {
-    rcon_disk::replace_if_full(write_and_rename(path, bytes, durability), path, bytes, rcon_disk::Priority::Background)
-}
-
-fn write_and_rename(path: &Path, bytes: &[u8], durability: Durability) -> io::Result<()> {
     let directory = path.parent().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the path has no parent directory"))?;
-    fs::create_dir_all(directory)?;
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".new");
-    let temporary = directory.join(name);
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    if durability == Durability::Synced {
-        file.sync_all()?;
-    }
-    fs::rename(&temporary, path)?;
-    if durability == Durability::Synced {
-        File::open(directory)?.sync_all()?;
-    }
-    Ok(())
+    let written = fs::create_dir_all(directory).and_then(|()| Replace::file(path).synced(durability == Durability::Synced).write(bytes));
+    rcon_disk::replace_if_full(written, path, bytes, rcon_disk::Priority::Background)
 }
 
 /// Makes a directory of which the one above must have the name on the disk: what is synced inside is lost with it otherwise. Also where
 /// it exists: the start that made it may have been interrupted.
 pub fn make_directory(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)?;
-    path.parent().map_or(Ok(()), |above| File::open(above)?.sync_all())
+    path.parent().map_or(Ok(()), rcon_disk::sync_directory)
 }
 
 /// Removes a file for good: the loss of power does not bring it back. That it is not there is no error.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rcon_types::Backoff;
+
 /// A node says every second that it lives; three missed ones make it DOWN.
 pub const BEAT: Duration = Duration::from_secs(1);
 /// A manager that says nothing for so long hangs, though its connection lives: that finds out much sooner when a host is gone. A piece of a large
@@ -64,7 +66,7 @@ pub const HOSTS_IN_WARNING: usize = 10;
 /// The kernel is compared with what it should be at least this often.
 pub const RESYNC: Duration = Duration::from_secs(30);
 /// After a pass that failed, the next one comes after the first pause, doubled up to the second.
-pub const PASS_RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+pub const PASS_RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// A leased endpoint without a container is given back after this long: a start may be under way.
 pub const LEASE_GRACE: Duration = Duration::from_secs(20);
 /// Networks that one container may join.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::dockerignore::{IgnoreRules, Verdict};
 use rcon_proto::v1;
+use rcon_rules::dockerignore::{IgnoreRules, Verdict};
 use rcon_types::{ByteSize, Failure};
 
 use crate::{

@@ -4,10 +4,18 @@ use std::{collections::BTreeMap, io, path::PathBuf};
 
 use rcon_image::ImageError;
 use rcon_oci::{SpecError, rules};
-use rcon_types::{Failure, FailureKind, NameError};
+use rcon_types::{
+    Failure, FailureKind, NameError,
+    failure::{Reason, untyped},
+};
 use thiserror::Error;
 
 use crate::record::ContainerState;
+
+/// The `what` of [`EngineError::Invalid`] for a subpath that leads nowhere.
+pub(crate) const VOLUME_SUBPATH: &str = "volume-subpath";
+/// The `action` of [`EngineError::State`] for joining a container's namespaces.
+pub(crate) const SHARE_NAMESPACES: &str = "share the namespaces of";
 
 /// A failed operation on containers.
 #[derive(Debug, Error)]
@@ -130,6 +138,8 @@ pub enum EngineError {
         reason: String,
         /// 125, 126 or 127, as `docker run` exits.
         exit_code: i32,
+        /// The typed reason, if the engine refused before the runtime ran.
+        cause: Option<Reason>,
     },
     /// A command could not be started in a container.
     #[error("could not run `{command}` in container `{container}`: {reason}")]
@@ -259,9 +269,17 @@ impl EngineError {
             return Failure::from_error(FailureKind::ResourceExhausted, self).hint(hint);
         }
         let failure = Failure::from_error(self.kind(), self).exit_code(self.exit_code());
-        match self.hint() {
-            Some(hint) => failure.hint(hint),
-            None => failure,
+        Failure { reason: self.reason(), hint: self.hint(), ..failure }
+    }
+
+    fn reason(&self) -> Option<Reason> {
+        match self {
+            Self::UnknownDriver(_) => Some(Reason::UnknownDriver),
+            Self::Invalid { what: VOLUME_SUBPATH, .. } => Some(Reason::MissingSubpath),
+            Self::State { action: SHARE_NAMESPACES, .. } => Some(Reason::NamespaceOwnerNotRunning),
+            Self::Start { cause: Some(cause), .. } => Some(*cause),
+            Self::Start { reason, .. } | Self::Exec { reason, .. } => untyped::runtime_reason(reason),
+            _ => None,
         }
     }
 
@@ -317,7 +335,7 @@ impl EngineError {
             Self::NameTaken { name, .. } => format!("remove that container with `rconctl rm {name}`, or choose another name"),
             Self::State { action: "remove", container, .. } => format!("stop it first with `rconctl stop {container}`, or use --force"),
             Self::State {
-                action: "run a command in" | "send a signal to" | "share the namespaces of" | "list the processes of",
+                action: "run a command in" | "send a signal to" | SHARE_NAMESPACES | "list the processes of",
                 container,
                 ..
             } => {

@@ -8,10 +8,11 @@ use std::{
     io,
     os::fd::AsRawFd,
     path::Path,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use nix::libc;
+use rcon_types::MutexExt;
 
 /// `struct fsxattr`.
 #[repr(C)]
@@ -53,7 +54,7 @@ pub(crate) fn limit(directories: &[&Path], bytes: u64) -> io::Result<()> {
     static CHOOSING: Mutex<()> = Mutex::new(());
     let open = directories.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
     let Some(first) = open.first() else { return Ok(()) };
-    let _choosing = CHOOSING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _choosing = CHOOSING.locked();
     let project = match attributes(first)?.project {
         0 => free_project(first, directories[0])?,
         project => project,

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use rcon_types::Backoff;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -89,8 +90,7 @@ impl Restarts {
     /// How long to wait before the next run.
     #[must_use]
     pub fn delay(&self) -> Duration {
-        let doubled = self.short_runs.saturating_sub(1).min(16);
-        RESTART_DELAY.saturating_mul(1 << doubled).min(RESTART_DELAY_MOST)
+        Backoff::new(RESTART_DELAY, RESTART_DELAY_MOST).delay(self.short_runs.saturating_sub(1))
     }
 
     /// The same after a run that ended so.

@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rcon_disk::Replace;
 use rcon_image::{ImageId, UnindexedImage, unindexed_images};
 use rcon_oci::shim::RunDirectory;
 use rcon_types::{ContainerId, ContainerName, VolumeName};
@@ -128,7 +129,6 @@ pub(crate) fn write_report(data_dir: &Path, run_dir: &Path, items: Vec<SetAside>
             _ => Ok(()),
         };
     }
-    let staged = path.with_extension("new");
     let text = serde_json::to_vec(&Report { data_dir: data_dir.to_owned(), items }).map_err(io::Error::other);
-    text.and_then(|text| fs::write(&staged, text)).and_then(|()| fs::rename(&staged, &path)).map_err(EngineError::io("write", path))
+    text.and_then(|text| Replace::file(&path).mode(0o666).synced(false).write(&text)).map_err(EngineError::io("write", path))
 }

@@ -11,10 +11,11 @@ use std::{
     io,
     os::{fd::AsFd, unix::fs::DirBuilderExt},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 use rcon_image::Digest;
+use rcon_types::MutexExt;
 
 use crate::{btrfs, error::EngineError, volume::copy_layer, zfs::Datasets};
 
@@ -42,7 +43,7 @@ impl Snapshots {
 
     /// Makes what is missing of a stack of layers, which lie in `dirs` as overlayfs has them. Blocks.
     pub(crate) fn ensure(&self, layers: &[Digest], dirs: &[PathBuf]) -> Result<(), EngineError> {
-        let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
+        let _making = self.making.locked();
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir).map_err(EngineError::io("make", &self.dir))?;
         let there = layers.iter().rposition(|layer| self.path(layer).exists()).map_or(0, |at| at + 1);
         for (at, layer) in layers.iter().enumerate().skip(there) {
@@ -65,7 +66,7 @@ impl Snapshots {
     /// Removes those whose layers are gone, and what is half made. Blocks.
     pub(crate) fn sweep(&self, has_layer: impl Fn(&Digest) -> bool) -> Result<(), EngineError> {
         self.datasets.sweep(&has_layer)?;
-        let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
+        let _making = self.making.locked();
         let entries = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other.map_err(EngineError::io("read", &self.dir))?,

@@ -2,11 +2,11 @@
 
 use std::{fs, io, path::PathBuf};
 
+use rcon_disk::Replace;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     digest::Digest,
-    disk::replace_file,
     error::ImageError,
     reference::{Reference, RepositoryDigest},
 };
@@ -85,7 +85,7 @@ impl IndexFile {
         let document = Document { version: VERSION, images };
         let bytes =
             serde_json::to_vec_pretty(&document).map_err(|source| ImageError::Damaged { what: self.0.display().to_string(), source })?;
-        let replaced = replace_file(&self.0, &bytes);
-        rcon_disk::replace_if_full(replaced, &self.0, &bytes, rcon_disk::Priority::Essential).map_err(ImageError::io("write", &self.0))
+        let replace = Replace::file(&self.0).temporary(self.0.with_extension("new"));
+        replace.write_or_use_reserve(&bytes, rcon_disk::Priority::Essential).map_err(ImageError::io("write", &self.0))
     }
 }

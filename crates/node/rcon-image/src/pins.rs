@@ -2,8 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
+
+use rcon_types::MutexExt;
 
 use crate::digest::Digest;
 
@@ -12,13 +14,9 @@ use crate::digest::Digest;
 pub(crate) struct PinTable(Mutex<BTreeMap<Digest, usize>>);
 
 impl PinTable {
-    fn counts(&self) -> MutexGuard<'_, BTreeMap<Digest, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// All that is needed now.
     pub(crate) fn all(&self) -> BTreeSet<Digest> {
-        self.counts().keys().copied().collect()
+        self.0.locked().keys().copied().collect()
     }
 }
 
@@ -36,15 +34,15 @@ impl Pins {
 
     /// Only to be called while no collection runs: the store's `pin` sees to that.
     pub(crate) fn add(&self, digest: Digest) {
-        if self.held.lock().unwrap_or_else(PoisonError::into_inner).insert(digest) {
-            *self.table.counts().entry(digest).or_default() += 1;
+        if self.held.locked().insert(digest) {
+            *self.table.0.locked().entry(digest).or_default() += 1;
         }
     }
 }
 
 impl Drop for Pins {
     fn drop(&mut self) {
-        let mut counts = self.table.counts();
+        let mut counts = self.table.0.locked();
         for digest in self.held.get_mut().unwrap_or_else(PoisonError::into_inner).iter() {
             if let Some(count) = counts.get_mut(digest) {
                 *count -= 1;

@@ -2,8 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
+
+use rcon_types::MutexExt;
 
 use crate::digest::Digest;
 
@@ -20,7 +22,7 @@ impl<L> Default for Turns<L> {
 impl<L: Default> Turns<L> {
     /// The lock of a digest; it is forgotten when nobody has it any more.
     pub(crate) fn of(&self, digest: &Digest) -> Arc<L> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.locked();
         if let Some(lock) = all.get(digest).and_then(Weak::upgrade) {
             return lock;
         }

@@ -1,8 +1,9 @@
 //! What has been forwarded and dropped since the daemon started.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use rcon_compat::log_driver::FORWARDING_DRIVERS;
+use rcon_rules::log_driver::FORWARDING_DRIVERS;
+use rcon_types::MutexExt;
 
 /// The counts of one driver.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,11 +32,11 @@ impl LogCounters {
     /// The current counts.
     #[must_use]
     pub fn read(&self) -> Vec<DriverCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).to_vec()
+        self.0.locked().to_vec()
     }
 
     pub(crate) fn update(&self, driver: &str, change: impl FnOnce(&mut DriverCounts)) {
-        if let Some(counts) = self.0.lock().unwrap_or_else(PoisonError::into_inner).iter_mut().find(|counts| counts.driver == driver) {
+        if let Some(counts) = self.0.locked().iter_mut().find(|counts| counts.driver == driver) {
             change(counts);
         }
     }

@@ -23,5 +23,5 @@ pub use supervisor::LogForwarder;
 
 /// Runs file system work outside the runtime's threads.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> std::io::Result<T> + Send + 'static) -> std::io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(std::io::Error::other)?
+    rcon_spawn::blocking(work).await.map_err(std::io::Error::other)?
 }

@@ -2,7 +2,8 @@
 
 use std::{io, time::Duration};
 
-use rcon_compat::log_driver::{Address, Forwarding, Timing};
+use rcon_rules::log_driver::{Address, Forwarding, Timing};
+use rcon_types::Backoff;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -70,7 +71,7 @@ impl Link {
 
 fn retry_delay(timing: Timing, failures: usize) -> Duration {
     let first = timing.retry_wait.unwrap_or(FIRST_RETRY);
-    first.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(LONGEST_RETRY.max(first))
+    Backoff::new(first, LONGEST_RETRY.max(first)).delay(failures.saturating_sub(1).min(16) as u32)
 }
 
 #[cfg(test)]

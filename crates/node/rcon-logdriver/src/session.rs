@@ -3,11 +3,12 @@
 use std::{
     io,
     pin::pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use rcon_compat::log_driver::Forwarding;
 use rcon_engine::ForwardedLog;
+use rcon_rules::log_driver::Forwarding;
+use rcon_types::MutexExt;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::{Instant, sleep_until},
@@ -213,7 +214,7 @@ impl Session<'_> {
     async fn with_source<T: Send + 'static>(&mut self, work: impl FnOnce(&mut Source) -> io::Result<T> + Send + 'static) -> io::Result<T> {
         let source = self.source.clone();
         let (outcome, dropped) = blocking(move || {
-            let mut source = source.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut source = source.locked();
             Ok((work(&mut source), source.take_dropped()))
         })
         .await?;

@@ -2,9 +2,9 @@
 
 use std::{collections::VecDeque, io};
 
-use rcon_compat::log_driver::{Forwarding, Origin};
 use rcon_engine::{Cursor, ForwardedLog, SequenceReader};
 use rcon_oci::log::LogRecord;
+use rcon_rules::log_driver::{Forwarding, Origin};
 use time::UtcOffset;
 
 use crate::{

@@ -43,7 +43,7 @@ impl LogForwarder {
     pub fn start(engine: Engine) -> Self {
         let (shared, events) = (Arc::new(Shared::new()), engine.events());
         let supervisor = Supervisor { engine, shared: shared.clone(), statuses: HashMap::new(), tasks: JoinSet::new() };
-        Self { task: tokio::spawn(supervisor.run(events)), _stop: shared.stopped.clone().drop_guard(), shared }
+        Self { task: rcon_spawn::task(supervisor.run(events)), _stop: shared.stopped.clone().drop_guard(), shared }
     }
 
     /// The counts for metrics.
@@ -114,10 +114,10 @@ impl Supervisor {
 
     fn spawn(&mut self, id: ContainerId, mut status: watch::Receiver<Status>) {
         let (engine, shared) = (self.engine.clone(), self.shared.clone());
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             follow(&engine, &shared, id, &mut status).await;
             (id, status)
-        });
+        }));
     }
 }
 

@@ -6,9 +6,10 @@ use std::{
     mem::MaybeUninit,
     os::fd::OwnedFd,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
 };
 
+use rcon_types::MutexExt;
 use rustix::{
     fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags},
     io::Errno,
@@ -44,14 +45,14 @@ impl Watcher {
     pub fn watch(&self, directory: &Path) -> Watch {
         let instance = self.instance.get_or_init(|| {
             let instance = Arc::new(Instance::new().inspect_err(|error| tracing::debug!(%error, "polling forwarded logs")).ok()?);
-            tokio::spawn(self.stop.clone().run_until_cancelled_owned(instance.clone().dispatch()));
+            rcon_spawn::task(self.stop.clone().run_until_cancelled_owned(instance.clone().dispatch()));
             Some(instance)
         });
         Watch(instance.clone().and_then(|instance| {
             let flags = WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::ONLYDIR;
             let descriptor = inotify::add_watch(instance.fd.get_ref(), directory, flags).ok()?;
             let changed = Arc::new(Notify::new());
-            instance.watches().insert(descriptor, changed.clone());
+            instance.watches.locked().insert(descriptor, changed.clone());
             Some((instance, descriptor, changed))
         }))
     }
@@ -66,16 +67,12 @@ impl Instance {
         Ok(Self { fd, watches: Mutex::default() })
     }
 
-    fn watches(&self) -> MutexGuard<'_, HashMap<i32, Arc<Notify>>> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn dispatch(self: Arc<Self>) {
         while let Ok(mut ready) = self.fd.readable().await {
             match self.wake_watches() {
                 Errno::WOULDBLOCK => ready.clear_ready(),
                 _ => {
-                    self.watches().values().for_each(|changed| changed.notify_one());
+                    self.watches.locked().values().for_each(|changed| changed.notify_one());
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
@@ -89,7 +86,7 @@ impl Instance {
         loop {
             match reader.next() {
                 Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => return Errno::OVERFLOW,
-                Ok(event) => self.watches().get(&event.wd()).into_iter().for_each(|changed| changed.notify_one()),
+                Ok(event) => self.watches.locked().get(&event.wd()).into_iter().for_each(|changed| changed.notify_one()),
                 Err(error) => return error,
             }
         }
@@ -109,7 +106,7 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         if let Some((instance, descriptor, _)) = &self.0 {
-            instance.watches().remove(descriptor);
+            instance.watches.locked().remove(descriptor);
             // The kernel has removed the watch of a deleted directory already.
             let _ = inotify::remove_watch(instance.fd.get_ref(), *descriptor);
         }

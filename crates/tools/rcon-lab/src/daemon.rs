@@ -5,6 +5,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use crate::command;
 use crate::error::LabError;
@@ -14,7 +15,7 @@ use crate::options::{Daemon, Machine};
 use crate::process::{self, Running};
 use crate::record::FABRIC;
 use crate::role::EnterPlan;
-use crate::{vm, wait};
+use crate::{registry_guard, vm, wait};
 
 /// Where every host's `rcond` keeps its sockets; `/run` is the host's own.
 pub const RUN_DIRECTORY: &str = "/run/rcond";
@@ -24,6 +25,8 @@ const CGROUP_PARENT: &str = "/rcon";
 const USUAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// What of the caller's environment a daemon gets: the rest would make runs differ.
 const DAEMON_ENVIRONMENT: [&str; 4] = ["RCON_LOG", "RUST_BACKTRACE", "HOME", "TMPDIR"];
+/// How often a daemon that does not answer yet is checked for an early exit. Each check reads all of `/proc`.
+const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Lab {
     /// A command that runs `program` on the host (or on the fabric, or a router): in all its namespaces and cgroups, with `rconctl` on the PATH
@@ -33,7 +36,7 @@ impl Lab {
         let mut command = entering(&locked, host, false)?;
         let is_installed = locked.host(host).is_ok_and(|host| matches!(host.options.daemon, Daemon::Package { .. }));
         let path = if is_installed { USUAL_PATH.into() } else { search_path(&locked) };
-        command.arg(program).env("PATH", path).env("RCON_HOST", socket_of_host());
+        command.arg(program).env("PATH", path).env("RCON_HOST", socket_of_host()).envs(registry_guard::RCOND);
         Ok(command)
     }
 
@@ -119,6 +122,11 @@ pub(crate) fn spawn(locked: &Locked, position: usize) -> Result<(), LabError> {
     let mut command = entering(locked, &host.name, true)?;
     command.args(words).current_dir("/").env_clear().env("PATH", search_path(locked));
     command.envs(DAEMON_ENVIRONMENT.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+    command.envs(registry_guard::RCOND);
+    // Programs of its own may be an older release.
+    if host.options.programs.is_some() {
+        command.envs(registry_guard::OTHER_DAEMONS);
+    }
     command.envs(host.options.environment.iter().map(|(name, value)| (name, value)));
     command.stdin(std::process::Stdio::null()).stdout(log).stderr(again);
     let status = command.status().map_err(|source| LabError::Spawn { command: daemon_name(&host.options.daemon), source })?;
@@ -140,11 +148,14 @@ pub(crate) fn wait_until_ready(locked: &Locked, position: usize) -> Result<(), L
         false => Ok(UnixStream::connect(&socket).is_ok()),
     };
     let deadline = if is_virtual { limits::MACHINE_DAEMON_DEADLINE } else { limits::DAEMON_DEADLINE };
+    let mut checked = Instant::now();
     wait::until(&format!("`{}` answers on `{}`", daemon_name(&host.options.daemon), host.name), deadline, || {
-        if !is_restarted && find_daemon(locked, position)?.is_none() {
-            return Err(ended(locked, position));
+        let is_ready = answers()?;
+        if !is_restarted && (is_ready || checked.elapsed() >= EXIT_CHECK_INTERVAL) {
+            find_daemon(locked, position)?.ok_or_else(|| ended(locked, position))?;
+            checked = Instant::now();
         }
-        Ok(answers()?.then_some(()))
+        Ok(is_ready.then_some(()))
     })
 }
 
@@ -191,7 +202,8 @@ pub(crate) fn entering_as(locked: &Locked, init: i32, seats: Vec<PathBuf>, detac
     let plan = EnterPlan { init, seats, detach };
     let text = serde_json::to_string(&plan).map_err(|error| LabError::Invalid(format!("the plan cannot be written: {error}")))?;
     let mut command = Command::new(locked.record.binaries.join("rcon-lab-host"));
-    command.args(["enter", &text]);
+    // Cargo sets the variable for tests. Every program on the host would search its directories for each library.
+    command.args(["enter", &text]).env_remove("LD_LIBRARY_PATH");
     if !detach {
         // Whoever gives up on the command ends it with all that it runs on the host.
         command::die_with_caller(&mut command);

@@ -89,6 +89,7 @@ pub(crate) fn make_disk(tree: &Path, package: &Path, settings: &str, disk: &Path
         let directory = draft.join(part);
         fs::create_dir_all(&directory).map_err(|error| LabError::file("make", &directory, error))?;
     }
+    crate::registry_guard::install(&draft.join("files"))?;
     let mut unshare = Command::new("unshare");
     unshare.args(["--mount", "sh", "-ec", line, "sh"]).arg(tree).arg(&draft).arg(package).arg(settings);
     command::run(unshare.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"))?;

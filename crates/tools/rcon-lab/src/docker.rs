@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::binaries::Binaries;
 use crate::error::LabError;
 use crate::lab::Lab;
-use crate::wait;
+use crate::{registry_guard, wait};
 
 /// How long it may take until it answers.
 const READY: Duration = Duration::from_secs(30);
@@ -68,11 +68,11 @@ impl DockerEngine {
         command.args(["-c", r#"PATH=$0$PATH exec dockerd "$@""#, &current_engine_path()]);
         command.arg("--config-file").arg(&config).args(["--data-root", &format!("{place}/root"), "--exec-root", &format!("{place}/exec")]);
         command.args(["-H", &format!("unix://{place}/docker.sock"), "-p", &format!("{place}/pid")]);
-        // Else Swarm asks Docker Hub before each task, and the time-out of that would be measured.
+        // Else Swarm asks Docker Hub before each task, which the lab refuses.
         if !options.contains(&INSECURE_REGISTRY) {
             command.env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
         }
-        command.args(options).stdin(Stdio::null()).stdout(output).stderr(errors);
+        command.args(options).envs(registry_guard::OTHER_DAEMONS).stdin(Stdio::null()).stdout(output).stderr(errors);
         let process = command.spawn().map_err(|source| LabError::Spawn { command: "dockerd".to_owned(), source })?;
         let mut engine = Self { process, client: format!("docker -H unix://{place}/docker.sock"), socket: directory.join("docker.sock") };
         let answers = format!("{} version", engine.client);

@@ -36,6 +36,7 @@ mod options;
 mod pebble;
 pub mod process;
 mod record;
+pub mod registry_guard;
 pub mod role;
 pub mod rootfs;
 mod vm;

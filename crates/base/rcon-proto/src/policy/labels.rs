@@ -7,7 +7,7 @@ use rcon_types::{
     policy::{Mode, format_list},
 };
 
-use super::{of_setting, parse_setting, read, write};
+use super::{parse_setting, read, write};
 use crate::v1;
 
 /// The entries of `allow_from`, separated by commas, or `none`.
@@ -43,7 +43,7 @@ pub fn take(labels: &mut Labels, policy: &mut Option<v1::NetworkPolicy>) -> Resu
         match key.as_str() {
             ALLOW_FROM => parsed.allow_from = Some(parse_setting(&setting, &[value])?),
             ALLOW_TO => parsed.allow_to = Some(parse_setting(&setting, &[value])?),
-            MODE => parsed.mode = value.parse().map_err(|failure| of_setting(&setting, failure))?,
+            MODE => parsed.mode = value.parse().map_err(|failure: Failure| failure.in_field(&setting))?,
             _ => {
                 let failure = Failure::new(FailureKind::InvalidArgument, format!("{setting}: network policy has no such label"));
                 return Err(failure.hint(format!("use {ALLOW_FROM}, {ALLOW_TO} or {MODE}")));

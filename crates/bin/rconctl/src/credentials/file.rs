@@ -1,13 +1,14 @@
 //! Docker's `config.json`, of which we read and write our part and keep the rest.
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
+    fs::{self, DirBuilder},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, fchown},
     path::{Path, PathBuf},
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use rcon_disk::Replace;
 use rcon_proto::v1::RegistryCredentials;
 use serde_json::{Map, Value, json};
 
@@ -136,22 +137,13 @@ impl DockerConfig {
         let parent = target.parent().unwrap_or(Path::new("."));
         DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(failed)?;
         let temporary = target.with_extension(format!("{}.new", std::process::id()));
-        let written = (|| {
-            // Root may be writing in a user's directory, where that name could be a link.
-            let _ = fs::remove_file(&temporary);
-            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        let written = Replace::file(&target).temporary(temporary).write_with(&mut |file| {
             if let Ok(old) = fs::metadata(&target) {
                 // Only root may give a file away; anybody else becomes its owner, as with Docker.
-                let _ = fchown(&file, Some(old.uid()), Some(old.gid()));
+                let _ = fchown(&*file, Some(old.uid()), Some(old.gid()));
             }
-            file.write_all(serde_json::to_string_pretty(&self.value)?.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&temporary, &target)
-        })();
-        if written.is_err() {
-            // The failure above is the one to tell.
-            let _ = fs::remove_file(&temporary);
-        }
+            file.write_all(serde_json::to_string_pretty(&self.value)?.as_bytes())
+        });
         written.map_err(failed)
     }
 }

@@ -3,12 +3,13 @@
 use std::{
     collections::BTreeMap,
     env,
-    fs::{self, DirBuilder, File},
-    io::{self, ErrorKind, Write},
+    fs::{DirBuilder, File},
+    io::{self, ErrorKind},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
+use rcon_disk::Replace;
 use rcon_types::{
     Failure, FailureKind,
     text::{Comments, FILE_LIMIT_BYTES, read_text},
@@ -90,11 +91,7 @@ impl Contexts {
         if text.len() > FILE_LIMIT_BYTES {
             return Err(io::Error::new(ErrorKind::FileTooLarge, format!("it would have more than {FILE_LIMIT_BYTES} bytes")));
         }
-        let draft = directory.join(format!("{FILE}.new"));
-        let mut file = File::create(&draft)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(draft, directory.join(FILE))
+        Replace::file(&directory.join(FILE)).mode(0o666).write(text.as_bytes())
     }
 }
 

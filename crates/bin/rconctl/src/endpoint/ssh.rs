@@ -107,9 +107,9 @@ pub async fn open(call: Call) -> Result<impl ByteStream + use<>, Failure> {
     };
     match login {
         Ok(Ok(())) => {
-            tokio::spawn(async move { errors.read_all().await });
+            rcon_spawn::task(async move { errors.read_all().await });
             // It ends when its input does.
-            tokio::spawn(async move { ssh.wait().await });
+            rcon_spawn::task(async move { ssh.wait().await });
             Ok(tokio::io::join(output, input))
         }
         Ok(Err(printed)) => {

@@ -21,6 +21,8 @@ fn every_command_in_the_manual_parses() {
         let files = fs::read_dir(Path::new(REPOSITORY).join(directory)).unwrap().map(|entry| entry.unwrap().path());
         pages.extend(files.filter(|file| file.extension().is_some_and(|extension| extension == "md")));
     }
+    let folders = fs::read_dir(Path::new(REPOSITORY).join("crates")).unwrap().map(|entry| entry.unwrap().path());
+    pages.extend(folders.filter(|folder| folder.is_dir()).map(|folder| folder.join("README.md")));
     assert!(pages.len() > 20, "{pages:?}");
     let in_page = |page: &PathBuf| -> Vec<String> {
         problems(&root, &fs::read_to_string(page).unwrap()).iter().map(|problem| format!("{}:{problem}", page.display())).collect()

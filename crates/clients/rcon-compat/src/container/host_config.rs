@@ -142,4 +142,12 @@ mod tests {
         assert_eq!((&config["Memory"], &config["MemorySwap"], &config["NanoCpus"]), (&json!(1 << 26), &json!(1 << 27), &json!(5)));
         assert_eq!((&config["PidsLimit"], &config["CpuShares"]), (&Value::Null, &json!(0)));
     }
+
+    #[test]
+    fn log_options_read_back_as_they_were_given() {
+        let options = "syslog-facility=local3 syslog-format=rfc5424 cache-max-size=1m mode=non-blocking tag={{.Name}} labels=a,b";
+        let given: std::collections::BTreeMap<_, _> = options.split(' ').filter_map(|option| option.split_once('=')).collect();
+        let settings = crate::container::options::log_settings("syslog", given.clone()).unwrap();
+        assert_eq!(log_config(&settings), json!({"Type": "syslog", "Config": given}));
+    }
 }

@@ -8,11 +8,10 @@ pub mod device_requests;
 mod filter;
 mod health;
 pub mod host_config;
-pub mod names;
-pub mod options;
 pub mod ports;
 mod view;
 
 pub use filter::{Filter, Selection};
 pub(crate) use health::check_object;
+pub use rcon_rules::container::{names, options};
 pub use view::{is_up, object, row, state_text};

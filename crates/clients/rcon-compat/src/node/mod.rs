@@ -1,8 +1,7 @@
 //! Nodes: the inspect document, the row of `node ls`, and its filters.
 
-mod filter;
 mod view;
 
-pub use filter::Filter;
+pub use rcon_rules::node::Filter;
 pub(crate) use view::capitalised;
 pub use view::{object, pretty, row};

@@ -2,7 +2,6 @@
 
 mod container_spec;
 mod document;
-mod filter;
 pub mod log_sources;
 pub mod logs;
 pub mod mounts;
@@ -12,12 +11,11 @@ mod rows;
 mod spec;
 #[cfg(test)]
 mod tests;
-pub mod words;
 
 pub(crate) use document::cidr;
 pub use document::{service_object, task_object};
-pub use filter::{ServiceFilter, TaskFilter};
 pub use pretty::pretty;
+pub use rcon_rules::service::{ServiceFilter, TaskFilter, words};
 pub use rows::{service_row, task_row};
 pub use spec::service_spec;
 pub(crate) use spec::{named_resource, resources};

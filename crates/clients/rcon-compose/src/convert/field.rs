@@ -3,7 +3,7 @@
 use std::{cell::RefCell, collections::BTreeMap, str::FromStr};
 
 use rcon_compat::when::duration_ms;
-use rcon_types::{ByteSize, Failure};
+use rcon_types::{ByteSize, Failure, failure::untyped};
 
 use crate::{Diagnostics, Position, node::Node};
 
@@ -137,8 +137,7 @@ impl<'a> Field<'a> {
 
     /// Records the failure of a parser that is shared with a flag, without the flag's name. `hint` is for a failure that has none.
     pub fn refuse(self, failure: Failure, hint: &str) {
-        let message =
-            failure.message.split_once(": ").filter(|(flag, _)| flag.starts_with("--")).map_or(&*failure.message, |(_, rest)| rest);
+        let (_, message) = untyped::split_flag(&failure.message);
         self.error(message, failure.hint.as_deref().unwrap_or(hint));
     }
 

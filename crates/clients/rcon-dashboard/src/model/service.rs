@@ -136,6 +136,9 @@ pub struct Task {
     /// Whether it is pending because of a volume. Its error then includes the remedy.
     #[serde(skip)]
     pub waits_for_volume: bool,
+    /// The parts of its error while it is pending, unless the manager is too old to send them.
+    #[serde(skip)]
+    pub pending: Option<v1::PendingDetail>,
     /// How many tasks before it crashed in a row.
     #[serde(skip)]
     pub crashes: u32,
@@ -177,6 +180,7 @@ impl From<&v1::TaskView> for Task {
             restarts: task.origin.as_ref().map_or(0, |origin| origin.restarts) + u64::from(status.local_restarts),
             volumes: task.volumes.iter().map(|volume| volume.name.clone()).collect(),
             waits_for_volume: view.pending_reason() == v1::PendingReason::Volume,
+            pending: view.pending_detail.clone(),
             crashes: task.origin.map_or(0, |origin| origin.crashes),
         }
     }

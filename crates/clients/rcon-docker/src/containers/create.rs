@@ -3,7 +3,7 @@
 use axum::{extract::State, http::StatusCode};
 use rcon_compat::container::api::{self as documents, Creation};
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, failure::Reason};
 use serde_json::{Value, json};
 
 use super::lookup::{Container, find};
@@ -38,7 +38,7 @@ async fn missing(api: &Api, wanted: v1::ImageReference, failure: Failure) -> Api
         no_such_image(&image)
     } else if api.operations.images.inspect(wanted).await.is_err() {
         ApiError::not_found(format!("image with reference {image} was found but does not match the specified platform: wanted {platform}"))
-    } else if failure.message.starts_with("unknown volume driver") {
+    } else if failure.reason == Some(Reason::UnknownDriver) {
         failure.into()
     } else {
         ApiError { status: StatusCode::BAD_REQUEST, ..failure.into() }

@@ -53,12 +53,12 @@ pub async fn start(
     let (sender, queue) = session::input_queue();
     let session = match Box::pin(containers.start_exec(&id, queue)).await {
         Ok(messages) if options.detach => {
-            tokio::spawn(messages.count());
+            rcon_spawn::task(messages.count());
             return Ok(StatusCode::OK.into_response());
         }
         // With nothing to copy, Docker ends the connection at once, and the process goes on.
         Ok(messages) if !(instance.head.stdin || instance.stdout || instance.stderr) => {
-            tokio::spawn(messages.count());
+            rcon_spawn::task(messages.count());
             Session { input: None, output: stream::empty().boxed() }
         }
         Ok(messages) => {

@@ -2,25 +2,9 @@
 
 use axum::http::StatusCode;
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{Failure, failure::Reason};
 
 use crate::http::{ApiError, error_message};
-
-/// Words of a failure, Docker's status for it, and Docker's words where clients match them: test frameworks retry with another port, and
-/// the CLI derives its exit code.
-const CAUSES: [(&str, StatusCode, &str); 10] = [
-    (" is in use by another container", StatusCode::FORBIDDEN, "Address already in use"),
-    (" is in use by the gateway", StatusCode::FORBIDDEN, "Address already in use"),
-    (" is published by ", StatusCode::INTERNAL_SERVER_ERROR, "port is already allocated"),
-    (" is requested twice", StatusCode::INTERNAL_SERVER_ERROR, "port is already allocated"),
-    (" is in use by ", StatusCode::INTERNAL_SERVER_ERROR, "address already in use"),
-    ("could not publish port ", StatusCode::INTERNAL_SERVER_ERROR, ""),
-    (" links to ", StatusCode::INTERNAL_SERVER_ERROR, ""),
-    ("invalid volume-subpath: the volume has no ", StatusCode::NOT_FOUND, ""),
-    ("cannot mount on ", StatusCode::BAD_REQUEST, ""),
-    // The runtime's words for a sysctl that does not exist.
-    ("open subpath in procfs failed", StatusCode::BAD_REQUEST, ""),
-];
 
 pub fn start_error(container: &v1::ContainerView, failure: Failure) -> ApiError {
     if matches!(failure.exit_code, Some(126 | 127)) {
@@ -28,12 +12,18 @@ pub fn start_error(container: &v1::ContainerView, failure: Failure) -> ApiError 
     }
     let message = error_message(&failure);
     let joins_ipc = container.security.as_ref().is_some_and(|security| security.ipc.starts_with("container:"));
-    match CAUSES.iter().find(|(words, ..)| message.contains(words)) {
-        Some((_, status, "")) => ApiError::new(*status, message),
-        Some((_, status, words)) => ApiError::new(*status, format!("{}: {words}", error_message(&Failure { hint: None, ..failure }))),
-        None if joins_ipc && message.contains("cannot share the namespaces of container ") => ApiError::conflict(message),
-        None if failure.exit_code.is_some() => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message),
-        None => failure.into(),
+    // Clients match Docker's words: test frameworks retry with another port, and the CLI derives its exit code.
+    let with_words = |words: &str| format!("{}: {words}", error_message(&Failure { hint: None, ..failure.clone() }));
+    match failure.reason {
+        Some(Reason::AddressInUse) => ApiError::new(StatusCode::FORBIDDEN, with_words("Address already in use")),
+        Some(Reason::PortAllocated) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, with_words("port is already allocated")),
+        Some(Reason::PortInUse) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, with_words("address already in use")),
+        Some(Reason::PortUnusable | Reason::LinkNotRunning) => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message),
+        Some(Reason::MissingSubpath) => ApiError::not_found(message),
+        Some(Reason::InvalidRuntimeSetting) => ApiError::bad_request(message),
+        Some(Reason::NamespaceOwnerNotRunning) if joins_ipc => ApiError::conflict(message),
+        _ if failure.exit_code.is_some() => ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message),
+        _ => failure.into(),
     }
 }
 
@@ -43,7 +33,7 @@ pub fn not_runnable(command: &[String], failure: &Failure) -> String {
     let reason = match failure.exit_code {
         Some(127) if program.contains('/') => "no such file or directory",
         Some(127) => "executable file not found in $PATH",
-        _ if failure.message.to_lowercase().contains("format error") => "exec format error",
+        _ if failure.reason == Some(Reason::ExecFormat) => "exec format error",
         _ => "permission denied",
     };
     format!("unable to start container process: exec: {program:?}: {reason}")

@@ -6,7 +6,7 @@
 use std::{
     io::{self, Cursor},
     os::fd::AsFd,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use axum::{
@@ -18,6 +18,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
+use rcon_types::MutexExt;
 use tokio::{
     io::{AsyncReadExt, Chain, Interest},
     net::{
@@ -75,7 +76,7 @@ pub struct Hijack(Arc<Mutex<Option<Session>>>);
 impl Hijack {
     /// Runs the session, unless a clone has done so.
     pub async fn run(self, stream: RawStream) {
-        let session = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let session = self.0.locked().take();
         if let Some(session) = session {
             session(stream).await;
         }

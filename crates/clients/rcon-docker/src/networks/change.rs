@@ -11,7 +11,7 @@ use rcon_compat::{
     text::id_text,
 };
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind, id::NetworkKind};
+use rcon_types::{Failure, FailureKind, failure::Reason, id::NetworkKind};
 use serde_json::json;
 
 use super::{Visible, find, not_found};
@@ -62,7 +62,9 @@ fn creation_error(visible: &Visible, name: &str, failure: Failure) -> ApiError {
     }
     let message = error_message(&failure);
     match failure.kind {
-        _ if message.contains("overlaps") => forbidden(format!("Pool overlaps with other one on this address space: {message}")),
+        _ if failure.reason == Some(Reason::SubnetOverlap) => {
+            forbidden(format!("Pool overlaps with other one on this address space: {message}"))
+        }
         FailureKind::AlreadyExists => forbidden(message),
         _ => failure.into(),
     }

@@ -6,6 +6,7 @@ mod request_line;
 
 use std::sync::LazyLock;
 
+use rcon_spawn::BoxFuture;
 use tokio::{
     net::{UnixListener, UnixStream},
     task::JoinSet,
@@ -17,37 +18,39 @@ use tracing::warn;
 use crate::{Access, Api, limits, router::Routes};
 
 /// Serves the API until `stop` is cancelled. The socket's owner and mode decide who may connect.
-pub async fn serve(listener: UnixListener, api: Api, stop: CancellationToken) {
-    let max_clients = if api.access == Access::Full { limits::max_clients() } else { limits::MAX_READ_ONLY_CLIENTS };
-    // A socket that nobody uses costs no memory for its routes.
-    let routes = LazyLock::new(move || Routes::new(api));
-    let (mut clients, mut refused) = (JoinSet::new(), JoinSet::new());
-    loop {
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => break,
-            Some(_) = clients.join_next() => {}
-            Some(_) = refused.join_next() => {}
-            accepted = listener.accept() => match accepted {
-                Ok((socket, _)) if clients.len() >= max_clients => {
-                    let (most, longest) = limits::REFUSED_CLIENTS;
-                    if let Ok(socket) = refuse(socket, max_clients)
-                        && refused.len() < most
-                    {
-                        refused.spawn(async move { linger::discard_input(&socket, longest).await });
+pub fn serve(listener: UnixListener, api: Api, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let max_clients = if api.access == Access::Full { limits::max_clients() } else { limits::MAX_READ_ONLY_CLIENTS };
+        // A socket that nobody uses costs no memory for its routes.
+        let routes = LazyLock::new(move || Routes::new(api));
+        let (mut clients, mut refused) = (JoinSet::new(), JoinSet::new());
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                Some(_) = clients.join_next() => {}
+                Some(_) = refused.join_next() => {}
+                accepted = listener.accept() => match accepted {
+                    Ok((socket, _)) if clients.len() >= max_clients => {
+                        let (most, longest) = limits::REFUSED_CLIENTS;
+                        if let Ok(socket) = refuse(socket, max_clients)
+                            && refused.len() < most
+                        {
+                            refused.spawn(async move { linger::discard_input(&socket, longest).await });
+                        }
                     }
-                }
-                Ok((socket, _)) => drop(clients.spawn(connection::serve(socket, Routes::clone(&routes), stop.clone()))),
-                Err(error) => {
-                    warn!(%error, "could not accept a client of the Docker API; retrying");
-                    sleep(rcon_rpc::limits::ACCEPT_REST).await;
-                }
-            },
+                    Ok((socket, _)) => drop(clients.spawn(connection::serve(socket, Routes::clone(&routes), stop.clone()))),
+                    Err(error) => {
+                        warn!(%error, "could not accept a client of the Docker API; retrying");
+                        sleep(rcon_rpc::limits::ACCEPT_REST).await;
+                    }
+                },
+            }
         }
-    }
-    drop(listener);
-    // Connections that are still open then are closed with the set.
-    let _ = timeout(limits::SHUTDOWN_GRACE, async { while clients.join_next().await.is_some() {} }).await;
+        drop(listener);
+        // Connections that are still open then are closed with the set.
+        let _ = timeout(limits::SHUTDOWN_GRACE, async { while clients.join_next().await.is_some() {} }).await;
+    })
 }
 
 /// Tells a client that there are too many, without waiting for it.

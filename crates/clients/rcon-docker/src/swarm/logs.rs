@@ -62,7 +62,7 @@ async fn respond(api: Api, selection: v1::ListTasksRequest, tty: bool, (version,
     let (lines, body) = mpsc::channel(QUEUED_LINES);
     let channel = api.cluster.dedicated_channel();
     let output = Output { channel, lines, streams, since_ns, tty, details, timestamps: query.flag("timestamps") };
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         tokio::select! {
             () = merge(&api, sources, follow.then_some(selection), &output) => {}
             () = output.lines.closed() => {}

@@ -8,7 +8,7 @@ use std::{net::IpAddr, time::SystemTime};
 use rcon_identity::{JoinSecret, RequestedKey};
 use rcon_proto::{convert, v1};
 use rcon_state::{ObjectKey, State, TokenId};
-use rcon_types::{Failure, FailureKind, NodeId, Role};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId, Role, failure::Reason};
 use thiserror::Error;
 
 use super::welcome;
@@ -16,7 +16,7 @@ use crate::{
     control_service::probes,
     random::{self, RandomError},
     replica::Change,
-    shared::{Shared, lock},
+    shared::Shared,
     transaction::milliseconds,
 };
 
@@ -60,7 +60,7 @@ impl From<JoinError> for Failure {
             JoinError::Malformed(_) => (FailureKind::InvalidArgument, "the versions of rcond may differ too much"),
             JoinError::Limited => (FailureKind::ResourceExhausted, "wait a minute"),
         };
-        Self::from_error(kind, &error).hint(hint)
+        Self { reason: (error == JoinError::Expired).then_some(Reason::TokenExpired), ..Self::from_error(kind, &error).hint(hint) }
     }
 }
 
@@ -99,14 +99,14 @@ pub(super) fn decide(state: &State, request: &v1::JoinRequest, digest: &[u8]) ->
 
 pub(super) async fn join(shared: &Shared, request: v1::JoinRequest, from: Option<IpAddr>) -> Result<v1::JoinResponse, Failure> {
     let clock = shared.sessions.now();
-    if !lock(&shared.join_failures).allows(from, clock) {
+    if !shared.join_failures.locked().allows(from, clock) {
         return Err(JoinError::Limited.into());
     }
     let joined = admit(shared, &request, from).await;
     if let Err(failure) = &joined
         && matches!(failure.kind, FailureKind::PermissionDenied | FailureKind::InvalidArgument)
     {
-        lock(&shared.join_failures).failed(from, clock);
+        shared.join_failures.locked().failed(from, clock);
         tracing::warn!(?from, error = %failure.message, "refused a join request");
     }
     joined
@@ -159,7 +159,7 @@ async fn admit(shared: &Shared, request: &v1::JoinRequest, from: Option<IpAddr>)
 
 /// `apply` has no kind of refusal for an expired token, and its kinds are replicated.
 fn explain_refusal(failure: Failure) -> Failure {
-    if failure.message == JoinError::Expired.to_string() { JoinError::Expired.into() } else { failure }
+    if failure.reason == Some(Reason::TokenExpired) { JoinError::Expired.into() } else { failure }
 }
 
 fn new_node(id: NodeId, role: Role, request: &v1::JoinRequest, key: &RequestedKey, now: SystemTime) -> v1::Node {

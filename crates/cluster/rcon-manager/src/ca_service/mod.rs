@@ -13,7 +13,7 @@ use rcon_proto::{convert, v1};
 use rcon_rpc::{
     remote_address,
     tonic::{Request, Response, Status},
-    v1::certificate_authority_server::CertificateAuthority,
+    v1::certificate_authority_server::CertificateAuthorityHandler,
 };
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NodeId, Role};
@@ -40,8 +40,7 @@ impl AuthorityService {
     }
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl CertificateAuthority for AuthorityService {
+impl CertificateAuthorityHandler for AuthorityService {
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
         let at = self.gate.admit(&table::JOIN, &request).await?;
         let from = remote_address(&request).map(|address| address.ip());

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use rcon_acme::{Bundle, schedule};
-use rcon_compat::text::time_text;
 use rcon_proto::{
     certificates::{CERTIFICATES_LEVEL, check_name},
     convert,
     secrets::{self, SecretId},
     v1::{self, CertificateProblemKind as Kind, CertificateSource, SecretKind, op::Op},
 };
+use rcon_rules::text::time_text;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 

@@ -13,7 +13,7 @@ use rcon_proto::v1;
 use rcon_rpc::{
     batches::{self, Batches},
     tonic::{Request, Response, Status},
-    v1::certificates_server::Certificates,
+    v1::certificates_server::CertificatesHandler,
 };
 use rcon_types::Failure;
 
@@ -29,8 +29,7 @@ pub struct CertificatesApi {
     pub gate: ManagerGate,
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl Certificates for CertificatesApi {
+impl CertificatesHandler for CertificatesApi {
     async fn create(&self, request: Request<v1::CreateCertificateRequest>) -> Result<Response<v1::CreateCertificateResponse>, Status> {
         let at = self.gate.admit(&table::CREATE_CERTIFICATE, &request).await?;
         reply(create(&at.shared, &request.into_inner()).await)

@@ -9,6 +9,7 @@ use rcon_types::{FailureKind, Role, ServiceId};
 
 use super::{changes, views::Views};
 use crate::{
+    fanout::tests::woken,
     fixture::{Fixture, service_spec},
     random,
 };
@@ -101,10 +102,11 @@ fn a_renewal_updates_the_services_that_mount_it_and_nodes_hear_only_of_new_chain
     spec.task.as_mut().unwrap().secrets =
         vec![v1::SecretReference { secret_id: id.to_bytes().to_vec().into(), data_version: 1, ..Default::default() }];
     let service = fixture.create_service(spec);
-    fixture.apply(vec![Op::PutCertificate(v1::Certificate { failures: 1, ..stored })]);
-    assert!(!fixture.told.last().unwrap().interests(fixture.founded.node_id));
-    issue(&mut fixture, "a.test", "https://ca.test");
-    assert!(fixture.told.last().unwrap().interests(fixture.founded.node_id));
+    let routed = add_routes(&mut fixture, &["a.test"]);
+    let failed = Op::PutCertificate(v1::Certificate { failures: 1, ..stored });
+    assert_eq!(woken(&mut fixture, |fixture| _ = fixture.apply(vec![failed])), []);
+    assert_eq!(woken(&mut fixture, |fixture| issue(fixture, "a.test", "https://ca.test")), [fixture.founded.node_id]);
+    fixture.apply(vec![Op::RemoveService(routed.to_bytes().to_vec().into())]);
     assert_eq!(fixture.state.service(service).unwrap().spec.as_ref().unwrap().secrets()[0].data_version, 2);
     assert!(changes::remove(&fixture.state, "a.test", NOW_MS).unwrap_err().message.contains("service `mail`"));
     assert_eq!(changes::require_ordinary(&fixture.state, id).unwrap_err().kind, FailureKind::FailedPrecondition);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_acme::{limits::EXPIRY_WARNING_MS, schedule};
-use rcon_compat::text::time_text;
 use rcon_proto::v1::{self, CertificateProblem, CertificateProblemKind as Kind, CertificateSource, CertificateState};
+use rcon_rules::text::time_text;
 use rcon_state::{State, limits::MAX_CERTIFICATES};
 use rcon_types::{Failure, FailureKind};
 

@@ -5,11 +5,11 @@ mod redact;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use rcon_compat::node::Filter;
 use rcon_proto::{
     services::endpoint_id,
     v1::{self, read_cluster_request::Query},
 };
+use rcon_rules::node::Filter;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId, NodeId, TaskId};
 

@@ -114,7 +114,9 @@ fn task_view(view: &mut v1::TaskView) {
         container_id: _,
         current: _,
         pending_reason: _,
+        pending_detail,
     } = view;
+    *pending_detail = None;
     task.iter_mut().for_each(self::task);
 }
 

@@ -69,7 +69,7 @@ fn check_roots(pem: &[u8]) -> Result<(), Failure> {
         return Err(invalid("--acme-ca: the file has a private key").hint(hint));
     }
     if !pem.is_empty() {
-        rcon_acme::read_roots(pem).map_err(|failure| Failure { message: format!("--acme-ca: {}", failure.message), ..failure })?;
+        rcon_acme::read_roots(pem).map_err(|failure| failure.in_field("--acme-ca"))?;
     }
     Ok(())
 }

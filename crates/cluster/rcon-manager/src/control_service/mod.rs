@@ -13,14 +13,14 @@ pub(crate) mod probes;
 pub mod roles;
 mod settings;
 
-use rcon_compat::node::Filter;
 use rcon_proto::v1;
 use rcon_rpc::{
     batches::{self, Batches},
     failure_to_status,
     tonic::{Request, Response, Status},
-    v1::control_server::Control,
+    v1::control_server::ControlHandler,
 };
+use rcon_rules::node::Filter;
 
 pub(crate) use node_changes::leave;
 pub(crate) use nodes::find as find_node;
@@ -46,8 +46,7 @@ impl ControlService {
     }
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl Control for ControlService {
+impl ControlHandler for ControlService {
     async fn get_cluster(&self, request: Request<v1::GetClusterRequest>) -> Result<Response<v1::GetClusterResponse>, Status> {
         let at = self.gate.admit(&table::GET_CLUSTER, &request).await?;
         reply(cluster::get(&at.shared, request.into_inner().stale).await)

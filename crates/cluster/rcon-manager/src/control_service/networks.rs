@@ -7,7 +7,7 @@ use rcon_state::{
     State,
     limits::{ADDRESSING_LEVEL, NAMES_LEVEL, NETWORK_OPTIONS_LEVEL},
 };
-use rcon_types::{Failure, FailureKind, NetworkId, NodeId, network_options::VXLAN_ID};
+use rcon_types::{Failure, FailureKind, NetworkId, NodeId, failure::Reason, network_options::VXLAN_ID};
 
 use crate::{
     assignments::Underlay,
@@ -42,9 +42,8 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     // Nothing is relied on: whether the name and the subnets are free is decided where the entry is applied.
     let state = shared.replica.state();
     let created = shared.replica.propose(Change::new(vec![v1::op::Op::CreateNetwork(network)]), &state).await;
-    let applied = created.map_err(|failure| match failure.kind {
-        // A full disk has the same kind, and its own remedy.
-        FailureKind::ResourceExhausted if failure.hint.as_ref().is_some_and(|hint| hint.contains("--subnet")) => {
+    let applied = created.map_err(|failure| match failure.reason {
+        Some(Reason::PoolsExhausted) => {
             failure.hint("add a pool with `rconctl swarm update --add-addr-pool SUBNET`, or choose a subnet with --subnet")
         }
         _ => failure,

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 
-use crate::shared::lock;
+use rcon_types::MutexExt;
 
 pub(super) struct Cache<Key, Value>(Mutex<BTreeMap<Key, Arc<OnceLock<Arc<Value>>>>>);
 
@@ -18,12 +18,12 @@ impl<Key, Value> Default for Cache<Key, Value> {
 impl<Key: Ord + Copy, Value> Cache<Key, Value> {
     /// While a value is computed, only callers with the same key wait.
     pub(super) fn get(&self, key: Key, compute: impl FnOnce() -> Value) -> Arc<Value> {
-        let cell = Arc::clone(lock(&self.0).entry(key).or_default());
+        let cell = Arc::clone(self.0.locked().entry(key).or_default());
         Arc::clone(cell.get_or_init(|| Arc::new(compute())))
     }
 
     /// A cache that shares some of this one's values.
     pub(super) fn filtered(&self, keep: impl Fn(&Key) -> bool) -> Self {
-        Self(Mutex::new(lock(&self.0).iter().filter(|(key, _)| keep(key)).map(|(key, cell)| (*key, Arc::clone(cell))).collect()))
+        Self(Mutex::new(self.0.locked().iter().filter(|(key, _)| keep(key)).map(|(key, cell)| (*key, Arc::clone(cell))).collect()))
     }
 }

@@ -1,4 +1,4 @@
-//! One node's delta, put together from shared parts. It has the effect of [`crate::change::change`]. Pure.
+//! One node's delta, put together from shared parts. It has the effect of comparing its whole sets. Pure.
 
 use std::collections::BTreeSet;
 

@@ -95,7 +95,9 @@ fn network_changes(views: [&View; 2], network: NetworkId, endpoints: BTreeSet<En
         }
     }
     add_endpoints(&mut part, changed);
-    let [old, new] = views.map(|view| addresses(view, network));
+    // Two states share the services that did not change.
+    let is_changed = |_, id| !matches!(views.map(|view| view.service(id)), [Some(old), Some(new)] if std::ptr::eq(old, new));
+    let [old, new] = views.map(|view| addresses_on(view, [network].into_iter(), is_changed));
     (part.service_addresses, part.removed_service_addresses) = difference(&old, &new);
     part.encode_to_vec().into()
 }

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{step::Changed, view::Position};
-use crate::limits::{HISTORY_OBJECTS, HISTORY_STEPS};
+use crate::limits::HISTORY_OBJECTS;
 
 pub(super) struct History {
     /// All changes after this position are known.
@@ -18,12 +18,12 @@ impl History {
         Self { start, steps: VecDeque::new(), objects: 0 }
     }
 
-    pub(super) fn push(&mut self, position: Position, changed: Changed) {
+    pub(super) fn push(&mut self, position: Position, changed: Changed, max_steps: usize) {
         if changed.size() > 0 {
             self.objects += changed.size();
             self.steps.push_back((position, Arc::new(changed)));
         }
-        while (self.objects > HISTORY_OBJECTS || self.steps.len() > HISTORY_STEPS)
+        while (self.objects > HISTORY_OBJECTS || self.steps.len() > max_steps)
             && let Some((position, oldest)) = self.steps.pop_front()
         {
             (self.start, self.objects) = (position, self.objects - oldest.size());
@@ -42,12 +42,13 @@ mod tests {
     use rcon_state::ObjectKey;
 
     use super::*;
+    use crate::limits::HISTORY_STEPS;
 
     #[test]
     fn a_range_with_a_forgotten_step_is_unknown() {
         let mut history = History::new((1, 0));
         for revision in 1..=HISTORY_STEPS as u64 + 1 {
-            history.push((1, revision), Changed { keys: [ObjectKey::Cluster].into(), ..Changed::default() });
+            history.push((1, revision), Changed { keys: [ObjectKey::Cluster].into(), ..Changed::default() }, HISTORY_STEPS);
         }
         assert_eq!([0, 1, 4].map(|from| history.between([(1, from), (1, 5)]).map(|steps| steps.len())), [None, Some(4), Some(1)]);
     }

@@ -1,7 +1,7 @@
 //! Which sessions have changes pending, and when they get them. The caller passes the time in, and wakes the sessions.
 //!
-//! A change for a few sessions is due at once, and one for many with the next round. A delta has all changes up to its revision, so a
-//! session that goes ahead of its round shares no work with the others. Only a few may do that.
+//! A change is due at once, unless it is for many sessions of a large cluster: then it waits for the next round. A delta has all changes
+//! up to its revision, so a session that goes ahead of its round shares no work with the others. Only a few may do that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,12 +19,15 @@ use super::{
     view::{Position, View},
 };
 use crate::limits::{
-    AHEAD_OF_ROUND, OWN_KEYS, ROUND_DELAY, ROUND_INTERVAL, ROUND_INTERVAL_PER_OBJECT, ROUND_PAUSE, ROUND_PAUSE_FACTOR, ROUND_SESSIONS,
+    AHEAD_OF_ROUND, HISTORY_STEPS, OWN_KEYS, ROUND_DELAY, ROUND_INTERVAL, ROUND_INTERVAL_PER_OBJECT, ROUND_PAUSE, ROUND_PAUSE_FACTOR,
+    ROUND_SESSIONS, SMALL_HISTORY_STEPS,
 };
 
 pub(super) struct Schedule {
     pub(super) history: History,
-    view: View,
+    pub(super) view: View,
+    /// From this many nodes on, the cluster is large.
+    large_nodes: usize,
     /// A node has two sessions for a moment when it reconnects.
     slots: BTreeMap<NodeId, Vec<Slot>>,
     /// The nodes with a session that began at a state which `view` has not reached.
@@ -72,10 +75,11 @@ struct Held {
 }
 
 impl Schedule {
-    pub(super) fn new(view: View) -> Self {
+    pub(super) fn new(view: View, large_nodes: usize) -> Self {
         Self {
             history: History::new(view.position()),
             view,
+            large_nodes,
             slots: BTreeMap::new(),
             early: BTreeSet::new(),
             round: None,
@@ -83,6 +87,10 @@ impl Schedule {
             was_urgent: false,
             busy: Duration::ZERO,
         }
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.view.node_count() >= self.large_nodes
     }
 
     /// Adds a session that begins at `state`, which is not older than the last step. The signal identifies it.
@@ -115,7 +123,7 @@ impl Schedule {
     pub(super) fn advance(&mut self, step: Step, now: Instant) -> Vec<Arc<Notify>> {
         let (before, end) = (std::mem::replace(&mut self.view, step.after), self.view.position());
         let mut nodes = self.sharers(&step.audience);
-        let is_wide = nodes.len() >= ROUND_SESSIONS;
+        let is_wide = self.is_large() && nodes.len() >= ROUND_SESSIONS;
         nodes.extend(step.audience.own.keys().chain(&self.early));
         self.early.retain(|node| self.slots.get(node).is_some_and(|slots| slots.iter().any(|slot| slot.start > end)));
         let mut round = self.round.take();
@@ -145,8 +153,9 @@ impl Schedule {
             round.is_urgent |= step.audience.is_urgent;
         }
         self.round = round;
+        let max_steps = if self.is_large() { HISTORY_STEPS } else { SMALL_HISTORY_STEPS };
         match step.changed {
-            Some(changed) => self.history.push(end, changed),
+            Some(changed) => self.history.push(end, changed, max_steps),
             None => self.history = History::new(end),
         }
         woken

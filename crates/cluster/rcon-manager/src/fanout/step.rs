@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use rcon_proto::services::INGRESS_NETWORK;
 use rcon_raft::Changes;
 use rcon_state::{MeshFilter, ObjectKey, State};
-use rcon_types::{EndpointId, NetworkId, NodeId, ServiceId, TemplateId};
+use rcon_types::{EndpointId, NetworkId, NodeId, ServiceId, TaskId, TemplateId};
 
 use super::view::{Position, View, position};
 use crate::{
     assignments::{Underlay, addresses_on, managers, peer},
-    mesh::without_nodes,
+    mesh::{filter_of_template, without_nodes},
 };
 
 /// From one view to the next.
@@ -104,10 +104,7 @@ impl Analysis<'_> {
             ObjectKey::Endpoint(id) => self.endpoint(id),
             ObjectKey::Service(id) => self.service(id),
             ObjectKey::Template(id) => self.template(id),
-            ObjectKey::Task(id) => {
-                let assigned = self.states.into_iter().filter_map(|state| state.task(id)).filter(|task| task.assigned_ms > 0);
-                self.own(key, assigned.filter_map(|task| task.node()));
-            }
+            ObjectKey::Task(id) => self.task(id),
             ObjectKey::Token(_) | ObjectKey::Secret(_) | ObjectKey::Volumes => {}
         }
     }
@@ -173,12 +170,12 @@ impl Analysis<'_> {
 
     fn service(&mut self, id: ServiceId) {
         let services = self.states.map(|state| state.service(id));
-        if matches!(services, [Some(old), Some(new)] if std::ptr::eq(old, new)) {
+        if matches!(services, [Some(old), Some(new)] if old.spec_version == new.spec_version && old.addresses == new.addresses) {
             return;
         }
         if let [Some(old), Some(new)] = services
             && old.spec_version != new.spec_version
-            && old.spec.iter().chain(&new.spec).any(|spec| spec.policy.is_some())
+            && old.spec.iter().chain(&new.spec).chain(&new.previous_spec).any(|spec| spec.policy.is_some())
         {
             // The client waits until these nodes have confirmed the update, even if it leaves the lists as they are.
             let after = self.states[1];
@@ -194,6 +191,16 @@ impl Analysis<'_> {
         let [old, new] = services.map(|service| service.and_then(|service| service.spec.as_ref()).map_or(&[][..], |spec| &spec.routes));
         if old != new {
             self.settings_changed();
+        }
+    }
+
+    fn task(&mut self, id: TaskId) {
+        let (after, [old, new]) = (self.states[1], self.states.map(|state| state.task(id).filter(|task| task.assigned_ms > 0)));
+        self.own(ObjectKey::Task(id), old.into_iter().chain(new).filter_map(|task| task.node()));
+        if let Some(task) = new.filter(|task| task.withdrawn_revision > old.map_or(0, |old| old.withdrawn_revision)) {
+            // It waits for these entries even if their backends stay the same, as when its replacement serves on the same node.
+            let filter = after.template_of(task).and_then(|template| filter_of_template(after, template));
+            self.audience.backends.extend(filter.zip(task.node()));
         }
     }
 

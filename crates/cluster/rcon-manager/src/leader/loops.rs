@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use rcon_proto::{convert, v1};
 use rcon_state::{ObjectKey, State};
-use rcon_types::Failure;
+use rcon_types::{Failure, MutexExt};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -16,7 +16,7 @@ use crate::{
     liveness::core::Decision,
     replica::{Change, heartbeat_interval},
     rotation,
-    shared::{Shared, lock},
+    shared::Shared,
     tokens,
 };
 
@@ -32,7 +32,7 @@ pub(super) async fn liveness(shared: Arc<Shared>) {
         let state = shared.replica.state();
         let members = state.nodes().map(|(id, node)| (id, convert::node_state(node.state)));
         let now = shared.sessions.now();
-        let decided = lock(&shared.liveness).as_mut().map(|table| {
+        let decided = shared.liveness.locked().as_mut().map(|table| {
             table.set_interval(heartbeat_interval(&state));
             (table.decide(members, now), table.next_deadline(now))
         });

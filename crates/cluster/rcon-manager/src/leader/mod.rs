@@ -13,12 +13,10 @@ mod withdrawal;
 
 use std::sync::Arc;
 
+use rcon_types::MutexExt;
 use tokio::task::JoinSet;
 
-use crate::{
-    liveness::core::Liveness,
-    shared::{Shared, lock},
-};
+use crate::{liveness::core::Liveness, shared::Shared};
 
 /// Does the leader's work whenever this manager leads, for ever.
 pub async fn lead_loop(shared: Arc<Shared>) {
@@ -28,18 +26,18 @@ pub async fn lead_loop(shared: Arc<Shared>) {
             return;
         }
         tracing::info!("this manager is now the leader");
-        *lock(&shared.liveness) = Some(Liveness::new(shared.sessions.now()));
+        *shared.liveness.locked() = Some(Liveness::new(shared.sessions.now()));
         let mut work = JoinSet::new();
-        work.spawn(loops::liveness(Arc::clone(&shared)));
-        work.spawn(loops::membership(Arc::clone(&shared)));
-        work.spawn(loops::tokens(Arc::clone(&shared)));
-        work.spawn(loops::cluster(Arc::clone(&shared)));
-        work.spawn(orchestration::run(Arc::clone(&shared)));
-        work.spawn(withdrawal::run(Arc::clone(&shared)));
-        work.spawn(certificates::run(Arc::clone(&shared)));
+        work.spawn(rcon_spawn::boxed(loops::liveness(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(loops::membership(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(loops::tokens(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(loops::cluster(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(orchestration::run(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(withdrawal::run(Arc::clone(&shared))));
+        work.spawn(rcon_spawn::boxed(certificates::run(Arc::clone(&shared))));
         let ended = leads.wait_for(|leads| !*leads).await.is_err();
         work.shutdown().await;
-        *lock(&shared.liveness) = None;
+        *shared.liveness.locked() = None;
         if ended {
             return;
         }

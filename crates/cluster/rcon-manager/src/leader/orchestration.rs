@@ -77,7 +77,7 @@ struct Worker {
 impl Worker {
     /// On a thread of its own: placing thousands of tasks must not delay heartbeats.
     async fn plan(mut self, state: State, changed: Option<BTreeSet<ObjectKey>>, now_ms: u64) -> Result<(Self, Plan<CompactOp>), Failure> {
-        let planned = tokio::task::spawn_blocking(move || {
+        let planned = rcon_spawn::blocking(move || {
             let mut new_id = || next_task_id(self.seed, &mut self.ids);
             let plan = self.planner.plan_compact(&state, changed.as_ref(), now_ms, &mut new_id);
             plan.ops.iter().for_each(|op| log(&state, op));

@@ -6,13 +6,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use rcon_proto::{convert, services::INGRESS_NETWORK, v1};
 use rcon_state::{MeshFilter, State};
-use rcon_types::{NetworkId, NodeId, ServiceId, TaskId, TemplateId};
+use rcon_types::{MutexExt, NetworkId, NodeId, TaskId, TemplateId};
 use tokio::time::{Instant, sleep};
 
 use super::loops::scan_pause;
 use crate::{
     limits::{FLUSH_INTERVAL, PLANNER_RETRY, WITHDRAWAL},
-    shared::{Shared, lock},
+    mesh::filter_of_template,
+    shared::Shared,
 };
 
 /// Releases withdrawn tasks for as long as this manager leads.
@@ -44,14 +45,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 fn applied_revisions(shared: &Shared) -> BTreeMap<NodeId, u64> {
     let now = shared.sessions.now();
-    lock(&shared.liveness).iter().flat_map(|table| table.heard(now)).map(|heard| (heard.node, heard.applied_revision)).collect()
+    shared.liveness.locked().iter().flat_map(|table| table.heard(now)).map(|heard| (heard.node, heard.applied_revision)).collect()
 }
 
 fn releasable(state: &State, applied: &BTreeMap<NodeId, u64>, is_overdue: impl Fn(TaskId) -> bool) -> Vec<TaskId> {
     let mut audiences: BTreeMap<TemplateId, Balancers> = BTreeMap::new();
     let mut is_confirmed = |task: &v1::Task| {
         let Some((id, template)) = TemplateId::from_slice(&task.template_id).ok().zip(state.template_of(task)) else { return true };
-        audiences.entry(id).or_insert_with(|| Balancers::of(state, task, template, applied)).have_withdrawn(task)
+        audiences.entry(id).or_insert_with(|| Balancers::of(state, template, applied)).have_withdrawn(task)
     };
     state.withdrawn_tasks().filter(|(id, task)| is_overdue(*id) || is_confirmed(task)).map(|(id, _)| id).collect()
 }
@@ -65,19 +66,16 @@ struct Balancers {
 }
 
 impl Balancers {
-    fn of(state: &State, task: &v1::Task, template: &v1::Template, applied: &BTreeMap<NodeId, u64>) -> Self {
+    fn of(state: &State, template: &v1::Template, applied: &BTreeMap<NodeId, u64>) -> Self {
         let live = |id: NodeId| {
             state.node(id).filter(|node| node.state() == v1::NodeState::Ready).map(|_| (applied.get(&id).copied().unwrap_or(0), id))
         };
         let networks = template.network_ids.iter().filter_map(|id| NetworkId::from_slice(id).ok()).filter(|id| *id != INGRESS_NETWORK);
         let on_overlays = networks.flat_map(|id| state.nodes_of_network(id)).filter_map(live).min().map_or(u64::MAX, |(lowest, _)| lowest);
-        let in_mesh = template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.mode() == v1::PublishMode::Ingress);
-        let has_routes =
-            |id: &ServiceId| !template.routes.is_empty() || state.service(*id).is_some_and(|service| !service.mesh_routes.is_empty());
-        let mesh = ServiceId::from_slice(&task.service_id).ok().filter(|id| in_mesh || has_routes(id)).map(|service| {
+        let mesh = filter_of_template(state, template).map(|filter| {
             let mut nodes: Vec<(u64, NodeId)> = state.nodes().filter_map(|(id, _)| live(id)).collect();
             nodes.sort_unstable();
-            (MeshFilter::of(state, service), nodes)
+            (filter, nodes)
         });
         Self { on_overlays, mesh }
     }
@@ -97,7 +95,7 @@ mod tests {
     use rcon_types::Role;
 
     use super::*;
-    use crate::fixture::Fixture;
+    use crate::{fanout::tests::woken, fixture::Fixture};
 
     #[test]
     fn a_task_waits_for_the_live_nodes_that_balance_over_it_and_not_for_ever() {
@@ -131,8 +129,7 @@ mod tests {
         let nodes: Vec<NodeId> = (2..=200).map(|number| fixture.add_node(number, Role::Worker)).collect();
         let service = fixture.add_service("web", &[], Some(8080));
         let tasks: Vec<TaskId> = (1..).zip(&nodes).map(|(slot, node)| fixture.run_task(service, slot, *node)).collect();
-        fixture.stop_task(tasks[0]);
-        let told = fixture.state.nodes().map(|(id, _)| id).filter(|node| fixture.told.last().unwrap().interests(*node));
+        let told = woken(&mut fixture, |fixture| fixture.stop_task(tasks[0])).into_iter();
         let mut applied: BTreeMap<NodeId, u64> = told.map(|node| (node, fixture.state.revision().0)).collect();
         assert!(applied.len() < nodes.len() * 2 / 3);
         assert_eq!(releasable(&fixture.state, &applied, |_| false), [tasks[0]]);

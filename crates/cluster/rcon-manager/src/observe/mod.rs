@@ -11,10 +11,11 @@ use std::{
 
 use rcon_proto::v1;
 use rcon_state::{ObjectKey, State};
+use rcon_types::MutexExt;
 use tokio::{sync::broadcast, time::sleep};
 
 pub use self::metrics::{Counters, sample_metrics};
-use crate::{limits::BEAT, replica::Replica, shared::lock};
+use crate::{limits::BEAT, replica::Replica};
 
 /// Follows the state for ever. The events have no time; their receiver gives them its own.
 pub async fn run(replica: Replica, events: broadcast::Sender<v1::HostEvent>, counters: Arc<Mutex<Counters>>) {
@@ -30,7 +31,7 @@ pub async fn run(replica: Replica, events: broadcast::Sender<v1::HostEvent>, cou
         mailbox.changed().await;
         let Some(changes) = mailbox.take().filter(|changes| changes.state.revision() > before.revision()) else { continue };
         let keys = if changes.everything { all_keys(&before).chain(all_keys(&changes.state)).collect() } else { changes.keys };
-        lock(&counters).count(&before, &changes.state, &keys);
+        counters.locked().count(&before, &changes.state, &keys);
         for event in keys.iter().filter_map(|key| events::of(&before, &changes.state, *key)) {
             // An error only says that nobody listens.
             let _ = events.send(event);

@@ -12,7 +12,7 @@ use rcon_proto::v1::{self, op::Op};
 use rcon_rpc::{
     batches::{self, Batches},
     tonic::{Request, Response, Status},
-    v1::secrets_server::Secrets,
+    v1::secrets_server::SecretsHandler,
 };
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
@@ -33,8 +33,7 @@ pub struct SecretsApi {
     pub gate: ManagerGate,
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl Secrets for SecretsApi {
+impl SecretsHandler for SecretsApi {
     async fn put(&self, request: Request<v1::PutSecretRequest>) -> Result<Response<v1::PutSecretResponse>, Status> {
         let at = self.gate.admit(&table::PUT_SECRET, &request).await?;
         reply(store(&at.shared, &request.into_inner()).await)

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::secret::template;
 use rcon_proto::{
     convert,
     secrets::{self, SECRETS_LEVEL, SecretId, TEMPLATE_DRIVER},
     v1::{self, PutMode, SecretKind, ServiceChange},
 };
+use rcon_rules::secret::template;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 

@@ -1,7 +1,7 @@
 //! Secrets and configs as users see them. Only a config's data is ever shown. Pure.
 
-use rcon_compat::secret::SecretFilter;
 use rcon_proto::{secrets::SecretId, v1};
+use rcon_rules::secret::SecretFilter;
 use rcon_state::State;
 use rcon_types::Failure;
 

@@ -8,8 +8,9 @@ use rcon_types::{Failure, FailureKind};
 pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(), Failure> {
     let Some(cluster) = state.cluster() else { return Ok(()) };
     if !spec.routes.is_empty() && is_ingress_port(cluster.relay_port) {
-        let message = format!("--route: routes need port {}/tcp, which the relays use", cluster.relay_port);
-        return Err(Failure::new(FailureKind::FailedPrecondition, message).hint("move them with `rconctl swarm update --relay-port PORT`"));
+        let message = format!("routes need port {}/tcp, which the relays use", cluster.relay_port);
+        let failure = Failure::new(FailureKind::FailedPrecondition, message).in_field("--route");
+        return Err(failure.hint("move them with `rconctl swarm update --relay-port PORT`"));
     }
     let mut of_nodes = state.nodes().map(|(_, node)| ClusterPort::of_node(node, cluster.data_path_port, cluster.encrypted_port));
     let mut taken = of_nodes.next().unwrap_or_default();
@@ -21,9 +22,7 @@ pub(super) fn check_service(state: &State, spec: &v1::ServiceSpec) -> Result<(),
         of_nodes.for_each(|ports| taken.retain(|port| ports.contains(port)));
     }
     let Some(port) = taken.first().copied().or_else(|| crate::relays::port_published_by(state, spec)) else { return Ok(()) };
-    let mut refusal = port.refusal();
-    (refusal.kind, refusal.message) = (FailureKind::InvalidArgument, format!("--publish: {}", refusal.message));
-    Err(refusal)
+    Err(Failure { kind: FailureKind::InvalidArgument, ..port.refusal() }.in_field("--publish"))
 }
 
 /// Names the ports of the cluster that a service from an older release still publishes, with the remedy.

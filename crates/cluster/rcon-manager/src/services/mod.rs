@@ -6,7 +6,6 @@ mod enforcement;
 mod older_clients;
 mod policy_warnings;
 mod preview;
-mod refusal;
 pub(crate) mod routes;
 mod spec;
 pub(crate) mod tasks;
@@ -18,7 +17,7 @@ use rcon_proto::v1;
 use rcon_rpc::{
     batches::{self, Batches},
     tonic::{Request, Response, Status},
-    v1::services_server::Services,
+    v1::services_server::ServicesHandler,
 };
 
 pub use self::preview::Preview;
@@ -36,8 +35,7 @@ pub struct ServicesApi {
     pub gate: ManagerGate,
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl Services for ServicesApi {
+impl ServicesHandler for ServicesApi {
     async fn create(&self, request: Request<v1::CreateServiceRequest>) -> Result<Response<v1::ServiceView>, Status> {
         let at = self.gate.admit(&table::CREATE_SERVICE, &request).await?;
         reply(changes::create(&at.shared, request.into_inner()).await)

@@ -2,8 +2,8 @@
 //!
 //! An update replaces the specification as a whole, and a client drops unknown fields from the one that it has read.
 
-use rcon_compat::log_driver::LOG_OPTIONS_LEVEL;
 use rcon_proto::{devices::DEVICES_LEVEL, policy::POLICY_LEVEL, routes::ROUTES_LEVEL, v1};
+use rcon_rules::log_driver::LOG_OPTIONS_LEVEL;
 
 /// Fills the fields of levels above `client_level` from `current`, where `asked` leaves them empty.
 pub(super) fn keep_unknown_fields(asked: &mut v1::ServiceSpec, current: &v1::ServiceSpec, client_level: u32) {

@@ -9,36 +9,30 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 
-use rcon_compat::log_driver::{FORWARDING_DRIVERS, LOG_OPTIONS_LEVEL};
 use rcon_proto::{
     Message, convert,
     devices::{self, DEVICES_LEVEL},
     services::{DEFAULT_MONITOR_MS, DEFAULT_RESCHEDULE_AFTER_MS, DEFAULT_UPDATE_DEADLINE_MS, HOST_NETWORK_PORTS_LEVEL, INGRESS_NETWORK},
-    v1::{self, PublishMode, ServiceField, ServiceMode},
+    v1::{self, PublishMode, ServiceMode},
 };
+use rcon_rules::log_driver::{FORWARDING_DRIVERS, LOG_OPTIONS_LEVEL};
 use rcon_state::{
     State,
     limits::{MAX_ALIASES, MAX_SERVICE_PORTS},
 };
 use rcon_types::{ContainerName, Failure, FailureKind, device};
 
-use super::refusal::Refusal;
 use crate::limits::{MAX_REPLICAS, SERVICE_NETWORKS, SPEC_BYTES};
 
 /// The longest duration in a specification: ten years. Sums of such times cannot overflow.
 const LONGEST_MS: u64 = 10 * 366 * 86_400_000;
 
-pub(super) fn normalise(state: &State, spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
-    normalise_fields(state, spec).map_err(|refused| refused.failure)
-}
-
-/// As [`normalise`], with the field that is refused.
-pub(super) fn normalise_fields(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Refusal> {
+pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
     check(spec.encoded_len() <= SPEC_BYTES, "the specification", format!("it has more than {SPEC_BYTES} bytes"))?;
     let mode = ServiceMode::try_from(spec.mode).map_err(|_| refusal("--mode", UNKNOWN))?;
     counts(&mut spec, mode)?;
-    spec.update = update_config("--update", spec.update.take(), mode).map_err(Refusal::of(ServiceField::Update))?;
-    spec.rollback = update_config("--rollback", spec.rollback.take(), mode).map_err(Refusal::of(ServiceField::Rollback))?;
+    spec.update = update_config("--update", spec.update.take(), mode)?;
+    spec.rollback = update_config("--rollback", spec.rollback.take(), mode)?;
     duration("--reschedule-after", *spec.reschedule_after_ms.get_or_insert(DEFAULT_RESCHEDULE_AFTER_MS))?;
     let task = spec.task.get_or_insert_default();
     task_settings(task, mode)?;
@@ -48,15 +42,15 @@ pub(super) fn normalise_fields(state: &State, mut spec: v1::ServiceSpec) -> Resu
     container_settings(container)?;
     if container.log.as_ref().is_some_and(|log| FORWARDING_DRIVERS.contains(&log.driver.as_str()) || !log.options.is_empty()) {
         crate::feature_level::require_level(state, LOG_OPTIONS_LEVEL, "use this log driver or these log options in a service")
-            .map_err(Refusal::of(ServiceField::Log))?;
+            .map_err(|failure| failure.field("--log-driver"))?;
     }
-    networks(state, &mut container.networks).map_err(Refusal::of(ServiceField::Networks))?;
+    networks(state, &mut container.networks).map_err(|failure| failure.field("--network"))?;
     ports(spec.endpoint.get_or_insert_default(), &container.networks)?;
     if spec.endpoint.iter().any(|endpoint| !endpoint.ports.is_empty()) && container.networks.iter().any(|on| on.network == "host") {
         crate::feature_level::require_level(state, HOST_NETWORK_PORTS_LEVEL, "publish ports of tasks on network `host`")
-            .map_err(Refusal::of(ServiceField::Ports))?;
+            .map_err(|failure| failure.field("--publish"))?;
     }
-    routes::normalise(state, &mut spec).map_err(Refusal::of(ServiceField::Routes))?;
+    routes::normalise(state, &mut spec).map_err(|failure| failure.field("--route"))?;
     policy::normalise(state, &mut spec)?;
     super::cluster_ports::check_service(state, &spec)?;
     process::validate(state, &spec)?;
@@ -67,7 +61,7 @@ pub(super) fn normalise_fields(state: &State, mut spec: v1::ServiceSpec) -> Resu
 const UNKNOWN: &str = "this version does not support that value";
 
 fn refusal(flag: &str, why: impl std::fmt::Display) -> Failure {
-    Failure::new(FailureKind::InvalidArgument, format!("{flag}: {why}"))
+    Failure::new(FailureKind::InvalidArgument, why.to_string()).in_field(flag)
 }
 
 fn check(holds: bool, flag: &str, why: impl std::fmt::Display) -> Result<(), Failure> {

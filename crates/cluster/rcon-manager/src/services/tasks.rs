@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use rcon_compat::service::TaskFilter;
 use rcon_proto::{services::REPORT_BATCH, v1};
+use rcon_rules::service::TaskFilter;
 use rcon_state::{Slot, State};
 use rcon_types::{ContainerId, Failure, NodeId, ServiceId, TaskId};
 use tokio::{
@@ -31,7 +31,7 @@ pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -
         let matching = views.iter().filter(|(_, view)| view.task.as_ref().is_some_and(|task| wanted.contains(&task.state())));
         matching.map(|(id, _)| *id).collect()
     };
-    let mut reasons = rcon_planner::explain_pending(&state, &with_state(&[v1::TaskState::Pending]));
+    let mut reasons = rcon_planner::pending_details(&state, &with_state(&[v1::TaskState::Pending]));
     let mut starting = with_state(&[v1::TaskState::Assigned, v1::TaskState::Ready]);
     starting.truncate(REPORT_BATCH);
     let mut statuses = collect_statuses(shared, &state, starting).await;
@@ -41,8 +41,9 @@ pub(crate) async fn list(shared: &Arc<Shared>, request: &v1::ListTasksRequest) -
         let status = task.status.get_or_insert_default();
         if let Some(reported) = reported {
             *status = v1::TaskStatus { time_ms: status.time_ms, ..reported };
-        } else if let Some((reason, text)) = reasons.remove(id) {
-            (view.pending_reason, status.error) = (reason.into(), text);
+        } else if let Some((reason, detail)) = reasons.remove(id) {
+            (view.pending_reason, status.error) = (reason.into(), rcon_planner::pending_text(&detail));
+            view.pending_detail = Some(detail);
         }
     }
     Ok(v1::ListTasksResponse { tasks: views.into_iter().map(|(_, view)| view).collect() })
@@ -96,6 +97,7 @@ fn view(state: &State, id: TaskId, task: &v1::Task) -> v1::TaskView {
         container_id: if task.assigned_ms > 0 { ContainerId::of_task(id).to_string() } else { String::new() },
         current: service.is_some_and(|service| rcon_planner::is_current(state, service, task)),
         pending_reason: v1::PendingReason::Unspecified.into(),
+        pending_detail: None,
     }
 }
 

@@ -9,7 +9,7 @@ use rcon_proto::{
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
 
-use super::{Preview, changes::require_services, refusal::Refusal, spec::normalise_fields, views};
+use super::{Preview, changes::require_services, spec::normalise, views};
 use crate::{
     feature_level::require_level,
     limits::VALIDATED_OBJECTS,
@@ -77,8 +77,8 @@ fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) ->
             validated.network_names = views::network_names(state, [&spec]);
             validated.spec = Some(spec);
         }
-        Err(Refusal { field, failure }) => {
-            validated.set_refused_field(field);
+        Err(failure) => {
+            validated.set_refused_field(failure.field.as_deref().and_then(v1::ServiceField::of_flag).unwrap_or_default());
             validated.failure = Some(v1::FailureDetail::decode(rcon_rpc::failure_to_status(failure).details()).unwrap_or_default());
         }
     }
@@ -86,8 +86,8 @@ fn validate_one(state: &State, preview: &mut Preview, asked: v1::ServiceSpec) ->
 }
 
 /// Creates or updates the service in the preview, and returns its normalised specification.
-fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpec, Refusal> {
-    let spec = normalise_fields(&preview.state, asked)?;
+fn store(preview: &mut Preview, asked: v1::ServiceSpec) -> Result<v1::ServiceSpec, Failure> {
+    let spec = normalise(&preview.state, asked)?;
     let op = match preview.state.service_by_name(&spec.name).and_then(|id| preview.state.service(id)) {
         Some(service) => Op::UpdateService(v1::UpdateService {
             service_id: service.id.clone(),
@@ -122,7 +122,7 @@ fn random_id() -> Result<Bytes, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::spec::normalise, *};
+    use super::*;
     use crate::fixture::{Fixture, service_spec};
 
     fn outcomes(fixture: &Fixture, request: v1::ValidateServicesRequest) -> Vec<Result<bool, String>> {
@@ -172,7 +172,11 @@ mod tests {
         fn container(spec: &mut v1::ServiceSpec) -> &mut v1::CreateContainerRequest {
             task(spec).container.get_or_insert_default()
         }
-        let cases: [(Field, Damage); 17] = [
+        let cases: [(Field, Damage); 21] = [
+            (Field::Hostname, |spec| container(spec).hostname.push_str("{{.Nothing}}")),
+            (Field::Log, |spec| container(spec).log.get_or_insert_default().options.extend([("x".to_owned(), String::new())])),
+            (Field::AllowTo, |spec| spec.policy.get_or_insert_default().allow_to.get_or_insert_default().entries.push("?".to_owned())),
+            (Field::DependsOn, |spec| spec.depends_on.push(Default::default())),
             (Field::Unspecified, |spec| spec.mode = i32::MAX),
             (Field::Replicas, |spec| spec.replicas = Some(u64::MAX)),
             (Field::MaxConcurrent, |spec| spec.max_concurrent = Some(2)),
@@ -201,6 +205,19 @@ mod tests {
             let validated = validate_one(&fixture.state, &mut Preview::of(&fixture.state), spec);
             assert_eq!(validated.refused_field, Some(i32::from(field)), "{field:?}: {:?}", validated.failure);
         }
+    }
+
+    #[test]
+    fn the_state_machines_rejections_of_subnets_have_reasons() {
+        use rcon_types::failure::Reason;
+        let mut preview = Preview::of(&Fixture::new().state);
+        let pools = preview.state.cluster().unwrap().default_address_pools.clone();
+        let subnets: Vec<_> = pools.into_iter().map(|pool| v1::Subnet { prefix: Some(pool), ..Default::default() }).collect();
+        let mut plan =
+            |name: &str, subnets| plan_network(&mut preview, &v1::NetworkSpec { name: name.into(), subnets, ..Default::default() });
+        plan("all", subnets.clone()).unwrap();
+        assert_eq!(plan("same", subnets).unwrap_err().reason, Some(Reason::SubnetOverlap));
+        assert_eq!(plan("any", Vec::new()).unwrap_err().reason, Some(Reason::PoolsExhausted));
     }
 
     #[test]

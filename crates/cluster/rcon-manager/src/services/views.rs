@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use rcon_compat::service::ServiceFilter;
 use rcon_proto::v1;
+use rcon_rules::service::ServiceFilter;
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind, NetworkId};
 
@@ -27,7 +27,7 @@ pub(crate) async fn list(shared: &Shared, request: &v1::ListServicesRequest) -> 
 
 /// A view reads every task of its service, which must not delay heartbeats and writes.
 pub(super) async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
+    rcon_spawn::blocking(work).await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
 }
 
 pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Failure> {

@@ -2,9 +2,9 @@
 
 use std::time::SystemTime;
 
-use rcon_compat::task_template::local_volumes;
 use rcon_planner::volumes::{self, Decision};
 use rcon_proto::{convert, v1, volumes::VOLUMES_LEVEL};
+use rcon_rules::task_template::local_volumes;
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, NodeId, TemplateId};
 

@@ -1,21 +1,19 @@
 //! What to send next on a session. Pure: the state as it is in, a message, or none, out.
 //!
-//! At most the state that was sent last is remembered, and not even that while the mailbox has nothing for the node. A receiver that is
+//! At most the state that was sent last is remembered, and not even that while the feed has nothing for the node. A receiver that is
 //! slow gets one larger change.
-
-use std::collections::BTreeSet;
 
 use rcon_proto::{
     assignments::{apply_delta, delta, is_empty, parts::expand},
     fingerprint::fingerprint,
     v1::{self, session_down::Down},
 };
-use rcon_state::{ObjectKey, State};
+use rcon_state::State;
 use rcon_types::NodeId;
 
 use crate::{
     assignments::assignments,
-    change::change,
+    change::compare,
     fanout::{Batch, Subscription, View},
 };
 
@@ -27,7 +25,7 @@ pub struct Outbox {
     sent: Option<Sent>,
     /// Whether the node may confirm the last message with its next heartbeat.
     is_deferred: bool,
-    /// The latest revision of a shared change whose confirmation something may wait for.
+    /// The latest revision whose confirmation something may wait for.
     awaited: u64,
 }
 
@@ -38,7 +36,7 @@ struct Sent {
     revision: u64,
     /// The epoch and revision of the latest state in which the node's set is this one.
     latest: (u64, u64),
-    /// That state, unless the mailbox will bring it, or a later one with the same set, with the next changes.
+    /// That state, unless the feed will bring it, or a later one with the same set, with the next changes.
     state: Option<View>,
 }
 
@@ -62,41 +60,31 @@ impl Outbox {
         }
     }
 
-    /// What the node must be sent so that it has its set of this state, which has the node. `changed` has all objects that interest the node
-    /// and changed since the last call; where that is not known, everything is compared.
-    pub fn next(&mut self, state: State, changed: Option<&BTreeSet<ObjectKey>>) -> Option<v1::SessionDown> {
-        let (node, state) = (self.node, View::from(state));
-        self.advance(&state, |before| {
-            let change = match changed {
-                Some(keys) => change(node, before, &state, keys),
-                None => compare(node, before, &state)?,
-            };
-            // So every cluster of a test is a test of this, too.
-            debug_assert_eq!(Some(&change), compare(node, before, &state).as_ref(), "a change is missing of {changed:?}");
-            Some((!is_empty(&change)).then_some(change))
-        })
-    }
-
-    /// The same in a large cluster. `applied` is the last revision that the node has confirmed.
-    pub fn next_shared(&mut self, batch: &Batch, subscription: &Subscription<'_>, applied: u64) -> Option<v1::SessionDown> {
+    /// What the node must be sent so that it has its set of the batch's state. `applied` is the last revision that it has confirmed.
+    pub fn next(&mut self, batch: &Batch, subscription: &Subscription<'_>, applied: u64) -> Option<v1::SessionDown> {
         if let Some(before) = &batch.before {
             self.quiet_until(before.clone());
         }
         let (node, accepts_parts, mut is_awaited) = (self.node, self.accepts_parts, true);
+        // In a small cluster nodes confirm every delta at once.
+        let may_defer = subscription.is_large();
         let is_unconfirmed = self.is_deferred && self.sent.as_ref().is_some_and(|sent| applied < sent.revision);
         let message = self.advance(&batch.after, |before| {
             let shared =
                 subscription.delta(before, batch).and_then(|change| if accepts_parts { Some(change) } else { expand(change).ok() });
             let mut change = shared.or_else(|| compare(node, before, &batch.after))?;
             is_awaited = !std::mem::take(&mut change.confirm_with_heartbeat);
+            // A client that has removed an allow list also waits for the nodes of new tasks.
+            is_awaited |= !may_defer && !change.templates.is_empty();
+            // So every cluster of a test is a test of this, too.
             debug_assert!(is_exact(&change, node, before, &batch.after), "{change:?} is not {:?}", compare(node, before, &batch.after));
             // An empty delta makes the node confirm the earlier ones now.
             let is_needed = !is_empty(&change) || (is_awaited && is_unconfirmed);
-            change.confirm_with_heartbeat = !is_awaited;
+            change.confirm_with_heartbeat = may_defer && !is_awaited;
             Some(is_needed.then_some(change))
         });
         if message.is_some() {
-            self.is_deferred = !is_awaited;
+            self.is_deferred = may_defer && !is_awaited;
         }
         if is_awaited {
             self.awaited = self.complete();
@@ -104,7 +92,7 @@ impl Outbox {
         message
     }
 
-    /// The latest revision of [`Outbox::next_shared`] whose confirmation something may wait for.
+    /// The latest revision whose confirmation something may wait for.
     #[must_use]
     pub const fn awaited(&self) -> u64 {
         self.awaited
@@ -130,8 +118,7 @@ impl Outbox {
     }
 
     /// Nothing of interest has happened up to this state.
-    pub fn quiet_until(&mut self, state: impl Into<View>) {
-        let state: View = state.into();
+    fn quiet_until(&mut self, state: View) {
         if let Some(sent) = &mut self.sent
             && sent.latest.0 == state.epoch()
             && sent.latest.1 <= state.revision().0
@@ -140,7 +127,7 @@ impl Outbox {
         }
     }
 
-    /// The mailbox is empty at this state. Forgets the sent state if the mailbox is not behind it: [`Outbox::quiet_until`] is then called
+    /// The feed is empty at this state. Forgets the sent state if the feed is not behind it: [`Outbox::quiet_until`] is then called
     /// with the state before the next changes.
     pub fn release(&mut self, delivered: &State) {
         if let Some(sent) = &mut self.sent
@@ -174,10 +161,6 @@ fn follows(hello: &v1::Hello, node: NodeId, state: &State) -> bool {
     (state.epoch(), state.revision().0) == (hello.epoch, hello.last_revision) && state.node(node).is_some() && is_same_set()
 }
 
-fn compare(node: NodeId, before: &State, after: &State) -> Option<v1::AssignmentsDelta> {
-    Some(delta(&assignments(before, node)?, &assignments(after, node)?))
-}
-
 /// Whether a change leads from the node's set in one state to that in another, and is empty if they are the same.
 fn is_exact(change: &v1::AssignmentsDelta, node: NodeId, before: &State, after: &State) -> bool {
     let Some((old, new)) = assignments(before, node).zip(assignments(after, node)) else { return true };
@@ -190,7 +173,7 @@ mod tests {
     use rcon_types::Role;
 
     use super::*;
-    use crate::fixture::Fixture;
+    use crate::{fanout::tests::Harness, fixture::Fixture};
 
     /// A cluster of two, and a session of the second node.
     struct Scene {
@@ -212,8 +195,11 @@ mod tests {
             outbox
         }
 
-        fn state(&self) -> State {
-            self.fixture.state.clone()
+        /// The next message, by comparing the whole sets.
+        fn next(&self, outbox: &mut Outbox) -> Option<v1::SessionDown> {
+            let harness = Harness::new(&self.fixture);
+            let feed = harness.subscribe(&self.fixture, self.node);
+            outbox.next(&feed.take().unwrap(), &feed, 0)
         }
 
         fn revision(&self) -> u64 {
@@ -232,13 +218,13 @@ mod tests {
         let mut scene = Scene::new();
         let mut outbox = scene.hello(1, 0);
         let first = scene.revision();
-        assert!(matches!(outbox.next(scene.state(), None).unwrap().down, Some(Down::Full(full)) if full.revision == first));
+        assert!(matches!(scene.next(&mut outbox).unwrap().down, Some(Down::Full(full)) if full.revision == first));
         scene.fixture.add_network("quiet", false);
-        assert_eq!(outbox.next(scene.state(), None), None);
+        assert_eq!(scene.next(&mut outbox), None);
         scene.change();
-        let Some(Down::Delta(change)) = outbox.next(scene.state(), None).unwrap().down else { panic!("no delta") };
+        let Some(Down::Delta(change)) = scene.next(&mut outbox).unwrap().down else { panic!("no delta") };
         assert_eq!((change.from_revision, change.revision), (first, first + 2));
-        assert_eq!(outbox.next(scene.state(), None), None, "it has that");
+        assert_eq!(scene.next(&mut outbox), None, "it has that");
     }
 
     #[test]
@@ -246,9 +232,9 @@ mod tests {
         let mut scene = Scene::new();
         let claimed = scene.revision();
         let mut outbox = scene.hello(1, claimed);
-        assert_eq!(outbox.next(scene.state(), None), None);
+        assert_eq!(scene.next(&mut outbox), None);
         scene.change();
-        let Some(Down::Delta(change)) = outbox.next(scene.state(), None).unwrap().down else { panic!("no delta") };
+        let Some(Down::Delta(change)) = scene.next(&mut outbox).unwrap().down else { panic!("no delta") };
         assert_eq!(change.from_revision, claimed);
     }
 
@@ -259,7 +245,7 @@ mod tests {
         let mut outbox = scene.hello(1, claimed);
         assert_eq!(outbox.follows(claimed), claimed);
         scene.change();
-        let Some(Down::Delta(change)) = outbox.next(scene.state(), None).unwrap().down else { panic!("no delta") };
+        let Some(Down::Delta(change)) = scene.next(&mut outbox).unwrap().down else { panic!("no delta") };
         assert_eq!((change.from_revision, change.revision), (claimed, claimed + 1));
     }
 
@@ -268,16 +254,13 @@ mod tests {
         let mut scene = Scene::new();
         let claimed = scene.revision();
         for (epoch, revision) in [(2, claimed), (1, claimed - 1), (0, 0)] {
-            assert!(
-                matches!(scene.hello(epoch, revision).next(scene.state(), None).unwrap().down, Some(Down::Full(_))),
-                "{epoch} {revision}"
-            );
+            assert!(matches!(scene.next(&mut scene.hello(epoch, revision)).unwrap().down, Some(Down::Full(_))), "{epoch} {revision}");
         }
         let mut outbox = scene.hello(1, 0);
-        outbox.next(scene.state(), None);
+        scene.next(&mut outbox);
         let later = v1::Cluster { epoch: 2, ..scene.fixture.state.cluster().unwrap().clone() };
         scene.fixture.apply(vec![v1::op::Op::PutCluster(later)]);
-        assert!(matches!(outbox.next(scene.state(), None).unwrap().down, Some(Down::Full(_))));
+        assert!(matches!(scene.next(&mut outbox).unwrap().down, Some(Down::Full(_))));
     }
 
     #[test]
@@ -285,15 +268,18 @@ mod tests {
         let mut scene = Scene::new();
         let mut outbox = scene.hello(1, 0);
         let first = scene.revision();
-        outbox.next(scene.state(), None);
+        let harness = Harness::new(&scene.fixture);
+        let feed = harness.subscribe(&scene.fixture, scene.node);
+        outbox.next(&feed.take().unwrap(), &feed, 0);
         for number in 0..9 {
             scene.fixture.add_network(&format!("n{number}"), false);
         }
-        outbox.quiet_until(scene.state());
+        harness.step(&scene.fixture);
+        outbox.release(&feed.quiet().unwrap());
         assert_eq!((outbox.follows(first - 1), outbox.follows(first)), (first - 1, first + 9));
         scene.change();
-        let keys = [ObjectKey::Node(scene.node)].into();
-        let Some(Down::Delta(change)) = outbox.next(scene.state(), Some(&keys)).unwrap().down else { panic!("no delta") };
+        harness.step(&scene.fixture);
+        let Some(Down::Delta(change)) = outbox.next(&feed.take().unwrap(), &feed, 0).unwrap().down else { panic!("no delta") };
         assert_eq!((change.from_revision, change.revision), (first, first + 10), "the node knows no revision in between");
         assert_eq!((outbox.follows(first), outbox.follows(first + 10)), (first, first + 10));
     }

@@ -2,7 +2,6 @@
 
 mod certificates;
 mod endpoints;
-mod feed;
 pub mod flush;
 mod images;
 mod logins;
@@ -17,7 +16,7 @@ use rcon_rpc::{
     batches::{self, Batches},
     remote_address,
     tonic::{Request, Response, Status},
-    v1::node_session_server::NodeSession,
+    v1::node_session_server::NodeSessionHandler,
 };
 use rcon_types::NodeId;
 use tokio::sync::mpsc;
@@ -47,8 +46,7 @@ impl SessionService {
     }
 }
 
-#[rcon_rpc::tonic::async_trait]
-impl NodeSession for SessionService {
+impl NodeSessionHandler for SessionService {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<v1::SessionDown, Status>> + Send>>;
 
     async fn session(&self, request: Request<rcon_rpc::tonic::Streaming<v1::SessionUp>>) -> Result<Response<Self::SessionStream>, Status> {
@@ -57,7 +55,7 @@ impl NodeSession for SessionService {
             Ok(at) => {
                 let node = at.caller.node().map_err(refused)?;
                 let seen_at = remote_address(&request).map(|address| address.ip().to_canonical());
-                tokio::spawn(stream::run(at.shared, stream::Visitor { node, seen_at }, request.into_inner(), sender));
+                rcon_spawn::task(stream::run(at.shared, stream::Visitor { node, seen_at }, request.into_inner(), sender));
             }
             // A node that was removed for good is told so in the protocol, not only by a status that could mean anything.
             Err(status) if self.gate.is_removed(&request) => {

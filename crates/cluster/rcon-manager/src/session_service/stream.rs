@@ -1,7 +1,7 @@
 //! One node's session, from its hello to its end.
 //!
 //! Beats and descriptions come up; assignments, and signs of life, go down. The queue down is two messages long: while a receiver is slow,
-//! changes gather in the mailbox and become one message. The session ends when the node falls silent, opens another one, is removed, or
+//! changes gather in the fan-out and become one message. The session ends when the node falls silent, opens another one, is removed, or
 //! this manager gives its sessions up; the node finds its way back by itself.
 
 use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
@@ -22,9 +22,10 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{feed::Feed, flush::Outbox, removed};
+use super::{flush::Outbox, removed};
 use crate::{
     admission::admit,
+    fanout::Subscription,
     limits::{BEAT, FANOUT_NODES, FLUSH_BURST, FLUSH_INTERVAL, HELLO_DEADLINE, SILENCE},
     replica::{Change, heartbeat_interval},
     sessions::Registration,
@@ -70,8 +71,9 @@ async fn serve(
         node,
         seen_at: seen_at.map(convert::ip_bytes).unwrap_or_default(),
         outbox: Outbox::new(node, &hello),
-        feed: Feed::new(shared, node),
         registration: shared.sessions.begin(node)?,
+        // After the registration, through which a restart of the fan-out ends the session.
+        feed: shared.fanout.subscribe(&shared.replica, node),
         wanted: hello.description.clone(),
         claim: Some(Box::new((hello, remembered))),
         throttle: is_large.then_some(&shared.whole_sets),
@@ -80,7 +82,6 @@ async fn serve(
         dirty: true,
         applied: 0,
         confirmed: 0,
-        templates_revision: 0,
         last_flush: None,
         last_beat: Instant::now(),
         next_tick: Instant::now(),
@@ -111,7 +112,7 @@ struct Session<'a> {
     claim: Option<Box<(v1::Hello, State)>>,
     /// What the first flush waits for in a large cluster. Heartbeats pass meanwhile.
     throttle: Option<&'a Throttle>,
-    feed: Feed<'a>,
+    feed: Subscription<'a>,
     registration: Registration<'a>,
     /// What the node says of itself, until the state says so too.
     wanted: Option<v1::NodeDescription>,
@@ -119,14 +120,12 @@ struct Session<'a> {
     describing: JoinSet<Result<v1::Applied, Failure>>,
     /// The rest of a large message.
     pieces: VecDeque<v1::SessionDown>,
-    /// Whether something may have to be sent: at first, and when the mailbox says so.
+    /// Whether something may have to be sent: at first, and when the feed says so.
     dirty: bool,
     /// The revision that the node last said it has applied.
     applied: u64,
     /// The revision up to which it is known to follow the state.
     confirmed: u64,
-    /// The revision of the last delta with templates, which carry the allow lists.
-    templates_revision: u64,
     /// When the last flush would have been, had all been [`FLUSH_INTERVAL`] apart.
     last_flush: Option<Instant>,
     last_beat: Instant,
@@ -202,11 +201,7 @@ impl Session<'_> {
         let follows = self.outbox.follows(self.applied);
         self.registration.applied(follows);
         let before = std::mem::replace(&mut self.confirmed, follows);
-        let is_awaited = || match self.feed {
-            Feed::Own(_) => before < self.templates_revision || self.shared.replica.state().withdrawn_tasks().next().is_some(),
-            Feed::Shared(_) => before < self.outbox.awaited(),
-        };
-        if before < follows && is_awaited() {
+        if before < follows && before < self.outbox.awaited() {
             self.shared.sessions.report_soon();
         }
     }
@@ -220,33 +215,12 @@ impl Session<'_> {
         if let Some((hello, state)) = self.claim.take().map(|claim| *claim) {
             self.outbox.resume(&hello, state);
         }
-        let next = match &self.feed {
-            Feed::Own(mailbox) => {
-                let (state, changed) = match mailbox.take() {
-                    Some(changes) if self.last_flush.is_some() => {
-                        self.outbox.quiet_until(changes.before);
-                        (changes.state, (!changes.everything).then_some(changes.keys))
-                    }
-                    // At first, what came before this is in the state that is read now.
-                    _ => (self.shared.replica.state(), None),
-                };
-                if state.node(self.node).is_none() {
-                    return self.refuse(&state, permit);
-                }
-                self.outbox.next(state, changed.as_ref())
-            }
-            Feed::Shared(subscription) => {
-                let Some(batch) = subscription.take() else { return Ok(()) };
-                if batch.after.node(self.node).is_none() {
-                    return self.refuse(&batch.after, permit);
-                }
-                self.outbox.next_shared(&batch, subscription, self.applied)
-            }
-        };
-        self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
-        if matches!(&next, Some(v1::SessionDown { down: Some(Down::Delta(delta)) }) if !delta.templates.is_empty()) {
-            self.templates_revision = self.outbox.complete();
+        let Some(batch) = self.feed.take() else { return Ok(()) };
+        if batch.after.node(self.node).is_none() {
+            return self.refuse(&batch.after, permit);
         }
+        let next = self.outbox.next(&batch, &self.feed, self.applied);
+        self.last_flush = self.last_flush.map(|last| last + FLUSH_INTERVAL).max(Some(Instant::now()));
         let mut pieces = next.map(pieces::cut).unwrap_or_default();
         if let Some(first) = pieces.pop_front() {
             permit.send(Ok(first));
@@ -270,31 +244,13 @@ impl Session<'_> {
 
     /// Lets go of the sent state: thousands of sessions that each hold another one would keep all that has changed in between.
     fn release_state(&mut self) {
-        match &self.feed {
-            _ if self.dirty => {}
-            Feed::Own(mailbox) => mailbox.quiet().iter().for_each(|delivered| self.outbox.release(delivered)),
-            Feed::Shared(subscription) => subscription.quiet().iter().for_each(|delivered| self.outbox.release(delivered)),
-        }
-    }
-
-    /// Changes to the shared feed once the cluster is large.
-    fn share_feed(&mut self) {
-        let (Feed::Own(mailbox), Some(_)) = (&self.feed, self.last_flush) else { return };
-        // Read before the subscription begins, so that this state is not newer than its first.
-        let Some(quiet) = mailbox.quiet() else { return };
-        if let Some(subscription) = self.shared.fanout.subscribe(&self.shared.replica, self.node) {
-            self.outbox.quiet_until(quiet);
-            (self.feed, self.dirty) = (Feed::Shared(subscription), true);
-        }
+        self.feed.quiet().iter().for_each(|delivered| self.outbox.release(delivered));
     }
 
     /// Each heartbeat interval: a sign of life, and what was left undone.
     fn tick(&mut self, down: &Sender<Message>) {
         self.release_state();
         let state = self.shared.replica.state();
-        if state.node_count() >= FANOUT_NODES {
-            self.share_feed();
-        }
         self.told_interval = heartbeat_interval(&state);
         self.next_tick = Instant::now() + self.told_interval.duration();
         let interval_ms = self.told_interval.to_wire();

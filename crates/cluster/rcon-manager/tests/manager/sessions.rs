@@ -343,7 +343,28 @@ async fn beyond_a_thousand_nodes_sessions_are_told_a_longer_heartbeat_interval()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_changes_to_shared_parts_when_the_cluster_grows() {
+async fn a_session_follows_entries_that_change_no_object() {
+    let host = Host::init().await;
+    let two = host.join("h2", &host.worker_token).await.unwrap();
+    let mut session = Session::open(&two, v1::Hello::default()).await;
+    session.until("it is ready", |set| set.node.as_ref().is_some_and(|node| node.state() == v1::NodeState::Ready)).await;
+    // The leader may write something else after any one of them.
+    let mut empty = Vec::new();
+    let followed = async {
+        for number in 1.. {
+            empty.push(host.state().revision().0 + 1);
+            host.propose(v1::Txn { id: vec![number; 16].into(), time_ms: 1, ..Default::default() }).await;
+            if matches!(session.next().await, Down::Alive(alive) if empty.contains(&alive.applied_revision)) {
+                break;
+            }
+        }
+    };
+    timeout(DEADLINE, followed).await.expect("a heartbeat has the revision of an empty transaction");
+    host.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_gets_shared_parts_and_may_confirm_later_when_the_cluster_grows() {
     let host = Host::init().await;
     with_network(&host, true).await;
     let two = host.join("h2", &host.worker_token).await.unwrap();
@@ -357,7 +378,6 @@ async fn a_session_changes_to_shared_parts_when_the_cluster_grows() {
     };
     host.propose(v1::Txn { id: vec![9; 16].into(), time_ms: 1, preconditions: Vec::new(), ops: (1..=300).map(create).collect() }).await;
 
-    // The session changes over at a heartbeat.
     let mut attached = 0;
     let shared = async {
         loop {
@@ -366,7 +386,7 @@ async fn a_session_changes_to_shared_parts_when_the_cluster_grows() {
                     attached += 1;
                     two.sessions().attach(attach(attached, &format!("web{attached}"))).await.unwrap();
                 }
-                Down::Delta(delta) if !delta.parts.is_empty() => break,
+                Down::Delta(delta) if !delta.parts.is_empty() && delta.confirm_with_heartbeat => break,
                 down => assert!(matches!(down, Down::Delta(_)), "{down:?}"),
             }
         }

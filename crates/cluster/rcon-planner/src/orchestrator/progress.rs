@@ -120,7 +120,7 @@ fn describe_failure(context: &Context<'_>, census: &Census) -> String {
     }
     let late = format!("task {name} was not running within the deadline of {deadline_s} s");
     let pending = rcon_types::TaskId::from_slice(&task.id).ok().filter(|_| task.state() == TaskState::Pending);
-    let unplaced = |id| explain_unplaced(context.state, &[id]).remove(&id).map(|(_, text)| text);
+    let unplaced = |id| explain_unplaced(context.state, &[id]).remove(&id).map(|(_, detail)| crate::pending_detail::pending_text(&detail));
     match pending.and_then(|id| context.waiting_reason.clone().or_else(|| unplaced(id))) {
         Some(reason) => format!("{late}: {reason}"),
         None => late,

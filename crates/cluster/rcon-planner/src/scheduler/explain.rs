@@ -2,9 +2,9 @@
 
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap};
 
-use rcon_proto::v1::{self, PendingReason, TaskState};
+use rcon_proto::v1::{self, PendingDetail, PendingReason, TaskState};
 use rcon_state::State;
-use rcon_types::{NodeId, TaskId};
+use rcon_types::{NodeId, TaskId, failure::Reason};
 
 use super::{
     Tables,
@@ -14,10 +14,13 @@ use super::{
     remedies::Remedies,
     usage::Load,
 };
-use crate::volumes::{Advice, Needs, Resolver};
+use crate::{
+    pending_detail::{no_node, waiting},
+    volumes::{Advice, Needs, Resolver},
+};
 
 /// Why no node is found for each of these pending tasks, and what to do about it. Those that are about to be placed are left out.
-pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (PendingReason, String)> {
+pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<TaskId, (PendingReason, PendingDetail)> {
     let pending = tasks.iter().filter_map(|id| Some((*id, state.task(*id).filter(|task| task.state() == TaskState::Pending)?)));
     let mut tables = None;
     let mut by_template: BTreeMap<_, OnceCell<_>> = BTreeMap::new();
@@ -45,12 +48,12 @@ pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
         let reason = match binding {
             _ if lacks_address(task) => {
                 let remedy = address_remedies.entry(&task.template_id).or_insert_with(|| explainer.remedies().for_address());
-                task.status.as_ref().map(|status| format!("{}; {remedy}", status.error))
+                task.status.as_ref().map(|status| waiting(format!("{}; {remedy}", status.error)))
             }
             Binding::Free => explainer.on_any_node(),
             Binding::Node(node) => explainer.on_node(task, node).map(|filter| {
                 let remedies = explainer.remedies().for_nodes([(node, explainer.load_for(task, node))].into_iter());
-                format!("no suitable node ({}); {remedies}", filter.explain(1))
+                filtered_out(&[(filter, 1)], remedies)
             }),
             Binding::Volumes(needs) if needs.is_unrestricted() => explainer.on_any_node(),
             Binding::Volumes(needs) => explainer.with_volumes(task, &needs),
@@ -59,6 +62,23 @@ pub(crate) fn explain_unplaced(state: &State, tasks: &[TaskId]) -> BTreeMap<Task
         reasons.extend(reason.map(|reason| (id, (kind, reason))));
     }
     reasons
+}
+
+/// `counts` has the number of nodes that each filter refuses.
+fn filtered_out(counts: &[(Filter, usize)], remedy: String) -> PendingDetail {
+    let explanations: Vec<String> = counts.iter().map(|(filter, count)| filter.explain(*count)).collect();
+    let reasons = counts.iter().filter_map(|(filter, _)| match filter {
+        Filter::Available => Some(Reason::NodeUnavailable),
+        Filter::Resources | Filter::MissingDevices | Filter::ReservedDevices => Some(Reason::InsufficientResources),
+        Filter::Drivers => Some(Reason::UnknownDriver),
+        Filter::Constraints => Some(Reason::Constraints),
+        Filter::HostPorts => Some(Reason::PortAllocated),
+        Filter::ReplicasPerNode => Some(Reason::MaxReplicasPerNode),
+        Filter::FeatureLevel | Filter::Secrets | Filter::Routes | Filter::Platform | Filter::Policy => None,
+    });
+    let mut detail = no_node(&explanations.join("; "), remedy);
+    detail.reasons.extend(reasons.map(Reason::name));
+    detail
 }
 
 fn active_tasks(state: &State) -> Tables {
@@ -75,7 +95,7 @@ struct Explainer<'a> {
     template: &'a v1::Template,
     /// Shared by the tasks of the template.
     fitting: &'a OnceCell<Vec<NodeId>>,
-    general_reason: &'a OnceCell<Option<String>>,
+    general_reason: &'a OnceCell<Option<PendingDetail>>,
 }
 
 impl Explainer<'_> {
@@ -83,20 +103,19 @@ impl Explainer<'_> {
         Remedies { state: self.state, tables: self.tables, template: self.template }
     }
 
-    fn on_any_node(&self) -> Option<String> {
+    fn on_any_node(&self) -> Option<PendingDetail> {
         self.general_reason.get_or_init(|| self.count_failures()).clone()
     }
 
-    fn count_failures(&self) -> Option<String> {
+    fn count_failures(&self) -> Option<PendingDetail> {
         let mut counts: BTreeMap<Filter, usize> = BTreeMap::new();
         for (id, node) in self.state.nodes() {
             *counts.entry(self.first_failure(node, &self.tables.load_without(id, self.template, &[]))?).or_default() += 1;
         }
         let mut counts: Vec<(Filter, usize)> = counts.into_iter().collect();
         counts.sort_by_key(|(_, count)| Reverse(*count));
-        let explanations: Vec<String> = counts.into_iter().map(|(filter, count)| filter.explain(count)).collect();
         let loads = self.state.nodes().map(|(id, _)| (id, self.tables.load_without(id, self.template, &[])));
-        Some(format!("no suitable node ({}); {}", explanations.join("; "), self.remedies().for_nodes(loads)))
+        Some(filtered_out(&counts, self.remedies().for_nodes(loads)))
     }
 
     fn on_node(&self, task: &v1::Task, id: NodeId) -> Option<Filter> {
@@ -110,7 +129,7 @@ impl Explainer<'_> {
         self.tables.load_beside(id, self.template, task, &here)
     }
 
-    fn with_volumes(&self, task: &v1::Task, needs: &Needs) -> Option<String> {
+    fn with_volumes(&self, task: &v1::Task, needs: &Needs) -> Option<PendingDetail> {
         if needs.only_node().is_some_and(|node| needs.allows(node) && self.on_node(task, node).is_none()) {
             return None;
         }

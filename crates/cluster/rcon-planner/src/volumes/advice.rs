@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
-    v1::{self, Availability},
+    v1::{self, Availability, PendingDetail},
     volumes::VOLUMES_LEVEL,
 };
 use rcon_state::State;
@@ -16,7 +16,11 @@ use super::{
     survey::former_node,
     tasks::is_down,
 };
-use crate::{constraint, scheduler::check_node};
+use crate::{
+    constraint,
+    pending_detail::{no_node, waiting},
+    scheduler::check_node,
+};
 
 /// The most nodes for which a message tries whether a move or an `adopt` would be accepted.
 const TRIED_DESTINATIONS: usize = 8;
@@ -30,91 +34,89 @@ pub(crate) struct Advice<'a> {
 
 impl Advice<'_> {
     /// `None` for what the leader is about to resolve.
-    pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<String> {
+    pub fn on_obstacle(&self, obstacle: &Obstacle) -> Option<PendingDetail> {
         Some(match obstacle {
             Obstacle::Migrating => return None,
             Obstacle::Moving { name, from, .. } if self.is_gone(*from) => self.on_lost_node(name, *from),
             Obstacle::Moving { name, from, to } if self.is_gone(*to) => {
                 let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
-                format!(
+                waiting(format!(
                     "volume `{name}` is being moved to node {to}, which is gone; cancel that with `rconctl volume move{option} {name} {from}`"
-                )
+                ))
             }
             Obstacle::Moving { name, from, to } if super::begin_move(self.state, name, &from.to_string(), *to, 0).is_err() => {
                 let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
-                format!(
+                waiting(format!(
                     "volume `{name}` is being moved from node {from} to {to}; if that was interrupted, it cannot be finished: cancel it with \
                      `rconctl volume move{option} {name} {from}`"
-                )
+                ))
             }
             Obstacle::Moving { name, from, to } => {
                 let (option, from, to) = (self.copy_option(name, *from), self.name(name, *from), self.name(name, *to));
-                format!(
+                waiting(format!(
                     "volume `{name}` is being moved from node {from} to {to}; if that was interrupted, finish it with \
                      `rconctl volume move{option} {name} {to}`, or cancel it with `rconctl volume move{option} {name} {from}`"
-                )
+                ))
             }
             Obstacle::Missing { name, node } => {
-                format!(
-                    "no suitable node (volume `{name}` is missing on node {}); {}",
-                    self.name(name, *node),
-                    self.replacement(name, *node)
-                )
+                no_node(&format!("volume `{name}` is missing on node {}", self.name(name, *node)), self.replacement(name, *node))
             }
-            Obstacle::Renamed { name, node } => format!(
-                "no suitable node (the slot's data is in volume `{name}`, but its mount has another name on node {} now); give the mount \
-                 that name, or start empty with `rconctl volume forget {name}`",
-                self.name(name, *node)
+            Obstacle::Renamed { name, node } => no_node(
+                &format!("the slot's data is in volume `{name}`, but its mount has another name on node {} now", self.name(name, *node)),
+                format!("give the mount that name, or start empty with `rconctl volume forget {name}`"),
             ),
             Obstacle::Unreported { name, nodes } => {
                 // With a recorded copy, `forget` would give up that one.
                 let is_recorded = self.state.volume_copies(name).any(|(_, copy)| copy.is_current());
                 let forget = if is_recorded { String::new() } else { format!(", or start empty with `rconctl volume forget {name}`") };
-                format!(
+                waiting(format!(
                     "volume `{name}` may be on {}, whose volumes are not known yet; start rcond there, or remove a node that is gone for \
                      good with `rconctl node rm --force {}`{forget}",
                     node_list(self.state, name, nodes),
                     self.name(name, *nodes.first()?)
-                )
+                ))
             }
-            Obstacle::Unconfirmed { name, claimed, nodes } => format!(
+            Obstacle::Unconfirmed { name, claimed, nodes } => waiting(format!(
                 "the cluster was restored, and waits for {} to report whether the copy of volume `{name}` on node {} was replaced after \
                  the backup; `rconctl node ls` shows the nodes",
                 node_list(self.state, name, nodes),
                 self.name(name, *claimed)
-            ),
+            )),
             Obstacle::Outdated { name, claimed, later } => self.on_outdated(name, *claimed, *later),
-            Obstacle::Ambiguous { name, nodes } => format!(
-                "no suitable node (volume `{name}` exists on {}, and the right copy is not known); choose one, as with \
-                 `rconctl volume adopt {name} {}`",
-                node_list(self.state, name, nodes),
-                self.name(
-                    name,
-                    *nodes
-                        .iter()
-                        .take(TRIED_DESTINATIONS)
-                        .find(|node| super::adopt(self.state, name, **node, "").is_ok())
-                        .or(nodes.first())?
-                )
+            Obstacle::Ambiguous { name, nodes } => no_node(
+                &format!("volume `{name}` exists on {}, and the right copy is not known", node_list(self.state, name, nodes)),
+                format!(
+                    "choose one, as with `rconctl volume adopt {name} {}`",
+                    self.name(
+                        name,
+                        *nodes
+                            .iter()
+                            .take(TRIED_DESTINATIONS)
+                            .find(|node| super::adopt(self.state, name, **node, "").is_ok())
+                            .or(nodes.first())?
+                    )
+                ),
             ),
             Obstacle::InUse { name, node } if is_down(self.state, *node) && self.state.volume_copy(name, *node).is_some() => {
                 self.on_lost_node(name, *node)
             }
             Obstacle::InUse { name, node } if is_down(self.state, *node) => {
                 let node = self.name(name, *node);
-                format!("the slot's last task may still run on node {node}; if that node is gone for good: `rconctl node rm {node}`")
+                waiting(format!(
+                    "the slot's last task may still run on node {node}; if that node is gone for good: `rconctl node rm {node}`"
+                ))
             }
             Obstacle::InUse { name, node } => {
                 let node = self.name(name, *node);
-                format!(
+                waiting(format!(
                     "the slot's last task is still stopping on node {node}, and uses volume `{name}`; `rconctl ps --node {node}` shows it"
-                )
+                ))
             }
         })
     }
 
     /// For needs that no fitting node meets. `unfit` says why a node cannot take the task. `None` if the volumes are not the reason.
-    pub fn on_needs(&self, needs: &Needs, unfit: &dyn Fn(NodeId) -> Option<String>) -> Option<String> {
+    pub fn on_needs(&self, needs: &Needs, unfit: &dyn Fn(NodeId) -> Option<String>) -> Option<PendingDetail> {
         let fitting = (self.fitting)();
         let holders = |need: &Need| need.place.nodes().filter(|_| !matches!(need.place, Place::External(_)));
         // A node that is gone comes first: nothing can be moved away from it.
@@ -144,32 +146,35 @@ impl Advice<'_> {
         None
     }
 
-    fn on_outdated(&self, name: &str, claimed: Option<NodeId>, later: NodeId) -> String {
+    fn on_outdated(&self, name: &str, claimed: Option<NodeId>, later: NodeId) -> PendingDetail {
         let (host, option) = (self.name(name, later), claimed.map(|node| format!(" --from {}", self.name(name, node))).unwrap_or_default());
         let keep = claimed.filter(|node| self.state.volume_copy(name, *node).is_some_and(|copy| !is_unavailable(self.state, copy)));
         let keep = keep.filter(|node| super::adopt(self.state, name, *node, "").is_ok()).map_or_else(String::new, |node| {
             format!("keep the one of the backup with `rconctl volume adopt {name} {}`, or ", self.name(name, node))
         });
-        format!(
-            "no suitable node (the cluster was restored, and after its backup volume `{name}` was used on node {host}); {keep}go on with \
-             the later copy with `rconctl volume adopt{option} {name} {host}`"
+        no_node(
+            &format!("the cluster was restored, and after its backup volume `{name}` was used on node {host}"),
+            format!("{keep}go on with the later copy with `rconctl volume adopt{option} {name} {host}`"),
         )
     }
 
-    fn on_lost_node(&self, name: &str, node: NodeId) -> String {
+    fn on_lost_node(&self, name: &str, node: NodeId) -> PendingDetail {
         let (host, remedy) = (self.name(name, node), self.replacement(name, node));
         match self.state.node(node) {
-            Some(_) if self.state.reported_volumes(name).any(|(other, _)| former_node(self.state, name, other) == Some(node)) => format!(
-                "no suitable node (volume `{name}` is on node {host}, which is down); if that host has joined again, remove its old \
-                 entry with `rconctl node rm --force {node}`; otherwise start it, or {remedy}"
+            Some(_) if self.state.reported_volumes(name).any(|(other, _)| former_node(self.state, name, other) == Some(node)) => no_node(
+                &format!("volume `{name}` is on node {host}, which is down"),
+                format!(
+                    "if that host has joined again, remove its old entry with `rconctl node rm --force {node}`; otherwise \
+                     start it, or {remedy}"
+                ),
             ),
-            Some(_) => format!("no suitable node (volume `{name}` is on node {host}, which is down); start that node, or {remedy}"),
-            None => format!("no suitable node (volume `{name}` is on node {host}, which was removed); {remedy}"),
+            Some(_) => no_node(&format!("volume `{name}` is on node {host}, which is down"), format!("start that node, or {remedy}")),
+            None => no_node(&format!("volume `{name}` is on node {host}, which was removed"), remedy),
         }
     }
 
     /// Without a `why` the node fits, and the slot's other volumes are on the `targets`.
-    fn on_unfit_node(&self, need: &Need, node: NodeId, why: Option<&str>, targets: &BTreeSet<NodeId>) -> String {
+    fn on_unfit_node(&self, need: &Need, node: NodeId, why: Option<&str>, targets: &BTreeSet<NodeId>) -> PendingDetail {
         let (state, name, service) = (self.state, &need.name, &self.template.service_name);
         let (host, option) = (self.name(name, node), self.copy_option(name, node));
         // A move is refused while it would strand a task of another service.
@@ -210,35 +215,37 @@ impl Advice<'_> {
             remedies.push(format!("compare the service with the node: `rconctl node inspect --pretty {host}`"));
         }
         let why = why.unwrap_or("the slot's other volumes are on another node");
-        format!("no suitable node (volume `{name}` is on node {host}; {why}); {}", remedies.join(", or "))
+        no_node(&format!("volume `{name}` is on node {host}; {why}"), remedies.join(", or "))
     }
 
-    fn on_external(&self, name: &str, fitting: NodeId) -> String {
-        format!(
-            "no suitable node (volume `{name}` has a plugin or driver options, and no node that fits has it); create it with the same \
-             options: `rconctl volume create --node {} --driver DRIVER --opt KEY=VALUE {name}`",
-            self.name(name, fitting)
+    fn on_external(&self, name: &str, fitting: NodeId) -> PendingDetail {
+        no_node(
+            &format!("volume `{name}` has a plugin or driver options, and no node that fits has it"),
+            format!(
+                "create it with the same options: `rconctl volume create --node {} --driver DRIVER --opt KEY=VALUE {name}`",
+                self.name(name, fitting)
+            ),
         )
     }
 
-    fn on_excluded(&self, name: &str, node: NodeId) -> String {
+    fn on_excluded(&self, name: &str, node: NodeId) -> PendingDetail {
         let host = self.name(name, node);
         if self.state.volume_inventory(node).is_none() {
-            return format!(
-                "no suitable node (the slot needs a new volume `{name}`, and node {host} may still have an old one); upgrade rcond there, \
-                 so that it reports its volumes: `rconctl node ls` shows its version"
+            return no_node(
+                &format!("the slot needs a new volume `{name}`, and node {host} may still have an old one"),
+                "upgrade rcond there, so that it reports its volumes: `rconctl node ls` shows its version".to_owned(),
             );
         }
         if self.state.reported_volume(name, node).is_none() && self.state.volume_copy(name, node).is_some_and(|copy| copy.awaits_report) {
-            return format!(
+            return waiting(format!(
                 "the slot needs a new volume `{name}`, and waits for node {host} to report whether it has an old one; \
                  `rconctl volume ls --cluster` lists the copies"
-            );
+            ));
         }
         if let Some(old) = former_node(self.state, name, node) {
-            return format!(
-                "no suitable node (node {host} has joined again, and its volume `{name}` is recorded under its old entry); remove that with \
-                 `rconctl node rm --force {old}`"
+            return no_node(
+                &format!("node {host} has joined again, and its volume `{name}` is recorded under its old entry"),
+                format!("remove that with `rconctl node rm --force {old}`"),
             );
         }
         let may_adopt = super::adopt(self.state, name, node, "").is_ok();
@@ -252,16 +259,16 @@ impl Advice<'_> {
             } else {
                 "free one of the copies that `rconctl volume ls --cluster` lists".to_owned()
             };
-            return format!(
-                "no suitable node (the slot needs a new volume `{name}`, and node {host} has one that other slots use); add a node, or \
-                 {otherwise}"
+            return no_node(
+                &format!("the slot needs a new volume `{name}`, and node {host} has one that other slots use"),
+                format!("add a node, or {otherwise}"),
             );
         }
         let is_empty = self.state.reported_volume(name, node).is_some_and(|volume| !volume.has_data() && !volume.is_external());
         let adopt = if is_empty || !may_adopt { String::new() } else { format!(", or use it with `rconctl volume adopt {name} {host}`") };
-        format!(
-            "no suitable node (the slot needs a new volume `{name}`, and node {host} still has an old one); remove that with \
-             `rconctl volume rm --node {host} {name}`{adopt}"
+        no_node(
+            &format!("the slot needs a new volume `{name}`, and node {host} still has an old one"),
+            format!("remove that with `rconctl volume rm --node {host} {name}`{adopt}"),
         )
     }
 

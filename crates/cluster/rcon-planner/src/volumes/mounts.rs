@@ -1,7 +1,7 @@
 //! The named volumes that a slot mounts, with their placeholders replaced.
 
-use rcon_compat::task_template::{TaskContext, volume_name};
 use rcon_proto::{convert::id_bytes, v1};
+use rcon_rules::task_template::{TaskContext, volume_name};
 use rcon_state::State;
 use rcon_types::{NodeId, TemplateId, VolumeName};
 

@@ -99,7 +99,7 @@ impl Cluster {
             for container in agent.containers.values().filter(|container| container.is_alive()) {
                 let Some(template) = self.log.state.template_of(&container.task) else { continue };
                 for name in
-                    rcon_compat::task_template::local_volumes(template, &container.task, self.log.state.node(node_id(*node)).unwrap())
+                    rcon_rules::task_template::local_volumes(template, &container.task, self.log.state.node(node_id(*node)).unwrap())
                 {
                     let volume =
                         disk.entry(name.clone()).or_insert(v1::NodeVolume { name, created_ms: self.log.now_ms, ..Default::default() });

@@ -5,11 +5,12 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak},
+    sync::{Arc, Mutex, RwLock, Weak},
 };
 
 use openraft::storage::IOFlushed;
 use raft_log::{RaftLog, api::raft_log_writer::RaftLogWriter as _, codeq::Span as _};
+use rcon_types::{MutexExt, RwLockExt};
 use tokio::sync::oneshot;
 
 use super::{
@@ -69,17 +70,13 @@ fn copy(result: &io::Result<()>) -> io::Result<()> {
 }
 
 impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, waiter: Waiter) {
-        self.lock().waiters.push(waiter);
+        self.0.locked().waiters.push(waiter);
     }
 
     /// Whose flush is next, if one may begin now; nobody waits where that is empty.
     fn next(&self) -> io::Result<Option<Vec<Waiter>>> {
-        let mut waiting = self.lock();
+        let mut waiting = self.0.locked();
         if let Some((kind, why)) = waiting.broken.clone() {
             let error = || io::Error::new(kind, why.clone());
             for waiter in std::mem::take(&mut waiting.waiters) {
@@ -99,7 +96,7 @@ impl Queue {
         for waiter in of_this {
             waiter.tell(copy(&result));
         }
-        let mut waiting = self.lock();
+        let mut waiting = self.0.locked();
         waiting.flushing = false;
         if let Err(error) = result {
             for waiter in std::mem::take(&mut waiting.waiters) {
@@ -171,7 +168,7 @@ impl raft_log::Callback for FlushDone {
         let is_synced = result.is_ok();
         self.queue.finish(self.waiters.take().unwrap_or_default(), result);
         let Some(shared) = self.shared.upgrade() else { return };
-        let mut guard = shared.write().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = shared.write_locked();
         let Some(open) = guard.as_mut() else { return };
         if let Err(error) = open.pump(&self.shared) {
             tracing::error!(%error, "the Raft log can no longer be synced");

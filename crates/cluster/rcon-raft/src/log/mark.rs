@@ -10,6 +10,8 @@ use std::{
     sync::Mutex,
 };
 
+use rcon_types::MutexExt;
+
 use crate::{RaftError, disk::sync_directory};
 
 /// Distance of the slots: the largest sector in use, so that one torn write hits one slot.
@@ -70,12 +72,12 @@ impl Mark {
 
     /// The furthest position known to be synced.
     pub(crate) fn synced(&self) -> Synced {
-        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner).synced
+        self.state.locked().synced
     }
 
     /// Notes that the log is synced up to here.
     pub(crate) fn advance(&self, synced: Synced) -> std::io::Result<()> {
-        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut state = self.state.locked();
         if synced.offset <= state.synced.offset {
             return Ok(());
         }

@@ -1,10 +1,9 @@
 //! The plaintext of the newest entries, which replication and the state machine are about to read.
 //! raft-log's own cache has only the ciphertext.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::VecDeque, sync::Mutex};
+
+use rcon_types::MutexExt;
 
 use super::record::RecordId;
 use crate::types::Payload;
@@ -26,7 +25,7 @@ struct Entries {
 impl Newest {
     /// Adds an entry of about `bytes`. One that does not follow the last, as after a truncation, replaces all.
     pub(super) fn push(&self, id: RecordId, payload: Payload, bytes: usize) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.locked();
         if entries.payloads.back().is_some_and(|(last, ..)| last.index().checked_add(1) != Some(id.index())) {
             *entries = Entries::default();
         }
@@ -40,7 +39,7 @@ impl Newest {
     }
 
     pub(super) fn get(&self, id: RecordId) -> Option<Payload> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.locked();
         let position = id.index().checked_sub(entries.payloads.front()?.0.index())?;
         let (known, payload, _) = entries.payloads.get(usize::try_from(position).ok()?)?;
         (*known == id).then(|| payload.clone())

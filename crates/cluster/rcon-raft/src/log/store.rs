@@ -6,7 +6,7 @@ use std::{
     ops::{Bound, RangeBounds},
     path::Path,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,6 +17,7 @@ use openraft::{
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
 };
 use raft_log::{RaftLog, api::raft_log_writer::RaftLogWriter as _};
+use rcon_types::RwLockExt;
 use tokio::sync::oneshot;
 
 use super::{
@@ -64,7 +65,7 @@ struct Owner {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        let open = self.shared.write().unwrap_or_else(PoisonError::into_inner).take();
+        let open = self.shared.write_locked().take();
         drop(open);
     }
 }
@@ -126,7 +127,7 @@ impl LogStore {
 
     pub(super) fn write<T>(&self, write: impl FnOnce(&mut OpenLog, &Arc<Shared>) -> io::Result<T>) -> io::Result<T> {
         let shared = &self.reader.owner.shared;
-        let mut guard = shared.write().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = shared.write_locked();
         write(guard.as_mut().ok_or_else(closed)?, shared)
     }
 
@@ -146,7 +147,7 @@ impl LogReader {
     }
 
     fn read<T>(&self, read: impl FnOnce(&OpenLog) -> io::Result<T>) -> io::Result<T> {
-        let guard = self.owner.shared.read().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.owner.shared.read_locked();
         read(guard.as_ref().ok_or_else(closed)?)
     }
 }

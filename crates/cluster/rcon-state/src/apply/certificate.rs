@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rcon_proto::{certificates::check_name, convert, secrets::SecretId, v1};
 
 use super::{Halt, Transition};
-use crate::{Audience, ObjectKey, certificates::challenge, error::Refusal, limits::MAX_CERTIFICATES};
+use crate::{ObjectKey, error::Refusal, limits::MAX_CERTIFICATES};
 
 impl Transition {
     /// An earlier operation of the transaction has written the secret of a new chain.
@@ -41,9 +41,8 @@ impl Transition {
         if old.map_or(0, |old| old.version) != asked.version {
             return Err(Refusal::conflict("the ACME account was modified concurrently").hint("read it again and retry").into());
         }
-        let audience = if old.is_some_and(|old| old.thumbprint == asked.thumbprint) { Audience::Nobody } else { Audience::Everyone };
         self.state.workloads.certificates.account = Some(Arc::new(v1::AcmeAccount { version: self.index, ..asked.clone() }));
-        self.dirty.address(ObjectKey::Certificates, audience);
+        self.dirty.keys.insert(ObjectKey::Certificates);
         Ok(())
     }
 
@@ -56,15 +55,8 @@ impl Transition {
         Err(Refusal::conflict(format!("certificate `{}` was modified concurrently", asked.name)).hint("read it again and retry"))
     }
 
-    /// Nodes are told only of another chain, source or challenge.
     fn write_certificate(&mut self, name: &str, new: Option<v1::Certificate>) {
-        let assigned = |certificate: Option<&v1::Certificate>| {
-            let chain = certificate
-                .and_then(|found| found.issued.as_ref().map(|issued| (found.source, issued.secret_id.clone(), issued.data_version)));
-            (chain, certificate.and_then(challenge).cloned())
-        };
-        let is_same = assigned(self.state.certificate(name)) == assigned(new.as_ref());
         self.state.workloads.certificates.write(name, new);
-        self.dirty.address(ObjectKey::Certificates, if is_same { Audience::Nobody } else { Audience::Everyone });
+        self.dirty.keys.insert(ObjectKey::Certificates);
     }
 }

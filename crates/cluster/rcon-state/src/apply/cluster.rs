@@ -72,7 +72,6 @@ impl Transition {
         let cluster = v1::Cluster { version: self.index, ..cluster.clone() };
         self.state.cluster = Some(Arc::new(cluster.clone()));
         self.dirty.keys.insert(ObjectKey::Cluster);
-        self.dirty.everyone = true;
         v1::written::Object::Cluster(cluster)
     }
 }

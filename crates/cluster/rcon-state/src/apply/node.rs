@@ -134,18 +134,15 @@ impl Transition {
             let refusal = Refusal::in_use(format!("node `{}` is still a Raft member", hostname(&node)));
             return Err(refusal.hint("demote it first").into());
         }
-        self.node_changed(id);
+        self.dirty.keys.insert(ObjectKey::Node(id));
         self.orphan_tasks(id)?;
         let endpoints: Vec<EndpointIds> = self.state.endpoints_of_node(id).filter_map(|(_, e)| EndpointIds::of(e).ok()).collect();
         for ids in endpoints {
             self.drop_endpoint(ids);
         }
-        self.tell_relays();
-        let (underlay, relays) = (self.underlay(), self.state.relays());
         self.state.nodes.remove(&id);
         self.state.index.remove_node(id, &node);
         self.remove_volume_inventory(id, hostname(&node));
-        self.dirty.everyone |= self.underlay() != underlay || self.state.relays() != relays;
         let now = self.time_ms;
         let expired: Vec<NodeId> = self.state.tombstones.iter().filter(|(_, until)| **until < now).map(|(id, _)| *id).collect();
         for id in expired {
@@ -172,51 +169,17 @@ impl Transition {
         Ok((id, Arc::clone(node)))
     }
 
-    /// What the MTU of every network depends on.
-    fn underlay(&self) -> (Option<u32>, bool) {
-        (self.state.smallest_underlay_mtu(), self.state.has_ipv6_underlay())
-    }
-
-    /// Notes that the members have changed, which relays know. A member's VTEP address and key never change.
-    fn tell_relays(&mut self) {
-        self.dirty.nodes.extend(self.state.relay_nodes().map(|(id, _)| id));
-    }
-
     /// The only way in which a node is written.
     fn write_node(&mut self, id: NodeId, node: v1::Node) -> v1::written::Object {
         let node = v1::Node { version: self.index, ..node };
-        let (underlay, relays) = (self.underlay(), self.state.relays());
         let old = self.state.nodes.insert(id, Arc::new(node.clone()));
         match &old {
             Some(old) => self.state.index.replace_node(id, old, &node),
             None => self.state.index.insert_node(id, &node),
         }
-        if old.is_none() {
-            self.tell_relays();
-        }
-        self.dirty.everyone |= self.state.relays() != relays;
-        self.dirty.everyone |= self.underlay() != underlay || as_manager(old.as_deref()) != as_manager(Some(&node));
-        if old.is_some_and(|old| is_same_to_peers(&old, &node)) {
-            self.dirty.keys.insert(ObjectKey::Node(id));
-            self.dirty.nodes.insert(id);
-        } else {
-            self.node_changed(id);
-        }
+        self.dirty.keys.insert(ObjectKey::Node(id));
         v1::written::Object::Node(node)
     }
-}
-
-/// Whether other nodes are told the same of both. They know nothing of a node's labels, role and availability.
-fn is_same_to_peers(old: &v1::Node, new: &v1::Node) -> bool {
-    (old.state, &old.description, &old.vtep_address, &old.manager, &old.control_address_override)
-        == (new.state, &new.description, &new.vtep_address, &new.manager, &new.control_address_override)
-}
-
-/// What every node has to know of a manager.
-fn as_manager(node: Option<&v1::Node>) -> Option<(&v1::ManagerStatus, &str, &str)> {
-    let node = node?;
-    let address = node.description.as_ref().map_or("", |d| d.control_address.as_str());
-    node.manager.as_ref().map(|manager| (manager, address, node.control_address_override.as_str()))
 }
 
 fn hostname(node: &v1::Node) -> &str {

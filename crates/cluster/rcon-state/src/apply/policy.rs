@@ -53,6 +53,5 @@ impl Transition {
             self.state.workloads.templates.insert(template_id, Arc::new(template));
             self.dirty.keys.insert(ObjectKey::Template(template_id));
         }
-        self.dirty.nodes.extend(self.state.tasks_of_service(id).filter_map(|(_, task)| task.node()));
     }
 }

@@ -111,7 +111,6 @@ impl Transition {
             let template = v1::Template { version: self.index, routes: spec.routes.clone(), ..old.clone() };
             self.state.workloads.templates.insert(template_id, Arc::new(template));
             self.dirty.keys.insert(ObjectKey::Template(template_id));
-            self.dirty.nodes.extend(self.state.tasks_of_service(id).filter_map(|(_, task)| task.node()));
         }
     }
 }

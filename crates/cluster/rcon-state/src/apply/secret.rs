@@ -11,7 +11,7 @@ use rcon_types::ServiceId;
 
 use super::{Halt, Transition};
 use crate::{
-    Audience, ObjectKey,
+    ObjectKey,
     error::Refusal,
     limits::{MAX_SECRET_BYTES, MAX_SECRETS},
     secrets::references,
@@ -137,7 +137,7 @@ impl Transition {
     /// No node is told: it fetches what its tasks refer to.
     fn write_secret(&mut self, id: SecretId, secret: Option<v1::Secret>) {
         self.state.workloads.secrets.write(id, secret);
-        self.dirty.address(ObjectKey::Secret(id), Audience::Nobody);
+        self.dirty.keys.insert(ObjectKey::Secret(id));
     }
 }
 

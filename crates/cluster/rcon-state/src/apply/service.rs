@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Halt, Transition};
 use crate::{
-    Audience, ObjectKey,
+    ObjectKey,
     error::Refusal,
     index::{first, last},
     secrets::references,
@@ -175,7 +175,7 @@ impl Transition {
         service.mesh_routes = self.allocate_route_ports(id, &spec, &service.ports)?;
         let addresses = self.allocate_addresses(&service, &spec)?;
         let earlier = std::mem::replace(&mut service.addresses, addresses);
-        service.template_id = convert::id_bytes(self.store_template(id, &service, &spec)?);
+        service.template_id = convert::id_bytes(self.store_template(&service, &spec)?);
         self.update_template_routes(id, &spec);
         self.update_template_policies(id, &spec);
         self.use_mac_serials_for(&spec, service.addresses.iter().chain(&earlier));
@@ -196,7 +196,7 @@ impl Transition {
         Ok(self.move_route_ports(id)?)
     }
 
-    fn store_template(&mut self, id: ServiceId, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<TemplateId, Halt> {
+    fn store_template(&mut self, service: &v1::Service, spec: &v1::ServiceSpec) -> Result<TemplateId, Halt> {
         let mut template =
             v1::Template { service_id: service.id.clone(), task: spec.task.clone(), endpoint: spec.endpoint.clone(), ..Default::default() };
         let mut digest = Sha256::new_with_prefix(template.encode_to_vec());
@@ -213,15 +213,9 @@ impl Transition {
             }
         }
         let template_id = TemplateId::from_slice(&digest.finalize()[..16]).map_err(|e| Refusal::invalid(e.to_string()))?;
-        match self.state.template(template_id) {
-            Some(known) if known.service_labels == spec.labels && known.routes == spec.routes && known.policy == spec.policy => {
-                return Ok(template_id);
-            }
-            Some(_) => {
-                let nodes = self.state.tasks_of_service(id).filter_map(|(_, task)| task.node());
-                self.dirty.nodes.extend(nodes);
-            }
-            None => {}
+        let known = self.state.template(template_id);
+        if known.is_some_and(|known| known.service_labels == spec.labels && known.routes == spec.routes && known.policy == spec.policy) {
+            return Ok(template_id);
         }
         (template.id, template.version, template.mode) = (convert::id_bytes(template_id), self.index, spec.mode);
         (template.service_name, template.service_labels) = (spec.name.clone(), spec.labels.clone());
@@ -232,18 +226,11 @@ impl Transition {
         Ok(template_id)
     }
 
-    /// Stores or removes a service, and tells the nodes that know its addresses or ports.
+    /// Stores or removes a service.
     pub(super) fn write_service(&mut self, id: ServiceId, service: Option<v1::Service>) {
-        let key = ObjectKey::Service(id);
-        let was_in_mesh = self.state.workloads.index.in_mesh.contains(&id);
         let old = self.state.workloads.write_service(id, service);
         self.update_logins(id, old.as_deref());
-        let addresses = old.as_deref().into_iter().chain(self.state.service(id)).flat_map(|service| &service.addresses);
-        self.networks.extend(addresses.filter_map(|address| NetworkId::from_slice(&address.network_id).ok()));
-        self.dirty.keys.insert(key);
-        if was_in_mesh || self.state.workloads.index.in_mesh.contains(&id) {
-            self.dirty.address(key, Audience::Everyone);
-        }
+        self.dirty.keys.insert(ObjectKey::Service(id));
         self.released_secrets.extend(old.iter().flat_map(|old| references(old)).filter_map(v1::SecretReference::id));
         if let Some(template) = old.and_then(|old| TemplateId::from_slice(&old.template_id).ok()) {
             self.collect_template(id, template);

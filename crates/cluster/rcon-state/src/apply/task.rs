@@ -11,11 +11,11 @@ use rcon_types::{NetworkId, NodeId, ServiceId, TaskId};
 
 use super::{Halt, Transition};
 use crate::{
-    Audience, ObjectKey, Slot, TaskCounts,
+    ObjectKey, Slot, TaskCounts,
     error::Refusal,
     index::EndpointIds,
     limits::{MAX_SERVICE_PORTS, MAX_STATUS_TEXT},
-    workloads::{TaskIds, assigned_node},
+    workloads::TaskIds,
 };
 
 impl Transition {
@@ -157,12 +157,12 @@ impl Transition {
             self.settle_claims(&task);
         }
         if before != after && self.state.mesh_service(ids.service).is_some_and(|service| is_recounted || !service.mesh_routes.is_empty()) {
-            self.backends.entry(ids.service).or_default().extend(task.node());
+            self.dirty.keys.insert(ObjectKey::Service(ids.service));
         }
         if finished && task.desired_state() == TaskState::Remove {
             return self.delete_task(&task);
         }
-        self.task_changed(ids.task, &task);
+        self.dirty.keys.insert(ObjectKey::Task(ids.task));
         // The first task of a slot is alone in it.
         let has_predecessors = old.is_none() && task.sequence > 1;
         self.state.workloads.write_task(ids, Some(task));
@@ -196,17 +196,10 @@ impl Transition {
 
     fn delete_task(&mut self, task: &v1::Task) -> Result<(), Halt> {
         let ids = TaskIds::of(task)?;
-        self.task_changed(ids.task, task);
+        self.dirty.keys.insert(ObjectKey::Task(ids.task));
         self.state.workloads.write_task(ids, None);
         self.collect_template(ids.service, ids.template);
         Ok(())
-    }
-
-    fn task_changed(&mut self, id: TaskId, task: &v1::Task) {
-        match assigned_node(task) {
-            Some(node) => self.dirty.address(ObjectKey::Task(id), Audience::Node(node)),
-            None => self.dirty.address(ObjectKey::Task(id), Audience::Nobody),
-        }
     }
 
     /// A rejected task has left no data, so the pin that it made need not keep its slot on a node that cannot run it.

@@ -11,7 +11,7 @@ use rcon_types::{NodeId, ServiceId, VolumeName};
 
 use super::{Halt, Transition};
 use crate::{
-    Audience, ObjectKey,
+    ObjectKey,
     error::Refusal,
     limits::MAX_INVENTORY_CHANGES,
     volumes::{Inventory, Volumes},
@@ -28,7 +28,7 @@ impl Transition {
         if update.changed.len() + update.removed.len() > MAX_INVENTORY_CHANGES {
             return Err(Refusal::invalid(format!("an operation changes at most {MAX_INVENTORY_CHANGES} reported volumes")).into());
         }
-        self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        self.dirty.keys.insert(ObjectKey::Volumes);
         for name in &update.removed {
             self.state.workloads.volumes.write_reported(node, name, None);
             // What is gone after a restore may have been moved, and what is left out of a truncated report may be there.
@@ -74,7 +74,7 @@ impl Transition {
         for pin in &pins {
             self.state.workloads.pins.remove(pin);
         }
-        self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        self.dirty.keys.insert(ObjectKey::Volumes);
         edit.removed_claims.iter().for_each(|claim| self.volumes_mut().remove_claim(claim));
         for copy in &edit.removed_copies {
             self.volumes_mut().write_copy(&copy.name, convert::id("copy.node_id", &copy.node_id)?, None);
@@ -112,7 +112,7 @@ impl Transition {
     pub(super) fn remove_volume_inventory(&mut self, node: NodeId, hostname: &str) {
         self.record_wanted_volumes(node, hostname);
         if self.state.workloads.volumes.remove_inventory(node) {
-            self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+            self.dirty.keys.insert(ObjectKey::Volumes);
         }
         for copy in self.state.volume_copies_on(node).cloned().collect::<Vec<_>>() {
             let copy = v1::VolumeCopy { hostname: hostname.to_owned(), ..copy };
@@ -125,7 +125,7 @@ impl Transition {
 
     /// The copies and claims, for a change of them.
     pub(super) fn volumes_mut(&mut self) -> &mut Volumes {
-        self.dirty.address(ObjectKey::Volumes, Audience::Nobody);
+        self.dirty.keys.insert(ObjectKey::Volumes);
         self.state.workloads.volumes.version = self.index;
         &mut self.state.workloads.volumes
     }

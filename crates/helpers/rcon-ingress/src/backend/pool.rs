@@ -17,9 +17,10 @@ use hyper::{
     client::conn::{http1, http2},
     header::{CONNECTION, HeaderValue},
 };
+use rcon_types::MutexExt;
 
 use super::dial;
-use crate::{body::RequestBody, control::Backend, limits, lock, rules::headers::Hop};
+use crate::{body::RequestBody, control::Backend, limits, rules::headers::Hop};
 
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -93,33 +94,33 @@ impl Pool {
 
     /// Closes the idle connections, and the others after their requests.
     pub(crate) fn retire(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         state.is_retired = true;
         state.idle.clear();
         state.shared.clear();
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        lock(&self.state).leases > 0
+        self.state.locked().leases > 0
     }
 
     /// Drops the connections that are closed or too old.
     pub(crate) fn sweep(&self, now: Instant) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         state.idle.retain(|idle| !idle.sender.is_closed() && now - idle.opened < limits::POOL_AGE);
         state.shared.retain(|shared| !shared.sender.is_closed() && now - shared.opened < limits::POOL_AGE);
     }
 
     pub(super) fn is_failing(&self, now: Instant) -> bool {
-        lock(&self.state).avoid_until.is_some_and(|until| now < until)
+        self.state.locked().avoid_until.is_some_and(|until| now < until)
     }
 
     pub(super) fn avoid_until(&self, until: Instant) {
-        lock(&self.state).avoid_until = Some(until);
+        self.state.locked().avoid_until = Some(until);
     }
 
     pub(super) fn lease(self: &Arc<Self>, need: Need, now: Instant) -> Lease {
-        let mut state = lock(&self.state);
+        let mut state = self.state.locked();
         state.leases += 1;
         let connection = match (need.hop, need.reuse) {
             (Hop::WebSocket, _) | (_, Reuse::Never) => None,
@@ -193,7 +194,7 @@ impl Lease {
             return Ok(());
         }
         let shared = Arc::new(Http2 { sender: dial::http2(address).await?, opened });
-        let mut state = lock(&self.pool.state);
+        let mut state = self.pool.state.locked();
         // Of many requests that have dialled at once, most use their connection alone.
         let is_needed = state.shared.len() < self.pool.spread() || !state.shared.iter().any(has_room);
         if is_needed && !state.is_retired && !self.pool.backend.draining {
@@ -205,7 +206,7 @@ impl Lease {
 
     /// Makes other backends preferred for a while. Only a pool's first failure is logged.
     pub(super) fn note_failure(&self, service: &str, error: &io::Error) {
-        let is_first = lock(&self.pool.state).avoid_until.is_none();
+        let is_first = self.pool.state.locked().avoid_until.is_none();
         if is_first {
             tracing::warn!(service, backend = %self.address(), %error, "could not connect to a backend");
         }
@@ -227,7 +228,7 @@ impl Lease {
         sent.map_err(|mut error| {
             // An HTTP/2 connection that has sent GOAWAY refuses new streams long before it is closed.
             if let Some(Connection::Http2(failed)) = self.connection.take().filter(|_| !error.error().is_user()) {
-                lock(&self.pool.state).shared.retain(|shared| !Arc::ptr_eq(shared, &failed));
+                self.pool.state.locked().shared.retain(|shared| !Arc::ptr_eq(shared, &failed));
             }
             Box::new((error.take_message(), Some(error.into_error())))
         })
@@ -236,7 +237,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut state = lock(&self.pool.state);
+        let mut state = self.pool.state.locked();
         state.leases -= 1;
         let is_kept = self.need.hop == Hop::Http1 && !state.is_retired && !self.pool.backend.draining;
         if let Some(Connection::Http1(connection)) = self.connection.take().filter(|_| is_kept) {

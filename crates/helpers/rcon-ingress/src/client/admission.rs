@@ -9,7 +9,9 @@ use std::{
     },
 };
 
-use crate::{limits::CLIENT_SHARE, lock};
+use rcon_types::MutexExt;
+
+use crate::limits::CLIENT_SHARE;
 
 #[derive(Debug)]
 pub(crate) struct Admission {
@@ -32,12 +34,12 @@ impl Admission {
     }
 
     pub(crate) fn connections(&self) -> usize {
-        lock(&self.connections).total
+        self.connections.locked().total
     }
 
     /// Counts a connection if there is room for it, and returns the counter of its client's requests.
     pub(crate) fn admit(&self, address: IpAddr, is_trusted: bool) -> Option<Arc<AtomicUsize>> {
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.locked();
         let own = connections.clients.get(&client(address)).map_or(0, |(count, _)| *count);
         if !self.has_room(connections.total, own, is_trusted) {
             return None;
@@ -49,7 +51,7 @@ impl Admission {
     }
 
     pub(crate) fn release(&self, address: IpAddr) {
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.locked();
         connections.total -= 1;
         if let Entry::Occupied(mut entry) = connections.clients.entry(client(address)) {
             entry.get_mut().0 -= 1;

@@ -18,6 +18,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
+use rcon_types::MutexExt;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
@@ -28,7 +29,7 @@ pub(crate) use self::admission::Admission;
 use self::stream::WatchedStream;
 use crate::{
     control::Port,
-    exchange, limits, lock,
+    exchange, limits,
     proxy::Proxy,
     rules::{
         refusal::Refusal,
@@ -120,7 +121,7 @@ async fn serve(peer: Arc<Peer>, stream: impl AsyncRead + AsyncWrite + Unpin + Se
             () = &mut tick => tick.as_mut().reset(Instant::now() + proxy.tick),
             ended = &mut connection => break ended,
         }
-        let verdict = lock(&peer.watchdog).tick(proxy.is_ending.load(Relaxed));
+        let verdict = peer.watchdog.locked().tick(proxy.is_ending.load(Relaxed));
         match verdict {
             Verdict::Continue => {}
             Verdict::Shutdown => connection.as_mut().graceful_shutdown(),

@@ -7,10 +7,10 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use rcon_types::MutexExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Peer;
-use crate::lock;
 
 pub(super) struct WatchedStream<S> {
     stream: S,
@@ -28,7 +28,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-        lock(&self.peer.watchdog).received(&buffer.filled()[before..]);
+        self.peer.watchdog.locked().received(&buffer.filled()[before..]);
         Poll::Ready(Ok(()))
     }
 }
@@ -55,7 +55,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.is_lingering {
             ready!(Pin::new(&mut self.stream).poll_shutdown(context))?;
-            let is_input_useless = lock(&self.peer.watchdog).closed_output();
+            let is_input_useless = self.peer.watchdog.locked().closed_output();
             self.is_lingering = is_input_useless;
         }
         let mut discarded = [0; 8192];

@@ -13,28 +13,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rcon_helper::{
-    Allowed, Starting,
-    handover::{self, Handed, TakingOver},
-};
+use rcon_helper::{Allowed, Starting, handover::Handed};
 use rcon_types::{Failure, FailureKind};
 use rustix::{
     process::{Resource, getrlimit},
     thread::{LinkNameSpaceType, move_into_link_name_space},
 };
-use tokio::{io::BufReader, runtime::Builder};
+use tokio::runtime::Builder;
 
 pub use self::listeners::bind;
 pub(crate) use self::server::Server;
 use crate::{
     access_log::AccessLog,
-    control::{self, Port, Reply, Request},
+    control::{Port, Reply},
     limits,
     proxy::Proxy,
 };
-
-/// How often a predecessor may turn out to end just when it is asked.
-const ATTEMPTS: usize = 3;
 
 /// Where the proxy runs and is controlled.
 #[derive(Debug, Clone)]
@@ -50,15 +44,10 @@ pub struct Options {
 /// What a process has when it has started, outside any runtime.
 pub(crate) struct Started {
     control: UnixListener,
-    predecessor: Option<Predecessor>,
-    lock: Starting,
-}
-
-struct Predecessor {
-    taking_over: TakingOver,
     listeners: Vec<Handed<Port, 1>>,
-    /// The connection on which it gets the tables while it drains.
-    link: UnixStream,
+    /// The connection on which a predecessor gets the tables while it drains.
+    predecessor: Option<UnixStream>,
+    starting: Starting,
 }
 
 /// Serves until it is told to stop or a successor has taken over, and then until its connections have ended.
@@ -74,46 +63,25 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     let open_log = |path: &Path| AccessLog::open(path).map_err(|error| internal(&error, format!("could not open `{}`", path.display())));
     let proxy = Proxy::new(capacity(), options.access_log.as_deref().map(open_log).transpose()?)?;
     let cannot_start = |error: io::Error| internal(&error, "could not start the proxy");
-    // The threads of this runtime end with it.
-    let started = Builder::new_current_thread().enable_all().build().map_err(cannot_start)?.block_on(start(&options.socket, &proxy))?;
-    let allowed = Allowed { connect: true, directory: proxy.access_log.as_ref().map(AccessLog::directory) };
+    let started = start(&options.socket, &proxy)?;
+    let allowed = Allowed { connect: true, directory: proxy.access_log.as_ref().map(AccessLog::directory), ..Allowed::default() };
     rcon_helper::confine(allowed).map_err(cannot_start)?;
     let runtime = Builder::new_multi_thread().worker_threads(threads).enable_all().build().map_err(cannot_start)?;
     runtime.block_on(Server::run(proxy, started)).map_err(cannot_start)
 }
 
-/// Gives the proxy a predecessor's tables, and takes the control socket's place.
-pub(crate) async fn start(socket: &Path, proxy: &Proxy) -> Result<Started, Failure> {
-    let cannot_listen = |error: io::Error| internal(&error, format!("could not listen on `{}`", socket.display()));
-    let lock = Starting::lock(socket).await.map_err(cannot_listen)?;
-    let mut taken = take_over(socket, proxy).await;
-    for _ in 1..ATTEMPTS {
-        if taken.is_err() {
-            taken = take_over(socket, proxy).await;
+/// Takes a predecessor's tables and ports, and the control socket's place. Blocks.
+pub(crate) fn start(socket: &Path, proxy: &Proxy) -> Result<Started, Failure> {
+    let mut starting = Starting::begin(socket)?;
+    let predecessor = match starting.export()? {
+        Some((Reply::Exported(tables), link)) => {
+            proxy.set_tables(tables);
+            Some(link)
         }
-    }
-    let predecessor = taken.map_err(|error| internal(&error, format!("could not take over from the proxy at `{}`", socket.display())))?;
-    let control = rcon_helper::control::listen(socket).and_then(tokio::net::UnixListener::into_std).map_err(cannot_listen)?;
-    Ok(Started { control, predecessor, lock })
-}
-
-async fn take_over(socket: &Path, proxy: &Proxy) -> io::Result<Option<Predecessor>> {
-    let mut link = match tokio::net::UnixStream::connect(socket).await {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => return Ok(None),
-        connected => BufReader::new(connected?),
+        Some(_) => return Err(rcon_helper::control::unexpected("ingress")),
+        None => None,
     };
-    let export = async {
-        control::write_line(&mut link, &Request::Export).await?;
-        control::read_line::<Reply>(&mut link).await
-    };
-    let Some(Reply::Exported(tables)) = tokio::time::timeout(limits::CONTROL, export).await?? else {
-        return Err(io::Error::other("it did not send its tables"));
-    };
-    proxy.set_tables(tables);
-    let socket = socket.to_owned();
-    let taken = tokio::task::spawn_blocking(move || handover::take::<Port, 1>(&socket, &Request::HandOver)).await??;
-    let link = link.into_inner().into_std()?;
-    Ok(taken.map(|(taking_over, listeners)| Predecessor { taking_over, listeners, link }))
+    Ok(Started { listeners: starting.take_over()?, control: starting.listen()?, predecessor, starting })
 }
 
 fn enter(namespace: &Path) -> io::Result<()> {

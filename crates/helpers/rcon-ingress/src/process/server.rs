@@ -9,7 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rcon_helper::handover;
+use rcon_helper::{control, handover};
+use rcon_types::Backoff;
 use tokio::{
     io::BufReader,
     net::{UnixListener, UnixStream},
@@ -17,12 +18,12 @@ use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
 };
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
-use super::{Predecessor, Started, listeners::Listeners};
+use super::{Started, listeners::Listeners};
 use crate::{
     access_log::AccessLog,
-    control::{Applied, Client, Port, Reply, Request, Status, Tables, read_line, write_line},
+    control::{Applied, Client, Port, Reply, Request, Status, Tables},
     limits,
     proxy::Proxy,
 };
@@ -57,12 +58,13 @@ impl Server {
             control: Semaphore::new(0),
             connections: Arc::new(Semaphore::new(limits::CONTROL_CONNECTIONS)),
         });
-        let Started { control, predecessor, lock } = started;
+        let Started { control, listeners, predecessor, mut starting } = started;
         let control = UnixListener::from_std(control)?;
-        if let Some(predecessor) = predecessor {
-            server.succeed(predecessor).await?;
+        if let Some(link) = predecessor {
+            server.listeners.lock().await.adopt(&server.proxy, listeners).await?;
+            *server.predecessor.lock().await = Some(Client::new(UnixStream::from_std(link)?).with_deadline(limits::CONTROL_PREDECESSOR));
         }
-        drop(lock);
+        starting.confirm();
         let serve = async {
             tokio::select! {
                 () = server.accept(control) => {}
@@ -78,16 +80,6 @@ impl Server {
         }
         if let Some(log) = &server.proxy.access_log {
             log.flush();
-        }
-        Ok(())
-    }
-
-    async fn succeed(&self, Predecessor { taking_over, listeners, link }: Predecessor) -> io::Result<()> {
-        self.listeners.lock().await.adopt(&self.proxy, listeners).await?;
-        *self.predecessor.lock().await = Some(Client::new(UnixStream::from_std(link)?).with_deadline(limits::CONTROL_PREDECESSOR));
-        // This process has the control socket, so it goes on in any case. A predecessor that still accepts gets the same tables.
-        if let Err(error) = taking_over.confirm() {
-            warn!(%error, "the previous proxy has not waited for the end of the handover");
         }
         Ok(())
     }
@@ -118,7 +110,7 @@ impl Server {
     }
 
     async fn converse(&self, mut stream: BufReader<UnixStream>, is_successor: &mut bool) -> io::Result<()> {
-        while let Some(request) = read_line::<Request>(&mut stream).await? {
+        while let Some(request) = control::read::<Request>(&mut stream).await? {
             let reply = match request {
                 Request::SetTables(tables) => Reply::Applied(self.set_tables(tables).await),
                 Request::Drain => {
@@ -137,7 +129,7 @@ impl Server {
                 Request::HandOver => return self.hand_over(stream).await,
                 Request::Stop => return self.stop(stream).await,
             };
-            write_line(&mut stream, &reply).await?;
+            control::write(stream.get_mut(), &reply).await?;
         }
         Ok(())
     }
@@ -172,7 +164,7 @@ impl Server {
     }
 
     async fn take_listeners(&self, mut stream: BufReader<UnixStream>) -> io::Result<()> {
-        write_line(&mut stream, &Reply::Done).await?;
+        control::write(stream.get_mut(), &Reply::Done).await?;
         let stream = stream.into_inner().into_std()?;
         let (taking, sockets) = spawn_blocking(move || handover::receive::<Port, 1>(stream)).await??;
         self.listeners.lock().await.adopt(&self.proxy, sockets).await?;
@@ -180,12 +172,10 @@ impl Server {
     }
 
     async fn hand_over(&self, stream: BufReader<UnixStream>) -> io::Result<()> {
-        let (stream, sockets) = (stream.into_inner().into_std()?, self.listeners.lock().await.duplicate()?);
-        spawn_blocking(move || handover::give(stream, &sockets))
-            .await?
-            .inspect_err(|error| warn!(%error, "a successor did not take over"))?;
-        info!("a successor has taken over; serving the open connections until they end");
-        self.leave(Phase::HandedOver).await;
+        let sockets = self.listeners.lock().await.duplicate();
+        if handover::answer(stream, sockets).await {
+            self.leave(Phase::HandedOver).await;
+        }
         Ok(())
     }
 
@@ -204,7 +194,7 @@ impl Server {
         };
         // Whoever gets the reply finds the control socket closed: that is when this fails.
         let _ = self.control.acquire().await;
-        write_line(&mut stream, &Reply::Done).await
+        control::write(stream.get_mut(), &Reply::Done).await
     }
 
     async fn leave(&self, phase: Phase) {
@@ -223,10 +213,9 @@ impl Server {
     /// Returns when the last client has gone, or the time for that is over.
     async fn drain_clients(&self) {
         let closed = async {
-            let mut pause = limits::DRAIN_POLL;
+            let mut pause = Backoff::new(limits::DRAIN_POLL, limits::TICK);
             while self.proxy.admission.connections() > 0 {
-                sleep(pause).await;
-                pause = (pause * 2).min(limits::TICK);
+                sleep(pause.advance()).await;
             }
         };
         let deadline = async {

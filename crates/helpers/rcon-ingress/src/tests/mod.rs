@@ -166,7 +166,8 @@ fn socket(directory: &TempDir) -> PathBuf {
 async fn spawn(directory: &TempDir, tick: Duration, capacity: usize) -> JoinHandle<io::Result<()>> {
     let mut proxy = Proxy::new(capacity, Some(AccessLog::open(&directory.path().join("log")).unwrap())).unwrap();
     proxy.tick = tick;
-    let started = process::start(&socket(directory), &proxy).await.unwrap();
+    let socket = socket(directory);
+    let (started, proxy) = tokio::task::spawn_blocking(move || (process::start(&socket, &proxy).unwrap(), proxy)).await.unwrap();
     tokio::spawn(Server::run(proxy, started))
 }
 

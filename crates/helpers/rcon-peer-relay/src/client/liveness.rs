@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use rcon_types::Backoff;
+
 use crate::limits::{
     PING_ACTIVE, PING_IDLE, PING_RETRY, QUICK_REDIALS, REDIAL_FIRST, REDIAL_QUICK, REDIAL_SLOW, TLS_SILENCE, TLS_SILENCE_WITH_UDP,
     UDP_SILENCE,
@@ -124,7 +126,7 @@ impl Pings {
 pub(super) fn redial_pause(failures: u32) -> Duration {
     match failures {
         0 => Duration::ZERO,
-        1..=QUICK_REDIALS => REDIAL_FIRST.saturating_mul(2_u32.saturating_pow(failures - 1)).min(REDIAL_QUICK),
+        1..=QUICK_REDIALS => Backoff::new(REDIAL_FIRST, REDIAL_QUICK).delay(failures - 1),
         _ => REDIAL_SLOW,
     }
 }

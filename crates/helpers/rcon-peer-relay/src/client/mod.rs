@@ -11,7 +11,7 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread::JoinHandle,
@@ -20,7 +20,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use rcon_identity::{Identity, KeyDigest};
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 use rcon_udp::{Sharing, UdpSocket};
 
 pub use crate::wire::Packets;
@@ -145,6 +145,12 @@ impl Client {
         Ok(Self { shared, thread: Some(thread) })
     }
 
+    /// The UDP socket, for a caller that sets its buffers.
+    #[must_use]
+    pub fn socket(&self) -> &UdpSocket {
+        &self.shared.socket
+    }
+
     /// The relay that this client connects to.
     #[must_use]
     pub fn target(&self) -> Target {
@@ -174,7 +180,7 @@ impl Client {
                 shared.wake();
             }
         } else if shared.accepts_packets.load(Relaxed) {
-            let dropped = lock(&shared.queue).push(to, packets);
+            let dropped = shared.queue.locked().push(to, packets);
             shared.drops.add(DropReason::QueueFull, dropped);
             shared.wake();
         } else {
@@ -191,7 +197,7 @@ impl Client {
     /// The transport, the latest error and the counters.
     #[must_use]
     pub fn status(&self) -> Status {
-        Status { transport: self.transport(), error: lock(&self.shared.error).clone(), drops: self.shared.drops.by_name() }
+        Status { transport: self.transport(), error: self.shared.error.locked().clone(), drops: self.shared.drops.by_name() }
     }
 
     /// Checks the session now, or dials now if there is none. Call it when the host's addresses or the relay's members have changed.
@@ -214,7 +220,7 @@ impl Client {
     pub fn observed(&self, answer: &[u8]) -> Option<SocketAddr> {
         let session = self.shared.session.load_full()?;
         Header::parse(answer).filter(|header| header.kind == Kind::Observed && header.session == session.id)?;
-        let payload = lock(&session.observed).verify(answer).ok()?;
+        let payload = session.observed.locked().verify(answer).ok()?;
         datagram::decode_address(payload)
     }
 }
@@ -238,8 +244,4 @@ impl Shared {
         // It fails only when the counter is full, and then the thread wakes anyway.
         let _ = self.wake.write(1);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

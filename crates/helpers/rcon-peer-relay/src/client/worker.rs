@@ -8,12 +8,12 @@ use std::{
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use rcon_types::MutexExt;
 use rcon_udp::{ReceiveBuffer, Run};
 
 use super::{
     Handler, Session, Shared, Transport,
     liveness::{Liveness, redial_pause},
-    lock,
 };
 use crate::{
     drops::DropReason,
@@ -51,12 +51,12 @@ pub(super) fn run(shared: &Shared, handler: impl Handler) {
             tracing::warn!(relay = %shared.target.node, address = %shared.target.address, %error, "no session with the relay; retrying");
             logged.clone_from(&text);
         }
-        *lock(&shared.error) = text;
+        *shared.error.locked() = text;
         shared.session.store(None);
         shared.udp_confirmed.store(false, Relaxed);
         if established.is_none() || was_replaced {
             shared.accepts_packets.store(false, Relaxed);
-            shared.drops.add(DropReason::NotConnected, lock(&shared.queue).clear());
+            shared.drops.add(DropReason::NotConnected, shared.queue.locked().clear());
         }
         worker.report();
         let until = Instant::now() + pause;
@@ -137,7 +137,7 @@ impl<H: Handler> Worker<'_, H> {
     /// Runs a session until it fails, or the client is dropped.
     fn serve(&mut self, link: &mut Link) -> io::Result<()> {
         let shared = self.shared;
-        *lock(&shared.error) = None;
+        *shared.error.locked() = None;
         shared.accepts_packets.store(true, Relaxed);
         shared.session.store(Some(Arc::clone(&link.session)));
         let mut ready = Ready { tls: true, udp: false };
@@ -195,7 +195,7 @@ impl<H: Handler> Worker<'_, H> {
                 self.shared.wake();
                 return None;
             }
-            lock(&self.shared.queue).pop().inspect(|frame| budget = budget.saturating_sub(frame.len()))
+            self.shared.queue.locked().pop().inspect(|frame| budget = budget.saturating_sub(frame.len()))
         })
     }
 

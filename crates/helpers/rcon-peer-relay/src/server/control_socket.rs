@@ -7,12 +7,12 @@ use std::{
 };
 
 use nix::sys::epoll::Epoll;
-use rcon_helper::handover::STEP;
+use rcon_helper::{control, handover::STEP};
 use rcon_types::{Failure, FailureKind};
 
 use super::token::Token;
 use crate::{
-    control::{self, Reply, Request},
+    control::{Reply, Request},
     limits::{CONTROL_LINE, MAX_CONTROL_CONNECTIONS},
     tls::is_transient,
 };

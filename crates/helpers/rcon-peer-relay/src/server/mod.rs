@@ -6,7 +6,6 @@ mod forward;
 mod port;
 mod proof;
 mod sessions;
-mod startup;
 mod token;
 
 use std::{
@@ -19,7 +18,7 @@ use std::{
 };
 
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent};
-use rcon_helper::{Allowed, handover};
+use rcon_helper::{Allowed, Starting, handover};
 use rcon_identity::rustls::ServerConfig;
 use rcon_types::{Failure, FailureKind};
 use rcon_udp::ReceiveBuffer;
@@ -45,27 +44,31 @@ pub struct Options {
 /// # Errors
 /// When the control socket cannot be created, a predecessor does not hand over, or privileges cannot be dropped.
 pub fn run(options: &Options) -> Result<(), Failure> {
-    rcon_helper::raise_descriptor_limit();
     let failed = |error: io::Error| internal(&error, "the relay's event loop failed");
-    let mut server = startup::start(&options.socket, |control, inherited| {
-        let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
-        let mut server = Server {
-            control: ControlSocket::new(control, &epoll)?,
-            epoll,
-            configuration: None,
-            port: None,
-            error: None,
-            admission: Admission::new()?,
-            sessions: Sessions::default(),
-            buffer: ReceiveBuffer::new(),
-        };
-        if let Some((tables, port)) = inherited {
-            // Without a port, the outcome is never a restart.
-            let _ = server.set_tables(tables).map_err(io::Error::other)?;
-            server.port = port;
-        }
-        Ok(server)
-    })?;
+    let mut starting = Starting::begin(&options.socket)?;
+    let tables = match starting.export()? {
+        Some((Reply::Exported(tables), _)) => tables,
+        Some(_) => return Err(rcon_helper::control::unexpected("peer-relay")),
+        None => None,
+    };
+    let port = Port::adopt(starting.take_over()?).map_err(|error| starting.unusable(error))?;
+    let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).map_err(|errno| failed(errno.into()))?;
+    let mut server = Server {
+        control: ControlSocket::new(starting.listen()?, &epoll).map_err(failed)?,
+        epoll,
+        configuration: None,
+        port: None,
+        error: None,
+        admission: Admission::new().map_err(failed)?,
+        sessions: Sessions::default(),
+        buffer: ReceiveBuffer::new(),
+    };
+    if let Some(tables) = tables {
+        // Without a port, the outcome is never a restart.
+        let _ = server.set_tables(*tables)?;
+        server.port = port;
+    }
+    starting.confirm();
     let opened = if server.port.is_some() { server.open() } else { server.bind() };
     opened.map_err(failed)?;
     let last_reply = server.serve().map_err(failed)?;

@@ -3,9 +3,8 @@
 
 mod search;
 
-use std::sync::PoisonError;
-
 use rcon_packet::{control::DropReason, echo, frame, vxlan};
+use rcon_types::MutexExt;
 
 use self::search::Step;
 pub(crate) use self::search::{Search, Talk};
@@ -26,7 +25,7 @@ pub(crate) fn look(shared: &Shared, forwarding: &Forwarding, peer: &Peer, larges
     if largest == 0 || peer.session().is_none() {
         return;
     }
-    let step = peer.search.lock().unwrap_or_else(PoisonError::into_inner).step(std::time::Instant::now(), largest, peer.talk());
+    let step = peer.search.locked().step(std::time::Instant::now(), largest, peer.talk());
     match step {
         Step::Wait => {}
         Step::Wide => peer.free_path(),
@@ -47,7 +46,7 @@ pub(crate) fn hear(shared: &Shared, forwarding: &Forwarding, peer: &Peer, packet
     if !heard.is_reply {
         echo::reply(packet).into_iter().for_each(|answer| send(shared, peer, &answer));
     } else if heard.identifier == identifier(peer) {
-        peer.search.lock().unwrap_or_else(PoisonError::into_inner).answered(u32::try_from(heard.len).unwrap_or(u32::MAX));
+        peer.search.locked().answered(u32::try_from(heard.len).unwrap_or(u32::MAX));
     }
     Ok(())
 }

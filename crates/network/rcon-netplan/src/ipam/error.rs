@@ -3,8 +3,12 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use rcon_types::MacAddr;
+use rcon_types::{Failure, FailureKind, MacAddr, failure::Reason};
 use thiserror::Error;
+
+/// The `by` of [`IpamError::InUse`] where an interface has the address.
+pub(super) const BY_GATEWAY: &str = "in use by the gateway";
+pub(super) const BY_CONTAINER: &str = "in use by another container";
 
 /// A refusal, with what is in the way.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -58,4 +62,17 @@ pub enum IpamError {
     /// Nothing is left.
     #[error("the network has no free address left")]
     Exhausted,
+}
+
+impl IpamError {
+    /// The refusal as a failure of this kind, with its reason.
+    #[must_use]
+    pub fn failure(&self, kind: FailureKind) -> Failure {
+        let reason = match self {
+            Self::Overlaps { .. } => Some(Reason::SubnetOverlap),
+            Self::InUse { by: BY_GATEWAY | BY_CONTAINER, .. } | Self::MacInUse(_) => Some(Reason::AddressInUse),
+            _ => None,
+        };
+        Failure { reason, ..Failure::from_error(kind, self) }
+    }
 }

@@ -8,7 +8,7 @@ use std::{
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::IpamError;
+use super::error::{BY_CONTAINER, BY_GATEWAY, IpamError};
 
 /// A subnet of a network, with what containers do not get.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ impl Pool {
     fn refuses(&self, address: IpAddr) -> Option<&'static str> {
         match () {
             () if !self.is_for_hosts(address) => Some("the network or broadcast address"),
-            () if address == self.gateway => Some("in use by the gateway"),
+            () if address == self.gateway => Some(BY_GATEWAY),
             () if self.reserved.values().any(|reserved| *reserved == address) => Some("reserved"),
             () => None,
         }
@@ -93,7 +93,7 @@ pub fn lease(pools: &[Pool], ipv6: bool, asked: Option<IpAddr>, in_use: &BTreeSe
     let mut of_family = pools.iter().filter(|pool| pool.prefix.addr().is_ipv6() == ipv6).peekable();
     if let Some(address) = asked {
         let pool = of_family.find(|pool| pool.prefix.contains(&address)).ok_or(IpamError::InNoSubnet(address))?;
-        let by = pool.refuses(address).or_else(|| in_use.contains(&address).then_some("in use by another container"));
+        let by = pool.refuses(address).or_else(|| in_use.contains(&address).then_some(BY_CONTAINER));
         return by.map_or(Ok(Some(address)), |by| Err(IpamError::InUse { address, by }));
     }
     if of_family.peek().is_none() {

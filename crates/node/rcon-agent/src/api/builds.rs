@@ -4,8 +4,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use rcon_proto::v1::{self, build_request::Part};
 use rcon_rpc::{
     batches,
-    tonic::{self, Request, Streaming},
-    v1::builds_server::Builds,
+    tonic::{Request, Streaming},
+    v1::builds_server::BuildsHandler,
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply_stream};
@@ -14,8 +14,7 @@ use crate::operations;
 /// Image builds on this host over gRPC.
 pub struct BuildsService(pub operations::Builds);
 
-#[tonic::async_trait]
-impl Builds for BuildsService {
+impl BuildsHandler for BuildsService {
     type BuildStream = Replies<v1::BuildUpdate>;
 
     async fn build(&self, request: Request<Streaming<v1::BuildRequest>>) -> Reply<Self::BuildStream> {

@@ -3,8 +3,8 @@
 use rcon_proto::v1::{self, stream_up::Up};
 use rcon_rpc::{
     batches, failure_to_status,
-    tonic::{self, Request, Response, Streaming},
-    v1::containers_server::Containers,
+    tonic::{Request, Response, Streaming},
+    v1::containers_server::ContainersHandler,
 };
 
 use super::wire::{Replies, Reply, incoming, missing_head, reply, reply_stream};
@@ -13,8 +13,7 @@ use crate::operations;
 /// Containers of this host over gRPC.
 pub struct ContainersService(pub operations::Containers);
 
-#[tonic::async_trait]
-impl Containers for ContainersService {
+impl ContainersHandler for ContainersService {
     async fn create(&self, request: Request<v1::CreateContainerRequest>) -> Reply<v1::CreateContainerResponse> {
         let (_, extensions, request) = request.into_parts();
         reply(self.0.create(request).await.inspect(|created| self.0.record_origin(extensions.get(), "create", Some(&created.id))))

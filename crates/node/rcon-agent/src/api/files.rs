@@ -3,8 +3,8 @@
 use rcon_proto::v1::{self, write_files_request::Part};
 use rcon_rpc::{
     batches,
-    tonic::{self, Request, Streaming},
-    v1::files_server::Files,
+    tonic::{Request, Streaming},
+    v1::files_server::FilesHandler,
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply, reply_stream};
@@ -13,8 +13,7 @@ use crate::operations;
 /// Files of this host's containers over gRPC.
 pub struct FilesService(pub operations::Containers);
 
-#[tonic::async_trait]
-impl Files for FilesService {
+impl FilesHandler for FilesService {
     async fn stat(&self, request: Request<v1::FilePath>) -> Reply<v1::FileView> {
         reply(self.0.stat(request.into_inner()).await)
     }

@@ -3,8 +3,8 @@
 use rcon_proto::v1::{self, import_request::Part as ImportPart, load_request::Part as LoadPart};
 use rcon_rpc::{
     batches,
-    tonic::{self, Request, Streaming},
-    v1::images_server::Images,
+    tonic::{Request, Streaming},
+    v1::images_server::ImagesHandler,
 };
 
 use super::wire::{Replies, Reply, missing_head, reply, reply_stream, upload};
@@ -13,8 +13,7 @@ use crate::operations;
 /// Images of this host over gRPC.
 pub struct ImagesService(pub operations::Images);
 
-#[tonic::async_trait]
-impl Images for ImagesService {
+impl ImagesHandler for ImagesService {
     async fn import(&self, request: Request<Streaming<v1::ImportRequest>>) -> Reply<v1::ImportResponse> {
         let mut messages = request.into_inner();
         let Some(v1::ImportRequest { part: Some(ImportPart::Head(head)) }) = messages.message().await? else {

@@ -1,11 +1,7 @@
 //! The service `Monitoring`.
 
 use rcon_proto::v1;
-use rcon_rpc::{
-    batches,
-    tonic::{self, Request},
-    v1::monitoring_server::Monitoring,
-};
+use rcon_rpc::{batches, tonic::Request, v1::monitoring_server::MonitoringHandler};
 
 use super::wire::{Replies, Reply};
 use crate::observe::sample::Sampler;
@@ -13,8 +9,7 @@ use crate::observe::sample::Sampler;
 /// The load and health of this host over gRPC.
 pub struct MonitoringService(pub Sampler);
 
-#[tonic::async_trait]
-impl Monitoring for MonitoringService {
+impl MonitoringHandler for MonitoringService {
     type SampleStream = Replies<v1::HostSample>;
 
     async fn sample(&self, request: Request<v1::SampleRequest>) -> Reply<Self::SampleStream> {

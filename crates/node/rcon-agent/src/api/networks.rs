@@ -3,8 +3,8 @@
 use rcon_proto::v1;
 use rcon_rpc::{
     batches, failure_to_status,
-    tonic::{self, Request},
-    v1::{host_networks_server::HostNetworks, networks_server::Networks},
+    tonic::Request,
+    v1::{host_networks_server::HostNetworksHandler, networks_server::NetworksHandler},
 };
 
 use super::wire::{Replies, Reply, reply, reply_stream};
@@ -13,8 +13,7 @@ use crate::operations;
 /// Networks over gRPC.
 pub struct NetworksService(pub operations::Networks);
 
-#[tonic::async_trait]
-impl Networks for NetworksService {
+impl NetworksHandler for NetworksService {
     type ListStream = Replies<v1::ListHostNetworksResponse>;
 
     async fn list(&self, request: Request<v1::StreamNetworksRequest>) -> Reply<Self::ListStream> {
@@ -42,8 +41,7 @@ impl Networks for NetworksService {
     }
 }
 
-#[tonic::async_trait]
-impl HostNetworks for NetworksService {
+impl HostNetworksHandler for NetworksService {
     async fn list(&self, _: Request<v1::ListHostNetworksRequest>) -> Reply<v1::ListHostNetworksResponse> {
         reply(Ok(v1::ListHostNetworksResponse { networks: self.0.host.list() }))
     }

@@ -1,11 +1,7 @@
 //! The service `NodePrune`.
 
 use rcon_proto::v1;
-use rcon_rpc::{
-    batches,
-    tonic::{self, Request},
-    v1::node_prune_server::NodePrune,
-};
+use rcon_rpc::{batches, tonic::Request, v1::node_prune_server::NodePruneHandler};
 
 use super::wire::{Replies, Reply, reply};
 use crate::operations::Operations;
@@ -13,8 +9,7 @@ use crate::operations::Operations;
 /// The prunes of `Volumes` and `HostNetworks`, in a service that managers forward.
 pub struct NodePruneService(pub Operations);
 
-#[tonic::async_trait]
-impl NodePrune for NodePruneService {
+impl NodePruneHandler for NodePruneService {
     type VolumesStream = Replies<v1::PruneVolumesResponse>;
 
     async fn volumes(&self, request: Request<v1::PruneVolumesRequest>) -> Reply<Self::VolumesStream> {

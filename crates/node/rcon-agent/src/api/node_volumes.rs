@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use rcon_proto::v1;
 use rcon_rpc::{
     failure_to_status,
-    tonic::{self, Request, Response, Status, Streaming},
-    v1::{node_volumes_server::NodeVolumes, volumes_server::Volumes},
+    tonic::{Request, Response, Status, Streaming},
+    v1::{node_volumes_server::NodeVolumesHandler, volumes_server::Volumes},
 };
 use rcon_types::{Failure, FailureKind};
 
@@ -51,8 +51,7 @@ impl NodeVolumesService {
     }
 }
 
-#[tonic::async_trait]
-impl NodeVolumes for NodeVolumesService {
+impl NodeVolumesHandler for NodeVolumesService {
     async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Result<Response<v1::VolumeView>, Status> {
         self.admit(&request).await?.create(request).await
     }

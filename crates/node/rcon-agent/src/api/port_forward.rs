@@ -4,8 +4,8 @@ use futures::StreamExt;
 use rcon_proto::v1::{self, forward_frame::Kind};
 use rcon_rpc::{
     failure_to_status, forward,
-    tonic::{self, Request, Response, Streaming},
-    v1::port_forward_server::PortForward,
+    tonic::{Request, Response, Streaming},
+    v1::port_forward_server::PortForwardHandler,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -17,8 +17,7 @@ use crate::operations;
 /// Connections to the containers of this host over gRPC.
 pub struct PortForwardService(pub operations::Containers);
 
-#[tonic::async_trait]
-impl PortForward for PortForwardService {
+impl PortForwardHandler for PortForwardService {
     async fn check(&self, request: Request<v1::CheckForwardRequest>) -> Reply<v1::CheckForwardResponse> {
         reply(self.0.check_forward(&request.get_ref().container))
     }
@@ -33,7 +32,7 @@ impl PortForward for PortForwardService {
         self.0.record_origin(extensions.get(), &format!("port-forward {}", head.port), Some(&head.container));
         let (socket, expired) = self.0.forward(&head).await.map_err(failure_to_status)?;
         let (outgoing, frames) = mpsc::channel(forward::QUEUE);
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             tokio::select! {
                 carried = forward::carry(socket, client, outgoing) => if let Err(status) = carried {
                     debug!(%status, "the client of a forwarded connection was lost");

@@ -30,10 +30,10 @@ use rcon_rpc::{
         files_server::FilesServer,
         images_server::ImagesServer,
         monitoring_server::MonitoringServer,
-        node_proxy_server::{NodeProxy, NodeProxyServer},
+        node_proxy_server::{NodeProxyHandler, NodeProxyServer},
         node_prune_server::NodePruneServer,
         port_forward_server::PortForwardServer,
-        reverse_dial_server::{ReverseDial, ReverseDialServer},
+        reverse_dial_server::{ReverseDialHandler, ReverseDialServer},
     },
 };
 use rcon_types::{Failure, FailureKind, NodeId, Role};
@@ -137,8 +137,7 @@ impl NodeContainersService {
     }
 }
 
-#[tonic::async_trait]
-impl ReverseDial for NodeContainersService {
+impl ReverseDialHandler for NodeContainersService {
     type OfferStream = BoxStream<'static, Result<ConnectionData, Status>>;
 
     async fn offer(&self, request: tonic::Request<Streaming<ConnectionData>>) -> Result<tonic::Response<Self::OfferStream>, Status> {
@@ -152,8 +151,7 @@ impl ReverseDial for NodeContainersService {
     }
 }
 
-#[tonic::async_trait]
-impl NodeProxy for NodeContainersService {
+impl NodeProxyHandler for NodeContainersService {
     type OpenStream = BoxStream<'static, Result<ConnectionData, Status>>;
 
     async fn open(&self, request: tonic::Request<Streaming<ConnectionData>>) -> Result<tonic::Response<Self::OpenStream>, Status> {

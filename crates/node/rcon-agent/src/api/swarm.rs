@@ -9,8 +9,8 @@ use rcon_proto::{
 use rcon_rpc::{
     batches::{self, Batches},
     failure_to_status,
-    tonic::{self, Request, Response, Status, Streaming},
-    v1::swarm_server::Swarm,
+    tonic::{Request, Response, Status, Streaming},
+    v1::swarm_server::SwarmHandler,
 };
 use rcon_types::{Failure, FailureKind};
 use tokio_stream::Stream;
@@ -35,7 +35,7 @@ impl SwarmService {
 
 /// Runs a change of membership to its end also when whoever asked for it has gone: half a change is worse than one nobody waits for.
 async fn to_the_end<T: Send + 'static>(change: impl Future<Output = Result<T, Failure>> + Send + 'static) -> Result<Response<T>, Status> {
-    match tokio::spawn(change).await {
+    match rcon_spawn::task(change).await {
         Ok(outcome) => outcome.map(Response::new).map_err(failure_to_status),
         Err(error) => Err(failure_to_status(Failure::from_error(FailureKind::Internal, &error))),
     }
@@ -59,8 +59,7 @@ async fn whole_backup(mut parts: Streaming<v1::SwarmRestoreRequest>) -> Result<(
     Err(refuse("the backup transfer was interrupted"))
 }
 
-#[tonic::async_trait]
-impl Swarm for SwarmService {
+impl SwarmHandler for SwarmService {
     type BackupStream = Pin<Box<dyn Stream<Item = Result<v1::TarPiece, Status>> + Send>>;
 
     async fn recover(&self, _: Request<v1::SwarmRecoverRequest>) -> Result<Response<v1::SwarmRecoverResponse>, Status> {

@@ -3,8 +3,8 @@
 use rcon_proto::v1;
 use rcon_rpc::{
     batches,
-    tonic::{self, Request},
-    v1::{disk_usage_server::DiskUsage, system_server::System},
+    tonic::Request,
+    v1::{disk_usage_server::DiskUsageHandler, system_server::SystemHandler},
 };
 
 use super::wire::{Replies, Reply, reply, reply_stream};
@@ -13,8 +13,7 @@ use crate::operations;
 /// The host as a whole over gRPC.
 pub struct SystemService(pub operations::System);
 
-#[tonic::async_trait]
-impl System for SystemService {
+impl SystemHandler for SystemService {
     async fn info(&self, _: Request<v1::InfoRequest>) -> Reply<v1::InfoResponse> {
         reply(self.0.info().await)
     }
@@ -30,8 +29,7 @@ impl System for SystemService {
     }
 }
 
-#[tonic::async_trait]
-impl DiskUsage for SystemService {
+impl DiskUsageHandler for SystemService {
     async fn measure(&self, request: Request<v1::MeasureRequest>) -> Reply<v1::MeasureResponse> {
         reply(self.0.disk_usage(request.into_inner()).await)
     }

@@ -3,8 +3,8 @@
 use rcon_proto::v1::{self, import_volume_request::Part};
 use rcon_rpc::{
     batches,
-    tonic::{self, Request, Streaming},
-    v1::volumes_server::Volumes,
+    tonic::{Request, Streaming},
+    v1::volumes_server::VolumesHandler,
 };
 
 use super::wire::{Replies, Reply, confirmed_upload, missing_head, reply, reply_stream};
@@ -13,8 +13,7 @@ use crate::operations;
 /// Volumes over gRPC.
 pub struct VolumesService(pub operations::Volumes);
 
-#[tonic::async_trait]
-impl Volumes for VolumesService {
+impl VolumesHandler for VolumesService {
     async fn create(&self, request: Request<v1::CreateVolumeRequest>) -> Reply<v1::VolumeView> {
         reply(self.0.create(request.into_inner()).await)
     }

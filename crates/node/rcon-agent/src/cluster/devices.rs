@@ -8,7 +8,7 @@ use tracing::warn;
 /// The devices that the specifications define now.
 pub(super) async fn reported(dirs: &CdiDirs) -> Result<Vec<v1::CdiDevice>, Failure> {
     let dirs = dirs.clone();
-    let offered = tokio::task::spawn_blocking(move || dirs.read().offered()).await;
+    let offered = rcon_spawn::blocking(move || dirs.read().offered()).await;
     let offered = offered.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
     let count = offered.len();
     let reported = within_limit(offered);

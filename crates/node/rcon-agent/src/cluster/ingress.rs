@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rcon_proto::{certificates::KEYS_PER_REQUEST, routes::MAX_PROBLEM_BYTES, v1};
-use rcon_types::Failure;
+use rcon_types::{Backoff, Failure};
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
@@ -15,11 +15,11 @@ pub(super) async fn run(ingress: Arc<Ingress>, link: Arc<ManagerLink>, descripti
 }
 
 async fn fetch_keys(ingress: &Ingress, link: &ManagerLink) {
-    let (mut missing, mut pause) = (ingress.missing(), limits::PASS_RETRY.0);
+    let (mut missing, mut pause) = (ingress.missing(), Backoff::new(limits::PASS_RETRY.current(), limits::TASK_RETRY));
     loop {
         let certificates = missing.borrow_and_update().clone();
         if certificates.is_empty() {
-            pause = limits::PASS_RETRY.0;
+            pause.reset();
             if missing.changed().await.is_err() {
                 return;
             }
@@ -37,8 +37,8 @@ async fn fetch_keys(ingress: &Ingress, link: &ManagerLink) {
             warn!(%failure, "could not fetch the keys of certificates; retrying");
         }
         // The list stays as it is if the manager had other versions than the assignments.
-        if timeout(pause, missing.changed()).await.is_err() {
-            pause = (pause * 2).min(limits::TASK_RETRY);
+        if timeout(pause.current(), missing.changed()).await.is_err() {
+            pause.advance();
         }
     }
 }

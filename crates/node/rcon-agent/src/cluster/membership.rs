@@ -95,6 +95,11 @@ impl Membership {
         unserved.into_iter().chain(unreachable).chain(view.link.refusal()).collect()
     }
 
+    /// The helper processes that could not be replaced.
+    pub async fn failed_handovers(&self) -> Vec<Failure> {
+        self.parts.networking.helpers.failed_handovers().await
+    }
+
     /// Why this node's proxy does not serve all routes.
     #[must_use]
     pub fn ingress_problem(&self) -> Option<Failure> {
@@ -289,7 +294,7 @@ impl Membership {
             () = duplicate::confirmed_by_managers(view.link.refusals()) => {}
         }
         // In a task of its own, since it waits for the end of this one.
-        tokio::spawn(self.withdraw());
+        rcon_spawn::task(self.withdraw());
     }
 
     /// Goes on as the only manager of the cluster; returns where the state of before is kept.
@@ -379,10 +384,10 @@ impl Membership {
         self.view.send_replace(Some(view.clone()));
         let until = |stop: &CancellationToken, task: std::pin::Pin<Box<dyn Future<Output = ()> + Send>>| {
             let stop = stop.clone();
-            tokio::spawn(async move { stop.run_until_cancelled(task).await.unwrap_or(()) })
+            rcon_spawn::task(async move { stop.run_until_cancelled(task).await.unwrap_or(()) })
         };
         let tasks = vec![
-            tokio::spawn(session.run(stop.clone())),
+            rcon_spawn::task(session.run(stop.clone())),
             until(&stop, Box::pin(follower.run())),
             until(&stop, Box::pin(self.clone().watch_identity(view, place, described_anew))),
             until(&stop, Box::pin(keys.run())),

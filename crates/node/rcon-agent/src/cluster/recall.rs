@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 use rcon_proto::v1;
 use rcon_rpc::{
     Address, Caller, caller, failure_to_status,
-    tonic::{self, Request, Response, Status},
-    v1::recall_server::Recall,
+    tonic::{Request, Response, Status},
+    v1::recall_server::RecallHandler,
 };
 use rcon_types::{Failure, FailureKind, Role};
 
@@ -27,8 +27,7 @@ impl RecallService {
     }
 }
 
-#[tonic::async_trait]
-impl Recall for RecallService {
+impl RecallHandler for RecallService {
     async fn recall(&self, request: Request<v1::RecallRequest>) -> Result<Response<v1::RecallResponse>, Status> {
         let refused = |kind, why: &str| failure_to_status(Failure::new(kind, why));
         let view = self.0.get().and_then(|membership| membership.view());

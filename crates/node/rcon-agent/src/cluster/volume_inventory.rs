@@ -7,7 +7,7 @@ use rcon_proto::{
     Bytes, v1,
     volumes::{MAX_REPORTED_USES, MAX_REPORTED_VOLUMES, settings_hash},
 };
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Backoff, Failure, FailureKind};
 use tokio::{
     sync::{broadcast::error::RecvError, watch},
     time::{Instant, sleep, timeout},
@@ -63,7 +63,7 @@ impl VolumeInventory {
     pub async fn run(self) {
         let (mut requests, mut sets, mut validity) = (self.requested.subscribe(), self.ledger.watch(), self.ledger.validity());
         let (mut containers, mut volumes) = (self.engine.events(), self.engine.volume_events());
-        let (mut stored, mut pause, mut asked) = (None, VOLUME_REPORT_RETRY.0, self.ledger.volume_report_requests());
+        let (mut stored, mut failures, mut asked) = (None, 0_u32, self.ledger.volume_report_requests());
         loop {
             let (ticket, recipient) = (*requests.borrow_and_update(), recipient(&sets.borrow_and_update()));
             (containers, volumes) = (containers.resubscribe(), volumes.resubscribe());
@@ -73,14 +73,14 @@ impl VolumeInventory {
             self.served.send_replace(if reported.is_ok() { ticket } else { u64::MAX });
             let wait = match reported {
                 Ok(()) => {
-                    pause = VOLUME_REPORT_RETRY.0;
+                    failures = 0;
                     VOLUME_SCAN
                 }
                 Err(failure) => {
                     debug!(%failure, "could not report this node's volumes");
                     let seconds = self.membership.view().map_or(1, |view| view.link.interval().seconds());
-                    pause = (pause * 2).min(VOLUME_REPORT_RETRY.1 * seconds);
-                    pause
+                    failures = failures.saturating_add(1);
+                    Backoff::new(VOLUME_REPORT_RETRY.0, VOLUME_REPORT_RETRY.1 * seconds).delay(failures)
                 }
             };
             let engine_changed = async {

@@ -15,7 +15,7 @@ use std::{
 
 use ipnet::IpNet;
 use rcon_netplan::PublishedPort;
-use rcon_types::{ContainerId, ContainerName, ContainerPort, EndpointId, MacAddr, NetworkId, Publication};
+use rcon_types::{ContainerId, ContainerName, ContainerPort, EndpointId, MacAddr, MutexExt, NetworkId, Publication};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::warn;
@@ -316,7 +316,7 @@ impl Attachments {
 
     /// Looks at the table while nobody changes it.
     pub fn still<T>(&self, look: impl FnOnce(&Table) -> T) -> T {
-        let _writing = self.writing.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _writing = self.writing.locked();
         look(&self.table.borrow())
     }
 
@@ -325,7 +325,7 @@ impl Attachments {
     /// # Errors
     /// When the file cannot be written; the table is then as before.
     pub fn change<T>(&self, container: ContainerId, change: impl FnOnce(&mut Option<ContainerNetworks>) -> T) -> io::Result<T> {
-        let _writing = self.writing.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _writing = self.writing.locked();
         let before = self.get(&container);
         let mut after = before.clone();
         let result = change(&mut after);

@@ -1,9 +1,10 @@
-//! The processes beside the agent, `rcond tunnel`, `rcond dns` and `rcond relay`: started when they are needed, found again, never its children's keepers.
+//! The supervisor of the six helper processes: it starts them when they are needed, finds them again, and replaces them.
 //!
 //! They outlive the agent. Each serves a unix socket in the run directory; whoever answers there is the running one. A helper is
 //! started in a session of its own with its output appended to a file, so that nothing of the agent is held by it.
 //!
-//! One that runs another program than the agent is from before an upgrade. It gets a successor, which takes its sockets over.
+//! One that runs another program than the agent is from before an upgrade. It gets a successor, which takes its sockets over. If that
+//! fails, the old one goes on, and the handover is retried with backoff.
 
 use std::{
     fs::{self, OpenOptions},
@@ -11,18 +12,22 @@ use std::{
     os::unix::{fs::MetadataExt, process::CommandExt},
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
-use rcon_types::{Failure, FailureKind};
+use rcon_netplan::{dns::SNAPSHOT_FILE, names::OVERLAY_NAMESPACE};
+use rcon_types::{Backoff, Failure, FailureKind, MutexExt};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::{
     io::{Interest, unix::AsyncFd},
     net::UnixStream,
-    sync::{Mutex, oneshot},
-    time,
+    sync::{Mutex, oneshot, watch},
+    time::{self, Instant},
 };
 use tracing::{info, warn};
+
+use crate::limits;
 
 /// How long a helper may take until it answers at its socket. One that ends before is not waited for.
 const STARTING: Duration = Duration::from_secs(20);
@@ -32,23 +37,88 @@ const TRY: Duration = Duration::from_millis(5);
 const LOOK: Duration = Duration::from_millis(250);
 /// A helper's log is begun anew when it has this size at the helper's start.
 const LOG_BYTES: u64 = 4 * 1024 * 1024;
+/// The pauses between attempts at a handover. Each attempt holds up the changes for that helper.
+const HANDOVER_RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
 
-/// One kind of helper process.
+/// All helpers of a host.
+pub struct Supervisor {
+    pub(crate) tunnel: Arc<Helper>,
+    pub(crate) dns: Arc<Helper>,
+    pub(crate) relay: Arc<Helper>,
+    pub(crate) ingress: Arc<Helper>,
+    pub(crate) peer_relay: Arc<Helper>,
+    pub(crate) peer_paths: Arc<Helper>,
+}
+
+impl Supervisor {
+    /// Nothing is started yet.
+    #[must_use]
+    pub fn new(data_dir: &Path, run_dir: &Path, batch_cipher: bool, access_log: bool) -> Self {
+        let flag = |name: &str, path: &Path| format!("--{name}={}", path.display());
+        let helper = |role, mut arguments: Vec<String>, anchor| {
+            let socket = run_dir.join(format!("{role}.sock"));
+            arguments.insert(0, flag("socket", &socket));
+            Arc::new(Helper { anchor, ..Helper::new(role, arguments, socket, run_dir) })
+        };
+        let (keys, snapshot) = (data_dir.join("identity"), data_dir.join(SNAPSHOT_FILE));
+        let overlay = run_dir.join("netns").join(OVERLAY_NAMESPACE);
+        let mut tunnel = vec![flag("state", &tunnel_state(data_dir)), flag("namespace", &overlay), flag("keys", &keys)];
+        tunnel.extend((!batch_cipher).then(|| "--no-batch-cipher".to_owned()));
+        let mut ingress = vec![flag("namespace", &overlay)];
+        ingress.extend(access_log.then(|| flag("access-log", &data_dir.join("ingress"))));
+        Self {
+            tunnel: helper("tunnel", tunnel, Some(("keys-id", keys))),
+            dns: helper("dns", vec![flag("snapshot", &snapshot)], Some(("directory-id", snapshot.with_file_name(".")))),
+            relay: helper("relay", Vec::new(), None),
+            ingress: helper("ingress", ingress, Some(("namespace-id", overlay))),
+            peer_relay: helper("peer-relay", Vec::new(), None),
+            peer_paths: helper("peer-paths", Vec::new(), None),
+        }
+    }
+
+    /// A warning for each outdated process that still runs because its successor failed.
+    pub async fn failed_handovers(&self) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        for helper in [&self.tunnel, &self.dns, &self.relay, &self.ingress, &self.peer_relay, &self.peer_paths] {
+            if let Some(failed) = helper.failed_handover()
+                && helper.process().await == Some(failed.process)
+            {
+                failures.push(failed.failure);
+            }
+        }
+        failures
+    }
+}
+
+/// One kind of helper process. Its owner calls [`Helper::connect`] and sends the configuration, and does so again after [`Helper::outdated`].
 pub struct Helper {
     /// The role's name, which is also the first argument.
     role: &'static str,
     arguments: Vec<String>,
+    /// A namespace or directory that the process is confined to, and the flag that gets its inode. So replacing it replaces the process.
+    anchor: Option<(&'static str, PathBuf)>,
     socket: PathBuf,
     log: PathBuf,
-    /// Whether a helper from before an upgrade could not be replaced; it then goes on.
-    starting: Mutex<bool>,
+    starting: Mutex<()>,
+    handover: std::sync::Mutex<Option<FailedHandover>>,
+    problem: watch::Sender<Option<Failure>>,
+}
+
+#[derive(Clone)]
+struct FailedHandover {
+    /// The outdated process.
+    process: i32,
+    attempts: u32,
+    retry_at: Instant,
+    failure: Failure,
 }
 
 impl Helper {
     /// A helper that serves `socket`; nothing is started yet.
     #[must_use]
     pub fn new(role: &'static str, arguments: Vec<String>, socket: PathBuf, run_dir: &Path) -> Self {
-        Self { role, arguments, socket, log: run_dir.join(format!("{role}.log")), starting: Mutex::new(false) }
+        let (anchor, starting, handover, problem) = Default::default();
+        Self { role, arguments, anchor, socket, log: run_dir.join(format!("{role}.log")), starting, handover, problem }
     }
 
     /// Where it is spoken to.
@@ -59,7 +129,53 @@ impl Helper {
 
     /// Whether it runs.
     pub async fn answers(&self) -> bool {
-        UnixStream::connect(&self.socket).await.is_ok()
+        self.running().await.is_some()
+    }
+
+    /// A connection to the process that runs, whatever its version. Starts none.
+    pub async fn running(&self) -> Option<UnixStream> {
+        UnixStream::connect(&self.socket).await.ok()
+    }
+
+    /// The inode of what a new process would be confined to; `None` while that does not exist.
+    #[must_use]
+    pub fn anchor(&self) -> Option<u64> {
+        Some(fs::metadata(&self.anchor.as_ref()?.1).ok()?.ino())
+    }
+
+    /// What [`Helper::report`] was told last.
+    #[must_use]
+    pub fn problem(&self) -> watch::Receiver<Option<Failure>> {
+        self.problem.subscribe()
+    }
+
+    /// Notes why the process does not serve all that it should, and returns the time until it is to be configured again.
+    pub fn report(&self, problem: Option<Failure>, backoff: &mut Backoff) -> Duration {
+        backoff.record(problem.is_none());
+        let wait = if problem.is_none() { limits::RESYNC } else { backoff.current() };
+        if *self.problem.borrow() != problem {
+            match &problem {
+                Some(failure) => warn!(role = self.role, %failure, "a helper process does not serve; retrying"),
+                None => info!(role = self.role, "a helper process has no problem any more"),
+            }
+            self.problem.send_replace(problem);
+        }
+        wait
+    }
+
+    /// Whether [`Helper::connect`] would retry a handover now.
+    #[must_use]
+    pub fn is_retry_due(&self) -> bool {
+        self.failed_handover().is_some_and(|failed| failed.retry_at <= Instant::now())
+    }
+
+    /// Waits until the process has ended, or a handover is to be retried. Never returns at once, so that a failing owner does not spin.
+    pub async fn outdated(&self) {
+        time::sleep(limits::HELPER_LOOK).await;
+        match self.failed_handover() {
+            Some(failed) => drop(time::timeout_at(failed.retry_at.max(Instant::now() + HANDOVER_RETRY.delay(0)), self.ended()).await),
+            None => self.ended().await,
+        }
     }
 
     /// Waits until it does not run: at once where it does not now. One that a successor has replaced runs on.
@@ -82,54 +198,65 @@ impl Helper {
 
     /// The number of the process that answers.
     async fn process(&self) -> Option<i32> {
-        let stream = UnixStream::connect(&self.socket).await.ok()?;
-        Some(stream.peer_cred().ok().and_then(|peer| peer.pid()).unwrap_or_default())
+        Some(process_of(&self.running().await?).unwrap_or_default())
     }
 
-    /// A connection to the running helper, which is started where it does not run.
+    /// A connection to the running helper, which is started where it does not run, and replaced where it is outdated.
     ///
     /// # Errors
     /// When it does not answer in time; its log says why.
     pub async fn connect(&self) -> Result<UnixStream, Failure> {
-        if let Ok(stream) = UnixStream::connect(&self.socket).await
-            && self.is_as_wanted(&stream)
-        {
-            return Ok(stream);
-        }
-        let mut is_stuck = self.starting.lock().await;
-        let old = UnixStream::connect(&self.socket).await.ok();
-        if let Some(stream) = old
-            && (*is_stuck || self.is_as_wanted(&stream))
-        {
-            return Ok(stream);
-        }
-        let (started, end) = self.start().map_err(|error| self.failed(error.to_string()))?;
+        let _starting = self.starting.lock().await;
+        let anchor = self.anchor.iter().map(|(flag, _)| format!("--{flag}={}", self.anchor().unwrap_or_default()));
+        let arguments: Vec<String> = anchor.chain(self.arguments.iter().cloned()).collect();
+        let outcome = match self.running().await {
+            Some(stream) if is_as_wanted(&stream, &arguments) => Ok(stream),
+            Some(stream) if self.failed_handover().is_some_and(|failed| Instant::now() < failed.retry_at) => return Ok(stream),
+            _ => Box::pin(self.launch(&arguments)).await,
+        };
+        let before = self.handover.locked().take();
+        let failure = match outcome {
+            Ok(stream) => return Ok(stream),
+            Err(why) => self.failed(why),
+        };
+        let Some(stream) = self.running().await else { return Err(failure) };
+        let (process, attempts) = (process_of(&stream).unwrap_or_default(), before.map_or(0, |failed| failed.attempts) + 1);
+        let failure = failure.during(format!("the outdated `rcond {}` keeps running: handover attempt {attempts} failed", self.role));
+        warn!(%failure, "could not replace a helper process; retrying");
+        let retry_at = Instant::now() + HANDOVER_RETRY.delay(attempts - 1);
+        *self.handover.locked() = Some(FailedHandover { process, attempts, retry_at, failure });
+        Ok(stream)
+    }
+
+    fn failed_handover(&self) -> Option<FailedHandover> {
+        self.handover.locked().clone()
+    }
+
+    /// Starts a process and connects to it, or says why not.
+    async fn launch(&self, arguments: &[String]) -> Result<UnixStream, String> {
+        let (started, end) = self.start(arguments).map_err(|error| error.to_string())?;
         info!(role = self.role, pid = started, "started a helper process");
         let answer = async {
             loop {
-                match UnixStream::connect(&self.socket).await {
-                    Ok(stream) if self.is_as_wanted(&stream) => return stream,
+                match self.running().await {
+                    Some(stream) if is_as_wanted(&stream, arguments) => return stream,
                     _ => time::sleep(TRY).await,
                 }
             }
         };
-        let why = tokio::select! {
-            stream = answer => return Ok(stream),
-            Ok(status) = end => format!("it exited with {status}"),
-            () = time::sleep(STARTING) => "it does not answer on its socket".to_owned(),
-        };
-        let stream = UnixStream::connect(&self.socket).await.map_err(|_| self.failed(why))?;
-        *is_stuck = true;
-        warn!(role = self.role, log = %self.log.display(), "a helper process from before the upgrade keeps running: its successor could not take over");
-        Ok(stream)
+        tokio::select! {
+            stream = answer => Ok(stream),
+            Ok(status) = end => Err(format!("it exited with {status}")),
+            () = time::sleep(STARTING) => Err("it does not answer on its socket".to_owned()),
+        }
     }
 
     /// Gives its number, and later what it ended with.
-    fn start(&self) -> io::Result<(u32, oneshot::Receiver<ExitStatus>)> {
+    fn start(&self, arguments: &[String]) -> io::Result<(u32, oneshot::Receiver<ExitStatus>)> {
         let fresh = fs::metadata(&self.log).is_ok_and(|metadata| metadata.len() > LOG_BYTES);
         let log = OpenOptions::new().create(true).append(!fresh).write(true).truncate(fresh).open(&self.log)?;
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("rcond").arg(self.role).args(&self.arguments);
+        command.arg0("rcond").arg(self.role).args(arguments);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let mut child = command.spawn()?;
         let pid = child.id();
@@ -138,15 +265,6 @@ impl Helper {
         let reap = move || child.wait().map(|status| tell.send(status));
         std::thread::Builder::new().name(format!("{}-reaper", self.role)).spawn(reap)?;
         Ok((pid, end))
-    }
-
-    /// Whether the process at the other end runs the same program as this one, with today's settings. One that nobody can tell is taken for such.
-    fn is_as_wanted(&self, stream: &UnixStream) -> bool {
-        let Some(pid) = stream.peer_cred().ok().and_then(|peer| peer.pid()) else { return true };
-        let file = |process: &str| fs::metadata(format!("/proc/{process}/exe")).map(|metadata| (metadata.dev(), metadata.ino())).ok();
-        let has_arguments = |line: String| line.split_terminator('\0').skip(2).eq(&self.arguments);
-        file(&pid.to_string()).is_none_or(|theirs| Some(theirs) == file("self"))
-            && fs::read_to_string(format!("/proc/{pid}/cmdline")).ok().is_none_or(has_arguments)
     }
 
     fn failed(&self, why: String) -> Failure {
@@ -161,26 +279,16 @@ pub(crate) fn tunnel_state(data_dir: &std::path::Path) -> PathBuf {
     data_dir.join("tunnel/tables.json")
 }
 
-/// The process that encrypts overlays where the kernel has no WireGuard.
-pub(crate) fn tunnel_helper(data_dir: &std::path::Path, run_dir: &std::path::Path, batch_cipher: bool) -> Helper {
-    let socket = run_dir.join("tunnel.sock");
-    let text = |path: PathBuf| path.display().to_string();
-    let mut arguments = vec![
-        "--socket".to_owned(),
-        text(socket.clone()),
-        "--state".to_owned(),
-        text(tunnel_state(data_dir)),
-        "--namespace".to_owned(),
-        text(run_dir.join("netns").join(rcon_netplan::names::OVERLAY_NAMESPACE)),
-    ];
-    if !batch_cipher {
-        arguments.push("--no-batch-cipher".to_owned());
-    }
-    Helper::new("tunnel", arguments, socket, run_dir)
+/// The process at the other end.
+pub(crate) fn process_of(stream: &UnixStream) -> Option<i32> {
+    stream.peer_cred().ok()?.pid()
 }
 
-/// A helper whose only argument is its control socket, `ROLE.sock` in the run directory.
-pub(crate) fn socket_helper(role: &'static str, run_dir: &Path) -> Helper {
-    let socket = run_dir.join(format!("{role}.sock"));
-    Helper::new(role, vec!["--socket".to_owned(), socket.display().to_string()], socket, run_dir)
+/// Whether the process at the other end runs the same program as this one, with today's settings. One that nobody can tell is taken for such.
+fn is_as_wanted(stream: &UnixStream, arguments: &[String]) -> bool {
+    let Some(pid) = process_of(stream) else { return true };
+    let file = |process: &str| fs::metadata(format!("/proc/{process}/exe")).map(|metadata| (metadata.dev(), metadata.ino())).ok();
+    let has_arguments = |line: String| line.split_terminator('\0').skip(2).eq(arguments);
+    file(&pid.to_string()).is_none_or(|theirs| Some(theirs) == file("self"))
+        && fs::read_to_string(format!("/proc/{pid}/cmdline")).ok().is_none_or(has_arguments)
 }

@@ -35,6 +35,7 @@ use crate::{
     network::{
         attachments::{Attached, Attachments, ContainerNetworks, Lease, Notes, Reach, Requested},
         cni::Plugs,
+        helpers::Supervisor,
         ingress::Ingress,
         local::{BRIDGE, BridgeMtu, Driver, LocalNetwork, LocalNetworks},
         name_settings::{NameSettings, Resolvers},
@@ -96,6 +97,8 @@ pub struct NetworkingParts {
     pub ports: Arc<Ports>,
     /// The proxy for routes.
     pub ingress: Arc<Ingress>,
+    /// The helper processes.
+    pub helpers: Arc<Supervisor>,
     /// The containers' DNS server.
     pub names: Arc<NameServer>,
     /// What network and IPAM plugins must be told to undo.
@@ -119,6 +122,7 @@ pub struct Networking {
     pub(crate) events: Arc<EventLog>,
     ports: Arc<Ports>,
     pub(crate) ingress: Arc<Ingress>,
+    pub(crate) helpers: Arc<Supervisor>,
     names: Arc<NameServer>,
     journal: Journal,
     bridge_mtu: Option<BridgeMtu>,
@@ -205,6 +209,7 @@ impl Networking {
             events,
             ports,
             ingress,
+            helpers,
             names,
             journal,
             bridge_mtu,
@@ -223,6 +228,7 @@ impl Networking {
             events,
             ports,
             ingress,
+            helpers,
             names,
             journal,
             bridge_mtu,

@@ -200,10 +200,10 @@ impl Reconciler {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut watches =
             Watches { sets: self.ledger.watch(), locals: self.locals.watch(), tables: self.attachments.watch(), reports: self.net.watch() };
-        let mut pause = limits::PASS_RETRY.0;
+        let mut backoff = limits::PASS_RETRY;
         let mut sent = None;
         let wish = Arc::clone(&self.tunnel_wish);
-        let _probes = AbortOnDropHandle::new(tokio::spawn(self.policies.support.clone().retry(move || wish.look_again())));
+        let _probes = AbortOnDropHandle::new(rcon_spawn::task(self.policies.support.clone().retry(move || wish.look_again())));
         loop {
             self.let_arrive(&mut watches).await;
             let set = watches.sets.borrow_and_update().clone();
@@ -213,13 +213,8 @@ impl Reconciler {
             let (whole, next) = self.pass(&set, &table, &locals, &mut sent).await;
             // The pass's own report is no news: taken for such, it would wake the loop for ever.
             watches.reports.mark_unchanged();
-            let wait = if whole {
-                pause = limits::PASS_RETRY.0;
-                next.unwrap_or(limits::RESYNC)
-            } else {
-                pause = (pause * 2).min(limits::PASS_RETRY.1);
-                pause
-            };
+            backoff.record(whole);
+            let wait = if whole { next.unwrap_or(limits::RESYNC) } else { backoff.current() };
             match self.woken(&mut watches, whole.then_some((&*set, &*table)), wait, &stop).await {
                 Some(Wake::Changed) => {}
                 Some(Wake::Recheck) => {
@@ -291,12 +286,11 @@ impl Reconciler {
         }
     }
 
-    /// Waits until a helper process ends that should run: killed, or crashed. Not right after a pass, which may have tried to start it in vain.
+    /// Waits until a helper process that should run has ended, or is to be replaced.
     async fn helper_ended(&self) {
-        sleep(limits::HELPER_LOOK).await;
         let tunnels = self.capabilities.backend == EncryptedBackend::Userspace && self.passes.borrow().tunnel_listens;
         tokio::select! {
-            () = self.tunnel.ended(), if tunnels => {}
+            () = self.tunnel.outdated(), if tunnels => {}
             () = self.paths.outdated() => {}
             () = self.names.ended() => {}
             () = self.ports.ended() => {}
@@ -439,7 +433,7 @@ impl Reconciler {
     /// Starts to store the assignments if a list has changed. Their revision counts as applied only after that: a restart must not
     /// bring back what an earlier list allowed.
     fn store_policies(&self, policies: &Policies) -> Option<JoinHandle<bool>> {
-        (policies.containers != self.stored_policies.containers).then(|| tokio::spawn(Arc::clone(&self.ledger).store_now()))
+        (policies.containers != self.stored_policies.containers).then(|| rcon_spawn::task(Arc::clone(&self.ledger).store_now()))
     }
 
     /// What is there now: all of the networks that are whole, and of the others what was there before. One that is broken is nobody

@@ -1,12 +1,8 @@
 //! The peers for whose handshakes a command has just waited in vain. A container on many networks waits for each of them only once.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 use tokio::time::Instant;
 
 /// For this long, commands warn of such a peer at once.
@@ -19,7 +15,7 @@ pub(super) struct SilentPeers(Mutex<BTreeMap<NodeId, Instant>>);
 impl SilentPeers {
     /// Whether to go on waiting for the peers that have no session yet.
     pub(super) fn should_wait(&self, mut peers: impl Iterator<Item = NodeId>, now: Instant, deadline: Instant) -> bool {
-        let mut silent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut silent = self.0.locked();
         silent.retain(|_, since| now < *since + REMEMBERED);
         if now < deadline {
             return peers.any(|peer| !silent.contains_key(&peer));

@@ -12,16 +12,13 @@ use rcon_clock::now_ms;
 use rcon_net::{HostNet, TunnelStatus, tunnel_client};
 use rcon_netplan::EncryptedBackend;
 use rcon_proto::v1::{self, Assignments};
-use rcon_types::{NetworkId, NodeId};
-use tokio::{
-    net::UnixStream,
-    time::{Instant, sleep},
-};
+use rcon_types::{Backoff, NetworkId, NodeId};
+use tokio::time::{Instant, sleep};
 
 use crate::network::{helpers::Helper, relays::RelayHelpers, silent_peers::SilentPeers};
 
 /// The first pause between two questions to the tunnel while somebody waits for handshakes, and the longest: most take some milliseconds.
-const ASK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const ASK: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(50));
 /// The life of a session without a new handshake (WireGuard's `REJECT_AFTER_TIME`).
 const SESSION_MS: u64 = 180_000;
 
@@ -92,7 +89,7 @@ impl TunnelWatch {
 
     /// What the tunnel says; nothing where none runs.
     pub async fn status(&self) -> Option<TunnelStatus> {
-        let mut stream = UnixStream::connect(self.helper.socket()).await.ok()?;
+        let mut stream = self.helper.running().await?;
         tunnel_client::status(&mut stream).await.ok()
     }
 
@@ -161,15 +158,14 @@ impl TunnelWatch {
             return missing;
         }
         let deadline = Instant::now() + patience;
-        let mut pause = ASK.0;
+        let mut pause = ASK;
         loop {
             let connected: BTreeSet<NodeId> = self.all(set).await.into_iter().filter(|peer| peer.connected).map(|peer| peer.node).collect();
             let mute = wanted.iter().filter(|(node, _)| !connected.contains(node));
             if !self.silent.should_wait(mute.clone().map(|(node, _)| *node), Instant::now(), deadline) {
                 return Missing { mute: mute.map(|(_, name)| name.clone()).collect(), ..missing };
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(ASK.1);
+            sleep(pause.advance()).await;
         }
     }
 

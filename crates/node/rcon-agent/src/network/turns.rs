@@ -2,10 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, MutexExt};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 type Queue = AsyncMutex<()>;
@@ -30,7 +30,7 @@ impl Turns {
     }
 
     fn queue(&self, container: ContainerId) -> Arc<Queue> {
-        let mut queues: MutexGuard<'_, _> = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues: MutexGuard<'_, _> = self.0.locked();
         if let Some(queue) = queues.get(&container).and_then(Weak::upgrade) {
             return queue;
         }

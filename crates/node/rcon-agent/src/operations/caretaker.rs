@@ -4,10 +4,8 @@
 //! Whether and when is decided by the engine's records ([`rcon_engine::Restarts`]). A rest before a start is no state of ours: whoever stops
 //! the container meanwhile changes its record, and the start is refused. So a new daemon needs nothing but the records either.
 
-use std::time::Duration;
-
 use rcon_engine::{ContainerRecord, Engine, EventKind, ListFilter};
-use rcon_types::ContainerId;
+use rcon_types::{Backoff, ContainerId};
 use tokio::{sync::broadcast::error::RecvError, time::sleep};
 use tracing::{info, warn};
 
@@ -39,7 +37,7 @@ impl Caretaker {
             match events.recv().await {
                 Ok(event) if matches!(event.kind, EventKind::Exited(_) | EventKind::Removed) => {
                     let caretaker = self.clone();
-                    tokio::spawn(async move {
+                    rcon_spawn::task(async move {
                         caretaker.starter.clear(event.record.id).await;
                         caretaker.restart(event.record.id).await;
                     });
@@ -57,7 +55,7 @@ impl Caretaker {
     fn restart_all(&self) {
         for record in self.engine.list(ListFilter::All).into_iter().filter(|record| record.restarts.pending) {
             let caretaker = self.clone();
-            tokio::spawn(async move { caretaker.restart(record.id).await });
+            rcon_spawn::task(async move { caretaker.restart(record.id).await });
         }
     }
 
@@ -65,9 +63,9 @@ impl Caretaker {
     /// that fails in the engine is an end of its own, with a new decision.
     async fn restart(&self, id: ContainerId) {
         let Some(mut record) = self.pending(id, None) else { return };
-        let mut rest = record.restarts.delay();
+        let mut rest = Backoff::new(record.restarts.delay(), limits::RESTART_REST);
         loop {
-            sleep(rest).await;
+            sleep(rest.advance()).await;
             match self.pending(id, Some(record.run)) {
                 Some(now) => record = now,
                 None => return,
@@ -80,7 +78,6 @@ impl Caretaker {
             if self.pending(id, Some(run)).is_none() {
                 return;
             }
-            rest = longer(rest);
         }
     }
 
@@ -89,8 +86,4 @@ impl Caretaker {
         let record = self.engine.inspect(id).ok()?;
         (record.restarts.pending && run.is_none_or(|run| run == record.run)).then_some(record)
     }
-}
-
-fn longer(rest: Duration) -> Duration {
-    (rest * 2).min(limits::RESTART_REST)
 }

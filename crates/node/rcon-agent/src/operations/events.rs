@@ -20,7 +20,7 @@ pub fn stream(log: Arc<EventLog>, asked: v1::EventsRequest, now_ms: u64) -> Resu
     let (sender, receiver) = mpsc::channel(WAITING);
     let mut reader = log.read(asked.since_ms);
     let until_ms = asked.until_ms.unwrap_or(u64::MAX);
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         // What is kept is read without waiting, also when the end is past.
         let mut end = std::pin::pin!(sleep(Duration::from_millis(until_ms.saturating_sub(now_ms).min(u64::from(u32::MAX)))));
         loop {

@@ -124,14 +124,17 @@ impl Images {
             (None, Some(digest)) => format!("{}@{digest}", name.reference),
             (None, None) => name.reference.to_string(),
         };
-        let warning = resolved.registry_error.map(|error| {
+        let registry_error = resolved.registry_error.map(|error| {
             let Failure { message, causes, .. } = error.failure();
+            [vec![message], causes].concat().join(": ")
+        });
+        let warning = registry_error.as_ref().map(|error| {
             let outcome = match (resolved.digest, name.digest) {
                 (Some(_), _) => "using the cluster's copy",
                 (None, Some(_)) => "no node has it either",
                 (None, None) => "its digest is not pinned, so each task asks the registry",
             };
-            format!("{}; {outcome}", [vec![message], causes].concat().join(": "))
+            format!("{error}; {outcome}")
         });
         let platforms = resolved.platforms.iter().map(ToString::to_string).collect();
         let unasked = || format!("`{}` was loaded or imported, so Docker Hub was not asked; using the cluster's copy", name.reference);
@@ -142,7 +145,7 @@ impl Images {
             TagLookup::Failed => v1::TagLookup::Failed,
         };
         let (warning, is_local_build) = (warning.unwrap_or_default(), resolved.is_local_build);
-        Ok(v1::ResolveImageResponse { reference, platforms, warning, lookup: lookup.into(), is_local_build })
+        Ok(v1::ResolveImageResponse { reference, platforms, warning, lookup: lookup.into(), is_local_build, registry_error })
     }
 
     /// Makes sure that this node has a task's image, and returns the reference to create the container from. A missing image is fetched
@@ -309,7 +312,7 @@ impl Images {
         question: impl FnOnce(&rcon_image::ImageStore) -> Result<T, rcon_image::ImageError> + Send + 'static,
     ) -> Result<T, Failure> {
         let images = self.engine.images();
-        let answer = tokio::task::spawn_blocking(move || question(&images)).await;
+        let answer = rcon_spawn::blocking(move || question(&images)).await;
         answer.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?.map_err(|error| error.failure())
     }
 }

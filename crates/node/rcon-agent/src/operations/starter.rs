@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use rcon_engine::{ContainerRecord, Engine, Exit, StopRequest};
-use rcon_types::{ContainerId, Failure, FailureKind, Publication};
+use rcon_spawn::BoxFuture;
+use rcon_types::{ContainerId, Failure, FailureKind, Publication, failure::Reason};
 use tokio::time::timeout;
 
 use crate::{
@@ -47,25 +48,27 @@ impl Starter {
     ///
     /// # Errors
     /// When a network cannot be joined, or the container cannot be started.
-    pub async fn start(&self, id: ContainerId, cause: Cause) -> Result<Vec<String>, Failure> {
-        let _turn = self.networking.turns.take(id).await;
-        let record = self.engine.inspect(id)?;
-        if record.is_alive() {
-            // As Docker: asking for what is so already is no error.
-            return Ok(Vec::new());
-        }
-        let SetUp { namespace, files, warnings } = self.set_up(&record).await?;
-        let started = match cause {
-            Cause::User => self.engine.start(id, namespace, files).await,
-            Cause::Policy => self.engine.start_again(id, namespace, files).await,
-        };
-        if started.is_err() && !self.is_alive(id) {
-            self.networking.tear_down(id).await;
-        }
-        if started.is_ok() {
-            super::linked::update_hosts_files(&self.engine, &self.networking, id).await;
-        }
-        Ok(started.map(|()| warnings)?)
+    pub fn start(&self, id: ContainerId, cause: Cause) -> BoxFuture<'_, Result<Vec<String>, Failure>> {
+        Box::pin(async move {
+            let _turn = self.networking.turns.take(id).await;
+            let record = self.engine.inspect(id)?;
+            if record.is_alive() {
+                // As Docker: asking for what is so already is no error.
+                return Ok(Vec::new());
+            }
+            let SetUp { namespace, files, warnings } = self.set_up(&record).await?;
+            let started = match cause {
+                Cause::User => self.engine.start(id, namespace, files).await,
+                Cause::Policy => self.engine.start_again(id, namespace, files).await,
+            };
+            if started.is_err() && !self.is_alive(id) {
+                self.networking.tear_down(id).await;
+            }
+            if started.is_ok() {
+                super::linked::update_hosts_files(&self.engine, &self.networking, id).await;
+            }
+            Ok(started.map(|()| warnings)?)
+        })
     }
 
     /// The container's networks, or the way into those of the host or of another container.
@@ -126,7 +129,8 @@ impl Starter {
                     continue;
                 }
                 let message = format!("container `{}` links to `{}`, which is not running", record.name, other.name);
-                return Err(Failure::new(FailureKind::FailedPrecondition, message).hint(format!("`rconctl start {}` first", other.name)));
+                let failure = Failure::new(FailureKind::FailedPrecondition, message).reason(Reason::LinkNotRunning);
+                return Err(failure.hint(format!("`rconctl start {}` first", other.name)));
             };
             let ports = Notes::parse(&other.notes).exposed(&other.exposed_ports);
             env.extend(links::environment(&record.name, Linked { alias: &link.alias, address, ports: &ports, env: &other.env }));
@@ -147,76 +151,90 @@ impl Starter {
     ///
     /// # Errors
     /// When the engine cannot stop it.
-    pub async fn stop(&self, id: ContainerId, request: StopRequest) -> Result<(), Failure> {
-        self.engine.stop(id, request).await?;
-        self.clear_for_a_client(id).await;
-        Ok(())
+    pub fn stop(&self, id: ContainerId, request: StopRequest) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            self.engine.stop(id, request).await?;
+            self.clear_for_a_client(id).await;
+            Ok(())
+        })
     }
 
     /// Sends a signal. After SIGKILL the container has ended, and its names and ports are gone, when this returns.
     ///
     /// # Errors
     /// When it does not run, or the signal is unknown.
-    pub async fn kill(&self, id: ContainerId, signal: &str) -> Result<(), Failure> {
-        self.engine.kill(id, signal).await?;
-        if !self.is_alive(id) {
-            self.clear_for_a_client(id).await;
-        }
-        Ok(())
+    pub fn kill<'a>(&'a self, id: ContainerId, signal: &'a str) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            self.engine.kill(id, signal).await?;
+            if !self.is_alive(id) {
+                self.clear_for_a_client(id).await;
+            }
+            Ok(())
+        })
     }
 
     /// Waits for the end of a container; its names, addresses and ports are free when this returns, also where it has removed itself before.
     ///
     /// # Errors
     /// When there is no such container.
-    pub async fn wait(&self, id: ContainerId) -> Result<Exit, Failure> {
-        let exit = self.engine.wait(id).await;
-        self.clear_for_a_client(id).await;
-        Ok(exit?)
+    pub fn wait(&self, id: ContainerId) -> BoxFuture<'_, Result<Exit, Failure>> {
+        Box::pin(async move {
+            let exit = self.engine.wait(id).await;
+            self.clear_for_a_client(id).await;
+            Ok(exit?)
+        })
     }
 
     /// Stops a container that runs, and starts it.
     ///
     /// # Errors
     /// When one of both fails.
-    pub async fn restart(&self, id: ContainerId, request: StopRequest) -> Result<Vec<String>, Failure> {
-        self.engine.stop_to_restart(id, request).await?;
-        let started = self.start(id, Cause::User).await;
-        if started.is_err() && !self.is_alive(id) {
-            // The answer is given: nobody is to go on trying. It may be gone already.
-            let _ = self.engine.stop(id, StopRequest::default()).await;
-        }
-        started
+    pub fn restart(&self, id: ContainerId, request: StopRequest) -> BoxFuture<'_, Result<Vec<String>, Failure>> {
+        Box::pin(async move {
+            self.engine.stop_to_restart(id, request).await?;
+            let started = self.start(id, Cause::User).await;
+            if started.is_err() && !self.is_alive(id) {
+                // The answer is given: nobody is to go on trying. It may be gone already.
+                let _ = self.engine.stop(id, StopRequest::default()).await;
+            }
+            started
+        })
     }
 
     /// Gives a container another name, by which others find it from now on. Returns what the user should know.
     ///
     /// # Errors
     /// When the name is none, or taken on this host or on one of its networks; it has the old one then.
-    pub async fn rename(&self, id: ContainerId, name: &str) -> Result<Vec<String>, Failure> {
-        let _turn = self.networking.turns.take(id).await;
-        let before = self.engine.inspect(id)?.name.clone();
-        self.engine.rename(id, name).await?;
-        let renamed = self.networking.rename(id, &self.engine.inspect(id)?.name).await;
-        if renamed.is_err() {
-            self.engine.rename(id, before.as_str()).await?;
-        }
-        renamed
+    pub fn rename<'a>(&'a self, id: ContainerId, name: &'a str) -> BoxFuture<'a, Result<Vec<String>, Failure>> {
+        Box::pin(async move {
+            let _turn = self.networking.turns.take(id).await;
+            let before = self.engine.inspect(id)?.name.clone();
+            self.engine.rename(id, name).await?;
+            let renamed = self.networking.rename(id, &self.engine.inspect(id)?.name).await;
+            if renamed.is_err() {
+                self.engine.rename(id, before.as_str()).await?;
+            }
+            renamed
+        })
     }
 
     /// Takes the networks of a container down unless it runs.
-    pub async fn clear(&self, id: ContainerId) {
-        let _turn = self.networking.turns.take(id).await;
-        if !self.is_alive(id) {
-            self.networking.tear_down(id).await;
-        }
+    pub fn clear(&self, id: ContainerId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _turn = self.networking.turns.take(id).await;
+            if !self.is_alive(id) {
+                self.networking.tear_down(id).await;
+            }
+        })
     }
 
     /// [`Self::clear`] for somebody who waits for an answer: returns after `limits::FORGOTTEN` at the latest.
-    pub async fn clear_for_a_client(&self, id: ContainerId) {
-        let starter = self.clone();
-        // What takes longer is the giving back of leases to managers that do not answer, which goes on by itself.
-        let _ = timeout(limits::FORGOTTEN, tokio::spawn(async move { starter.clear(id).await })).await;
+    pub fn clear_for_a_client(&self, id: ContainerId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let starter = self.clone();
+            // What takes longer is the giving back of leases to managers that do not answer, which goes on by itself.
+            let _ = timeout(limits::FORGOTTEN, rcon_spawn::task(async move { starter.clear(id).await })).await;
+        })
     }
 
     fn is_alive(&self, id: ContainerId) -> bool {

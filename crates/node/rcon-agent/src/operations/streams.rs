@@ -50,8 +50,8 @@ pub fn join(
         Process::First(_, starter, id) => Some((starter.clone(), *id)),
         Process::Exec => None,
     };
-    let upward = tokio::spawn(feed(client, process, input.clone()));
-    tokio::spawn(async move {
+    let upward = rcon_spawn::task(feed(client, process, input.clone()));
+    rcon_spawn::task(async move {
         let last = tokio::select! {
             last = drain(&mut output, &sender) => last,
             () = sender.closed() => None,

@@ -50,11 +50,11 @@ impl System {
             u32::try_from(containers.iter().filter(|record| is_meant(record)).count()).unwrap_or(u32::MAX)
         };
         let images = self.engine.images();
-        let images = tokio::task::spawn_blocking(move || images.list().len()).await;
+        let images = rcon_spawn::blocking(move || images.list().len()).await;
         let images = images.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
         let cdi_dirs = self.engine.cdi_dirs().clone();
         let spec_dirs = cdi_dirs.0.iter().map(|path| path.display().to_string()).collect();
-        let catalog = tokio::task::spawn_blocking(move || cdi_dirs.read()).await;
+        let catalog = rcon_spawn::blocking(move || cdi_dirs.read()).await;
         let catalog = catalog.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?;
         let cdi = Some(v1::CdiDetails { spec_dirs, devices: catalog.names().cloned().collect() });
         let ipv4_forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() != "0");
@@ -84,6 +84,7 @@ impl System {
         info.warnings.extend(self.membership.troubles().iter().map(|failure| failure.to_string().replace('\n', ";")));
         info.warnings.extend(self.membership.manager_trouble().map(|failure| failure.to_string().replace('\n', ";")));
         info.warnings.extend(self.membership.ingress_problem().map(|failure| failure.to_string().replace('\n', ";")));
+        info.warnings.extend(self.membership.failed_handovers().await.iter().map(|failure| failure.to_string().replace('\n', ";")));
         info.warnings.extend(catalog.problems().iter().map(|problem| format!("CDI: {problem}")));
         info.cluster_error = self.membership.error().map(|failure| failure.to_string().replace('\n', ";")).unwrap_or_default();
         let set_aside = self.engine.set_aside().len();

@@ -20,7 +20,7 @@ where
     let (sender, updates) = mpsc::channel(UPDATES);
     let transfer = transfer(Progress::to(listener));
     let told = sender.clone();
-    let task = AbortOnDropHandle::new(tokio::spawn(async move {
+    let task = AbortOnDropHandle::new(rcon_spawn::task(async move {
         let telling = async move {
             while let Some(update) = news.recv().await {
                 // A client that has gone ends this task.

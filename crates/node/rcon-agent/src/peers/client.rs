@@ -1,14 +1,14 @@
 //! [`Peers`]: authenticated channels to the other nodes, and calls to many of them with bounded concurrency.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use futures::{StreamExt, stream};
 use rcon_identity::Identity;
 use rcon_rpc::{Address, Channel, status_to_failure, tonic::Status};
-use rcon_types::{Failure, FailureKind, NodeId, Role};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId, Role};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -94,7 +94,7 @@ impl Peers {
         }
         let connection = self.dial(member)?;
         let channel = connection.channel.clone();
-        self.connections().insert((member.id, number), connection, Instant::now());
+        self.connections.locked().insert((member.id, number), connection, Instant::now());
         Ok(channel)
     }
 
@@ -107,7 +107,7 @@ impl Peers {
         let attempts = async {
             if let Some(channel) = self.cached(member, None) {
                 match request(channel).await.map_err(status_to_failure) {
-                    Err(failure) if failure.kind == FailureKind::Unavailable => self.connections().remove((member.id, None)),
+                    Err(failure) if failure.kind == FailureKind::Unavailable => self.connections.locked().remove((member.id, None)),
                     result => return result,
                 }
             }
@@ -116,7 +116,7 @@ impl Peers {
         let silent = |_| Err(Failure::new(FailureKind::DeadlineExceeded, format!("no answer for {} s", deadline.as_secs())));
         let result = timeout(deadline, attempts).await.unwrap_or_else(silent);
         if result.as_ref().is_err_and(|failure| matches!(failure.kind, FailureKind::Unavailable | FailureKind::DeadlineExceeded)) {
-            self.connections().remove((member.id, None));
+            self.connections.locked().remove((member.id, None));
         }
         result
     }
@@ -143,13 +143,13 @@ impl Peers {
     pub async fn close_idle(self) {
         loop {
             sleep(limits::PEER_IDLE).await;
-            self.connections().expire(limits::PEER_IDLE, Instant::now());
+            self.connections.locked().expire(limits::PEER_IDLE, Instant::now());
         }
     }
 
     fn cached(&self, member: &Member, number: Option<u64>) -> Option<Channel> {
         let own = self.members.own()?;
-        let mut connections = self.connections();
+        let mut connections = self.connections.locked();
         let connection = connections.get((member.id, number), Instant::now())?;
         (connection.address == member.address && Arc::ptr_eq(&connection.identity, &own)).then(|| connection.channel.clone())
     }
@@ -179,9 +179,5 @@ impl Peers {
         };
         let channel = channel.map_err(|error| failed(error.to_string()))?;
         Ok(Connection { address: member.address.clone(), identity, channel })
-    }
-
-    fn connections(&self) -> MutexGuard<'_, Cache<Key, Connection>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,12 +5,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use rcon_proto::v1::ConnectionData;
 use rcon_rpc::{ByteStream, tonic::Streaming};
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::debug;
@@ -50,7 +50,7 @@ impl Proxy {
         })?;
         let stream = self.stream_to(node).await?;
         let (outgoing, replies) = mpsc::channel(QUEUE);
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             if let Err(error) = pipe(stream, incoming, outgoing).await {
                 debug!(%caller, %node, %error, "a connection between two nodes was lost");
             }
@@ -89,7 +89,7 @@ struct Slot(Usage, [NodeId; 2]);
 
 impl Usage {
     fn take(&self, ends: [NodeId; 2]) -> Option<Slot> {
-        let mut counts = self.counts();
+        let mut counts = self.0.locked();
         let is_full = |node: &NodeId| counts.get(node).is_some_and(|count| *count >= CONNECTIONS_PER_NODE);
         if ends.iter().any(is_full) || counts.values().sum::<usize>() >= 2 * CONNECTIONS {
             return None;
@@ -99,15 +99,11 @@ impl Usage {
         }
         Some(Slot(self.clone(), ends))
     }
-
-    fn counts(&self) -> MutexGuard<'_, BTreeMap<NodeId, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut counts = self.0.counts();
+        let mut counts = self.0.0.locked();
         for node in self.1 {
             counts.entry(node).and_modify(|count| *count -= 1);
         }
@@ -126,6 +122,6 @@ mod tests {
         assert_eq!(slots.len(), CONNECTIONS_PER_NODE);
         assert!(usage.take([node(1), node(3)]).is_none() && usage.take([node(3), node(4)]).is_some());
         drop(slots);
-        assert!(usage.counts().is_empty());
+        assert!(usage.0.locked().is_empty());
     }
 }

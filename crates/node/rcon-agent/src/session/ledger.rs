@@ -11,7 +11,7 @@ mod spares;
 use std::{
     fs, io,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -21,7 +21,7 @@ use rcon_proto::{
     levels::feature_level,
     v1::{Assignments, AssignmentsDelta},
 };
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 use thiserror::Error;
 use tokio::{
     sync::watch,
@@ -147,10 +147,6 @@ impl Ledger {
         Ok(Self { path, current, validity, volume_requests, stored, writing, recent: Mutex::default() })
     }
 
-    fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Read it before the set: a set is published before it is confirmed.
     #[must_use]
     pub fn validity(&self) -> watch::Receiver<Validity> {
@@ -203,7 +199,7 @@ impl Ledger {
     /// # Errors
     /// When it is older than the one at hand.
     pub fn take_full(&self, mut set: Assignments) -> Result<(), LedgerError> {
-        let mut recent = self.recent();
+        let mut recent = self.recent.locked();
         let have = self.current();
         if (set.epoch, set.revision) < (have.epoch, have.revision) {
             return Err(LedgerError::Older { have_epoch: have.epoch, have: have.revision, got_epoch: set.epoch, got: set.revision });
@@ -220,7 +216,7 @@ impl Ledger {
     /// # Errors
     /// When it does not start from the set at hand; the session then asks for a full set.
     pub fn take_delta(&self, delta: AssignmentsDelta) -> Result<(), LedgerError> {
-        let mut recent = self.recent();
+        let mut recent = self.recent.locked();
         let base = recent.spares.take().unwrap_or_else(|| (*self.current()).clone());
         let set = assignments::apply_delta(base, delta.clone()).map_err(LedgerError::Delta)?;
         recent.unwritten.take_if(|records| records.len() > UNWRITTEN_BYTES);
@@ -236,9 +232,9 @@ impl Ledger {
     /// # Errors
     /// When the file cannot be removed.
     pub fn clear(&self) -> io::Result<()> {
-        let mut files = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.writing.locked();
         {
-            let mut recent = self.recent();
+            let mut recent = self.recent.locked();
             *recent = Recent::default();
             self.current.send_replace(Arc::new(Assignments::default()));
             self.stored.send_replace(self.current());
@@ -262,9 +258,9 @@ impl Ledger {
     }
 
     fn write(&self, mode: Mode) -> io::Result<()> {
-        let mut files = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.writing.locked();
         let (set, records) = {
-            let mut recent = self.recent();
+            let mut recent = self.recent.locked();
             let set = self.current();
             let is_stored = Arc::ptr_eq(&set, &self.stored.borrow()) && !(files.is_behind && mode == Mode::Checkpoint);
             if set.node.is_none() || is_stored {
@@ -278,7 +274,7 @@ impl Ledger {
         };
         files.is_behind = records.is_some() || written.is_err();
         // The journal may end in a torn record now, so nothing more is appended to it.
-        written.inspect_err(|_| self.recent().unwritten = None)?;
+        written.inspect_err(|_| self.recent.locked().unwritten = None)?;
         self.stored.send_replace(set);
         Ok(())
     }
@@ -294,7 +290,7 @@ impl Ledger {
     }
 
     async fn store(self: Arc<Self>, mode: Mode) -> bool {
-        let written = tokio::task::spawn_blocking(move || self.write(mode).map_err(|error| (self.path.clone(), error))).await;
+        let written = rcon_spawn::blocking(move || self.write(mode).map_err(|error| (self.path.clone(), error))).await;
         if let Ok(Err((path, error))) = &written {
             warn!(path = %path.display(), %error, "could not store the assignments; a restart without a manager would use older ones");
         }

@@ -19,7 +19,7 @@ use rcon_rpc::{
     tonic::{Request, Response, Status},
     v1::node_session_client::NodeSessionClient,
 };
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Backoff, Failure, FailureKind, NodeId};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -237,7 +237,7 @@ impl ManagerLink {
     {
         let deadline = Instant::now() + limits::MANAGER_CALL;
         let mut last = no_manager();
-        let mut pause = limits::RECONNECT.0;
+        let mut pause = Backoff::new(limits::RECONNECT.0, limits::RECONNECT.1);
         for round in 0.. {
             for channel in self.channels(round) {
                 let left = deadline.saturating_duration_since(Instant::now());
@@ -257,11 +257,10 @@ impl ManagerLink {
                 }
                 debug!(question = what, failure = %last.message, "trying another manager");
             }
-            if Instant::now() + pause >= deadline {
+            if Instant::now() + pause.current() >= deadline {
                 break;
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(limits::RECONNECT.1);
+            sleep(pause.advance()).await;
         }
         let hint = "see `rconctl node ls` on a manager; a cluster without a quorum accepts no changes";
         let hint = last.hint.clone().unwrap_or_else(|| hint.to_owned());

@@ -22,7 +22,7 @@ use rcon_proto::{
     v1::{self, session_down::Down, session_up::Up},
 };
 use rcon_rpc::{Channel, status_to_failure, tonic::Streaming, v1::node_session_client::NodeSessionClient};
-use rcon_types::{Failure, FailureKind, Revision};
+use rcon_types::{Backoff, Failure, FailureKind, Revision};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
@@ -74,7 +74,7 @@ enum End {
 /// What the end of a session means for the next.
 struct Next {
     pause: Duration,
-    head_start: Duration,
+    head_start: Backoff,
     /// Whether it asks for a full set.
     full: bool,
     /// Whether the manager has sent this session anything.
@@ -94,22 +94,23 @@ impl Session {
     /// The same for a simulated node, which keeps of each message only what `filter` leaves.
     pub async fn run_filtered(mut self, stop: CancellationToken, filter: fn(&mut Down)) {
         let turn = self.link.first_turn();
-        let mut next = Next { pause: limits::RECONNECT.0, head_start: limits::HEAD_START.0, full: false, greeted: false, turn, filter };
+        let head_start = Backoff::new(limits::HEAD_START.0, limits::HEAD_START.1);
+        let mut next = Next { pause: limits::RECONNECT.0, head_start, full: false, greeted: false, turn, filter };
         let keep = async {
             self.wait_for_statuses().await;
             loop {
                 if let Some(own) = self.link.own() {
                     self.attend(&own, &mut next).await;
                 }
-                match self.link.next_to_answer(&mut next.turn, next.head_start).await {
+                match self.link.next_to_answer(&mut next.turn, next.head_start.current()).await {
                     Some(other) => {
-                        next.head_start = (next.head_start * 2).min(limits::HEAD_START.1);
+                        next.head_start.advance();
                         self.attend(&other, &mut next).await;
                     }
-                    None => next.head_start = limits::HEAD_START.0,
+                    None => next.head_start.reset(),
                 }
                 sleep(pacing::reconnect_pause(next.pause, self.link.interval(), random())).await;
-                next.pause = (next.pause * 2).clamp(limits::RECONNECT.0, limits::SESSION_PAUSE);
+                next.pause = Backoff::new(next.pause, limits::SESSION_PAUSE).delay(1).max(limits::RECONNECT.0);
             }
         };
         stop.run_until_cancelled(keep).await;
@@ -290,7 +291,8 @@ impl Session {
     /// Notes that the manager has sent something.
     fn note_open(&self, candidate: &Candidate, next: &mut Next) {
         if !next.greeted {
-            (next.greeted, next.head_start) = (true, limits::HEAD_START.0);
+            next.greeted = true;
+            next.head_start.reset();
             self.link.set_refusal(None);
             self.removed.send_if_modified(|removed| std::mem::replace(removed, false));
             info!(manager = candidate.address, revision = self.ledger.current().revision, "session open");

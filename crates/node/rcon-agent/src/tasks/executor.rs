@@ -3,11 +3,11 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
 use rcon_proto::{convert::id_bytes, v1};
-use rcon_types::{Failure, FailureKind, TaskId};
+use rcon_types::{Failure, FailureKind, MutexExt, TaskId};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tracing::warn;
 
@@ -163,7 +163,7 @@ impl Executor {
     }
 
     fn image_lock(&self, image: &str) -> Arc<AsyncMutex<()>> {
-        let mut locks = self.image_locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.image_locks.locked();
         locks.retain(|_, lock| lock.strong_count() > 0);
         let lock = locks.get(image).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(image.to_owned(), Arc::downgrade(&lock));
@@ -172,7 +172,7 @@ impl Executor {
 
     async fn with_markers(&self, work: impl FnOnce(&StartMarkers) -> io::Result<()> + Send + 'static) -> Result<(), Failure> {
         let markers = self.markers.clone();
-        let done = tokio::task::spawn_blocking(move || work(&markers)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        let done = rcon_spawn::blocking(move || work(&markers)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
         done.map_err(|error| Failure::from_error(FailureKind::Internal, &error))
     }
 }

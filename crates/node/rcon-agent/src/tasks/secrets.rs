@@ -66,7 +66,7 @@ impl Executor {
         work: impl FnOnce(&SecretFiles) -> io::Result<()> + Send + 'static,
     ) -> Result<(), Failure> {
         let files = self.secret_files.clone();
-        let done = tokio::task::spawn_blocking(move || work(&files)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        let done = rcon_spawn::blocking(move || work(&files)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
         done.map_err(|error| Failure::from_error(FailureKind::Internal, &error).during("could not change the tmpfs of the task's secrets"))
     }
 

@@ -177,7 +177,7 @@ impl Worker {
                     sleep(pause).await;
                 }
                 let read = if self.release_noticed.is_some() { Sockets::of_process } else { Sockets::listeners_of_process };
-                self.observed.sockets = Some(tokio::task::spawn_blocking(move || read(pid)).await.unwrap_or_default());
+                self.observed.sockets = Some(rcon_spawn::blocking(move || read(pid)).await.unwrap_or_default());
             }
             Action::Stop => self.stop().await?,
             Action::StopUnrecorded => {

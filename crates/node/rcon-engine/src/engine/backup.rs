@@ -22,7 +22,7 @@ impl Engine {
         let held = self.inner.hold_for_backup(name)?;
         let (pieces, archive) = output();
         let inner = self.inner.clone();
-        self.inner.tasks.spawn(async move {
+        self.inner.tasks.spawn(rcon_spawn::boxed(async move {
             let writer = PieceWriter::new(pieces.clone());
             let exported = inner.while_mounted(held, pause, move |held| {
                 let data = held.data();
@@ -36,7 +36,7 @@ impl Engine {
                 // Whoever reads may have gone: that is then the error.
                 let _ = pieces.send(Err(error)).await;
             }
-        });
+        }));
         Ok(archive)
     }
 

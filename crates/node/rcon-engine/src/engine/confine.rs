@@ -146,7 +146,7 @@ impl Inner {
         }
         match record.pid.filter(|_| record.state == ContainerState::Running) {
             Some(pid) => Ok(pid),
-            None => Err(record.refusal("share the namespaces of")),
+            None => Err(record.refusal(crate::error::SHARE_NAMESPACES)),
         }
     }
 

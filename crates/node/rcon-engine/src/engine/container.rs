@@ -1,8 +1,8 @@
 //! A container in memory: its record, who waits for it, and who works on it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, MutexExt};
 use tokio::sync::watch;
 
 use crate::{
@@ -100,7 +100,7 @@ impl Container {
     /// It has left the table.
     pub(super) fn vanish(&self) {
         self.life.send_modify(|life| life.gone = true);
-        self.pending().clear();
+        self.pending.locked().clear();
     }
 
     /// Waits for the end of its run, and for what follows it. None when it goes without having run.
@@ -154,7 +154,7 @@ impl Container {
 
     /// Keeps an attachment for the start. False when it is too late for that, or there are too many.
     pub(super) fn keep_for_start(&self, attachment: PendingAttachment) -> Result<(), EngineError> {
-        let mut pending = self.pending();
+        let mut pending = self.pending.locked();
         let record = self.record();
         if record.state != ContainerState::Created && record.state != ContainerState::Exited {
             return Err(record.refusal("attach to"));
@@ -169,10 +169,6 @@ impl Container {
 
     /// Those who attached before the start.
     pub(super) fn take_pending(&self) -> Vec<PendingAttachment> {
-        std::mem::take(&mut *self.pending())
-    }
-
-    fn pending(&self) -> std::sync::MutexGuard<'_, Vec<PendingAttachment>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut *self.pending.locked())
     }
 }

@@ -3,6 +3,7 @@
 use std::{fs, os::unix::fs::DirBuilderExt, sync::Arc};
 
 use rcon_image::Platform;
+use rcon_spawn::BoxFuture;
 use rcon_types::{ContainerId, ContainerName};
 
 use crate::{
@@ -27,9 +28,11 @@ impl Engine {
     ///
     /// # Errors
     /// When the image is unknown, the name is taken, the request makes no sense, or the disk is full.
-    pub async fn create(&self, request: CreateRequest) -> Result<Created, EngineError> {
-        let inner = self.inner.clone();
-        self.inner.unhurried(async move { inner.create(request).await }).await
+    pub fn create(&self, request: CreateRequest) -> BoxFuture<'_, Result<Created, EngineError>> {
+        Box::pin(async move {
+            let inner = self.inner.clone();
+            self.inner.unhurried(async move { inner.create(request).await }).await
+        })
     }
 }
 

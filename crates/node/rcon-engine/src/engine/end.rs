@@ -3,6 +3,7 @@
 use std::{fs, io, path::Path, sync::Arc};
 
 use rcon_oci::shim::{Request, Response, RunDirectory};
+use rcon_spawn::BoxFuture;
 use rcon_types::ContainerId;
 use tokio::{
     sync::MutexGuard,
@@ -33,33 +34,37 @@ impl Engine {
     ///
     /// # Errors
     /// When it is gone, or goes without having run.
-    pub async fn wait(&self, id: ContainerId) -> Result<Exit, EngineError> {
-        let container = self.inner.container(id)?;
-        container.ended().await.ok_or_else(|| EngineError::Unknown(id.to_string()))
+    pub fn wait(&self, id: ContainerId) -> BoxFuture<'_, Result<Exit, EngineError>> {
+        Box::pin(async move {
+            let container = self.inner.container(id)?;
+            container.ended().await.ok_or_else(|| EngineError::Unknown(id.to_string()))
+        })
     }
 
     /// Removes a container and all that is its own; with `force` also one that runs, with `volumes` also its anonymous volumes.
     ///
     /// # Errors
     /// When it runs (without `force`), or something of it cannot be removed; the next opening tries again.
-    pub async fn remove(&self, id: ContainerId, force: bool, volumes: bool) -> Result<(), EngineError> {
-        let inner = self.inner.clone();
-        let container = inner.container(id)?;
-        self.inner
-            .unhurried(async move {
-                if force {
-                    inner.kill_to_remove(&container).await?;
-                } else if container.record().is_alive() {
-                    return Err(container.record().refusal("remove"));
-                }
-                let work = container.work.lock().await;
-                if inner.container(id).is_err() {
-                    // An automatic removal was quicker.
-                    return Ok(());
-                }
-                inner.remove(&container, &work, volumes).await
-            })
-            .await
+    pub fn remove(&self, id: ContainerId, force: bool, volumes: bool) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move {
+            let inner = self.inner.clone();
+            let container = inner.container(id)?;
+            self.inner
+                .unhurried(async move {
+                    if force {
+                        inner.kill_to_remove(&container).await?;
+                    } else if container.record().is_alive() {
+                        return Err(container.record().refusal("remove"));
+                    }
+                    let work = container.work.lock().await;
+                    if inner.container(id).is_err() {
+                        // An automatic removal was quicker.
+                        return Ok(());
+                    }
+                    inner.remove(&container, &work, volumes).await
+                })
+                .await
+        })
     }
 }
 
@@ -67,7 +72,7 @@ impl Inner {
     /// Waits for a container's end, and clears up after it.
     pub(super) fn watch(self: &Arc<Self>, container: Arc<Container>) {
         let inner = self.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             let run = inner.run_directory(container.id);
             let mut exit = tokio::select! {
                 exit = inner.end_of(&container, &run) => exit,
@@ -84,7 +89,7 @@ impl Inner {
             }
             let work = container.work.lock().await;
             inner.clear_up(&container, exit, work).await;
-        });
+        }));
     }
 
     /// How a container ended, once it has.
@@ -267,12 +272,12 @@ impl Inner {
         self.tell(container, EventKind::Removed);
         container.vanish();
         let inner = self.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             inner.bury_volumes_of_container(doomed_volumes).await;
             if let Err(error) = blocking(move || remove_all(&doomed)).await {
                 tracing::warn!(%id, error = %error.failure(), "could not delete the files of a removed container; the next start removes them");
             }
-        });
+        }));
         Ok(())
     }
 }

@@ -171,7 +171,7 @@ impl Engine {
         self.inner.container(id)?;
         let (pieces, archive) = output();
         let inner = self.inner.clone();
-        self.inner.tasks.spawn(async move {
+        self.inner.tasks.spawn(rcon_spawn::boxed(async move {
             let writer = PieceWriter::new(pieces.clone());
             let work = move |view: &View| {
                 let mut packer = Packer::new(writer, PackStyle::Plain).with_ids(view.ids);
@@ -182,7 +182,7 @@ impl Engine {
                 // Whoever reads may have gone: that is then the error.
                 let _ = pieces.send(Err(error)).await;
             }
-        });
+        }));
         Ok(archive)
     }
 }

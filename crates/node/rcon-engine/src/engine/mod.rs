@@ -38,13 +38,13 @@ mod wait;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
 };
 
 use rcon_clock::now_ms;
 use rcon_image::{ImageStore, Unpacker};
 use rcon_oci::{HostFacts, shim::RunDirectory};
-use rcon_types::ContainerId;
+use rcon_types::{ContainerId, MutexExt};
 use tokio::sync::broadcast;
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
@@ -148,8 +148,8 @@ impl Engine {
         }
         let store = inner.store.write().await.take();
         // It joins its thread.
-        let _ = tokio::task::spawn_blocking(move || drop(store)).await;
-        drop(inner.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+        let _ = rcon_spawn::blocking(move || drop(store)).await;
+        drop(inner.lock.locked().take());
     }
 
     /// The images of this host. Its operations block.
@@ -280,13 +280,13 @@ impl Engine {
 
     /// Passes all events to `recorder` from now on, in place of an earlier one. Unlike a receiver, it is never late.
     pub fn record_events(&self, recorder: Arc<dyn Recorder>) {
-        *self.inner.recorder() = Some(recorder);
+        *self.inner.recorder.locked() = Some(recorder);
     }
 }
 
 impl Inner {
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.locked()
     }
 
     fn container(&self, id: ContainerId) -> Result<Arc<Container>, EngineError> {
@@ -334,30 +334,26 @@ impl Inner {
         &self,
         work: impl Future<Output = Result<T, EngineError>> + Send + 'static,
     ) -> Result<T, EngineError> {
-        self.tasks.spawn(work).await.unwrap_or(Err(EngineError::ShuttingDown))
+        self.tasks.spawn(rcon_spawn::boxed(work)).await.unwrap_or(Err(EngineError::ShuttingDown))
     }
 
     fn tell(&self, container: &Container, kind: EventKind) {
         let event = Event { record: container.record(), kind };
-        self.recorder().iter().for_each(|recorder| recorder.container(&event));
+        self.recorder.locked().iter().for_each(|recorder| recorder.container(&event));
         // Nobody may be listening.
         let _ = self.events.send(event);
     }
 
     fn tell_of_volume(&self, volume: &VolumeRecord, kind: VolumeEventKind) {
         let event = VolumeEvent { record: volume.clone(), kind };
-        self.recorder().iter().for_each(|recorder| recorder.volume(&event));
+        self.recorder.locked().iter().for_each(|recorder| recorder.volume(&event));
         let _ = self.volume_events.send(event);
-    }
-
-    fn recorder(&self) -> MutexGuard<'_, Option<Arc<dyn Recorder>>> {
-        self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Runs what blocks where it may.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, EngineError> + Send + 'static) -> Result<T, EngineError> {
-    match tokio::task::spawn_blocking(work).await {
+    match rcon_spawn::blocking(work).await {
         Ok(outcome) => outcome,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         Err(_) => Err(EngineError::ShuttingDown),

@@ -8,6 +8,7 @@ use std::{
 };
 
 use rcon_image::{ImageStore, ImageStoreOptions, UnpackLimits};
+use rcon_spawn::BoxFuture;
 use tokio::sync::broadcast;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -39,22 +40,24 @@ impl Engine {
     ///
     /// # Errors
     /// When another daemon has the directory, or it cannot be read or written.
-    pub async fn open(options: EngineOptions) -> Result<Self, EngineError> {
-        let (inner, records) = blocking(move || Inner::load(options)).await?;
-        let inner = Arc::new(inner);
-        inner.finish_recorded_removals().await?;
-        inner.protect_set_aside().await;
-        for record in records {
-            let name = record.name.clone();
-            if let Err(error) = inner.recover(record).await {
-                // One container that cannot be mended keeps no other from being served.
-                tracing::error!(container = %name, error = %error.failure(), "a container could not be repaired");
+    pub fn open(options: EngineOptions) -> BoxFuture<'static, Result<Self, EngineError>> {
+        Box::pin(async move {
+            let (inner, records) = blocking(move || Inner::load(options)).await?;
+            let inner = Arc::new(inner);
+            inner.finish_recorded_removals().await?;
+            inner.protect_set_aside().await;
+            for record in records {
+                let name = record.name.clone();
+                if let Err(error) = inner.recover(record).await {
+                    // One container that cannot be mended keeps no other from being served.
+                    tracing::error!(container = %name, error = %error.failure(), "a container could not be repaired");
+                }
             }
-        }
-        inner.clear_volume_mounts().await;
-        inner.keep_reserve().await;
-        let stop = Arc::new(inner.stopping.clone().drop_guard());
-        Ok(Self { inner, _stop: stop })
+            inner.clear_volume_mounts().await;
+            inner.keep_reserve().await;
+            let stop = Arc::new(inner.stopping.clone().drop_guard());
+            Ok(Self { inner, _stop: stop })
+        })
     }
 }
 

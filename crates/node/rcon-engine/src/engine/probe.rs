@@ -23,14 +23,14 @@ impl Inner {
         let record = container.record();
         let Some(check) = record.health_check.clone() else { return };
         let (inner, container) = (self.clone(), container.clone());
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             tokio::select! {
                 () = inner.probe_until_the_end(&container, &check, record.run) => {}
                 () = container.stopped(record.run) => {}
                 // The next daemon goes on with it.
                 () = inner.stopping.cancelled() => {}
             }
-        });
+        }));
     }
 
     async fn probe_until_the_end(&self, container: &Container, check: &HealthCheck, run: u32) {

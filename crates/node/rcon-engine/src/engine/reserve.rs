@@ -26,13 +26,13 @@ impl Inner {
             Ok(Err(error)) => tracing::warn!(%error, "could not reserve disk space; removals may fail when the disk is full"),
             _ => {}
         }
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             while stopping.run_until_cancelled(tokio::time::sleep(RESERVE_INTERVAL)).await.is_some() {
                 if let Ok(Err(error)) = attempt().await {
                     tracing::debug!(%error, "could not reserve disk space");
                 }
             }
-        });
+        }));
     }
 
     /// Runs a blocking step of a removal, with reserved space if the disk is full. Even a rename may need a block for its directory.

@@ -15,6 +15,7 @@ use rcon_oci::{
     shim::{JournalOptions, LogTarget, Request, Response, RunDirectory, ShimOptions},
     user::{ResolvedUser, resolve_user},
 };
+use rcon_spawn::BoxFuture;
 use rcon_types::ContainerId;
 
 use crate::{
@@ -81,16 +82,16 @@ impl Engine {
     /// # Errors
     /// When it runs already, or cannot be started; [`EngineError::Start`] carries the exit code, and the container is
     /// then exited with that code (and gone, when it is to be removed automatically).
-    pub async fn start(&self, id: ContainerId, namespace: NetworkNamespace, files: NetworkFiles) -> Result<(), EngineError> {
-        self.begin(id, Networked { namespace, files }, false).await
+    pub fn start(&self, id: ContainerId, namespace: NetworkNamespace, files: NetworkFiles) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move { self.begin(id, Networked { namespace, files }, false).await })
     }
 
     /// The same for a container whose restart policy wants it to run ([`crate::Restarts::pending`]).
     ///
     /// # Errors
     /// The same, and when somebody has stopped it in the meantime.
-    pub async fn start_again(&self, id: ContainerId, namespace: NetworkNamespace, files: NetworkFiles) -> Result<(), EngineError> {
-        self.begin(id, Networked { namespace, files }, true).await
+    pub fn start_again(&self, id: ContainerId, namespace: NetworkNamespace, files: NetworkFiles) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move { self.begin(id, Networked { namespace, files }, true).await })
     }
 
     async fn begin(&self, id: ContainerId, networked: Networked, by_policy: bool) -> Result<(), EngineError> {
@@ -147,9 +148,9 @@ impl Inner {
             Err(failure) => {
                 // Who attached for this start has nothing to wait for.
                 drop(container.take_pending());
-                let error =
-                    EngineError::Start { container: container.name(), reason: failure.reason.clone(), exit_code: failure.exit_code };
-                let exit = Exit { code: failure.exit_code, error: failure.reason, oom_killed: false, finished_ms: now_ms() };
+                let StartFailure { reason, exit_code, cause } = failure;
+                let error = EngineError::Start { container: container.name(), reason: reason.clone(), exit_code, cause };
+                let exit = Exit { code: exit_code, error: reason, oom_killed: false, finished_ms: now_ms() };
                 self.clear_up(container, exit, work).await;
                 Err(error)
             }
@@ -161,7 +162,7 @@ impl Inner {
         let record = preparation.record.clone();
         let (run, paths) = (preparation.run.clone(), preparation.own.paths.clone());
         if record.args.first().is_some_and(String::is_empty) {
-            return Err(StartFailure { reason: "exec: \"\": executable file not found in $PATH".to_owned(), exit_code: 127 });
+            return Err(StartFailure { reason: "exec: \"\": executable file not found in $PATH".to_owned(), exit_code: 127, cause: None });
         }
         preparation.joined = self.joined(&record).await.map_err(|error| failure_of(&error))?;
         if record.init {
@@ -212,7 +213,7 @@ impl Inner {
     /// Writes a record in the background.
     fn note_later(self: &Arc<Self>, record: Arc<ContainerRecord>) {
         let inner = self.clone();
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             let Ok(container) = inner.container(record.id) else { return };
             let _noting = container.noting.lock().await;
             let now = container.record();
@@ -223,7 +224,7 @@ impl Inner {
             {
                 tracing::warn!(container = %record.name, %error, "could not record that the container is running");
             }
-        });
+        }));
     }
 }
 

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use nix::sys::signal::Signal;
 use rcon_oci::shim::Request;
+use rcon_spawn::BoxFuture;
 use rcon_types::{ContainerId, FailureKind};
 use tokio::time::timeout;
 
@@ -37,8 +38,8 @@ impl Engine {
     ///
     /// # Errors
     /// When it is gone, the signal is none, or it outlives SIGKILL.
-    pub async fn stop(&self, id: ContainerId, request: StopRequest) -> Result<(), EngineError> {
-        self.stop_and(Next::Rest, id, request).await
+    pub fn stop(&self, id: ContainerId, request: StopRequest) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move { self.stop_and(Next::Rest, id, request).await })
     }
 
     /// The same for one that its caller starts again at once: it stays also where it would be removed after its end, and when this daemon
@@ -46,8 +47,8 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Engine::stop`].
-    pub async fn stop_to_restart(&self, id: ContainerId, request: StopRequest) -> Result<(), EngineError> {
-        self.stop_and(Next::Run, id, request).await
+    pub fn stop_to_restart(&self, id: ContainerId, request: StopRequest) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move { self.stop_and(Next::Run, id, request).await })
     }
 
     /// Refuses every start from now on, because the host is going down.
@@ -60,12 +61,14 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Engine::stop`].
-    pub async fn stop_for_host_shutdown(&self, id: ContainerId, limit: Duration) -> Result<(), EngineError> {
-        let record = self.inner.container(id)?.record();
-        let runs_again = record.restarts.policy != RestartPolicy::No && !record.restarts.was_stopped();
-        let timeout_s = record.stop_timeout_s.min(u32::try_from(limit.as_secs()).unwrap_or(u32::MAX));
-        let request = StopRequest { timeout_s: Some(timeout_s), signal: String::new() };
-        self.stop_and(if runs_again { Next::Run } else { Next::Unchanged }, id, request).await
+    pub fn stop_for_host_shutdown(&self, id: ContainerId, limit: Duration) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(async move {
+            let record = self.inner.container(id)?.record();
+            let runs_again = record.restarts.policy != RestartPolicy::No && !record.restarts.was_stopped();
+            let timeout_s = record.stop_timeout_s.min(u32::try_from(limit.as_secs()).unwrap_or(u32::MAX));
+            let request = StopRequest { timeout_s: Some(timeout_s), signal: String::new() };
+            self.stop_and(if runs_again { Next::Run } else { Next::Unchanged }, id, request).await
+        })
     }
 
     async fn stop_and(&self, next: Next, id: ContainerId, request: StopRequest) -> Result<(), EngineError> {
@@ -80,29 +83,33 @@ impl Engine {
     ///
     /// # Errors
     /// When it does not run, or the signal is none.
-    pub async fn kill(&self, id: ContainerId, signal: &str) -> Result<(), EngineError> {
-        let container = self.inner.container(id)?;
-        let signal = if signal.is_empty() { SIGKILL } else { parse_signal(signal)? };
-        if signal == SIGKILL || signal == container.record().stop_signal {
-            self.inner.give_up(&container).await?;
-        }
-        let run = container.record().run;
-        self.inner.signal(&container, signal).await?;
-        if signal == SIGKILL {
-            self.inner.await_death(&container, run).await?;
-            container.over(run).await;
-        }
-        Ok(())
+    pub fn kill<'a>(&'a self, id: ContainerId, signal: &'a str) -> BoxFuture<'a, Result<(), EngineError>> {
+        Box::pin(async move {
+            let container = self.inner.container(id)?;
+            let signal = if signal.is_empty() { SIGKILL } else { parse_signal(signal)? };
+            if signal == SIGKILL || signal == container.record().stop_signal {
+                self.inner.give_up(&container).await?;
+            }
+            let run = container.record().run;
+            self.inner.signal(&container, signal).await?;
+            if signal == SIGKILL {
+                self.inner.await_death(&container, run).await?;
+                container.over(run).await;
+            }
+            Ok(())
+        })
     }
 
     /// Somebody at the container's own streams sends it a signal. Who asks it to end there, be it by Ctrl-C, does not want its restart policy to
     /// begin it anew.
-    pub async fn heed_signal(&self, id: ContainerId, signal: i32) {
-        let Ok(container) = self.inner.container(id) else { return };
-        let asks_to_end = [SIGKILL, Signal::SIGINT as i32, Signal::SIGTERM as i32, container.record().stop_signal].contains(&signal);
-        if asks_to_end && let Err(error) = self.inner.give_up(&container).await {
-            tracing::warn!(container = %container.name(), %error, "could not record that a container is being killed");
-        }
+    pub fn heed_signal(&self, id: ContainerId, signal: i32) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Ok(container) = self.inner.container(id) else { return };
+            let asks_to_end = [SIGKILL, Signal::SIGINT as i32, Signal::SIGTERM as i32, container.record().stop_signal].contains(&signal);
+            if asks_to_end && let Err(error) = self.inner.give_up(&container).await {
+                tracing::warn!(container = %container.name(), %error, "could not record that a container is being killed");
+            }
+        })
     }
 }
 
@@ -179,11 +186,11 @@ impl Inner {
         let Some(kill_at_ms) = container.record().kill_at_ms else { return };
         let (inner, container) = (self.clone(), container.clone());
         let left = Duration::from_millis(kill_at_ms.saturating_sub(now_ms()));
-        self.tasks.spawn(async move {
+        self.tasks.spawn(rcon_spawn::boxed(async move {
             if let Err(error) = inner.see_off(&container, run, left).await {
                 tracing::error!(container = %container.name(), error = %error.failure(), "a container that was being stopped is still running");
             }
-        });
+        }));
     }
 
     pub(super) async fn signal(&self, container: &Container, signal: i32) -> Result<(), EngineError> {

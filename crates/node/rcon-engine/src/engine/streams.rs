@@ -190,7 +190,7 @@ impl Inner {
 async fn lacks_directory(pid: Option<u32>, path: String) -> bool {
     let Some(pid) = pid.filter(|_| !path.is_empty()) else { return false };
     let look = move || RootFs::open(Path::new(&format!("/proc/{pid}/root"))).and_then(|root| root.directory(path));
-    matches!(tokio::task::spawn_blocking(look).await, Ok(Ok(None)))
+    matches!(rcon_spawn::blocking(look).await, Ok(Ok(None)))
 }
 
 /// What an attachment takes part in: everything but an input that the container has not.

@@ -88,7 +88,7 @@ impl Inner {
             let Ok(mounted_for) = volume.mounted_for.try_lock() else { continue };
             if mounted_for.is_empty() && volume.holders().iter().all(|holder| holder.task().is_some()) {
                 let marks = self.volumes.paths.marks(&volume.record.name);
-                let _ = tokio::task::spawn_blocking(move || marks.set_unused()).await;
+                let _ = rcon_spawn::blocking(move || marks.set_unused()).await;
             }
         }
     }

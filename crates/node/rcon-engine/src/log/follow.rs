@@ -35,7 +35,7 @@ pub(crate) type Ending = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Begins to read a log. `ending` resolves once the container has ended and its log is complete.
 pub(crate) fn read(path: PathBuf, max_files: u32, query: LogQuery, ending: Ending) -> LogStream {
     let (sender, entries) = mpsc::channel(LOG_ENTRIES);
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         if let Err(error) = carry(&path, max_files, query, ending, &sender).await {
             let _ = sender.send(Err(EngineError::io("read the log", path)(error))).await;
         }
@@ -115,7 +115,7 @@ async fn changed(watch: Option<&Watch>) -> io::Result<()> {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    rcon_spawn::blocking(work).await.map_err(io::Error::other)?
 }
 
 /// Says when something was written in the directory of a log.

@@ -74,7 +74,7 @@ fn tag(settings: &LogSettings, record: &ContainerRecord) -> String {
 /// Begins to read a container's entries. `ending` resolves once it has ended and all of them are sent.
 pub(crate) fn read(id: ContainerId, query: LogQuery, ending: Ending) -> LogStream {
     let (sender, entries) = mpsc::channel(LOG_ENTRIES);
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         let outcome = tokio::select! {
             outcome = carry(id, &query, ending, &sender) => outcome,
             // journalctl goes with its handle.

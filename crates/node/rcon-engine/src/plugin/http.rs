@@ -45,7 +45,7 @@ async fn exchange(
 ) -> Result<(u16, Bytes), HttpError> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
     // The task ends when the sender is dropped, and its errors are reported there.
-    tokio::spawn(connection);
+    rcon_spawn::task(connection);
     let request = Request::post(format!("/{method}"))
         .header(header::HOST, "plugin")
         .header(header::ACCEPT, MEDIA_TYPE)

@@ -108,7 +108,7 @@ impl ShimConnection {
 
     /// The same towards channels that somebody holds already.
     pub(crate) fn run_session(self, input: session::Input, output: session::Output, recorded: session::ExitRecorded) {
-        tokio::spawn(session::run(self.stream, self.frames, input, output, recorded));
+        rcon_spawn::task(session::run(self.stream, self.frames, input, output, recorded));
     }
 }
 

@@ -5,10 +5,12 @@
 
 use std::{
     fs::{self, Permissions},
+    io::Write,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
+use rcon_disk::Replace;
 use rcon_oci::shim::EXPORT_INIT;
 use tokio::{sync::OnceCell, time::timeout};
 
@@ -46,7 +48,7 @@ impl InitProgram {
             return Ok(self.shim_binary.clone());
         }
         let path = self.exported.clone();
-        let written = tokio::task::spawn_blocking(move || install(&path, &output.stdout)).await.map_err(|_| EngineError::ShuttingDown)?;
+        let written = rcon_spawn::blocking(move || install(&path, &output.stdout)).await.map_err(|_| EngineError::ShuttingDown)?;
         written.map_err(EngineError::io("write the container init program to", &self.exported))?;
         Ok(self.exported.clone())
     }
@@ -57,8 +59,8 @@ fn install(path: &Path, program: &[u8]) -> std::io::Result<()> {
     if fs::read(path).is_ok_and(|present| present == program) {
         return Ok(());
     }
-    let staged = path.with_extension("new");
-    fs::write(&staged, program)?;
-    fs::set_permissions(&staged, Permissions::from_mode(0o755))?;
-    fs::rename(staged, path)
+    Replace::file(path).synced(false).write_with(&mut |file| {
+        file.write_all(program)?;
+        file.set_permissions(Permissions::from_mode(0o755))
+    })
 }

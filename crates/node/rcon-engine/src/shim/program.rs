@@ -12,7 +12,7 @@ use std::{
 };
 
 use rcon_oci::shim::{Readiness, RunDirectory, SEAL_ATTEMPTS, ShimOptions};
-use rcon_types::Failure;
+use rcon_types::{Failure, failure::Reason};
 use rustix::{
     fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create},
     io::Errno,
@@ -43,16 +43,18 @@ pub(crate) struct StartFailure {
     pub(crate) reason: String,
     /// 126 or 127 where the program cannot be run; 125 for everything else.
     pub(crate) exit_code: i32,
+    /// The typed reason, if the engine itself refused.
+    pub(crate) cause: Option<Reason>,
 }
 
 impl StartFailure {
     pub(crate) fn new(reason: impl ToString) -> Self {
-        Self { reason: reason.to_string(), exit_code: 125 }
+        Self { reason: reason.to_string(), exit_code: 125, cause: None }
     }
 
     pub(crate) fn refused(failure: &Failure, exit_code: Option<i32>) -> Self {
         let reason = failure.causes.iter().fold(failure.message.clone(), |text, cause| format!("{text}: {cause}"));
-        Self { reason, exit_code: exit_code.unwrap_or(125) }
+        Self { reason, exit_code: exit_code.unwrap_or(125), cause: failure.reason }
     }
 }
 
@@ -88,7 +90,7 @@ impl ShimProgram {
             Ok(line) => Readiness::from_line(line).map_err(|_| StartFailure::new(format!("the shim failed{}", log_tail(&run)))),
         };
         // It may go on as our child; then somebody must collect its status.
-        tokio::spawn(async move { child.wait().await });
+        rcon_spawn::task(async move { child.wait().await });
         match readiness? {
             Readiness::Ready { pid, .. } => u32::try_from(pid).map_err(|_| StartFailure::new("the shim reported no process id")),
             Readiness::Failed { failure, exit_code } => Err(StartFailure::refused(&failure, exit_code)),

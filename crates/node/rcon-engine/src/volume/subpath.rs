@@ -13,7 +13,7 @@ use rustix::{
     io::Errno,
 };
 
-use crate::error::EngineError;
+use crate::error::{EngineError, VOLUME_SUBPATH};
 
 /// What a subpath led to.
 pub(crate) struct Subpath {
@@ -31,7 +31,7 @@ impl Subpath {
         let volume = open(data, flags | OFlags::DIRECTORY, Mode::empty());
         let volume = volume.map_err(|error| EngineError::io("open the volume", data)(error.into()))?;
         let invalid = |why: &str| EngineError::Invalid {
-            what: "volume-subpath",
+            what: VOLUME_SUBPATH,
             reason: format!("the volume has no directory or file `{subpath}`{why}"),
         };
         let failed = |error: Errno| EngineError::io("open", subpath)(error.into());

@@ -4,12 +4,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, RandomState},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use rcon_types::{ContainerId, VolumeName};
+use rcon_types::{ContainerId, MutexExt, VolumeName};
 
 use crate::{error::EngineError, limits::VOLUMES, volume::VolumeRecord};
 
@@ -42,16 +42,12 @@ impl Volume {
 
     /// Adds a holder to a volume that nobody can be removing.
     pub(crate) fn add_holder(&self, container: ContainerId) {
-        self.lock().insert(container);
+        self.holders.locked().insert(container);
     }
 
     /// The containers that have it among their mounts, running or not.
     pub(crate) fn holders(&self) -> BTreeSet<ContainerId> {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {
-        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holders.locked().clone()
     }
 }
 
@@ -64,25 +60,21 @@ impl VolumeTable {
         Self(Mutex::new(records.into_iter().map(|record| (record.name.clone(), Volume::new(record))).collect()))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<VolumeName, Arc<Volume>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn get(&self, name: &VolumeName) -> Option<Arc<Volume>> {
-        self.lock().get(name).cloned()
+        self.0.locked().get(name).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Volume>> {
-        self.lock().values().cloned().collect()
+        self.0.locked().values().cloned().collect()
     }
 
     pub(crate) fn insert(&self, volume: Arc<Volume>) {
-        self.lock().insert(volume.record.name.clone(), volume);
+        self.0.locked().insert(volume.record.name.clone(), volume);
     }
 
     /// Whether one more fits.
     pub(crate) fn check_room(&self) -> Result<(), EngineError> {
-        if self.lock().len() < VOLUMES { Ok(()) } else { Err(EngineError::TooMany { what: "volumes", limit: VOLUMES }) }
+        if self.0.locked().len() < VOLUMES { Ok(()) } else { Err(EngineError::TooMany { what: "volumes", limit: VOLUMES }) }
     }
 
     /// Lets a container hold a volume; none where it is not there, or is just being removed.
@@ -92,21 +84,21 @@ impl VolumeTable {
 
     /// The same for somebody who changes nothing.
     pub(crate) fn hold_to_read(&self, name: &VolumeName, container: ContainerId) -> Option<Arc<Volume>> {
-        let table = self.lock();
+        let table = self.0.locked();
         let volume = table.get(name)?;
-        volume.lock().insert(container);
+        volume.holders.locked().insert(container);
         Some(volume.clone())
     }
 
     pub(crate) fn let_go(&self, name: &VolumeName, container: ContainerId) {
-        if let Some(volume) = self.lock().get(name) {
-            volume.lock().remove(&container);
+        if let Some(volume) = self.0.locked().get(name) {
+            volume.holders.locked().remove(&container);
         }
     }
 
     /// Takes a volume out that nobody but `but` holds; else says who does.
     pub(crate) fn take(&self, name: &VolumeName, but: Option<ContainerId>) -> Result<Option<Arc<Volume>>, BTreeSet<ContainerId>> {
-        let mut table = self.lock();
+        let mut table = self.0.locked();
         let Some(volume) = table.get(name) else { return Ok(None) };
         let mut holders = volume.holders();
         if let Some(but) = but {

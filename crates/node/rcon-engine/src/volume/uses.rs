@@ -2,16 +2,12 @@
 //!
 //! The engine only stores it. A cluster that is restored from a backup learns from it what has happened since.
 
-use std::{
-    fs,
-    io::{self, Write},
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
+use rcon_disk::Replace;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "uses.json";
-const NEW_FILE: &str = "uses.json.new";
 /// The most slots that a volume remembers.
 const MAX_USES: usize = 16;
 
@@ -44,11 +40,7 @@ pub(crate) fn add(dir: &Path, new: VolumeUse) -> io::Result<()> {
     if uses == old {
         return Ok(());
     }
-    let mut file = fs::File::create(dir.join(NEW_FILE))?;
-    file.write_all(&serde_json::to_vec(&uses)?)?;
-    file.sync_all()?;
-    fs::rename(dir.join(NEW_FILE), dir.join(FILE))?;
-    fs::File::open(dir)?.sync_all()
+    Replace::file(&dir.join(FILE)).mode(0o666).write(&serde_json::to_vec(&uses)?)
 }
 
 #[cfg(test)]

@@ -20,11 +20,13 @@ use std::{
         unix::fs::{DirBuilderExt, MetadataExt, symlink},
     },
     path::{Path, PathBuf},
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::{Mutex, OnceLock},
     time::Duration,
 };
 
+use rcon_disk::Replace;
 use rcon_image::Digest;
+use rcon_types::MutexExt;
 
 use crate::{error::EngineError, overlay::unmount, volume::copy_layer};
 use command::{Listed, dataset_of, exists, list, zfs};
@@ -79,7 +81,7 @@ impl Datasets {
 
     /// Makes what is missing of a stack of layers, which lie in `dirs` as overlayfs has them.
     pub(crate) fn ensure_layers(&self, layers: &[Digest], dirs: &[PathBuf]) -> Result<(), EngineError> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.locked();
         let mut complete = layers.len();
         while complete > 0 && !self.is_ready(&layers[complete - 1]).map_err(EngineError::io("list the ZFS datasets of", &self.dir))? {
             complete -= 1;
@@ -140,7 +142,7 @@ impl Datasets {
         if !self.dir.join(ROOT).exists() {
             return Ok(());
         }
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.locked();
         let sweep = || {
             let entries = self.entries();
             let removals: Vec<_> = entries.iter().filter_map(|name| name.strip_prefix(REMOVED)).map(|id| self.finish_removal(id)).collect();
@@ -156,10 +158,8 @@ impl Datasets {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         let file = self.dir.join(ROOT);
         if !file.exists() {
-            let draft = file.with_extension("new");
-            fs::write(&draft, format!("rcon-{:016x}\n", getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?))?;
-            File::open(&draft)?.sync_all()?;
-            fs::rename(draft, file)?;
+            let name = format!("rcon-{:016x}\n", getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?);
+            Replace::file(&file).mode(0o666).write(name.as_bytes())?;
         }
         let root = self.root()?;
         if !exists(root)? {

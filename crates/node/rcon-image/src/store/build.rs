@@ -6,10 +6,11 @@ use std::{
     io::{self, BufReader},
     os::unix::fs::symlink,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
+use rcon_types::MutexExt;
 use serde_json::json;
 
 use crate::{
@@ -47,7 +48,7 @@ impl BuildContent {
         let Self { store, pins, .. } = self;
         [image.manifest, image.id].iter().chain(&image.layers).for_each(|digest| store.pin(pins, *digest));
         let layers = store.plan_layers(&store.whole_manifest(pins, &image.manifest)?)?;
-        self.blobs().extend(layers.iter().map(|layer| (layer.diff_id, layer.blob)));
+        self.blobs.locked().extend(layers.iter().map(|layer| (layer.diff_id, layer.blob)));
         store.content.document(&image.id)
     }
 
@@ -95,7 +96,7 @@ impl BuildContent {
                     is_incomplete = true;
                     continue;
                 };
-                self.blobs().insert(diff_id, parse_digest(stored.digest())?);
+                self.blobs.locked().insert(diff_id, parse_digest(stored.digest())?);
             }
             let path = layout.join(blob_path(&diff_id));
             fs::write(&path, b"").map_err(ImageError::io("make", path))?;
@@ -117,7 +118,7 @@ impl BuildContent {
         let mut layers = Vec::new();
         for (position, diff_id) in self.layers_of(id)?.iter().enumerate() {
             let blob = self.blob_of(diff_id).or_else(|_| self.take_layer(layout, position))?;
-            self.blobs().insert(*diff_id, blob);
+            self.blobs.locked().insert(*diff_id, blob);
             let compression = store.compression_of(&blob)?;
             layers.push(self.describe(compression.media_type(), &blob)?);
         }
@@ -163,10 +164,6 @@ impl BuildContent {
     }
 
     fn blob_of(&self, diff_id: &Digest) -> Result<Digest, ImageError> {
-        self.blobs().get(diff_id).copied().ok_or(ImageError::Placeholder(*diff_id))
-    }
-
-    fn blobs(&self) -> MutexGuard<'_, BTreeMap<Digest, Digest>> {
-        self.blobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.blobs.locked().get(diff_id).copied().ok_or(ImageError::Placeholder(*diff_id))
     }
 }

@@ -6,10 +6,11 @@
 use std::{
     collections::BTreeSet,
     io::{self, BufReader, Read},
-    sync::{MutexGuard, PoisonError},
+    sync::MutexGuard,
 };
 
 use oci_spec::image::Descriptor;
+use rcon_types::MutexExt;
 
 use crate::{
     compression::decompress,
@@ -65,7 +66,7 @@ impl ImageStore {
     }
 
     pub(super) fn verified_layers(&self) -> MutexGuard<'_, BTreeSet<(Digest, Digest)>> {
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
+        self.verified.locked()
     }
 
     /// Earlier releases have indexed images with empty placeholders.

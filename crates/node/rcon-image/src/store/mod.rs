@@ -21,8 +21,10 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, RwLock},
 };
+
+use rcon_types::{MutexExt, RwLockExt};
 
 pub use build::BuildContent;
 pub use commit::CommitRequest;
@@ -206,14 +208,14 @@ impl ImageStore {
 
     /// Keeps what is there, and what comes, until `pins` is dropped.
     pub(crate) fn pin(&self, pins: &Pins, digest: Digest) {
-        let _sweep = self.sweep.read().unwrap_or_else(PoisonError::into_inner);
+        let _sweep = self.sweep.read_locked();
         pins.add(digest);
     }
 
     /// Gives a blob its name and keeps it until `pins` is dropped.
     pub(crate) fn commit(&self, pins: &Pins, blob: BlobWriter<'_>, expected: Option<Digest>) -> Result<(Digest, u64), ImageError> {
         let synced = blob.sync()?;
-        let _sweep = self.sweep.read().unwrap_or_else(PoisonError::into_inner);
+        let _sweep = self.sweep.read_locked();
         if !self.content.contains(&synced.digest()) && unindexed::parse_manifest(synced.path()).is_some() {
             self.intents.record([&synced.digest()])?;
         }
@@ -230,11 +232,11 @@ impl ImageStore {
     }
 
     fn images(&self) -> MutexGuard<'_, BTreeMap<ImageId, Arc<Image>>> {
-        self.images.lock().unwrap_or_else(PoisonError::into_inner)
+        self.images.locked()
     }
 
     fn damaged(&self) -> MutexGuard<'_, Vec<IndexEntry>> {
-        self.damaged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.damaged.locked()
     }
 
     /// Writes the index; memory follows only when this has succeeded.
@@ -248,7 +250,7 @@ impl ImageStore {
         });
         let entries: Vec<IndexEntry> = whole.chain(self.damaged().iter().cloned()).collect();
         let next: BTreeSet<Digest> = entries.iter().map(|entry| entry.manifest).collect();
-        let mut indexed = self.indexed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut indexed = self.indexed.locked();
         self.intents.record(indexed.difference(&next))?;
         self.index.save(entries)?;
         *indexed = next;

@@ -3,11 +3,13 @@
 use std::{
     num::NonZero,
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
 };
+
+use rcon_types::MutexExt;
 
 use crate::{
     digest::{Digest, ImageId},
@@ -54,7 +56,7 @@ impl ImageStore {
     pub(crate) fn unpack_layer(&self, pins: &Pins, layer: &LayerPlan, below: Option<&[Digest]>) -> Result<bool, ImageError> {
         self.pin(pins, layer.chain_id);
         let turn = self.unpacking.of(&layer.chain_id);
-        let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = turn.locked();
         if self.layers.note(&layer.chain_id).is_some() {
             return Ok(true);
         }

@@ -2,8 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, PoisonError},
+    sync::Arc,
 };
+
+use rcon_types::RwLockExt;
 
 use crate::{
     digest::{Digest, ImageId},
@@ -92,7 +94,7 @@ impl ImageStore {
     }
 
     fn remove_names(&self, text: &str, force: bool, usage: &Usage<'_>, may_delete: bool) -> Result<Removed, ImageError> {
-        let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
+        let _sweep = self.sweep.write_locked();
         let mut images = self.images();
         let (image, name) = match find(&images, text) {
             Err(error) => {
@@ -139,7 +141,7 @@ impl ImageStore {
     /// # Errors
     /// When the index cannot be written, or content cannot be removed.
     pub fn prune(&self, filter: &PruneFilter, usage: &Usage<'_>) -> Result<Pruned, ImageError> {
-        let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
+        let _sweep = self.sweep.write_locked();
         let mut images = self.images();
         let is_unused = |image: &Image| filter.takes(image) && (usage.users)(&image.id).is_empty();
         let is_allowed = |image: &Image| filter.only.as_ref().is_none_or(|only| only.contains(&image.id));
@@ -163,14 +165,14 @@ impl ImageStore {
     /// # Errors
     /// When something cannot be removed.
     pub fn collect_garbage(&self, keep: &[Digest]) -> Result<Collected, ImageError> {
-        let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
+        let _sweep = self.sweep.write_locked();
         let images = self.images();
         self.collect(&images, keep)
     }
 
     /// Removes a blob of an operation that failed, if it was that one's alone.
     pub(crate) fn forget_unless_needed(&self, blob: &Digest) {
-        let _sweep = self.sweep.write().unwrap_or_else(PoisonError::into_inner);
+        let _sweep = self.sweep.write_locked();
         let images = self.images();
         let has =
             |image: &Arc<Image>| read_manifest(&self.content, &image.manifest).map_or(true, |manifest| blobs(&manifest).contains(blob));

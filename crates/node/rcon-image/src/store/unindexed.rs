@@ -8,10 +8,11 @@ use std::{
     fs::File,
     io::{BufReader, Read},
     path::{Path, PathBuf},
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use oci_spec::image::ImageManifest;
+use rcon_types::MutexExt;
 
 use crate::{
     content::ContentStore,
@@ -85,7 +86,7 @@ impl ImageStore {
     }
 
     pub(super) fn lock_unindexed(&self) -> MutexGuard<'_, Vec<UnindexedImage>> {
-        self.unindexed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unindexed.locked()
     }
 
     /// Adds the unindexed image with this id to the index, without a name. Does nothing when `text` means no such image.

@@ -1,11 +1,9 @@
 //! Manifests and configurations of images that were resolved but not pulled. Registries count each download of a manifest as a pull.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::VecDeque, sync::Mutex};
 
 use bytes::Bytes;
+use rcon_types::MutexExt;
 
 use crate::{
     digest::Digest,
@@ -18,13 +16,13 @@ pub(super) struct DocumentCache(Mutex<VecDeque<(Digest, Bytes)>>);
 
 impl DocumentCache {
     pub(super) fn get(&self, digest: Digest) -> Option<Bytes> {
-        let documents = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let documents = self.0.locked();
         documents.iter().find(|(known, _)| *known == digest).map(|(_, document)| document.clone())
     }
 
     /// Stores a document whose digest has been verified.
     pub(super) fn put(&self, digest: Digest, document: Bytes) {
-        let mut documents = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut documents = self.0.locked();
         documents.retain(|(known, _)| *known != digest);
         documents.push_back((digest, document));
         let mut bytes: usize = documents.iter().map(|(_, document)| document.len()).sum();

@@ -118,7 +118,7 @@ impl RegistrySettings {
             return true;
         }
         let networks: Vec<IpNet> = self.insecure.iter().filter_map(|text| text.parse().ok()).collect();
-        if networks.is_empty() || host == DOCKER_HUB {
+        if networks.is_empty() || host == DOCKER_HUB || super::lab_guard::check(name).is_err() {
             return false;
         }
         let addresses = literal.map_or_else(|| resolve(name), |address| vec![address]);

@@ -9,6 +9,7 @@ mod documents;
 mod endpoint;
 mod ensure;
 mod fetch;
+mod lab_guard;
 mod lookup;
 mod peers;
 mod progress;
@@ -200,7 +201,7 @@ impl Inner {
 
 /// Runs what blocks where it may.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ImageError> + Send + 'static) -> Result<T, ImageError> {
-    match tokio::task::spawn_blocking(work).await {
+    match rcon_spawn::blocking(work).await {
         Ok(outcome) => outcome,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         Err(_) => Err(ImageError::Stopping),

@@ -3,10 +3,11 @@
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use futures::future::BoxFuture;
+use rcon_types::MutexExt;
 use tokio::sync::watch;
 
 use crate::{
@@ -75,13 +76,13 @@ impl Duties {
     #[must_use]
     pub fn take(&self, digest: Digest) -> Duty {
         let (end, waiting) = watch::channel(());
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(digest, waiting);
+        self.0.locked().insert(digest, waiting);
         Duty { all: self.clone(), digest, _end: end }
     }
 
     /// Waits until this node does not bring the blob any more, if it does.
     pub async fn wait(&self, digest: &Digest) {
-        let waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(digest).cloned();
+        let waiting = self.0.locked().get(digest).cloned();
         if let Some(mut waiting) = waiting {
             // Nothing is ever sent: an error is the end.
             while waiting.changed().await.is_ok() {}
@@ -91,7 +92,7 @@ impl Duties {
 
 impl Drop for Duty {
     fn drop(&mut self) {
-        self.all.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.digest);
+        self.all.0.locked().remove(&self.digest);
     }
 }
 

@@ -9,6 +9,7 @@ use futures::{
     stream,
 };
 use oci_spec::image::ImageManifest;
+use rcon_spawn::BoxFuture;
 use tokio::time::timeout;
 
 use crate::{
@@ -85,8 +86,8 @@ impl Transfers {
     /// # Errors
     /// When nobody has it, access is denied, its content is not what its digests promise, or the disk is full; what came stays for the
     /// next attempt, and nobody sees it.
-    pub async fn pull(&self, request: &PullRequest, progress: &Progress) -> Result<Pulled, ImageError> {
-        self.pull_for(request, progress, false).await
+    pub fn pull<'a>(&'a self, request: &'a PullRequest, progress: &'a Progress) -> BoxFuture<'a, Result<Pulled, ImageError>> {
+        Box::pin(async move { self.pull_for(request, progress, false).await })
     }
 
     /// Copies the image of a service from other nodes, whatever its platform is, unless this node has it. No registry is asked and no
@@ -94,16 +95,18 @@ impl Transfers {
     ///
     /// # Errors
     /// When no node has it, or the disk is full.
-    pub async fn copy_from_nodes(&self, name: &ImageName) -> Result<bool, ImageError> {
-        let (inner, pins) = (&self.inner, Arc::new(self.inner.store.pins()));
-        if inner.store.resolve(&name.canonical()).is_ok() {
-            return Ok(false);
-        }
-        let found = inner.find_for(&pins, name, None, Reach::All).await.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
-        let manifest = inner.bring(&pins, &found, &Progress::default()).await?;
-        let names = Names { references: Vec::new(), alias: found.alias(), digests: found.digests, is_for_tasks: true };
-        let store = inner.store.clone();
-        blocking(move || store.publish(&pins, &manifest, names).map(|_| true)).await
+    pub fn copy_from_nodes<'a>(&'a self, name: &'a ImageName) -> BoxFuture<'a, Result<bool, ImageError>> {
+        Box::pin(async move {
+            let (inner, pins) = (&self.inner, Arc::new(self.inner.store.pins()));
+            if inner.store.resolve(&name.canonical()).is_ok() {
+                return Ok(false);
+            }
+            let found = inner.find_for(&pins, name, None, Reach::All).await.ok_or_else(|| ImageError::Unknown(name.to_string()))?;
+            let manifest = inner.bring(&pins, &found, &Progress::default()).await?;
+            let names = Names { references: Vec::new(), alias: found.alias(), digests: found.digests, is_for_tasks: true };
+            let store = inner.store.clone();
+            blocking(move || store.publish(&pins, &manifest, names).map(|_| true)).await
+        })
     }
 
     pub(super) async fn pull_for(&self, request: &PullRequest, progress: &Progress, is_for_tasks: bool) -> Result<Pulled, ImageError> {

@@ -7,6 +7,8 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt, future, stream};
 use oci_spec::image::{Descriptor, ImageManifest};
+use rcon_spawn::BoxFuture;
+use rcon_types::MutexExt;
 
 use crate::{
     digest::Digest,
@@ -35,32 +37,39 @@ impl Transfers {
     ///
     /// # Errors
     /// When no image has the name, or the registry cannot be reached or refuses.
-    pub async fn push(&self, name: &Reference, credentials: Option<&Credentials>, progress: &Progress) -> Result<Pushed, ImageError> {
-        let inner = &self.inner;
-        let image = inner.store.resolve(&name.canonical())?;
-        progress.note(format!("The push refers to repository [{}]", name.repository().canonical())).await;
-        let registry = inner.connect(name.repository(), credentials, "push to").await?;
-        let pins = Arc::new(inner.store.pins());
-        let (store, ours, target, id) = (inner.store.clone(), pins.clone(), name.repository().clone(), image.id);
-        let (plan, sources) = blocking(move || Ok((Plan::new(&store, &ours, &image)?, mount_sources(&store, &target)))).await?;
-        let push = Push { inner, registry, sources, progress, pins, compressed: Mutex::default() };
-        let sent = push.send_image(plan, name.tag()).await;
-        let Push { pins, compressed, .. } = push;
-        let (store, repository) = (inner.store.clone(), name.repository().clone());
-        blocking(move || {
-            // The manifest is kept, so that later pushes and other nodes know what its digest means.
-            let pushed = sent.and_then(|document| {
-                let digest = store.put(&pins, &document)?;
-                store.note_digest(&id, RepositoryDigest { repository, digest })?;
-                Ok(Pushed { digest, bytes: document.len() as u64 })
-            });
-            drop(pins);
-            for blob in compressed.into_inner().unwrap_or_else(PoisonError::into_inner) {
-                store.forget_unless_needed(&blob);
-            }
-            pushed
+    pub fn push<'a>(
+        &'a self,
+        name: &'a Reference,
+        credentials: Option<&'a Credentials>,
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<Pushed, ImageError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            let image = inner.store.resolve(&name.canonical())?;
+            progress.note(format!("The push refers to repository [{}]", name.repository().canonical())).await;
+            let registry = inner.connect(name.repository(), credentials, "push to").await?;
+            let pins = Arc::new(inner.store.pins());
+            let (store, ours, target, id) = (inner.store.clone(), pins.clone(), name.repository().clone(), image.id);
+            let (plan, sources) = blocking(move || Ok((Plan::new(&store, &ours, &image)?, mount_sources(&store, &target)))).await?;
+            let push = Push { inner, registry, sources, progress, pins, compressed: Mutex::default() };
+            let sent = push.send_image(plan, name.tag()).await;
+            let Push { pins, compressed, .. } = push;
+            let (store, repository) = (inner.store.clone(), name.repository().clone());
+            blocking(move || {
+                // The manifest is kept, so that later pushes and other nodes know what its digest means.
+                let pushed = sent.and_then(|document| {
+                    let digest = store.put(&pins, &document)?;
+                    store.note_digest(&id, RepositoryDigest { repository, digest })?;
+                    Ok(Pushed { digest, bytes: document.len() as u64 })
+                });
+                drop(pins);
+                for blob in compressed.into_inner().unwrap_or_else(PoisonError::into_inner) {
+                    store.forget_unless_needed(&blob);
+                }
+                pushed
+            })
+            .await
         })
-        .await
     }
 }
 
@@ -174,7 +183,7 @@ impl Push<'_> {
         let (store, pins) = (self.inner.store.clone(), self.pins.clone());
         let (digest, bytes) = blocking(move || store.put_gzipped(&pins, &plain)).await?;
         drop(processor);
-        self.compressed.lock().unwrap_or_else(PoisonError::into_inner).push(digest);
+        self.compressed.locked().push(digest);
         self.send(Outgoing { digest, bytes, is_layer: true }).await?;
         Ok((digest, bytes))
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use oci_spec::image::{ImageConfiguration, ImageIndex, ImageManifest};
+use rcon_spawn::BoxFuture;
 use tokio::time::timeout;
 
 use crate::{
@@ -72,30 +73,34 @@ impl Transfers {
     /// A tag means what its registry says. The cluster's copy stands in if the registry has no such name or cannot be reached, and then
     /// this node's image wins over those of peers. The registry is not asked for a digest that the cluster has, or for an image that
     /// was built for the cluster under a bare name such as `web`.
-    pub async fn resolve(&self, name: &ImageName, credentials: Option<&Credentials>) -> Resolved {
-        let inner = &self.inner;
-        if (name.digest.is_some() || inner.is_bare(name))
-            && let Some(image) = inner.cluster_image(name).await
-            && (name.digest.is_some() || image.is_local_build())
-        {
-            return inner.resolve_in_cluster(name, &image).await;
-        }
-        let error = match inner.resolve_at_registry(name, credentials).await {
-            Ok(resolved) => return resolved,
-            Err(error) => error,
-        };
-        let copy = if name.digest.is_some() { None } else { inner.cluster_image(name).await };
-        let (stands_in, lookup) = judge(name, &error, copy.as_ref());
-        let registry_error = Some(error);
-        match copy.filter(|_| stands_in) {
-            Some(image) => Resolved { registry_error, lookup, ..inner.resolve_in_cluster(name, &image).await },
-            None => Resolved { digest: None, platforms: Vec::new(), registry_error, lookup, is_local_build: false },
-        }
+    pub fn resolve<'a>(&'a self, name: &'a ImageName, credentials: Option<&'a Credentials>) -> BoxFuture<'a, Resolved> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            if (name.digest.is_some() || inner.is_bare(name))
+                && let Some(image) = inner.cluster_image(name).await
+                && (name.digest.is_some() || image.is_local_build())
+            {
+                return inner.resolve_in_cluster(name, &image).await;
+            }
+            let error = match inner.resolve_at_registry(name, credentials).await {
+                Ok(resolved) => return resolved,
+                Err(error) => error,
+            };
+            let copy = if name.digest.is_some() { None } else { inner.cluster_image(name).await };
+            let (stands_in, lookup) = judge(name, &error, copy.as_ref());
+            let registry_error = Some(error);
+            match copy.filter(|_| stands_in) {
+                Some(image) => Resolved { registry_error, lookup, ..inner.resolve_in_cluster(name, &image).await },
+                None => Resolved { digest: None, platforms: Vec::new(), registry_error, lookup, is_local_build: false },
+            }
+        })
     }
 
     /// Whether the cluster has a copy of a tag that the registry may have replaced.
-    pub async fn may_have_outdated_copy(&self, name: &ImageName) -> bool {
-        self.inner.cluster_image(name).await.is_some_and(|image| !(image.is_local_build() && self.inner.is_bare(name)))
+    pub fn may_have_outdated_copy<'a>(&'a self, name: &'a ImageName) -> BoxFuture<'a, bool> {
+        Box::pin(
+            async move { self.inner.cluster_image(name).await.is_some_and(|image| !(image.is_local_build() && self.inner.is_bare(name))) },
+        )
     }
 }
 

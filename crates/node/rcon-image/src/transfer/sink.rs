@@ -2,10 +2,11 @@
 
 use std::{
     io::Write,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
+use rcon_types::MutexExt;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
@@ -34,8 +35,8 @@ impl Sink {
     pub(super) async fn open(store: Arc<ImageStore>, pins: Arc<Pins>, digest: Digest, turn: Arc<Mutex<()>>) -> Result<Self, ImageError> {
         let (pieces, received) = mpsc::channel(SINK_PIECES);
         let (opened, offset) = oneshot::channel();
-        let writing = tokio::spawn(blocking(move || {
-            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let writing = rcon_spawn::task(blocking(move || {
+            let _turn = turn.locked();
             write(&store, &pins, digest, opened, received)
         }));
         match offset.await {

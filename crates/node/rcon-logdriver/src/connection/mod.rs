@@ -5,8 +5,8 @@ mod stream;
 
 use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 
-use rcon_compat::log_driver::{Address, HostPort, Timing, Tls};
 use rcon_image::TlsFiles;
+use rcon_rules::log_driver::{Address, HostPort, Timing, Tls};
 use rcon_types::{Failure, FailureKind};
 use tokio::{
     net::{TcpStream, UdpSocket, UnixDatagram, UnixStream, lookup_host},

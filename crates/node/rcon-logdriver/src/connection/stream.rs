@@ -6,7 +6,7 @@
 use std::{io, os::fd::AsRawFd, time::Duration};
 
 use futures::FutureExt;
-use rcon_compat::log_driver::Timing;
+use rcon_rules::log_driver::Timing;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpStream, UnixStream},

@@ -6,7 +6,7 @@ use std::{
 };
 
 use flate2::write::{GzEncoder, ZlibEncoder};
-use rcon_compat::log_driver::Compression;
+use rcon_rules::log_driver::Compression;
 
 use super::{Line, Sender};
 

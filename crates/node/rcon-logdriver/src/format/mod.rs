@@ -6,9 +6,9 @@ mod syslog;
 #[cfg(test)]
 mod tests;
 
-use rcon_compat::log_driver::{Address, Forwarding, Origin, Protocol};
 use rcon_engine::{Cursor, OpenLine};
 use rcon_oci::log::{LogRecord, LogStream, MAX_LINE_BYTES};
+use rcon_rules::log_driver::{Address, Forwarding, Origin, Protocol};
 use time::{OffsetDateTime, UtcOffset};
 
 /// The shim does not split a character, so a part of a long line may be this much shorter than the limit.

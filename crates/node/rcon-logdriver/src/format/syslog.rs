@@ -1,6 +1,6 @@
 //! Syslog messages: RFC 3164 and RFC 5424, framed by a newline, or over TLS as in RFC 5425.
 
-use rcon_compat::log_driver::SyslogFormat;
+use rcon_rules::log_driver::SyslogFormat;
 use time::{OffsetDateTime, macros::format_description};
 
 use super::{Line, Sender};

@@ -1,13 +1,12 @@
 //! How things end: the runtime's commands, execs, the container, the shim itself.
 
 use std::{
-    fs,
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt,
+    fs, io,
     time::{Duration, Instant},
 };
 
 use nix::sys::signal::Signal;
+use rcon_disk::Replace;
 use rcon_oci::shim::{ExitRecord, LINGER_MS, MAX_DATA_BYTES, Response, ShimStatus};
 use rcon_types::{Failure, FailureKind};
 
@@ -237,16 +236,8 @@ impl Shim {
     /// As a whole or not at all, and there after a crash of the machine.
     fn write_exit(&self, exit: &ExitRecord) -> Result<(), RunError> {
         let path = self.run_dir.exit_file();
-        let written = || -> io::Result<()> {
-            let bytes = exit.to_json().map_err(io::Error::other)?;
-            let temporary = path.with_extension("json.new");
-            let mut file = fs::OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
-            file.write_all(&bytes)?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)?;
-            fs::File::open(self.run_dir.path())?.sync_all()
-        };
-        written().map_err(|source| RunError::File { action: "write", path: path.clone(), source })
+        let written = exit.to_json().map_err(io::Error::other).and_then(|bytes| Replace::file(&path).write(&bytes));
+        written.map_err(|source| RunError::File { action: "write", path: path.clone(), source })
     }
 
     /// The daemon knows the end, or wants it.

@@ -2,11 +2,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, PoisonError},
     thread::{self, JoinHandle},
 };
 
 use rcon_oci::log::{LineSplitter, LogStream};
+use rcon_types::MutexExt;
 
 use super::{error::RunError, log::Log};
 
@@ -57,7 +58,7 @@ impl LogQueue {
 
     /// Takes what was read from a stream at `time_ns`, but for the lines that find no room.
     pub fn write(&mut self, stream: LogStream, bytes: &[u8], time_ns: u64) {
-        let mut queue = self.shared.queue();
+        let mut queue = self.shared.queue.locked();
         // A log that keeps up loses nothing, however small the buffer is.
         let room = if queue.bytes == 0 { u64::MAX } else { self.most_bytes.saturating_sub(queue.bytes) };
         let splitter = match stream {
@@ -74,7 +75,7 @@ impl LogQueue {
 
     /// Has all that waits recorded, and lines without an end; nothing follows. The container has ended, and holds nobody up.
     pub fn finish(&mut self, time_ns: u64) {
-        let mut queue = self.shared.queue();
+        let mut queue = self.shared.queue.locked();
         for (splitter, stream) in [(&mut self.stdout, LogStream::Stdout), (&mut self.stderr, LogStream::Stderr)] {
             splitter.finish(|rest| queue.push(Piece { stream, bytes: rest.to_vec(), time_ns }));
         }
@@ -89,7 +90,7 @@ impl LogQueue {
 
     /// Records that found no room, or could not be kept.
     pub fn lost_records(&self) -> u64 {
-        let queue = self.shared.queue();
+        let queue = self.shared.queue.locked();
         queue.lost + queue.lost_by_log
     }
 }
@@ -102,17 +103,13 @@ impl Queue {
 }
 
 impl Shared {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn record(&self, mut log: Log) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.locked();
         loop {
             if let Some(piece) = queue.pieces.pop_front() {
                 drop(queue);
                 log.write(piece.stream, &piece.bytes, piece.time_ns);
-                queue = self.queue();
+                queue = self.queue.locked();
                 // Only now is there room again.
                 queue.bytes -= piece.bytes.len() as u64;
                 queue.lost_by_log = log.lost_records();

@@ -142,7 +142,7 @@ impl Attached {
             None
         };
         if part.stdin {
-            tokio::spawn(feed(self.up.clone(), raw.is_some().then(|| part.detach_keys.clone())));
+            rcon_spawn::task(feed(self.up.clone(), raw.is_some().then(|| part.detach_keys.clone())));
         }
         let output = Output::start();
         let ending = self.carry(part, &mut signals, &output).await;

@@ -22,7 +22,7 @@ pub struct Args {
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let wait = |reference: String| {
         let agent = agent.clone();
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             let (agent, container) = locate(&agent, &reference).await?;
             answer(agent.containers().wait(v1::ContainerReference { container })).await
         })

@@ -31,7 +31,7 @@ pub fn begin<M: Send + 'static>(
     piece: impl Fn(Bytes) -> M + Send + 'static,
 ) -> (ReceiverStream<M>, Feeder) {
     let (sender, receiver) = mpsc::channel(4);
-    let feeder = tokio::spawn(async move {
+    let feeder = rcon_spawn::task(async move {
         // A closed channel means that the agent has answered already: its answer says why.
         if sender.send(head).await.is_err() {
             return Ok(());

@@ -3,7 +3,7 @@
 use clap::Args;
 use rcon_compat::text::printable;
 use rcon_proto::{services::registry_host, v1};
-use rcon_types::{Failure, FailureKind, registry::ImageParts};
+use rcon_types::{Failure, FailureKind, failure::untyped, registry::ImageParts};
 
 use crate::{
     connect::{Agent, answer},
@@ -34,6 +34,8 @@ pub struct Image {
     pub is_local_build: bool,
     /// Why the registry's answer is missing, and what stands in.
     pub warning: Option<String>,
+    /// The first part of `warning`, unless the daemon is too old to send it.
+    pub lookup_error: Option<String>,
 }
 
 impl Image {
@@ -51,7 +53,7 @@ impl Image {
 
     /// Why the registry's answer is missing, without what stands in.
     pub fn registry_error(&self) -> &str {
-        self.warning.as_deref().map_or("", |warning| warning.rsplit_once("; ").map_or(warning, |(error, _)| error))
+        self.lookup_error.as_deref().or_else(|| self.warning.as_deref().map(untyped::registry_error)).unwrap_or_default()
     }
 
     /// Copies it to the managers if no registry has it. Call this before a service is written with it, and not in a dry run.
@@ -115,15 +117,17 @@ impl ImageFlags {
                 lookup: resolved.lookup(),
                 is_local_build: resolved.is_local_build,
                 warning: (!resolved.warning.is_empty()).then(|| printable(&resolved.warning)),
+                lookup_error: resolved.registry_error.as_deref().map(printable),
                 reference: resolved.reference,
                 platforms: resolved.platforms,
             }),
             Err(report) if report.kind() == FailureKind::InvalidArgument => Err(report),
             Err(report) => {
                 let (name, cause) = (printable(image), printable(report.summary()));
-                let warning = format!("image {name} could not be pinned to a digest: {cause}; nodes may run different versions of it");
+                let error = format!("image {name} could not be pinned to a digest: {cause}");
+                let warning = format!("{error}; nodes may run different versions of it");
                 let lookup = if image.contains('@') { v1::TagLookup::Settled } else { v1::TagLookup::Failed };
-                Ok(Image { lookup, warning: Some(warning), ..unpinned })
+                Ok(Image { lookup, warning: Some(warning), lookup_error: Some(error), ..unpinned })
             }
         }
     }

@@ -66,7 +66,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let Args { advertise_addr, listen_addr, data_path_addr, .. } = args;
     let head = v1::SwarmInitRequest { advertise_addr, listen_addr, data_path_addr, unlock_key, ..Default::default() };
     let (sender, messages) = mpsc::channel(4);
-    let feeding = tokio::spawn(async move {
+    let feeding = rcon_spawn::task(async move {
         let mut part = Part::Head(head);
         // A closed channel means that the agent has answered already: its answer says why.
         while sender.send(v1::SwarmRestoreRequest { part: Some(part) }).await.is_ok() {

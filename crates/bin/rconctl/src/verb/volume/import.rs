@@ -35,7 +35,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     let mut pieces = read(&args.file).await?;
     let head = v1::CreateVolumeRequest { name: args.volume, labels: parse_pairs(&args.label), ..Default::default() };
     let (sender, messages) = mpsc::channel(4);
-    let feeding = tokio::spawn(async move {
+    let feeding = rcon_spawn::task(async move {
         let mut part = Part::Head(head);
         // A closed channel means that the agent has answered already: its answer says why.
         while sender.send(v1::ImportVolumeRequest { part: Some(part) }).await.is_ok() {

@@ -1,42 +1,46 @@
 //! Why a task has no node, and what helps.
 
+use rcon_types::failure::{Reason, untyped};
+
 use super::{nodes::names, or};
 use crate::model::{
     cluster::{Cluster, Node},
     service::{Service, Task},
 };
 
-/// Parts of the scheduler's reasons, and what helps against each.
-const PENDING_REMEDIES: [(&str, &str); 7] = [
+/// The scheduler's reasons, and what helps against each.
+const PENDING_REMEDIES: [(Reason, &str); 7] = [
     (
-        "constraints",
+        Reason::Constraints,
         "Label a node with `rconctl node update --label-add`, or drop the constraint with `rconctl service update --constraint-rm`.",
     ),
-    ("insufficient resources", "Lower `--reserve-cpu` or `--reserve-memory` with `rconctl service update`, or add a node."),
-    ("port already in use", "A host-mode port allows one task on each node: lower the replicas, or publish it through the routing mesh."),
-    ("max replicas", "Raise `--replicas-max-per-node` with `rconctl service update`, or add a node."),
-    ("missing plugin", "Install the service's volume or log driver on a node."),
-    ("waiting for service", "Check the service that it depends on."),
-    ("not available", "Start a node, or make one active with `rconctl node update --availability active`."),
+    (Reason::InsufficientResources, "Lower `--reserve-cpu` or `--reserve-memory` with `rconctl service update`, or add a node."),
+    (Reason::PortAllocated, "A host-mode port allows one task on each node: lower the replicas, or publish it through the routing mesh."),
+    (Reason::MaxReplicasPerNode, "Raise `--replicas-max-per-node` with `rconctl service update`, or add a node."),
+    (Reason::UnknownDriver, "Install the service's volume or log driver on a node."),
+    (Reason::Dependency, "Check the service that it depends on."),
+    (Reason::NodeUnavailable, "Start a node, or make one active with `rconctl node update --availability active`."),
 ];
 
 /// The reason why a task is pending, and the remedy.
 pub fn explain(cluster: &Cluster, service: &Service, task: &Task) -> (String, String) {
     let (name, error) = (&service.name, &task.error);
+    let ((summary, remedy), reasons) = match &task.pending {
+        Some(detail) => ((&*detail.summary, &*detail.remedy), detail.reasons.iter().filter_map(|name| Reason::named(name)).collect()),
+        None => (untyped::split_remedy(error), untyped::pending_reasons(error)),
+    };
     if task.waits_for_volume {
-        return match error.split_once("); ") {
-            Some((reason, remedy)) => (format!("{reason})"), remedy.to_owned()),
-            None => (error.clone(), or(&task.hint, "`rconctl volume ls --cluster` shows the copies of the volume.")),
-        };
+        return (summary.to_owned(), or(remedy, or(&task.hint, "`rconctl volume ls --cluster` shows the copies of the volume.")));
     }
-    if error.starts_with("no suitable node")
+    if reasons.contains(&Reason::NoSuitableNode)
         && let Some(explained) = explain_constraints(cluster, service)
     {
         return explained;
     }
     // Where some nodes satisfy the constraints, another reason is what keeps the task off those.
     let has_allowed_nodes = !service.placement.allowed_nodes.is_empty();
-    let known = PENDING_REMEDIES.iter().find(|(reason, _)| error.contains(reason) && !(has_allowed_nodes && *reason == "constraints"));
+    let known =
+        PENDING_REMEDIES.iter().find(|(reason, _)| reasons.contains(reason) && !(has_allowed_nodes && *reason == Reason::Constraints));
     let compare = || format!("Compare `rconctl service inspect --pretty {name}` with `rconctl node ls`.");
     (error.clone(), or(&task.hint, known.map_or_else(compare, |(_, remedy)| (*remedy).to_owned())))
 }

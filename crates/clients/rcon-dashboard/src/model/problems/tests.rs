@@ -238,3 +238,10 @@ fn a_pending_task_does_not_hide_a_crash_loop() {
     cluster.tasks[0] = Task { state: "failed", finished: true, crashes: 2, since_ms: NOW_MS, ..cluster.tasks[0].clone() };
     expect(&cluster, &Usage::default(), &[("Service web keeps failing", "service logs web")]);
 }
+
+#[test]
+fn the_reasons_of_a_current_manager_count_and_not_its_words() {
+    let mut cluster = with_third_task("pending", "waiting for service `constraints`");
+    cluster.tasks[2].pending.get_or_insert_default().reasons = vec!["dependency".to_owned(), "of_a_newer_release".to_owned()];
+    expect(&cluster, &Usage::default(), &[("Service web runs 2 of 3 tasks", "that it depends on")]);
+}

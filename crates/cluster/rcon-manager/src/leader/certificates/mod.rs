@@ -10,12 +10,12 @@ mod plan;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
-    time::Duration,
 };
 
 use rcon_acme::schedule::settings_hash;
 use rcon_clock::now_ms;
 use rcon_state::State;
+use rcon_types::Backoff;
 use tokio::{
     task::{self, JoinSet},
     time::{Instant, sleep, timeout},
@@ -76,12 +76,8 @@ struct Pause {
 
 impl Pause {
     fn until(&self) -> Instant {
-        self.since + doubled(CERTIFICATE_PAUSE, self.attempts - 1)
+        self.since + Backoff::new(CERTIFICATE_PAUSE.0, CERTIFICATE_PAUSE.1).delay(self.attempts - 1)
     }
-}
-
-fn doubled((first, longest): (Duration, Duration), times: u32) -> Duration {
-    first.saturating_mul(2_u32.saturating_pow(times)).min(longest)
 }
 
 impl Jobs {
@@ -120,7 +116,7 @@ impl Jobs {
             let is_quiet = pause.map_or(0, |pause| pause.attempts) < QUIET_SELF_CHECKS;
             let connection = self.connection.take().filter(|connection| connection.is_for(state));
             let connection = Arc::clone(self.connection.insert(connection.unwrap_or_else(|| Arc::new(Connection::new(state)))));
-            let task = self.tasks.spawn(carry_out(Arc::clone(shared), state.clone(), connection, job.clone(), is_quiet));
+            let task = self.tasks.spawn(rcon_spawn::boxed(carry_out(Arc::clone(shared), state.clone(), connection, job.clone(), is_quiet)));
             self.running.insert(task.id(), job);
         }
     }

@@ -17,7 +17,7 @@ use rcon_proto::{
     v1::{self, op::Op},
 };
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 use tokio::time::{Instant, sleep};
 
 use super::{account::Connection, write};
@@ -26,7 +26,7 @@ use crate::{
     limits::{CERTIFICATE_PLAN_PAUSE, CHALLENGE_APPLIED},
     random::{self, RandomError},
     replica::Change,
-    shared::{Shared, lock},
+    shared::Shared,
 };
 
 /// Returns whether the certificate is stored. While `is_quiet`, a failed self-check is not reported: the proxies may still be starting.
@@ -156,7 +156,7 @@ impl Attempt<'_> {
         let (state, now) = (self.shared.replica.state(), self.shared.sessions.now());
         let ready = rcon_planner::ingress_nodes(&state).filter(|(_, node)| node.state() == v1::NodeState::Ready);
         let ready: Vec<_> = ready.map(|(id, _)| id).collect();
-        let liveness = lock(&self.shared.liveness);
+        let liveness = self.shared.liveness.locked();
         ready
             .into_iter()
             .filter_map(|id| liveness.as_ref()?.heard_of(id, now))

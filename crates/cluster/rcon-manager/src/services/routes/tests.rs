@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use rcon_proto::{
-    assignments::delta,
     routes::parse,
     services::INGRESS_NETWORK,
     v1::{ServiceChange, op::Op},
@@ -14,7 +13,7 @@ use super::*;
 use crate::{
     assignments::assignments,
     certificates::tests::{set_acme, upload},
-    change::change,
+    fanout::tests::Harness,
     fixture::{Fixture, description, service_spec},
     services::{Preview, spec::normalise},
 };
@@ -152,13 +151,12 @@ fn a_route_gives_way_to_a_service_that_publishes_the_number_of_its_mesh_port() {
 
 /// Runs `step`, and compares the delta that a node gets with the difference of its whole assignments, which it returns.
 fn step(fixture: &mut Fixture, node: NodeId, step: impl FnOnce(&mut Fixture)) -> v1::Assignments {
-    let (before, told) = (fixture.state.clone(), fixture.told.len());
+    let harness = Harness::new(fixture);
+    let mut follower = harness.follow(fixture, node);
     step(fixture);
-    let heard = fixture.told[told..].iter().filter(|dirty| dirty.interests(node));
-    let keys: BTreeSet<_> = heard.flat_map(|dirty| dirty.keys.iter().copied()).collect();
-    let new = assignments(&fixture.state, node).unwrap();
-    assert_eq!(change(node, &before, &fixture.state, &keys), delta(&assignments(&before, node).unwrap(), &new));
-    new
+    harness.step(fixture);
+    follower.check(&fixture.state);
+    assignments(&fixture.state, node).unwrap()
 }
 
 #[test]

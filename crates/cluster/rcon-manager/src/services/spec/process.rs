@@ -1,7 +1,7 @@
 //! Refuses a service whose container every node would reject.
 
-use rcon_compat::task_template::{self, TaskContext, has_condition};
 use rcon_proto::v1::{self, mount::Source};
+use rcon_rules::task_template::{self, TaskContext, has_condition};
 use rcon_state::State;
 use rcon_types::Failure;
 

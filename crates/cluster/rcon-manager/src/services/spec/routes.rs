@@ -24,8 +24,7 @@ pub(super) fn normalise(state: &State, spec: &mut v1::ServiceSpec) -> Result<(),
     let is_reachable = networks.all(|attachment| !["host", "none"].contains(&attachment.network.as_str()));
     check(is_reachable, FLAG, "the proxy does not reach tasks on network `host` or `none`")?;
     for route in &mut spec.routes {
-        *route =
-            routes::normalise(route.clone()).map_err(|failure| Failure { message: format!("{FLAG}: {}", failure.message), ..failure })?;
+        *route = routes::normalise(route.clone()).map_err(|failure| failure.in_field(FLAG))?;
     }
     spec.routes.sort_by(|a, b| a.key().cmp(&b.key()));
     Ok(())

@@ -22,7 +22,7 @@ pub(super) fn normalise(state: &State, task: &mut v1::TaskSpec) -> Result<(), Fa
     let mut files: Vec<String> = Vec::new();
     for used in &mut task.secrets {
         let flag = format!("--{}", known_kind(used.kind)?.noun());
-        pin(state, used).map_err(|failure| Failure { message: format!("{flag}: {}", failure.message), ..failure })?;
+        pin(state, used).map_err(|failure| failure.in_field(&flag))?;
         check(*used.mode.get_or_insert(DEFAULT_MODE) <= 0o777, &flag, "the mode must be from 0 to 0777")?;
         // The largest number means "unchanged" to chown(2).
         check(used.uid.max(used.gid) < u32::MAX, &flag, format!("uid and gid must be below {}", u32::MAX))?;

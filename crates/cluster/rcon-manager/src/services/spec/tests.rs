@@ -79,7 +79,7 @@ fn forwarding_log_drivers_and_log_options_need_feature_level_6() {
     let older = rcon_state::State::from_snapshot(snapshot).unwrap();
     for (driver, options) in [("fluentd", vec![]), ("json-file", vec![("env-regex", "^APP_")])] {
         let mut spec = service_spec("web", &[], None);
-        container(&mut spec).log = Some(rcon_compat::container::options::log_settings(driver, options).unwrap());
+        container(&mut spec).log = Some(rcon_rules::container::options::log_settings(driver, options).unwrap());
         assert!(normalise(&state, spec.clone()).is_ok());
         let failure = normalise(&older, spec).unwrap_err();
         assert!(failure.message.ends_with("it is at feature level 5, and that needs 6"), "{failure}");

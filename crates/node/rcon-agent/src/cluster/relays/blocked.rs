@@ -3,9 +3,9 @@
 //! A peer that reboots or is overloaded is silent too. So silence counts only between two moments at which a manager confirms that the peer
 //! sends heartbeats and has applied its networks. Time is counted in samples, which a stalled process does not take.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use rcon_types::NodeId;
+use rcon_types::{Backoff, NodeId};
 
 /// Seconds of silence between the two confirmations, after which a peer counts as blocked.
 const PATIENCE_S: u32 = 10;
@@ -16,7 +16,7 @@ const FIRST_CHECK_S: u32 = 3;
 /// The same during a session, in which WireGuard may take 10 s to answer data. Each confirmation fetches the list of all members.
 const FIRST_SESSION_CHECK_S: u32 = 13;
 /// The longest pause between two confirmations that fail.
-const MAX_BACKOFF_S: u32 = 120;
+const MAX_BACKOFF: Duration = Duration::from_secs(120);
 /// Nothing waits for a peer to which nothing was sent for this long. WireGuard repeats a handshake every 5 s.
 const IDLE_S: u32 = 7;
 /// The size of WireGuard's keepalive, which is not answered.
@@ -49,7 +49,7 @@ struct Silence {
     revision: u64,
     since_sent_s: u32,
     until_check_s: u32,
-    backoff_s: u32,
+    backoff: Backoff,
     /// Whether the previous check has found the peer up.
     confirmed: bool,
 }
@@ -71,8 +71,8 @@ impl BlockedPeers {
         for (node, peer) in &mut self.peers {
             let Some(silence) = &mut peer.silence else { continue };
             if applied(*node) < silence.revision.max(1) {
-                silence.backoff_s = (silence.backoff_s * 2).min(MAX_BACKOFF_S);
-                (silence.confirmed, silence.until_check_s) = (false, silence.until_check_s.max(silence.backoff_s));
+                silence.backoff.advance();
+                (silence.confirmed, silence.until_check_s) = (false, silence.until_check_s.max(silence.backoff.current().as_secs() as u32));
             } else if !silence.confirmed {
                 // Also a peer that has only just come up gets time for two handshakes.
                 silence.until_check_s += PATIENCE_S + if reaches_others { DEFERENCE_S } else { 0 };
@@ -94,7 +94,8 @@ impl Watched {
         let has_sent = now.tx_bytes > self.last.tx_bytes + KEEPALIVE_BYTES;
         let Some(silence) = self.silence else {
             let until_check_s = if now.connected { FIRST_SESSION_CHECK_S } else { FIRST_CHECK_S };
-            let first = Silence { revision, since_sent_s: 0, until_check_s, backoff_s: FIRST_CHECK_S, confirmed: false };
+            let backoff = Backoff::new(Duration::from_secs(FIRST_CHECK_S.into()), MAX_BACKOFF);
+            let first = Silence { revision, since_sent_s: 0, until_check_s, backoff, confirmed: false };
             return has_sent.then_some(first);
         };
         let since_sent_s = if has_sent { 0 } else { silence.since_sent_s + elapsed_s };

@@ -8,11 +8,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
-use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, NetworkId};
+use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, MutexExt, NetworkId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -93,10 +93,6 @@ impl Plugs {
         Ok(Self { directory, plugins, table: Mutex::new(table), running: Semaphore::new(AT_ONCE) })
     }
 
-    fn table(&self) -> MutexGuard<'_, BTreeMap<EndpointId, Plug>> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn path(&self, id: EndpointId) -> PathBuf {
         self.directory.join(format!("{id}.json"))
     }
@@ -105,32 +101,32 @@ impl Plugs {
         let failed = |error: String| Failure::new(FailureKind::Internal, error).during("could not record a CNI attachment");
         let bytes = serde_json::to_vec(plug).map_err(|error| failed(error.to_string()))?;
         file::replace(&self.path(id), &bytes, Durability::Synced).map_err(|error| failed(error.to_string()))?;
-        self.table().insert(id, plug.clone());
+        self.table.locked().insert(id, plug.clone());
         Ok(())
     }
 
     /// Says that a container's namespace is gone, with all that was in it.
     pub fn lose_namespace(&self, container: ContainerId) {
         // On the disk it says so by itself: there is no file any more.
-        self.table().values_mut().filter(|plug| plug.container == container).for_each(|plug| plug.namespace = None);
+        self.table.locked().values_mut().filter(|plug| plug.container == container).for_each(|plug| plug.namespace = None);
     }
 
     /// Those of a container, whether made or not.
     #[must_use]
     pub fn of_container(&self, container: ContainerId) -> Vec<EndpointId> {
-        self.table().iter().filter(|(_, plug)| plug.container == container).map(|(id, _)| *id).collect()
+        self.table.locked().iter().filter(|(_, plug)| plug.container == container).map(|(id, _)| *id).collect()
     }
 
     /// Those on a network.
     #[must_use]
     pub fn of_network(&self, network: NetworkId) -> Vec<(EndpointId, Plug)> {
-        self.table().iter().filter(|(_, plug)| plug.network == network).map(|(id, plug)| (*id, plug.clone())).collect()
+        self.table.locked().iter().filter(|(_, plug)| plug.network == network).map(|(id, plug)| (*id, plug.clone())).collect()
     }
 
     /// Those that nobody holds, with their containers.
     #[must_use]
     pub fn orphans(&self, held: &BTreeSet<EndpointId>) -> Vec<(EndpointId, ContainerId)> {
-        self.table().iter().filter(|(id, _)| !held.contains(id)).map(|(id, plug)| (*id, plug.container)).collect()
+        self.table.locked().iter().filter(|(id, _)| !held.contains(id)).map(|(id, plug)| (*id, plug.container)).collect()
     }
 
     /// Has the plugins make a place, each going on from what the one before has made; returns what the container has there.
@@ -181,7 +177,7 @@ impl Plugs {
     /// # Errors
     /// When one of them fails: the others are asked all the same, and the place stays written down.
     pub async fn remove(&self, id: EndpointId) -> Result<(), Failure> {
-        let Some(plug) = self.table().get(&id).cloned() else { return Ok(()) };
+        let Some(plug) = self.table.locked().get(&id).cloned() else { return Ok(()) };
         let result = plug.result.as_ref().filter(|_| plug.conflist.passes_results_back());
         let mut failed = None;
         for position in (0..plug.conflist.len()).rev() {
@@ -196,7 +192,7 @@ impl Plugs {
         file::remove(&self.path(id)).map_err(|error| {
             Failure::new(FailureKind::Internal, error.to_string()).during("could not record the removal of a CNI attachment")
         })?;
-        self.table().remove(&id);
+        self.table.locked().remove(&id);
         Ok(())
     }
 

@@ -9,47 +9,39 @@ mod tables;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use rcon_ingress::control::{Client, Keys, Status};
 use rcon_proto::v1;
 use rcon_types::{Failure, Revision};
-use tokio::{net::UnixStream, sync::watch};
+use tokio::sync::watch;
 
 pub use self::tables::Wanted;
 use self::tables::key_id;
+use crate::network::helpers::Helper;
 
 /// The proxy of this host.
 pub struct Ingress {
-    run_dir: PathBuf,
-    /// The overlays' network namespace.
-    namespace: PathBuf,
-    /// The directory of the access log, if one is written.
-    access_log: Option<PathBuf>,
+    helper: Arc<Helper>,
     /// The outer `None`: no reconciliation has ended yet, and a proxy that has outlived the previous daemon goes on as it is.
     wanted: watch::Sender<Option<Option<Arc<Wanted>>>>,
     /// By [`key_id`]. With them, a proxy that has crashed serves again without a manager.
     keys: watch::Sender<BTreeMap<String, Keys>>,
     /// The certificates whose keys neither the proxy nor this process has.
     missing: watch::Sender<Vec<v1::AssignedCertificate>>,
-    problem: watch::Sender<Option<Failure>>,
     applied: watch::Sender<Revision>,
 }
 
 impl Ingress {
     /// Nothing is started yet.
     #[must_use]
-    pub fn new(run_dir: &Path, namespace: PathBuf, access_log: Option<PathBuf>) -> Self {
+    pub fn new(helper: Arc<Helper>) -> Self {
         Self {
-            run_dir: run_dir.to_owned(),
-            namespace,
-            access_log,
+            helper,
             wanted: watch::Sender::default(),
             keys: watch::Sender::default(),
             missing: watch::Sender::default(),
-            problem: watch::Sender::default(),
             applied: watch::Sender::new(Revision(0)),
         }
     }
@@ -80,16 +72,12 @@ impl Ingress {
     /// Why the proxy does not serve all that it should; `None` if it does, or need not.
     #[must_use]
     pub fn problem(&self) -> watch::Receiver<Option<Failure>> {
-        self.problem.subscribe()
+        self.helper.problem()
     }
 
     /// What the proxy reports; `None` if it does not run or answer.
     pub async fn status(&self) -> Option<Status> {
-        Client::new(UnixStream::connect(self.socket()).await.ok()?).status().await.ok()
-    }
-
-    fn socket(&self) -> PathBuf {
-        self.run_dir.join("ingress.sock")
+        Client::new(self.helper.running().await?).status().await.ok()
     }
 
     /// Forgets the keys of certificates that are no longer assigned. That wakes nobody.

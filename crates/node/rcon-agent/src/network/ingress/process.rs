@@ -1,13 +1,12 @@
 //! Starts, replaces, configures and stops the proxy's process, and binds its ports.
 
-use std::{fs, io, os::unix::fs::MetadataExt};
+use std::io;
 
 use rcon_ingress::control::{Applied, Client, Port};
 use rcon_types::{Failure, FailureKind, Protocol};
-use tokio::net::UnixStream;
 
 use super::{Ingress, Wanted};
-use crate::network::{helpers::Helper, ports::holder_of_port};
+use crate::network::ports::holder_of_port;
 
 /// What became of tables that the proxy has taken.
 pub(super) struct Configured {
@@ -18,32 +17,16 @@ pub(super) struct Configured {
 }
 
 impl Ingress {
-    /// Tells the overlays' namespace from one that it was replaced by; `None` while there is none.
-    pub(super) fn namespace_id(&self) -> Option<u64> {
-        fs::metadata(&self.namespace).ok().map(|metadata| metadata.ino())
-    }
-
-    /// A process with other arguments gets a successor. So the proxy follows a change of the namespace or of the access log.
-    pub(super) fn helper(&self, namespace_id: Option<u64>) -> Helper {
-        let mut arguments = vec![
-            format!("--socket={}", self.socket().display()),
-            format!("--namespace={}", self.namespace.display()),
-            format!("--namespace-id={}", namespace_id.unwrap_or_default()),
-        ];
-        arguments.extend(self.access_log.iter().map(|directory| format!("--access-log={}", directory.display())));
-        Helper::new("ingress", arguments, self.socket(), &self.run_dir)
-    }
-
     pub(super) async fn stop(&self) -> Result<Configured, Failure> {
         self.missing.send_if_modified(|missing| !std::mem::take(missing).is_empty());
-        if let Ok(stream) = UnixStream::connect(self.socket()).await {
+        if let Some(stream) = self.helper.running().await {
             Client::new(stream).stop().await?;
         }
         Ok(Configured { draining: None, problem: None })
     }
 
-    pub(super) async fn configure(&self, helper: &Helper, wanted: &Wanted) -> Result<Configured, Failure> {
-        let mut client = Client::new(helper.connect().await?);
+    pub(super) async fn configure(&self, wanted: &Wanted) -> Result<Configured, Failure> {
+        let mut client = Client::new(self.helper.connect().await?);
         let applied = self.send_tables(&mut client, wanted).await?;
         let certificates = || wanted.tables.certificates.iter().zip(&wanted.certificates);
         let missing: Vec<_> = certificates().filter(|(own, _)| applied.missing.contains(&own.id)).map(|(_, wire)| wire.clone()).collect();
@@ -52,7 +35,7 @@ impl Ingress {
         // Port 80 last, so that its problem is the one that is shown: without it there are no certificates.
         for port in applied.unbound.into_iter().rev() {
             match rcon_ingress::bind(port.number()) {
-                Ok(socket) => Client::new(helper.connect().await?).listen(port, socket).await?,
+                Ok(socket) => Client::new(self.helper.connect().await?).listen(port, socket).await?,
                 Err(error) => problem = Some(cannot_bind(port, &error).await),
             }
         }
@@ -82,7 +65,7 @@ fn unusable(hosts: &[String], why: &str) -> Failure {
 async fn cannot_bind(port: Port, error: &io::Error) -> Failure {
     let number = port.number();
     let why = if error.kind() == io::ErrorKind::AddrInUse {
-        let holder = tokio::task::spawn_blocking(move || holder_of_port(Protocol::Tcp, number)).await.ok().flatten();
+        let holder = rcon_spawn::blocking(move || holder_of_port(Protocol::Tcp, number)).await.ok().flatten();
         format!("it is in use by {}", holder.as_deref().unwrap_or("another program"))
     } else {
         error.to_string()

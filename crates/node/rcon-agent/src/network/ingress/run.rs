@@ -6,16 +6,16 @@
 use std::sync::Arc;
 
 use rcon_ingress::control::Client;
-use rcon_types::{Failure, Revision};
+use rcon_types::{Backoff, Revision};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep_until},
 };
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::{Ingress, Wanted};
-use crate::{limits, network::helpers::Helper, session::ledger::Validity};
+use crate::{limits, session::ledger::Validity};
 
 /// Revisions that wait for a proxy to drain. Each waits a second at most.
 const PENDING_REVISIONS: usize = 64;
@@ -25,13 +25,12 @@ type Pending = (Revision, Option<JoinHandle<()>>);
 
 /// The loop's memory.
 struct Follower {
-    helper: Helper,
     namespace_id: Option<u64>,
     /// What the proxy was last told with success. The outer `None` makes it be told again.
     told: Option<Option<Arc<Wanted>>>,
     /// When it is told again in any case.
     recheck: Instant,
-    pause: std::time::Duration,
+    backoff: Backoff,
 }
 
 impl Ingress {
@@ -55,29 +54,24 @@ impl Ingress {
         if wanted.wait_for(Option::is_some).await.is_err() {
             return;
         }
-        let mut follower =
-            Follower { helper: self.helper(None), namespace_id: None, told: None, recheck: Instant::now(), pause: limits::PASS_RETRY.0 };
+        let mut follower = Follower { namespace_id: None, told: None, recheck: Instant::now(), backoff: limits::PASS_RETRY };
         loop {
             // In this order, the tables are at least as new as the revision.
             let revision = *reconciled.borrow_and_update();
             let is_member = *validity.borrow_and_update() != Validity::Revoked;
             let now = wanted.borrow_and_update().clone().flatten().filter(|_| is_member);
             if let Some(draining) = self.reconcile(&mut follower, now.clone()).await
-                && out.send((revision, draining.map(|client| tokio::spawn(drain(client))))).await.is_err()
+                && out.send((revision, draining.map(|client| rcon_spawn::task(drain(client))))).await.is_err()
             {
                 return;
             }
-            let ended = async {
-                sleep(limits::HELPER_LOOK).await;
-                follower.helper.ended().await;
-            };
             let is_running = now.is_some() && follower.told.is_some();
             let is_stale = tokio::select! {
                 changed = reconciled.changed() => if changed.is_err() { return } else { false },
                 Ok(()) = validity.changed() => false,
                 Ok(()) = wanted.changed() => false,
                 Ok(()) = keys.changed() => true,
-                () = ended, if is_running => true,
+                () = self.helper.outdated(), if is_running => true,
                 () = sleep_until(follower.recheck) => true,
             };
             if is_stale {
@@ -88,39 +82,26 @@ impl Ingress {
 
     /// `None` if a proxy runs that may not follow `wanted`. Else the connection on which to wait for it, if that is needed.
     async fn reconcile(&self, follower: &mut Follower, wanted: Option<Arc<Wanted>>) -> Option<Option<Client>> {
-        let namespace_id = wanted.as_ref().and_then(|_| self.namespace_id());
+        let namespace_id = wanted.as_ref().and_then(|_| self.helper.anchor());
         if namespace_id != follower.namespace_id {
-            (follower.helper, follower.namespace_id, follower.told) = (self.helper(namespace_id), namespace_id, None);
+            (follower.namespace_id, follower.told) = (namespace_id, None);
         }
         if follower.told.as_ref() == Some(&wanted) {
             return Some(None);
         }
         self.keep_only_keys_of(wanted.as_deref());
         let outcome = match &wanted {
-            Some(wanted) => self.configure(&follower.helper, wanted).await,
+            Some(wanted) => self.configure(wanted).await,
             None => self.stop().await,
         };
         follower.told = outcome.is_ok().then_some(wanted);
         let (followed, problem) = match outcome {
             Ok(configured) => (Some(configured.draining), configured.problem),
             // One that does not run has no connections, and holds nothing back.
-            Err(failure) => ((!follower.helper.answers().await).then_some(None), Some(failure)),
+            Err(failure) => ((!self.helper.answers().await).then_some(None), Some(failure)),
         };
-        follower.pause = if problem.is_some() { (follower.pause * 2).min(limits::PASS_RETRY.1) } else { limits::PASS_RETRY.0 };
-        follower.recheck = Instant::now() + if problem.is_some() { follower.pause } else { limits::RESYNC };
-        self.note(problem);
+        follower.recheck = Instant::now() + self.helper.report(problem, &mut follower.backoff);
         followed
-    }
-
-    fn note(&self, problem: Option<Failure>) {
-        if *self.problem.borrow() == problem {
-            return;
-        }
-        match &problem {
-            Some(failure) => warn!(%failure, "this node's proxy does not serve all routes; retrying"),
-            None => info!("this node's proxy has no problem any more"),
-        }
-        self.problem.send_replace(problem);
     }
 }
 

@@ -3,10 +3,10 @@
 use std::{
     fs, io,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
-use rcon_types::{Failure, FailureKind, Mtu, NetworkId};
+use rcon_types::{Failure, FailureKind, Mtu, MutexExt, NetworkId};
 use tokio::sync::watch;
 use tracing::error;
 
@@ -108,7 +108,7 @@ impl LocalNetworks {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut LocalTable) -> Result<T, Failure>) -> Result<T, Failure> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.locked();
         let mut table = (*self.current()).clone();
         let result = change(&mut table)?;
         let failed = |error: String| Failure::new(FailureKind::Internal, error).during("could not record this host's networks");

@@ -254,11 +254,7 @@ fn refused(error: IpamError) -> Failure {
         IpamError::NoSubnet => Some("choose one with --subnet"),
         _ => None,
     };
-    let failure = Failure::from_error(kind, &error);
-    match hint {
-        Some(hint) => failure.hint(hint),
-        None => failure,
-    }
+    Failure { hint: hint.map(str::to_owned), ..error.failure(kind) }
 }
 
 #[cfg(test)]

@@ -8,19 +8,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rcon_helper::control;
 use rcon_net::HostNet;
 use rcon_netplan::{
     changes::differing_keys,
-    dns::{DnsReply, DnsRequest, DnsSnapshot, DnsUpdate, SNAPSHOT_FILE, SOCKET_FILE},
+    dns::{DnsReply, DnsRequest, DnsSnapshot, DnsUpdate, SNAPSHOT_FILE},
 };
 use rcon_proto::v1::Assignments;
 use rcon_types::{ContainerId, Failure, FailureKind};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    sync::Mutex,
-    time::timeout,
-};
+use tokio::{net::UnixStream, sync::Mutex};
 use tracing::debug;
 
 use super::{Sources, snapshot, update::update};
@@ -37,8 +33,6 @@ use crate::{
 
 /// How long the name server may take to serve a new snapshot.
 const RELOAD: Duration = Duration::from_secs(5);
-/// The longest answer it may give.
-const REPLY_BYTES: u64 = 1024 * 1024;
 
 /// The containers' name server.
 pub struct NameServer {
@@ -69,21 +63,20 @@ struct Inputs {
 impl NameServer {
     /// The name server of a host; started when a container first needs it.
     #[must_use]
-    pub fn new(data_dir: &Path, run_dir: &Path, attachments: Arc<Attachments>) -> Self {
-        let (snapshot, socket) = (data_dir.join(SNAPSHOT_FILE), run_dir.join(SOCKET_FILE));
-        let arguments = vec!["--snapshot".to_owned(), snapshot.display().to_string(), "--socket".to_owned(), socket.display().to_string()];
+    pub fn new(data_dir: &Path, helper: Arc<Helper>, attachments: Arc<Attachments>) -> Self {
+        let snapshot = data_dir.join(SNAPSHOT_FILE);
         let stored = fs::read(&snapshot).ok().and_then(|bytes| serde_json::from_slice::<DnsSnapshot>(&bytes).ok());
         let mut served = Served::default();
         served.snapshot.revision = stored.map_or(0, |stored| stored.revision);
-        Self { helper: Arc::new(Helper::new("dns", arguments, socket, run_dir)), attachments, snapshot, served: Mutex::new(served) }
+        Self { helper, attachments, snapshot, served: Mutex::new(served) }
     }
 
-    /// Waits until the server ends though it should run.
+    /// Waits until the server ends though it should run, or is to be replaced.
     pub async fn ended(&self) {
         if self.served.lock().await.snapshot.containers.is_empty() {
             return std::future::pending().await;
         }
-        self.helper.ended().await;
+        self.helper.outdated().await;
     }
 
     /// Makes the server answer what the assignments and the containers say, and waits until it does. Quick where nothing changed.
@@ -130,13 +123,13 @@ impl NameServer {
         }
     }
 
-    /// `None` where the server needs the whole snapshot: it does not run, has restarted, or is too old for updates.
+    /// `None` where the server needs the whole snapshot: it does not run, has restarted, is to be replaced, or is too old for updates.
     async fn send_update(&self, served: &mut Served, update: DnsUpdate) -> Option<DnsReply> {
         if served.snapshot.containers.is_empty() {
             // The server may have to be started, or replaced after an upgrade.
             return update.is_empty().then(DnsReply::default);
         }
-        let stream = UnixStream::connect(self.helper.socket()).await.ok()?;
+        let stream = self.helper.running().await.filter(|_| !self.helper.is_retry_due())?;
         if update.is_empty() {
             return Some(DnsReply::default());
         }
@@ -163,25 +156,14 @@ impl NameServer {
     }
 }
 
-async fn ask(stream: UnixStream, request: DnsRequest, update: Option<&DnsUpdate>) -> Result<DnsReply, Failure> {
-    let exchange = async {
-        let mut lines = serde_json::to_vec(&request)?;
-        lines.push(b'\n');
-        if let Some(update) = update {
-            serde_json::to_writer(&mut lines, update)?;
-            lines.push(b'\n');
+async fn ask(mut stream: UnixStream, request: DnsRequest, update: Option<&DnsUpdate>) -> Result<DnsReply, Failure> {
+    let reply: DnsReply = match update {
+        Some(update) => {
+            control::write(&mut stream, &request).await.map_err(|error| control::unavailable("dns", &error))?;
+            control::ask("dns", &mut stream, update, RELOAD).await?
         }
-        let mut stream = BufReader::new(stream);
-        stream.write_all(&lines).await?;
-        let mut line = String::new();
-        stream.take(REPLY_BYTES).read_line(&mut line).await.map(|_| line)
+        None => control::ask("dns", &mut stream, &request, RELOAD).await?,
     };
-    let line = timeout(RELOAD, exchange)
-        .await
-        .map_err(|_| Failure::new(FailureKind::DeadlineExceeded, "the DNS server did not load the new records in time"))?
-        .map_err(|e| Failure::new(FailureKind::Unavailable, e.to_string()).during("could not talk to the DNS server"))?;
-    let reply: DnsReply = serde_json::from_str(&line)
-        .map_err(|e| Failure::from_error(FailureKind::Internal, &e).during("the DNS server's response is malformed"))?;
     if let Some(error) = reply.error {
         return Err(Failure::new(FailureKind::Internal, error).during("the DNS server could not load the new records"));
     }

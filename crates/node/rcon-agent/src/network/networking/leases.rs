@@ -95,7 +95,7 @@ impl Networking {
             let due = unclaimed.due(&unheld, |lease| self.may_claim(lease, &alive), Instant::now(), limits::LEASE_GRACE);
             // Right after a start the way to the managers is not known yet, and containers wait for their names.
             let told = self.release(due).await;
-            tokio::time::sleep(if told { interval } else { interval.min(limits::PASS_RETRY.0) }).await;
+            tokio::time::sleep(if told { interval } else { interval.min(limits::PASS_RETRY.current()) }).await;
         }
     }
 

@@ -197,9 +197,8 @@ impl Networking {
             if !self.locals.current().contains_key(&network.id) {
                 return Err(Failure::new(FailureKind::NotFound, format!("network `{}` was removed", network.name)));
             }
-            let refused = |error| Failure::from_error(FailureKind::InvalidArgument, &error).during(during());
             let beside = Beside { networks: &self.locals.current(), settling: &self.net.settling_addresses() };
-            network.lease(wanted, table, beside).map(Some).map_err(refused)
+            network.lease(wanted, table, beside).map(Some).map_err(|error| error.failure(FailureKind::InvalidArgument).during(during()))
         })
     }
 

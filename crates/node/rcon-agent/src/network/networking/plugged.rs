@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use ipnet::IpNet;
 use rcon_netplan::PublishedPort;
-use rcon_types::{EndpointId, Failure, FailureKind};
+use rcon_types::{Backoff, EndpointId, Failure, FailureKind};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::warn;
@@ -85,7 +85,7 @@ impl Networking {
 
     /// Has plugins take down what nobody holds: that of an agent that was killed, or what did not work the first time.
     pub async fn tidy_plugs(&self, interval: Duration) {
-        let mut rest = interval;
+        let mut rest = Backoff::new(interval, limits::PLUG_REST);
         loop {
             let mut failed = false;
             for (endpoint, container) in self.plugs.orphans(&self.held()) {
@@ -96,8 +96,8 @@ impl Networking {
                     failed |= self.plugs.of_container(container).contains(&endpoint);
                 }
             }
-            rest = if failed { (rest * 2).min(limits::PLUG_REST) } else { interval };
-            sleep(rest).await;
+            rest.record(!failed);
+            sleep(rest.current()).await;
         }
     }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use ipnet::IpNet;
 use rcon_net::{ContainerInterface, InterfaceSettings};
-use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, MacAddr, NetworkId};
+use rcon_types::{Backoff, ContainerId, EndpointId, Failure, FailureKind, MacAddr, NetworkId};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -142,7 +142,7 @@ impl Networking {
 
     /// Retries what plugins could not be told, and cleans up after an agent that was killed.
     pub async fn tidy_plugins(&self, interval: Duration) {
-        let mut pause = interval;
+        let mut pause = Backoff::new(interval, limits::PLUG_REST);
         loop {
             let owners = self.journal.owners();
             let containers: BTreeSet<ContainerId> = owners.iter().filter_map(|owner| Some(owner.endpoint?.1)).collect();
@@ -160,8 +160,8 @@ impl Networking {
                     is_done &= self.delete_in_plugins(owner.network).await;
                 }
             }
-            pause = if is_done { interval } else { (pause * 2).min(limits::PLUG_REST) };
-            sleep(pause).await;
+            pause.record(is_done);
+            sleep(pause.current()).await;
         }
     }
 

@@ -4,12 +4,12 @@ use std::{
     collections::BTreeMap,
     fs, io,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use rcon_engine::plugin::{Plugin, PluginError};
 use rcon_net::ContainerInterface;
-use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, MacAddr, NetworkId};
+use rcon_types::{ContainerId, EndpointId, Failure, FailureKind, MacAddr, MutexExt, NetworkId};
 use serde::{
     Deserialize, Serialize,
     de::{DeserializeOwned, IgnoredAny},
@@ -92,7 +92,7 @@ impl Journal {
     /// Everything that has a record.
     #[must_use]
     pub fn owners(&self) -> Vec<Owner> {
-        self.records().keys().copied().collect()
+        self.records.locked().keys().copied().collect()
     }
 
     /// Records a call that undoes something.
@@ -129,7 +129,7 @@ impl Journal {
 
     /// Moves an endpoint's interface back to the host, if it is still in its container.
     pub async fn return_interface(&self, owner: Owner) {
-        let moved = self.records().get_mut(&owner).and_then(|record| record.interface.take());
+        let moved = self.records.locked().get_mut(&owner).and_then(|record| record.interface.take());
         let Some(MovedInterface { namespace, name, source, mac }) = moved else { return };
         if let Err(error) = (ContainerInterface { namespace, name }).move_out(source, mac).await {
             warn!(failure = %error.failure(), "could not return an interface to its network plugin");
@@ -141,7 +141,7 @@ impl Journal {
     /// # Errors
     /// When a plugin cannot be reached. The remaining calls stay recorded.
     pub async fn unwind(&self, owner: Owner) -> Result<(), Failure> {
-        let Some(unwinding) = self.records().get(&owner).map(|record| record.unwinding.clone()) else { return Ok(()) };
+        let Some(unwinding) = self.records.locked().get(&owner).map(|record| record.unwinding.clone()) else { return Ok(()) };
         let _alone = unwinding.lock().await;
         self.return_interface(owner).await;
         while let Some(call) = self.next_undo(owner) {
@@ -157,17 +157,13 @@ impl Journal {
     }
 
     fn next_undo(&self, owner: Owner) -> Option<Call> {
-        self.records().get(&owner)?.undo.last().cloned()
-    }
-
-    fn records(&self) -> MutexGuard<'_, BTreeMap<Owner, Record>> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.locked().get(&owner)?.undo.last().cloned()
     }
 
     fn change(&self, owner: Owner, change: impl FnOnce(&mut Record)) -> Result<(), Failure> {
         let name = owner.endpoint.map_or_else(|| owner.network.to_string(), |(endpoint, _)| endpoint.to_string());
         let path = self.directory.join(format!("{name}.json"));
-        let mut records = self.records();
+        let mut records = self.records.locked();
         let record = records.entry(owner).or_insert_with(|| Record { owner, interface: None, undo: Vec::new(), unwinding: Arc::default() });
         change(record);
         let written = if record.undo.is_empty() {

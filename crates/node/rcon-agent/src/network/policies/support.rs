@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
 use rcon_proto::v1;
+use rcon_types::Backoff;
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::info;
 
@@ -35,10 +36,9 @@ impl Support {
 
     /// Probes with a backoff until both lists can be enforced, and calls `gained` for each improvement.
     pub async fn retry(self, gained: impl Fn()) {
-        let (mut pause, longest) = limits::POLICY_PROBE_RETRY;
+        let mut pause = Backoff::new(limits::POLICY_PROBE_RETRY.0, limits::POLICY_PROBE_RETRY.1);
         while !self.current().allow_from {
-            sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            sleep(pause.advance()).await;
             if spawn_blocking(probe).await.is_ok_and(|probed| self.improve(probed)) {
                 info!("this host can now enforce allow lists that it could not before");
                 gained();

@@ -2,11 +2,9 @@
 //!
 //! Such a container keeps its port until the node needs it, and gets it back afterwards. So does a service that an older release stored.
 
-use std::sync::PoisonError;
-
 use rcon_netplan::{HostNetwork, PublishedPort};
 use rcon_proto::cluster_ports::ClusterPort;
-use rcon_types::{Failure, Publication};
+use rcon_types::{Failure, MutexExt, Publication};
 
 use super::Ports;
 use crate::network::attachments::Table;
@@ -16,7 +14,7 @@ impl Ports {
     pub async fn yield_to_cluster(&self, cluster: &[ClusterPort], wanted: &mut HostNetwork, table: &Table) -> Vec<Failure> {
         let needed: Vec<ClusterPort> = cluster.iter().copied().filter(|port| is_needed(*port, wanted)).collect();
         let failures = withdraw(&needed, wanted, table);
-        *self.yielded.lock().unwrap_or_else(PoisonError::into_inner) = needed;
+        *self.yielded.locked() = needed;
         if !failures.is_empty() {
             // Before the kernel or the tunnel binds the port. The reconciliation calls `hold` again, and reports its failure.
             let _ = self.hold().await;
@@ -26,7 +24,7 @@ impl Ports {
 
     /// The ports of the cluster that a task with these publications cannot have.
     pub fn kept_from_task(&self, cluster: &[ClusterPort], publications: &[Publication]) -> Vec<ClusterPort> {
-        kept_from_task(cluster, &self.yielded.lock().unwrap_or_else(PoisonError::into_inner), publications)
+        kept_from_task(cluster, &self.yielded.locked(), publications)
     }
 }
 

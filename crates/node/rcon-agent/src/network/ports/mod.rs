@@ -12,10 +12,8 @@ mod routed;
 
 use std::{
     collections::BTreeSet,
-    io,
     net::IpAddr,
-    path::Path,
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
@@ -25,17 +23,12 @@ pub use mesh::{MeshPorts, MeshRequest};
 use rcon_netplan::{
     PublishedPort,
     published::overlap,
-    relay::{HeldPort, Refused, RelayReply, RelayRequest, SOCKET_FILE},
+    relay::{HeldPort, Refused, RelayReply, RelayRequest},
 };
 use rcon_proto::cluster_ports::ClusterPort;
-use rcon_types::{Failure, FailureKind, PortRange, Protocol, Publication};
+use rcon_types::{Failure, FailureKind, MutexExt, PortRange, Protocol, Publication, failure::Reason};
 pub use routed::RoutedFamilies;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::UnixStream,
-    sync::Mutex,
-    time::timeout,
-};
+use tokio::sync::Mutex;
 
 use crate::network::{
     attachments::{Attachments, Table},
@@ -44,8 +37,6 @@ use crate::network::{
 
 /// How long the relay may take to answer.
 const ANSWER: Duration = Duration::from_secs(5);
-/// The longest answer it may give.
-const ANSWER_BYTES: u64 = 64 << 20;
 /// How often the relay may turn out to have ended just when it was asked.
 const ATTEMPTS: usize = 3;
 /// How often a port that was free a moment ago may turn out to be somebody's.
@@ -61,7 +52,7 @@ pub fn holder_of_port(protocol: Protocol, port: u16) -> Option<String> {
 
 /// The host's published ports.
 pub struct Ports {
-    relay: Helper,
+    relay: Arc<Helper>,
     attachments: Arc<Attachments>,
     address: Option<IpAddr>,
     /// Whoever adds ports to the table, or tells the relay, has this lock.
@@ -78,10 +69,7 @@ type Held = Option<BTreeSet<HeldPort>>;
 impl Ports {
     /// The ports of a host; `address` is where a port is published for which no address is asked. Nothing is started yet.
     #[must_use]
-    pub fn new(run_dir: &Path, attachments: Arc<Attachments>, address: Option<IpAddr>) -> Self {
-        let socket = run_dir.join(SOCKET_FILE);
-        let arguments = vec!["--socket".to_owned(), socket.display().to_string()];
-        let relay = Helper::new("relay", arguments, socket, run_dir);
+    pub fn new(relay: Arc<Helper>, attachments: Arc<Attachments>, address: Option<IpAddr>) -> Self {
         Self {
             relay,
             attachments,
@@ -93,12 +81,12 @@ impl Ports {
     }
 
     fn mesh(&self) -> MutexGuard<'_, MeshPorts> {
-        self.mesh.lock().unwrap_or_else(PoisonError::into_inner)
+        self.mesh.locked()
     }
 
     /// What is to be held for the containers in `table`, and for the routing mesh.
     fn held_by(&self, table: &Table, mesh: &[PublishedPort]) -> BTreeSet<HeldPort> {
-        let yielded = self.yielded.lock().unwrap_or_else(PoisonError::into_inner);
+        let yielded = self.yielded.locked();
         let ports = table.values().flat_map(|networks| &networks.ports).chain(mesh);
         ports.filter(|port| port.has_host_port() && cluster::taken_by(&yielded, port).is_none()).map(HeldPort::from).collect()
     }
@@ -183,7 +171,7 @@ impl Ports {
             *held = Some(wanted);
             return Ok(());
         }
-        if known && self.relay.answers().await {
+        if known && !self.relay.is_retry_due() && self.relay.answers().await {
             return Ok(());
         }
         match self.tell(&mut held, wanted).await?.first() {
@@ -192,43 +180,30 @@ impl Ports {
         }
     }
 
-    /// Waits until the relay ends though it should run.
+    /// Waits until the relay ends though it should run, or is to be replaced.
     pub async fn ended(&self) {
         if self.held.lock().await.as_ref().is_none_or(BTreeSet::is_empty) {
             return std::future::pending().await;
         }
-        self.relay.ended().await;
+        self.relay.outdated().await;
     }
 
     /// Tells the relay what to hold; returns what it could not get.
     async fn tell(&self, held: &mut Held, mut wanted: BTreeSet<HeldPort>) -> Result<Vec<Refused>, Failure> {
         *held = None;
-        let mut last = None;
-        for _ in 0..ATTEMPTS {
-            let stream = self.relay.connect().await?;
-            match timeout(ANSWER, ask(stream, &RelayRequest::Hold(wanted.clone()))).await.map_err(io::Error::from).flatten() {
+        let (request, mut attempt) = (RelayRequest::Hold(wanted.clone()), 1);
+        loop {
+            match rcon_helper::control::ask("relay", &mut self.relay.connect().await?, &request, ANSWER).await {
                 Ok(RelayReply { refused }) => {
                     wanted.retain(|port| refused.iter().all(|refused| refused.port != *port));
                     *held = Some(wanted);
                     return Ok(refused);
                 }
-                Err(error) => last = Some(error),
+                Err(_) if attempt < ATTEMPTS => attempt += 1,
+                Err(failure) => return Err(failure.during("could not send the published ports to the relay")),
             }
         }
-        let why = last.map_or_else(String::new, |error| error.to_string());
-        Err(Failure::new(FailureKind::Unavailable, why).during("could not send the published ports to the relay"))
     }
-}
-
-async fn ask(stream: UnixStream, request: &RelayRequest) -> io::Result<RelayReply> {
-    let mut stream = BufReader::new(stream);
-    let mut text = serde_json::to_vec(request)?;
-    text.push(b'\n');
-    stream.write_all(&text).await?;
-    let mut line = Vec::new();
-    stream.take(ANSWER_BYTES).read_until(b'\n', &mut line).await?;
-    // Nothing at all: it was about to end.
-    Ok(serde_json::from_slice(&line)?)
 }
 
 fn is_among(held: &HeldPort, ports: &[PublishedPort]) -> bool {
@@ -254,25 +229,29 @@ fn explain(unavailable: &Unavailable, table: &Table, host: &Host<'_>, busy: &[Re
             && overlap(port.address, wish.address)
             && wish.host.is_some_and(|range| range.ports().contains(&port.port))
     };
-    let by = match by.and_then(|container| table.get(&container)) {
-        Some(networks) => format!("is published by container `{}`", networks.name),
-        None if host.mesh.iter().any(is_asked) => "is published by a service (see `rconctl service ls`)".to_owned(),
+    let (reason, by) = match by.and_then(|container| table.get(&container)) {
+        Some(networks) => (Reason::PortAllocated, format!("is published by container `{}`", networks.name)),
+        None if host.mesh.iter().any(is_asked) => {
+            (Reason::PortAllocated, "is published by a service (see `rconctl service ls`)".to_owned())
+        }
         None => {
             let refused = busy.iter().find(|refused| wish.host.is_some_and(|range| range.ports().contains(&refused.port.port)));
             match refused.map(|refused| holder::find(&refused.port)) {
-                Some(Some(process)) => format!("is in use by {process}"),
-                Some(None) => "is in use by another process".to_owned(),
-                None => "is requested twice, or in use".to_owned(),
+                Some(Some(process)) => (Reason::PortInUse, format!("is in use by {process}")),
+                Some(None) => (Reason::PortInUse, "is in use by another process".to_owned()),
+                None => (Reason::PortAllocated, "is requested twice, or in use".to_owned()),
             }
         }
     };
     Failure::new(FailureKind::FailedPrecondition, format!("{asked} {by}"))
+        .reason(reason)
         .hint(format!("publish another host port, or any free one: `-p {}`", wish.container))
 }
 
 /// A port that nobody can have, such as one of an address that the host does not have.
 fn impossible(refused: &Refused) -> Failure {
     Failure::new(FailureKind::FailedPrecondition, refused.why.clone())
+        .reason(Reason::PortUnusable)
         .during(format!("could not publish {}", words(&refused.port)))
         .hint("`ip address` shows the host's addresses; without one the port is published on all of them")
 }

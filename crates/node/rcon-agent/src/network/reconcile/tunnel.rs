@@ -2,10 +2,10 @@
 
 use rcon_net::{TunnelTables, tunnel_client};
 use rcon_types::{Failure, FailureKind};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Reconciler;
-use crate::limits;
+use crate::{limits, network::helpers::process_of};
 
 /// The tables that a tunnel has taken.
 pub(super) struct SentTables {
@@ -24,7 +24,7 @@ impl Reconciler {
             return Ok(false);
         };
         let mut stream = self.tunnel.connect().await?;
-        let process = stream.peer_cred().ok().and_then(|peer| peer.pid());
+        let process = process_of(&stream);
         let full_passes = self.net.watch().borrow().full_passes;
         let has_them = before.is_some_and(|before| {
             (Some(before.process), before.full_passes) == (process, full_passes)
@@ -41,13 +41,9 @@ impl Reconciler {
 
     /// Ends a tunnel that nobody needs, and waits until its port is free again.
     async fn stop_tunnel(&self) -> Result<(), Failure> {
-        let Ok(mut stream) = tokio::net::UnixStream::connect(self.tunnel.socket()).await else { return Ok(()) };
+        let Some(mut stream) = self.tunnel.running().await else { return Ok(()) };
         tunnel_client::stop(&mut stream).await.map_err(|e| e.failure())?;
-        let gone = async {
-            while self.tunnel.answers().await {
-                sleep(limits::RECONNECT.0).await;
-            }
-        };
+        let gone = self.tunnel.ended();
         timeout(limits::MANAGER_ATTEMPT, gone).await.map_err(|_| Failure::new(FailureKind::Internal, "the tunnel did not stop on request"))
     }
 }

@@ -8,18 +8,15 @@ mod published;
 mod server;
 mod tables;
 
-use std::{
-    path::Path,
-    sync::{Mutex, PoisonError},
-};
+use std::{path::Path, sync::Arc};
 
 use rcon_identity::Credentials;
 use rcon_types::Failure;
-use tokio::{net::UnixStream, sync::watch};
+use tokio::sync::watch;
 
 pub use self::paths::PathsControl;
 use self::published::YieldedPort;
-use crate::network::helpers::{Helper, socket_helper};
+use crate::network::helpers::{Helper, Supervisor};
 
 /// Whether this node may use relays, and serve as one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,23 +31,20 @@ pub enum Access {
 
 /// The two helper processes of this host.
 pub struct RelayHelpers {
-    paths: Helper,
-    relay: Helper,
+    paths: Arc<Helper>,
+    relay: Arc<Helper>,
     access: watch::Sender<Access>,
-    /// Why the relay could not be started or configured.
-    relay_failure: Mutex<Option<Failure>>,
     yielded: YieldedPort,
 }
 
 impl RelayHelpers {
-    /// The helpers with their sockets in `run_dir`; nothing is started yet.
+    /// Nothing is started yet.
     #[must_use]
-    pub fn new(data_dir: &Path, run_dir: &Path) -> Self {
+    pub fn new(data_dir: &Path, helpers: &Supervisor) -> Self {
         Self {
-            paths: socket_helper("peer-paths", run_dir),
-            relay: socket_helper("peer-relay", run_dir),
+            paths: Arc::clone(&helpers.peer_paths),
+            relay: Arc::clone(&helpers.peer_relay),
             access: watch::Sender::new(Access::Unknown),
-            relay_failure: Mutex::new(None),
             yielded: YieldedPort::open(data_dir.join("agent/published-relay-port")),
         }
     }
@@ -68,17 +62,17 @@ impl RelayHelpers {
 
     /// What `rcond peer-paths` reports; `None` if it does not run or answer.
     pub async fn paths_status(&self) -> Option<rcon_peer_paths::control::Status> {
-        rcon_peer_paths::control::status(&mut UnixStream::connect(self.paths.socket()).await.ok()?).await.ok()
+        rcon_peer_paths::control::status(&mut self.paths.running().await?).await.ok()
     }
 
     /// What `rcond peer-relay` reports; `None` if it does not run or answer.
     pub async fn relay_status(&self) -> Option<rcon_peer_relay::control::Status> {
-        rcon_peer_relay::control::status(&mut UnixStream::connect(self.relay.socket()).await.ok()?).await.ok()
+        rcon_peer_relay::control::status(&mut self.relay.running().await?).await.ok()
     }
 
     /// Why this node's relay does not serve; `None` if it does, or need not.
     pub async fn relay_failure(&self) -> Option<Failure> {
-        let failure = self.relay_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let failure = self.relay.problem().borrow().clone();
         match failure {
             Some(failure) => Some(failure),
             None => self.relay_status().await?.error,

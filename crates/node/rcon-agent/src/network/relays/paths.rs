@@ -7,9 +7,9 @@ use rcon_netplan::{EncryptedBackend, names::OVERLAY_NAMESPACE};
 use rcon_peer_paths::control::{self, Backend, Tables};
 use rcon_proto::v1::Assignments;
 use rcon_types::Failure;
-use tokio::net::UnixStream;
 
 use super::{Access, RelayHelpers, tables};
+use crate::network::helpers::process_of;
 
 /// What the reconcile loop knows of `rcond peer-paths`.
 pub struct PathsControl {
@@ -46,7 +46,7 @@ impl PathsControl {
         let (helper, before) = (&self.helpers.paths, self.sent.take());
         self.running = None;
         let Some(mut tables) = tables else {
-            let Ok(mut stream) = UnixStream::connect(helper.socket()).await else { return Ok(()) };
+            let Some(mut stream) = helper.running().await else { return Ok(()) };
             return control::stop(&mut stream).await;
         };
         let access = self.helpers.access.borrow().clone();
@@ -57,7 +57,7 @@ impl PathsControl {
         let has_relays = async { self.helpers.paths_status().await.is_some_and(|status| !status.peers.is_empty()) };
         if access != Access::Unknown || !has_relays.await {
             let mut stream = helper.connect().await?;
-            let sent = stream.peer_cred().ok().and_then(|peer| peer.pid()).map(|pid| (tables.clone(), pid));
+            let sent = process_of(&stream).map(|pid| (tables.clone(), pid));
             if sent.is_none() || sent != before {
                 control::set_tables(&mut stream, tables).await?;
             }
@@ -67,12 +67,12 @@ impl PathsControl {
         Ok(())
     }
 
-    /// Waits until the process needs another [`PathsControl::reconcile`]: it has ended, or the node's credentials have changed.
+    /// Waits until the process needs another [`PathsControl::reconcile`]: it is outdated, or the node's credentials have changed.
     pub async fn outdated(&self) {
         let Some(used) = &self.running else { return std::future::pending().await };
         let mut access = self.helpers.access.subscribe();
         tokio::select! {
-            () = self.helpers.paths.ended() => {}
+            () = self.helpers.paths.outdated() => {}
             _ = access.wait_for(|access| access != used) => {}
         }
     }

@@ -3,15 +3,10 @@
 //! That is stored, and holds for a while after the port was last seen published. Otherwise the relay would take the port while the container
 //! restarts or is recreated, or the host reboots.
 
-use std::{
-    fs,
-    path::PathBuf,
-    sync::{Mutex, PoisonError},
-    time::Instant,
-};
+use std::{fs, path::PathBuf, sync::Mutex, time::Instant};
 
 use rcon_proto::v1::Assignments;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, MutexExt};
 use tracing::warn;
 
 use crate::{
@@ -34,12 +29,12 @@ impl YieldedPort {
     }
 
     pub(super) fn get(&self) -> Option<u16> {
-        self.yielded.lock().unwrap_or_else(PoisonError::into_inner).map(|(port, _)| port)
+        self.yielded.locked().map(|(port, _)| port)
     }
 
     /// Takes the port on which this node is to be a relay, and who publishes it now. Fails while the relay has to yield.
     pub(super) fn update(&self, served: Option<u16>, publisher: Option<&str>, now: Instant) -> Result<(), Failure> {
-        let mut yielded = self.yielded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut yielded = self.yielded.locked();
         let before = yielded.map(|(port, _)| port);
         *yielded = match served.filter(|_| publisher.is_some()) {
             Some(port) => Some((port, now)),

@@ -2,19 +2,12 @@
 //!
 //! It has a loop of its own, so that a removed node loses the relay without waiting for the reconciliation of this host's networks.
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
 use rcon_peer_relay::control::{self, Outcome, Tables};
 use rcon_proto::{relays::served_port, v1::Assignments};
 use rcon_types::{Failure, FailureKind};
-use tokio::{
-    net::UnixStream,
-    time::{sleep, timeout},
-};
-use tracing::warn;
+use tokio::time::{sleep, timeout};
 
 use super::{Access, RelayHelpers, published::publisher, tables};
 use crate::{limits, network::attachments::Attachments, session::ledger::Ledger};
@@ -23,7 +16,7 @@ impl RelayHelpers {
     /// Runs the relay whenever the assignments name this node as one. Returns only when the agent ends.
     pub async fn follow_assignments(self: Arc<Self>, ledger: Arc<Ledger>, attachments: Arc<Attachments>) {
         let (mut sets, mut accesses) = (ledger.watch(), self.access.subscribe());
-        let mut pause = limits::PASS_RETRY.0;
+        let mut backoff = limits::PASS_RETRY;
         loop {
             let (set, access) = (sets.borrow_and_update().clone(), accesses.borrow_and_update().clone());
             let port = served_port(&set);
@@ -33,18 +26,12 @@ impl RelayHelpers {
                 Err(yielded) => self.stop_relay().await.and(Err(yielded)),
             };
             let should_run = outcome == Ok(true);
-            pause = if outcome.is_ok() { limits::PASS_RETRY.0 } else { (pause * 2).min(limits::PASS_RETRY.1) };
-            let wait = if outcome.is_ok() { limits::RESYNC } else { pause };
-            self.note_relay_failure(outcome.err());
-            let ended = async {
-                sleep(limits::HELPER_LOOK).await;
-                self.relay.ended().await;
-            };
+            let wait = self.relay.report(outcome.err(), &mut backoff);
             let is_news = |new: &Arc<Assignments>| (&new.relays, served_port(new)) != (&set.relays, served_port(&set));
             tokio::select! {
                 changed = sets.wait_for(is_news) => if changed.is_err() { return },
                 _ = accesses.changed() => {}
-                () = ended, if should_run => {}
+                () = self.relay.outdated(), if should_run => {}
                 () = sleep(wait) => {}
             }
         }
@@ -65,7 +52,7 @@ impl RelayHelpers {
     }
 
     async fn stop_relay(&self) -> Result<(), Failure> {
-        let Ok(mut stream) = UnixStream::connect(self.relay.socket()).await else { return Ok(()) };
+        let Some(mut stream) = self.relay.running().await else { return Ok(()) };
         control::stop(&mut stream).await
     }
 
@@ -79,13 +66,5 @@ impl RelayHelpers {
             return Ok(());
         }
         Err(Failure::new(FailureKind::Internal, "`rcond peer-relay` did not move to its new port"))
-    }
-
-    fn note_relay_failure(&self, failure: Option<Failure>) {
-        let mut known = self.relay_failure.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(failure) = failure.as_ref().filter(|_| *known != failure) {
-            warn!(%failure, "this node's relay does not serve; retrying");
-        }
-        *known = failure;
     }
 }

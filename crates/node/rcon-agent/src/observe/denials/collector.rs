@@ -3,14 +3,14 @@
 //! The kernel's flows of an address are deleted when its owner is gone. So those that a restarted daemon finds belong to the owners in its
 //! stored assignments.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rcon_clock::now_ms;
 use rcon_compat::denial::{Count, Flow, List, Party};
 use rcon_net::HostNet;
 use rcon_netplan::policy::denials::{self as kernel, DeniedFlow};
 use rcon_proto::{Bytes, v1};
-use rcon_types::Failure;
+use rcon_types::{Failure, MutexExt};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -61,7 +61,7 @@ impl Collector {
         let (subject, mut counters) = (asked.subject.as_str(), self.counters.lock().await);
         self.collect(&mut counters, asked.reset.then_some(subject)).await?;
         let mut read = {
-            let tally = &mut self.state().tally;
+            let tally = &mut self.state.locked().tally;
             let read = tally.read(subject, &is_visible);
             if asked.reset {
                 tally.reset(subject, now_ms());
@@ -77,7 +77,7 @@ impl Collector {
 
     /// Looks at the tally as of the last collection.
     pub fn with_tally<T>(&self, look: impl FnOnce(&Tally) -> T) -> T {
-        look(&self.state().tally)
+        look(&self.state.locked().tally)
     }
 
     /// Collects now. A failure is logged, and the next collection makes up for it.
@@ -92,7 +92,7 @@ impl Collector {
     async fn follow_owners(&self) {
         let mut sets = self.networking.ledger.watch();
         loop {
-            if let Some(owners) = &mut self.state().owners {
+            if let Some(owners) = &mut self.state.locked().owners {
                 owners.follow(&self.networking.ledger.current());
             }
             if sets.changed().await.is_err() {
@@ -109,7 +109,7 @@ impl Collector {
             self.refresh().await;
             // Bounds the share of a processor that a burst of changes takes.
             sleep(begin.elapsed()).await;
-            let has_lists = self.state().owners.is_some();
+            let has_lists = self.state.locked().owners.is_some();
             let reconciled_with_lists = async {
                 while passes.changed().await.is_ok() {
                     if has_lists || passes.borrow().has_lists {
@@ -134,7 +134,7 @@ impl Collector {
         let counters = counters.get_or_insert_default();
         let growth = counters.advance(&read);
         let spent = {
-            let State { owners, tally } = &mut *self.state();
+            let State { owners, tally } = &mut *self.state.locked();
             if read.totals.is_empty() {
                 *owners = None;
                 return Ok(());
@@ -160,10 +160,6 @@ impl Collector {
             counters.deleted(&spent);
         }
         Ok(())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,8 +9,8 @@ use rcon_rpc::{
     batches::{self, Batches},
     status::is_unknown_method,
     status_to_failure,
-    tonic::{self, Request, Response, Status},
-    v1::{denial_tally_client::DenialTallyClient, denials_server::Denials},
+    tonic::{Request, Response, Status},
+    v1::{denial_tally_client::DenialTallyClient, denials_server::DenialsHandler},
 };
 use rcon_types::{Failure, FailureKind};
 
@@ -87,8 +87,7 @@ fn combine(subject: &str, answers: &[Answer], is_alone: bool) -> Result<v1::Clus
     Ok(v1::ClusterDenials { denials, gaps, since_ms: tallies().map(|tally| tally.since_ms).max().unwrap_or_default() })
 }
 
-#[tonic::async_trait]
-impl Denials for DenialsService {
+impl DenialsHandler for DenialsService {
     type ListStream = Batches<v1::ClusterDenials>;
 
     async fn list(&self, request: Request<v1::DenialsRequest>) -> Result<Response<Self::ListStream>, Status> {

@@ -9,8 +9,8 @@ use rcon_proto::{
 };
 use rcon_rpc::{
     failure_to_status, status_to_failure,
-    tonic::{self, Request, Response, Status},
-    v1::doctor_server::Doctor,
+    tonic::{Request, Response, Status},
+    v1::doctor_server::DoctorHandler,
 };
 use rcon_types::{Failure, FailureKind};
 
@@ -379,8 +379,7 @@ async fn way_out(found: &Found, party: &Party<'_>, name: &str, to: (IpAddr, Opti
     Ok(pair)
 }
 
-#[tonic::async_trait]
-impl Doctor for DoctorService {
+impl DoctorHandler for DoctorService {
     async fn examine(&self, request: Request<v1::ExamineRequest>) -> Result<Response<v1::Examination>, Status> {
         let pairs = self.examined(request.into_inner()).await.map_err(failure_to_status)?;
         Ok(Response::new(v1::Examination { pairs }))

@@ -8,8 +8,8 @@ use rcon_rpc::{
     Caller,
     batches::{self, Batches},
     caller, failure_to_status,
-    tonic::{self, Request, Response, Status},
-    v1::{denial_tally_server::DenialTally, diagnosis_server::Diagnosis},
+    tonic::{Request, Response, Status},
+    v1::{denial_tally_server::DenialTallyHandler, diagnosis_server::DiagnosisHandler},
 };
 use rcon_types::{Failure, FailureKind};
 
@@ -49,8 +49,7 @@ impl DiagnosisService {
     }
 }
 
-#[tonic::async_trait]
-impl DenialTally for DiagnosisService {
+impl DenialTallyHandler for DiagnosisService {
     type ReadStream = Batches<v1::NodeDenials>;
 
     async fn read(&self, request: Request<v1::DenialsRequest>) -> Reply<Self::ReadStream> {
@@ -69,8 +68,7 @@ impl DenialTally for DiagnosisService {
     }
 }
 
-#[tonic::async_trait]
-impl Diagnosis for DiagnosisService {
+impl DiagnosisHandler for DiagnosisService {
     async fn look(&self, request: Request<v1::LookRequest>) -> Reply<v1::NodeFacts> {
         let asked = request.get_ref().clone();
         let mut response = self.base.look(request).await?;

@@ -15,8 +15,8 @@ use rcon_netplan::{Action, MESH_NETWORK, Scope};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{
     Caller, caller, failure_to_status,
-    tonic::{self, Request, Response, Status},
-    v1::diagnosis_server::Diagnosis,
+    tonic::{Request, Response, Status},
+    v1::diagnosis_server::DiagnosisHandler,
 };
 use rcon_types::{ContainerId, Failure, FailureKind, NetworkId, NodeId};
 use tokio::{
@@ -369,8 +369,7 @@ async fn tell(socket: ProbeSocket, heard: mpsc::Sender<Result<v1::Heard, Status>
     }
 }
 
-#[tonic::async_trait]
-impl Diagnosis for DiagnosisService {
+impl DiagnosisHandler for DiagnosisService {
     async fn find(&self, request: Request<v1::FindRequest>) -> Result<Response<v1::FindResponse>, Status> {
         let (parts, asker) = self.admit(&request).await?;
         let mut names = request.into_inner().names;
@@ -401,7 +400,7 @@ impl Diagnosis for DiagnosisService {
         let socket = parts.socket(&subject, &asked.address, &asked.secret).await?;
         parts.net.admit_probes(&socket).await.map_err(|error| failure_to_status(error.failure()))?;
         let (sender, heard) = mpsc::channel(PACKETS);
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             let _ear = ear;
             let _ = timeout(HEARING, tell(socket, sender)).await;
         });

@@ -59,7 +59,7 @@ pub async fn serve(listener: TcpListener, figures: Figures, health: Health) {
             }
         };
         let (figures, health) = (figures.clone(), health.clone());
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             let _reader = reader;
             let answered = service_fn(move |request| answer(figures.clone(), health.clone(), request));
             let mut server = hyper::server::conn::http1::Builder::new();

@@ -48,7 +48,7 @@ impl Builds {
     pub async fn prune_cache(&self, request: v1::PruneBuildCacheRequest) -> Result<v1::PruneBuildCacheResponse, Failure> {
         let this = self.clone();
         // In a task of its own: Buildah must have ended before the lock is released.
-        let pruning = tokio::spawn(async move {
+        let pruning = rcon_spawn::task(async move {
             let Some(_exclusive) = this.lock_storage(PRUNE_PATIENCE).await else {
                 return Ok(v1::PruneBuildCacheResponse { is_in_use: true, ..Default::default() });
             };
@@ -86,7 +86,7 @@ impl Builds {
     pub(super) async fn remove_superseded(&self) {
         let this = self.clone();
         // In a task of its own: Buildah must have ended before the lock is released.
-        let removal = tokio::spawn(async move {
+        let removal = rcon_spawn::task(async move {
             let Some(_exclusive) = this.lock_storage(Duration::ZERO).await else { return Ok(()) };
             let storage = this.0.storage.clone();
             let ids = blocking(move || superseded(&storage)).await?;
@@ -119,7 +119,7 @@ impl Builds {
     pub(super) fn recover(&self) {
         let Ok(exclusive) = self.0.storage_use.clone().try_write_owned() else { return };
         let (storage, engine) = (self.0.storage.clone(), self.0.parts.engine.clone());
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             let entries = fs::read_dir(storage.work()).into_iter().flatten().flatten();
             let names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
             let deadline = Instant::now() + RECOVERY_DEADLINE;

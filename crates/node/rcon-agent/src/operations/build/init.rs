@@ -10,7 +10,7 @@ use std::{
     os::{fd::AsRawFd, unix::fs::symlink},
     path::Path,
     process::{Command, Stdio},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     thread,
 };
 
@@ -23,6 +23,7 @@ use nix::{
     },
     unistd::Pid,
 };
+use rcon_types::MutexExt;
 
 use super::workspace::BUSY;
 
@@ -70,7 +71,7 @@ fn run(command: &mut Command) -> io::Result<u8> {
     thread::spawn(|| {
         // An error is an end too.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
-        let is_running = IS_RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_running = IS_RUNNING.locked();
         if *is_running {
             kill_the_others();
         }
@@ -83,7 +84,7 @@ fn run(command: &mut Command) -> io::Result<u8> {
             Err(Errno::ECHILD) => return Ok(u8::try_from(code).unwrap_or(u8::MAX)),
             _ => continue,
         }
-        *IS_RUNNING.lock().unwrap_or_else(PoisonError::into_inner) = false;
+        *IS_RUNNING.locked() = false;
         kill_the_others();
     }
 }

@@ -123,7 +123,7 @@ impl Builds {
         let plan = plan.map_err(|failure| failure.during(format!("could not read `{name}`")))?;
         let (updates, receiver) = mpsc::channel(UPDATES);
         let run = Run { builds: self.clone(), head, tags, notes, plan, buildah, workspace, client: Client(updates) };
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             Box::pin(run.finish()).await;
             drop(slot);
         });
@@ -178,7 +178,7 @@ fn file_error(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure + 
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Failure> + Send + 'static) -> Result<T, Failure> {
-    tokio::task::spawn_blocking(work).await.map_err(internal("a part of the build was interrupted"))?
+    rcon_spawn::blocking(work).await.map_err(internal("a part of the build was interrupted"))?
 }
 
 fn text(path: &Path) -> String {

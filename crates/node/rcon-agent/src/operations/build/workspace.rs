@@ -73,7 +73,7 @@ impl Workspace {
     pub async fn remove(self) {
         let (storage, engine, name) = (self.0.storage.clone(), self.0.engine.clone(), self.0.id.short());
         // A panic there has been logged.
-        let _ = tokio::task::spawn_blocking(move || remove(&storage, &engine, &name)).await;
+        let _ = rcon_spawn::blocking(move || remove(&storage, &engine, &name)).await;
     }
 }
 

@@ -1,19 +1,16 @@
 //! Exec instances: commands that are created, started and inspected by id. The daemon follows each to its exit, whatever its client does.
 
-use std::{
-    sync::{MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::time::Instant;
 
 use nix::sys::signal::Signal;
 use rcon_compat::container::api::{ExecInstance, ExecState};
 use rcon_engine::{InputFrame, IoSession, OutputFrame};
 use rcon_proto::v1::{self, stream_down::Down, stream_up::Up};
-use rcon_types::{ContainerId, Failure, FailureKind};
+use rcon_types::{ContainerId, Failure, FailureKind, MutexExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 
-use super::{Containers, exec_table::ExecTable, io::exec_request};
+use super::{Containers, io::exec_request};
 use crate::operations::{Messages, streams};
 
 /// Chunks of output that may wait for a slow client.
@@ -35,21 +32,21 @@ impl Containers {
         // Docker's exec ids have the form of container ids.
         instance.id = ContainerId::from_bytes(random).to_string();
         instance.head.container = self.target(&instance.head.container)?.to_string();
-        self.exec_table().insert(instance.clone(), Instant::now())?;
+        self.execs.locked().insert(instance.clone(), Instant::now())?;
         self.record_exec_event(&instance, &format!("exec_create: {}", instance.command_line()));
         Ok(instance.id)
     }
 
     /// An instance as it is now. It goes with its container.
     pub fn inspect_exec(&self, id: &str) -> Result<ExecInstance, Failure> {
-        let instance = self.exec_table().get(id)?.instance.clone();
+        let instance = self.execs.locked().get(id)?.instance.clone();
         let gone = |_| Failure::new(FailureKind::NotFound, format!("No such exec instance: {id}"));
         self.target(&instance.head.container).map(|_| instance).map_err(gone)
     }
 
     /// The ids of a container's instances that have not exited.
     pub fn exec_ids(&self, container_id: &str) -> Vec<String> {
-        let table = self.exec_table();
+        let table = self.execs.locked();
         table
             .of(container_id)
             .filter(|instance| !matches!(instance.state, ExecState::Exited(_)))
@@ -60,7 +57,7 @@ impl Containers {
     /// Sets the size of an instance's terminal, or the size that it starts with.
     pub async fn resize_exec(&self, id: &str, size: v1::WindowSize) -> Result<(), Failure> {
         let input = {
-            let mut table = self.exec_table();
+            let mut table = self.execs.locked();
             let entry = table.get(id)?;
             entry.instance.head.size = Some(size);
             entry.input.clone()
@@ -76,7 +73,7 @@ impl Containers {
     /// stream; only an interactive terminal gets SIGHUP in the latter case.
     pub async fn start_exec(&self, id: &str, client: Messages<v1::StreamUp>) -> Result<Messages<v1::StreamDown>, Failure> {
         let container = self.target(&self.inspect_exec(id)?.head.container)?;
-        let instance = self.exec_table().claim(id)?;
+        let instance = self.execs.locked().claim(id)?;
         self.record_exec_event(&instance, &format!("exec_start: {}", instance.command_line()));
         let session = match self.engine.exec(container, exec_request(instance.head.clone())).await {
             Ok(session) => session,
@@ -86,11 +83,11 @@ impl Containers {
                 return Err(failure);
             }
         };
-        if let Ok(entry) = self.exec_table().get(id) {
+        if let Ok(entry) = self.execs.locked().get(id) {
             (entry.instance.pid, entry.input) = (session.pid.unwrap_or(0), Some(session.input.clone()));
         }
         let (output, receiver) = mpsc::channel(OUTPUT_CHUNKS);
-        tokio::spawn(self.clone().follow_exec(instance, session, client, output));
+        rcon_spawn::task(self.clone().follow_exec(instance, session, client, output));
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
@@ -117,7 +114,7 @@ impl Containers {
     }
 
     fn finish_exec(&self, instance: &ExecInstance, code: i32) {
-        if let Ok(entry) = self.exec_table().get(&instance.id) {
+        if let Ok(entry) = self.execs.locked().get(&instance.id) {
             (entry.instance.state, entry.input, entry.since) = (ExecState::Exited(code), None, Instant::now());
         }
         self.record_event(
@@ -129,10 +126,6 @@ impl Containers {
 
     fn record_exec_event(&self, instance: &ExecInstance, action: &str) {
         self.record_event(&instance.head.container, action, &[("execID", instance.id.as_str())]);
-    }
-
-    fn exec_table(&self) -> MutexGuard<'_, ExecTable> {
-        self.execs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

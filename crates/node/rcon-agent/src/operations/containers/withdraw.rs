@@ -21,7 +21,7 @@ impl Containers {
         let Some(task) = id.task() else { return end.await };
         let withdrawal = self.withdrawals.request(Scope::Task(task));
         // The engine goes on with a stop when its client hangs up, so the withdrawal has to as well.
-        let ended = tokio::spawn(async move {
+        let ended = rcon_spawn::task(async move {
             withdrawal.wait(drain).await;
             let result = end.await;
             drop(withdrawal);
@@ -42,7 +42,7 @@ impl Containers {
     pub(super) fn keep_withdrawn(&self, id: ContainerId, grace: Duration) {
         let Some(task) = id.task() else { return };
         let (withdrawal, engine) = (self.withdrawals.request(Scope::Task(task)), self.engine.clone());
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             let _ = timeout(grace, engine.wait(id)).await;
             drop(withdrawal);
         });

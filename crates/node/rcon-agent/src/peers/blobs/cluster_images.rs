@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
@@ -11,7 +11,7 @@ use rcon_identity::Identity;
 use rcon_image::{BlobStream, Digest, Duties, ImageName, Offer, PeerImage, Platform, Reach};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{Channel, tonic::Response, v1::blobs_client::BlobsClient};
-use rcon_types::{Failure, NodeId};
+use rcon_types::{Failure, MutexExt, NodeId};
 use tracing::debug;
 
 use super::{
@@ -44,10 +44,6 @@ pub struct ClusterImages {
     ledger: Option<Arc<Ledger>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl ClusterImages {
     /// The images of whatever cluster this host is in.
     #[must_use]
@@ -63,7 +59,7 @@ impl ClusterImages {
 
     /// Splits members into those that are asked first for `key` and the rest.
     fn candidates(&self, key: &str, members: Vec<Member>) -> (Vec<Member>, Vec<Member>) {
-        let mut preferred: Vec<NodeId> = lock(&self.sources).nodes().collect();
+        let mut preferred: Vec<NodeId> = self.sources.locked().nodes().collect();
         if let Some(ledger) = &self.ledger {
             preferred.extend(ledger.current().managers.iter().filter_map(|manager| NodeId::from_slice(&manager.node_id).ok()));
         }
@@ -86,17 +82,17 @@ impl ClusterImages {
     }
 
     fn is_silent(&self, node: &NodeId) -> bool {
-        lock(&self.silent).get(node).is_some_and(|since| since.elapsed() < REST)
+        self.silent.locked().get(node).is_some_and(|since| since.elapsed() < REST)
     }
 
     /// The answer of a node; one that gave none is not asked again for a while.
     fn answered<T>(&self, member: &Member, result: Result<Response<T>, Failure>) -> Option<T> {
         let unanswered = |failure: Failure| {
             debug!(node = %member.id, failure = failure.message, "could not get an image from a node");
-            lock(&self.silent).insert(member.id, Instant::now());
+            self.silent.locked().insert(member.id, Instant::now());
         };
         let answer = result.map(Response::into_inner).map_err(unanswered).ok()?;
-        lock(&self.silent).remove(&member.id);
+        self.silent.locked().remove(&member.id);
         Some(answer)
     }
 
@@ -210,7 +206,7 @@ impl ClusterImages {
         // Where nodes disagree on a name, the newest image is meant.
         let newest = found.iter().map(|(_, found)| found).max_by_key(|found| (found.created_ms, &found.manifest))?;
         for (node, _) in found.iter().filter(|(_, found)| found.manifest == newest.manifest).take(SOURCES_PER_IMAGE) {
-            lock(&self.sources).add(*node);
+            self.sources.locked().add(*node);
         }
         let manifest = Digest::from_bytes(newest.manifest[..].try_into().ok()?);
         Some(PeerImage {

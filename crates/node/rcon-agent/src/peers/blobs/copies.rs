@@ -107,7 +107,7 @@ impl ImageCopies {
         let internal = |error: &(dyn std::error::Error + 'static)| Failure::new(FailureKind::Internal, error.to_string());
         let permit = self.copying.clone().acquire_owned().await.map_err(|error| internal(&error))?;
         let (transfers, name) = (self.transfers.clone(), name.clone());
-        let copying = tokio::spawn(async move {
+        let copying = rcon_spawn::task(async move {
             let _permit = permit;
             if Box::pin(transfers.copy_from_nodes(&name)).await.map_err(|error| error.failure())? {
                 info!(image = %name, "copied the image of a service that no registry has");

@@ -3,7 +3,7 @@
 use std::{
     io::SeekFrom,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Instant,
 };
 
@@ -12,10 +12,10 @@ use rcon_image::{Digest, Transfers};
 use rcon_proto::{convert, v1};
 use rcon_rpc::{
     failure_to_status,
-    tonic::{self, Request, Response, Status},
-    v1::blobs_server::Blobs,
+    tonic::{Request, Response, Status},
+    v1::blobs_server::BlobsHandler,
 };
-use rcon_types::{Failure, FailureKind, NodeId};
+use rcon_types::{Failure, FailureKind, MutexExt, NodeId};
 use tokio::{
     io::{AsyncReadExt, AsyncSeekExt},
     sync::{Semaphore, mpsc},
@@ -55,7 +55,7 @@ impl BlobsService {
 
     /// Who brings a blob, where this node is in charge of it.
     pub fn decide(&self, digest: Digest, by: NodeId, instead_of: Option<NodeId>) -> NodeId {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner).claim(digest, by, instead_of, Instant::now())
+        self.claims.locked().claim(digest, by, instead_of, Instant::now())
     }
 
     /// The calling node, which must be a member by its certificate and by what a manager says.
@@ -72,13 +72,12 @@ fn digest(bytes: &[u8]) -> Result<Digest, Status> {
     bytes.try_into().map(Digest::from_bytes).map_err(|_| malformed())
 }
 
-#[tonic::async_trait]
-impl Blobs for BlobsService {
+impl BlobsHandler for BlobsService {
     async fn find_image(&self, request: Request<v1::FindImageRequest>) -> Result<Response<v1::FindImageResponse>, Status> {
         self.admit(&request).await?;
         let asked = request.into_inner();
         let store = self.transfers.store().clone();
-        let found = tokio::task::spawn_blocking(move || {
+        let found = rcon_spawn::blocking(move || {
             let platform = asked.platform.parse::<rcon_image::Platform>().ok();
             let image = store.resolve_for(&asked.image, platform.as_ref()).ok()?;
             // A 32-bit copy would run there too, but the registry may have a better image.
@@ -134,7 +133,7 @@ impl Blobs for BlobsService {
         let mut file = tokio::fs::File::open(self.transfers.store().content().path(&digest)).await.map_err(missing)?;
         file.seek(SeekFrom::Start(asked.offset)).await.map_err(missing)?;
         let (sender, pieces) = mpsc::channel(PIECES);
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             let _sending = sending;
             loop {
                 let mut piece = Vec::with_capacity(PIECE_BYTES);

@@ -69,7 +69,7 @@ async fn offer(view: &View, channel: Channel, capacity: &Arc<Semaphore>) -> Resu
     let mut incoming = opened.map_err(status_to_failure)?.into_inner();
     let Some(first) = incoming.message().await.map_err(status_to_failure)? else { return Ok(false) };
     let listen = view.settings.borrow().listen;
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         let relay = async { pipe(connect_to_self(listen).await?, stream::iter([Ok(first)]).chain(incoming), outgoing).await };
         if let Err(error) = relay.await {
             debug!(%error, "a reverse connection was lost");

@@ -2,13 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use rcon_proto::v1::ConnectionData;
 use rcon_rpc::tonic::Streaming;
-use rcon_types::NodeId;
+use rcon_types::{MutexExt, NodeId};
 use tokio::{
     io::DuplexStream,
     sync::{Notify, mpsc},
@@ -45,13 +45,13 @@ impl Offers {
         let (stream, far_end) = tokio::io::duplex(CHUNK_BYTES);
         let (outgoing, replies) = mpsc::channel(QUEUE);
         let (offers, tag) = (self.clone(), Arc::new(()));
-        self.idle().insert(node, Some(Offer { stream, tag: tag.clone() }));
+        self.0.idle.locked().insert(node, Some(Offer { stream, tag: tag.clone() }));
         self.0.arrived.notify_waiters();
-        tokio::spawn(async move {
+        rcon_spawn::task(async move {
             if let Err(error) = pipe(far_end, incoming, outgoing).await {
                 debug!(%node, %error, "a reverse connection was lost");
             }
-            let mut idle = offers.idle();
+            let mut idle = offers.0.idle.locked();
             if idle.get(&node).and_then(Option::as_ref).is_some_and(|offer| Arc::ptr_eq(&offer.tag, &tag)) {
                 idle.remove(&node);
             }
@@ -61,13 +61,13 @@ impl Offers {
 
     /// Takes the idle stream of `node`. Without one, waits a moment for the next if the node is known to be behind NAT, or has offered before.
     pub async fn take(self, node: NodeId, is_behind_nat: bool) -> Option<DuplexStream> {
-        if !is_behind_nat && !self.idle().contains_key(&node) {
+        if !is_behind_nat && !self.0.idle.locked().contains_key(&node) {
             return None;
         }
         let next = async {
             loop {
                 let arrived = self.0.arrived.notified();
-                let offer = self.idle().get_mut(&node).and_then(Option::take);
+                let offer = self.0.idle.locked().get_mut(&node).and_then(Option::take);
                 match offer {
                     Some(offer) => return offer.stream,
                     None => arrived.await,
@@ -76,12 +76,8 @@ impl Offers {
         };
         let stream = timeout(WAIT, next).await.ok();
         if stream.is_none() {
-            self.idle().retain(|known, offer| *known != node || offer.is_some());
+            self.0.idle.locked().retain(|known, offer| *known != node || offer.is_some());
         }
         stream
-    }
-
-    fn idle(&self) -> MutexGuard<'_, BTreeMap<NodeId, Option<Offer>>> {
-        self.0.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -40,7 +40,7 @@ pub async fn open(channel: Channel, node: NodeId) -> Result<DuplexStream, Failur
     let opened = Box::pin(NodeProxyClient::new(channel).open(ReceiverStream::new(requests))).await;
     let incoming = opened.map_err(status_to_failure)?.into_inner();
     let (stream, far_end) = tokio::io::duplex(CHUNK_BYTES);
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         if let Err(error) = pipe(far_end, incoming, outgoing).await {
             debug!(%node, %error, "a connection through a manager was lost");
         }

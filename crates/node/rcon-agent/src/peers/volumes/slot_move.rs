@@ -61,7 +61,7 @@ async fn begin(
     members: &[Member],
 ) -> Result<(v1::VolumeMove, CancelOnDrop), Failure> {
     let (cluster, asked, members) = (cluster.clone(), asked.clone(), members.to_vec());
-    let begun = tokio::spawn(async move {
+    let begun = rcon_spawn::task(async move {
         let plan = patiently(|| cluster.control.begin_volume_move(&asked, false)).await;
         let plan = plan.map_err(|failure| if is_transient(&failure) { interrupted(&asked, failure) } else { failure })?;
         let attempt = (plan.phase() == VolumeMovePhase::Copy).then(|| Move::new(&cluster, plan.clone(), &members)).transpose();
@@ -111,7 +111,7 @@ impl Move {
         guard.0 = None;
         let asked = asked.clone();
         let committed =
-            tokio::spawn(async move { self.commit(&asked).await.map(|()| self.plan).map_err(|failure| interrupted(&asked, failure)) });
+            rcon_spawn::task(async move { self.commit(&asked).await.map(|()| self.plan).map_err(|failure| interrupted(&asked, failure)) });
         committed.await.map_err(|error| Failure::from_error(FailureKind::Internal, &error))?
     }
 

@@ -96,7 +96,7 @@ impl Driver {
             Self::Mount(wanted) => {
                 let (wanted, at) = (wanted.clone(), at.to_owned());
                 // An NFS server may take its time.
-                tokio::task::spawn_blocking(move || wanted.mount(&at)).await.unwrap_or(Err(EngineError::ShuttingDown))
+                rcon_spawn::blocking(move || wanted.mount(&at)).await.unwrap_or(Err(EngineError::ShuttingDown))
             }
             Self::Plugin(plugin) => {
                 let source = plugin.mount(volume).await?;

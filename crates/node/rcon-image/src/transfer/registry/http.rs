@@ -22,6 +22,7 @@ use crate::{
     transfer::{
         RegistryError,
         endpoint::Endpoint,
+        lab_guard,
         registry::{
             BlobStream,
             proxy::Proxies,
@@ -110,6 +111,7 @@ impl Http {
     pub(super) async fn execute(&self, request: RequestBuilder) -> Result<Response, Failed> {
         let request = request.build().map_err(|error| RegistryError::Other(root_cause(&error)))?;
         let url = request.url().clone();
+        lab_guard::check(url.host_str().unwrap_or_default()).map_err(RegistryError::Other)?;
         self.proxies.for_url(&url).map_err(RegistryError::Other)?;
         // Boxed, because every caller's future would grow by it.
         let response = Box::pin(self.client.execute(request)).await.map_err(|error| self.transport_failure(&url, &error))?;

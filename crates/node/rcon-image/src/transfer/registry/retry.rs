@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rcon_types::Backoff;
 use reqwest::StatusCode;
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 use tokio::time::{Instant, sleep};
@@ -88,7 +89,7 @@ impl Retries {
 
 /// The wait between attempts, doubled each time.
 pub(crate) fn backoff(attempt: u32) -> Duration {
-    Duration::from_millis(200 << attempt.min(5))
+    Backoff::new(Duration::from_millis(200), Duration::from_millis(6400)).delay(attempt)
 }
 
 /// Seconds or a date (RFC 9110, section 10.2.3).

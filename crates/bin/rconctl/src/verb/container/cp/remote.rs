@@ -61,7 +61,7 @@ pub async fn archive(agent: &Agent, container: &str, from: &str, follow: bool, n
 /// The stream's messages, taken apart.
 pub fn pieces(mut archive: Streaming<v1::TarPiece>) -> Pieces {
     let (sender, pieces) = mpsc::channel(WAITING);
-    tokio::spawn(async move {
+    rcon_spawn::task(async move {
         loop {
             let piece = match archive.message().await {
                 Ok(None) => return,
@@ -81,7 +81,7 @@ pub async fn unpack(agent: &Agent, container: &str, directory: &str, keep_owners
     let (sender, messages) = mpsc::channel(WAITING);
     let (agent, container) = locate(agent, container).await?;
     let head = v1::WriteFilesHead { into: Some(path(&container, directory, true)), keep_owners };
-    let feeding = tokio::spawn(async move {
+    let feeding = rcon_spawn::task(async move {
         let mut part = Part::Head(head);
         // A closed channel means that the agent has answered already: its answer says why.
         while sender.send(v1::WriteFilesRequest { part: Some(part) }).await.is_ok() {

@@ -1,7 +1,10 @@
 //! Ends the wait for a service that is held back by one that has failed. Pure.
 
 use rcon_proto::v1::{self, PendingReason};
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{
+    Failure, FailureKind,
+    failure::{Reason, untyped},
+};
 
 use super::convergence::Verdict;
 
@@ -33,7 +36,8 @@ fn is_stranded(view: &v1::TaskView) -> bool {
         PendingReason::NoNode | PendingReason::NoAddress | PendingReason::Volume => true,
         // Older managers send only the text.
         PendingReason::Unspecified => {
-            view.task.iter().flat_map(|task| &task.status).any(|status| status.error.starts_with("no suitable node"))
+            let status = view.task.as_ref().and_then(|task| task.status.as_ref());
+            status.is_some_and(|status| untyped::pending_reasons(&status.error).contains(&Reason::NoSuitableNode))
         }
     }
 }

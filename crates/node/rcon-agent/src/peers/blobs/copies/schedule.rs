@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rcon_types::Backoff;
+
 /// The time between two checks of an image, at most.
 pub const RECHECK: Duration = Duration::from_secs(300);
 /// The pause after the first failure. It doubles with each further one.
@@ -50,7 +52,7 @@ impl Schedule {
             Outcome::Copied => Entry { due: Some(now + RECHECK), failures: 0 },
             Outcome::InRegistry => Entry { due: None, failures: 0 },
             Outcome::Failed => {
-                let pause = RETRY.saturating_mul(2u32.saturating_pow(entry.failures)).min(RECHECK);
+                let pause = Backoff::new(RETRY, RECHECK).delay(entry.failures);
                 Entry { due: Some(now + pause), failures: entry.failures.saturating_add(1) }
             }
         };

@@ -1,11 +1,7 @@
 use rcon_proto::v1;
-use serde_json::json;
 
 use super::*;
-use crate::container::{
-    host_config::log_config,
-    options::{check_log_settings, log_settings},
-};
+use crate::container::options::{check_log_settings, log_settings};
 
 /// `options` are `KEY=VALUE`, separated by spaces.
 fn settings(driver: &str, options: &str) -> Result<v1::LogSettings, Failure> {
@@ -89,13 +85,11 @@ fn settings_that_no_client_has_checked_are_checked_alike() {
 }
 
 #[test]
-fn options_become_values_and_read_back_as_they_were_given() {
+fn options_become_values() {
     let options = "syslog-facility=local3 syslog-format=rfc5424 cache-max-size=1m mode=non-blocking tag={{.Name}} labels=a,b";
     let parsed = forwarding("syslog", options);
     assert_eq!(parsed.protocol, Protocol::Syslog { facility: 19, format: SyslogFormat::Rfc5424 });
     assert_eq!((parsed.cache_max_bytes, parsed.buffer_bytes), (Some(1 << 20), 1 << 20));
-    let given: BTreeMap<_, _> = options.split(' ').filter_map(|option| option.split_once('=')).collect();
-    assert_eq!(log_config(&settings("syslog", options).unwrap()), json!({"Type": "syslog", "Config": given}));
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub fn stored_host(text: &str) -> Option<String> {
 }
 
 /// The name and the address of an extra host, without the brackets of an IPv6 address.
-pub(crate) fn split_host(text: &str) -> Option<(&str, &str)> {
+pub fn split_host(text: &str) -> Option<(&str, &str)> {
     text.split_once(['=', ':']).map(|(name, address)| (name, address.trim().trim_matches(['[', ']'])))
 }
 

@@ -187,11 +187,11 @@ impl Expansion {
         let during = || format!("could not expand the template in {flag}");
         let template = limited(std::mem::take(text)).and_then(|text| Template::parse_verbatim(&text));
         let rendered = template.and_then(|template| template.render_within(&self.values, &mut self.budget_bytes)).and_then(limited);
-        *text = rendered.map_err(|failure| failure.during(during()).hint(HINT))?;
+        *text = rendered.map_err(|failure| failure.during(during()).field(flag.split(' ').next().unwrap_or(flag)).hint(HINT))?;
         self.expanded_bytes += text.len();
         if self.expanded_bytes > MAX_EXPANDED_BYTES {
             let failure = invalid(format!("the templates expand to more than {MAX_EXPANDED_BYTES} bytes together"));
-            return Err(failure.during(during()).hint("mount a config for large values"));
+            return Err(failure.during(during()).field(flag.split(' ').next().unwrap_or(flag)).hint("mount a config for large values"));
         }
         Ok(())
     }

@@ -1,0 +1,4 @@
+//! The syntax and validation of container options.
+
+pub mod names;
+pub mod options;

@@ -1,0 +1,24 @@
+//! Docker's rules that managers, nodes and clients all apply: Go templates, filters, log options, `.dockerignore` and times.
+//!
+//! Everything here is pure. Docker's documents and table rows are in `rcon-compat`, which re-exports these modules; a change of a
+//! document therefore recompiles neither the manager nor the planner.
+
+pub mod container;
+pub mod dockerignore;
+pub mod filters;
+pub mod labels;
+pub mod log_driver;
+pub mod node;
+pub mod schema;
+pub mod secret;
+pub mod service;
+pub mod task_template;
+pub mod template;
+pub mod text;
+pub mod when;
+
+use rcon_types::{Failure, FailureKind};
+
+fn invalid(message: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::InvalidArgument, message)
+}

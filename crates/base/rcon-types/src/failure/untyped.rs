@@ -1,0 +1,69 @@
+//! Reads failures that arrive as text only. No other module may recognise a failure by its words.
+//!
+//! They come from older peers, and from two formats that are fixed: the rejections in the replicated state, and the OCI runtime's log.
+
+use super::Reason;
+
+/// The reason in a rejection by the state machine.
+#[must_use]
+pub fn rejection_reason(message: &str) -> Option<Reason> {
+    match message {
+        "the join token has expired" => Some(Reason::TokenExpired),
+        "no subnet is left in the cluster's address pools" => Some(Reason::PoolsExhausted),
+        _ => subject(message).contains(" overlaps with ").then_some(Reason::SubnetOverlap),
+    }
+}
+
+/// The reason in an error of `rcon-shim oci` or another runtime.
+#[must_use]
+pub fn runtime_reason(error: &str) -> Option<Reason> {
+    // The second text is about a sysctl that does not exist.
+    if error.contains("cannot mount on ") || error.contains("open subpath in procfs failed") {
+        return Some(Reason::InvalidRuntimeSetting);
+    }
+    error.to_lowercase().contains("format error").then_some(Reason::ExecFormat)
+}
+
+/// The reasons in an older manager's status of a pending task.
+#[must_use]
+pub fn pending_reasons(error: &str) -> Vec<Reason> {
+    let known = [
+        ("no suitable node", Reason::NoSuitableNode),
+        ("constraints", Reason::Constraints),
+        ("insufficient resources", Reason::InsufficientResources),
+        ("port already in use", Reason::PortAllocated),
+        ("max replicas", Reason::MaxReplicasPerNode),
+        ("missing plugin", Reason::UnknownDriver),
+        ("waiting for service", Reason::Dependency),
+        ("not available", Reason::NodeUnavailable),
+    ];
+    known.into_iter().filter(|(words, _)| error.contains(words)).map(|(_, reason)| reason).collect()
+}
+
+/// Such a status as its summary and its remedy, which may be empty.
+#[must_use]
+pub fn split_remedy(error: &str) -> (&str, &str) {
+    error.find("); ").map_or((error, ""), |at| (&error[..=at], &error[at + 3..]))
+}
+
+/// The registry's error in an older daemon's warning about an image.
+#[must_use]
+pub fn registry_error(warning: &str) -> &str {
+    warning.rsplit_once("; ").map_or(warning, |(error, _)| error)
+}
+
+/// The flag that a message starts with, if any, and the rest.
+#[must_use]
+pub fn split_flag(message: &str) -> (Option<&str>, &str) {
+    message.split_once(": ").filter(|(flag, _)| flag.starts_with("--")).map_or((None, message), |(flag, rest)| (Some(flag), rest))
+}
+
+/// The words that may be the refused flag, in an older manager's refusal of a service. A taken port was refused without its flag.
+pub fn flag_candidates(message: &str) -> impl Iterator<Item = &str> {
+    subject(message).split([' ', ':']).map(|word| if word == "port" { "--publish" } else { word })
+}
+
+/// A message up to its first quoted value, which is the user's text.
+fn subject(message: &str) -> &str {
+    message.split('`').next().unwrap_or_default()
+}
