@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use rcon_lab::Binaries;
 use rcon_tests::{Cluster, IMAGE, Programs, Rconctl, eventually, eventually_within, history::seed, machine_can, older_build};
 
-use crate::upgrade::{LEVEL_1, RELEASE};
+use crate::upgrade::{LEVEL_1, RELEASE, RELEASE_WITH_ROUTES, RELEASE_WITH_SERVICES};
 
 /// Containers that run all the time.
 const STEADY: usize = 4;
@@ -172,10 +172,24 @@ fn an_upgrade_to_another_build_loses_no_container_and_no_line_of_a_log() {
 
 #[test]
 fn an_upgrade_from_the_release_loses_no_container_and_no_line_of_a_log() {
+    upgrade_from_release(RELEASE);
+}
+
+#[test]
+fn an_upgrade_from_release_cfc7348_loses_no_container_and_no_line_of_a_log() {
+    upgrade_from_release(RELEASE_WITH_SERVICES);
+}
+
+#[test]
+fn an_upgrade_from_release_0265ab6c_loses_no_container_and_no_line_of_a_log() {
+    upgrade_from_release(RELEASE_WITH_ROUTES);
+}
+
+fn upgrade_from_release(commit: &str) {
     if !machine_can() {
         return;
     }
-    let Some(release) = older_build(RELEASE) else { return };
+    let Some(release) = older_build(commit) else { return };
     upgrade_from(&release);
 }
 

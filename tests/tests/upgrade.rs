@@ -1,5 +1,7 @@
 //! A cluster whose managers are of two versions while it is upgraded, one host after the other.
 
+mod helpers;
+
 use anyhow::ensure;
 use rcon_lab::Workload;
 use rcon_tests::{Cluster, Database, IMAGE, Programs, eventually, machine_can, older_build};
@@ -9,7 +11,9 @@ pub const LEVEL_1: &str = "618c8de";
 /// The first release, which every later build must be able to replace (`docs/compatibility.md`).
 pub const RELEASE: &str = "4c19c85";
 /// The first release with services.
-const RELEASE_WITH_SERVICES: &str = "cfc7348";
+pub const RELEASE_WITH_SERVICES: &str = "cfc7348";
+/// The first release with routes and relays, and so with all six helper processes.
+pub const RELEASE_WITH_ROUTES: &str = "0265ab6c";
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
@@ -115,10 +119,24 @@ fn a_cluster_of_an_earlier_version_is_upgraded_one_node_at_a_time_and_loses_noth
 
 #[test]
 fn a_cluster_of_the_release_is_upgraded_under_traffic_and_no_connection_breaks() {
+    upgrade_under_traffic(RELEASE);
+}
+
+#[test]
+fn a_cluster_of_release_cfc7348_is_upgraded_under_traffic_and_no_connection_breaks() {
+    upgrade_under_traffic(RELEASE_WITH_SERVICES);
+}
+
+#[test]
+fn a_cluster_of_release_0265ab6c_is_upgraded_under_traffic_and_no_connection_breaks() {
+    upgrade_under_traffic(RELEASE_WITH_ROUTES);
+}
+
+fn upgrade_under_traffic(commit: &str) {
     if !machine_can() {
         return;
     }
-    let Some(release) = older_build(RELEASE) else { return };
+    let Some(release) = older_build(commit) else { return };
     let programs = [(); 4].map(|()| Programs::of(&release));
     let cluster = Cluster::hosts_with(programs.iter().map(Programs::host).collect());
     // The release's own client is a program written against it: it drives the daemons before and after their upgrade.
@@ -175,11 +193,20 @@ fn a_cluster_of_the_release_is_upgraded_under_traffic_and_no_connection_breaks()
 
 #[test]
 fn a_database_on_a_local_volume_keeps_running_and_keeps_its_commits_through_an_upgrade() {
+    upgrade_under_database(RELEASE_WITH_SERVICES);
+}
+
+#[test]
+fn a_database_keeps_running_and_keeps_its_commits_through_an_upgrade_from_release_0265ab6c() {
+    upgrade_under_database(RELEASE_WITH_ROUTES);
+}
+
+fn upgrade_under_database(commit: &str) {
     if !machine_can() {
         return;
     }
     let Some(postgres) = Workload::Postgres.find_or_skip() else { return };
-    let Some(release) = older_build(RELEASE_WITH_SERVICES) else { return };
+    let Some(release) = older_build(commit) else { return };
     let programs = [(); 3].map(|()| Programs::of(&release));
     let cluster = cluster(&programs);
     let released = |line: &str| {

@@ -25,3 +25,10 @@ pub fn releases_with_services() -> Vec<PathBuf> {
     assert!(!releases.is_empty(), "no release with services is recorded in {}", fixtures().display());
     releases
 }
+
+/// The releases that have records of volumes, routes, allow lists, relays, builds and log forwarding: those after cfc7348.
+pub fn releases_since_level_6() -> Vec<PathBuf> {
+    let releases: Vec<PathBuf> = releases_with_services().into_iter().filter(|release| !release.ends_with("cfc7348")).collect();
+    assert!(!releases.is_empty(), "no release with feature level 6 is recorded in {}", fixtures().display());
+    releases
+}

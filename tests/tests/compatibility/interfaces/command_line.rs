@@ -12,6 +12,8 @@ use super::facts::Facts;
 
 /// Verbs and aliases that work although no help lists them.
 const HIDDEN_VERBS: &[&str] = &[
+    "rconctl certificate list",
+    "rconctl certificate remove",
     "rconctl config list",
     "rconctl config remove",
     "rconctl container list",
@@ -27,6 +29,7 @@ const HIDDEN_VERBS: &[&str] = &[
     "rconctl network list",
     "rconctl network remove",
     "rconctl remove",
+    "rconctl route list",
     "rconctl secret list",
     "rconctl secret remove",
     "rconctl service list",
@@ -46,6 +49,8 @@ const HIDDEN_VERBS: &[&str] = &[
 
 /// Flags that no help lists, by the last words of their verb. Many are Docker's, and are parsed only to be refused with a reason.
 const HIDDEN_FLAGS: &[(&str, &[&str])] = &[
+    ("build", &["--force-rm", "--load", "--progress", "--rm"]),
+    ("builder prune", &["--reserved-space"]),
     ("config create", &["--driver"]),
     ("container create", HIDDEN_CONTAINER_FLAGS),
     ("container rm", &["--link"]),

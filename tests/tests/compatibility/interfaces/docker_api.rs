@@ -25,8 +25,13 @@ const UNSTABLE: &[&str] = &[
 
 /// Sends the requests.
 pub fn observe(cluster: &Cluster) -> Facts {
+    observe_requests(cluster, REQUESTS)
+}
+
+/// Sends other requests of the same form. A body `@PATH` is a file of h1.
+pub fn observe_requests(cluster: &Cluster, requests: &str) -> Facts {
     let mut facts = Facts::default();
-    for line in REQUESTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let mut words = line.splitn(3, ' ');
         let (method, target) = (words.next().unwrap(), words.next().unwrap());
         let response = send(cluster, method, &fill_placeholders(cluster, target), words.next());

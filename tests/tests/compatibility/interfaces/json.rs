@@ -69,8 +69,19 @@ const UNSTABLE: &[&str] = &["doctor .Fix", "info .Warnings[]", "info (worker) .W
 
 /// Runs the commands in the sample cluster.
 pub fn observe(cluster: &Cluster) -> Facts {
+    let mut facts = observe_commands(cluster, &[("h1", "", ON_MANAGER), ("h2", " (worker)", ON_WORKER)]);
+    for path in ["/healthz", "/livez", "/readyz"] {
+        let url = format!("http://{METRICS_ADDRESS}{path}");
+        let body = eventually(path, || Ok(cluster.lab.run("h1", &["busybox", "wget", "-qO-", &url])?.success()?));
+        describe_output(&format!("GET {path}"), &body, &mut facts);
+    }
+    facts
+}
+
+/// Runs lists of commands. Each has its host, and a suffix for its subjects.
+pub fn observe_commands(cluster: &Cluster, lists: &[(&str, &str, &[&str])]) -> Facts {
     let mut facts = Facts::default();
-    for (host, suffix, commands) in [("h1", "", ON_MANAGER), ("h2", " (worker)", ON_WORKER)] {
+    for &(host, suffix, commands) in lists {
         for command in commands {
             let arguments: Vec<&str> =
                 ["env", CLIENT_CONFIG, "rconctl"].into_iter().chain(command.split(' ')).chain(["--format", "json"]).collect();
@@ -79,11 +90,6 @@ pub fn observe(cluster: &Cluster) -> Facts {
             eprint!("{}", finished.stderr);
             describe_output(&format!("{command}{suffix}"), &finished.stdout, &mut facts);
         }
-    }
-    for path in ["/healthz", "/livez", "/readyz"] {
-        let url = format!("http://{METRICS_ADDRESS}{path}");
-        let body = eventually(path, || Ok(cluster.lab.run("h1", &["busybox", "wget", "-qO-", &url])?.success()?));
-        describe_output(&format!("GET {path}"), &body, &mut facts);
     }
     UNSTABLE.iter().for_each(|field| facts.remove_subjects(field));
     facts

@@ -34,7 +34,8 @@ pub fn observe(cluster: &Cluster) -> Facts {
     })
 }
 
-fn describe(page: &str) -> Facts {
+/// The facts of a page in Prometheus's text format.
+pub fn describe(page: &str) -> Facts {
     let mut facts = Facts::default();
     let label = Regex::new(r#"(\w+)="(?:[^"\\]|\\.)*""#).unwrap();
     for line in page.lines() {

@@ -5,6 +5,7 @@ mod docker_api;
 mod exit_codes;
 mod facts;
 mod json;
+mod level_6;
 mod metrics;
 mod protobuf;
 mod recording;
@@ -14,7 +15,7 @@ mod settings;
 
 use rcon_tests::{Cluster, machine_can};
 
-use recording::{check, check_except, check_since_services, proto_directory};
+use recording::{check, check_except, check_since_level_6, check_since_services, proto_directory};
 
 #[test]
 fn released_verbs_and_flags_are_accepted() {
@@ -58,4 +59,15 @@ fn released_json_fields_metrics_and_docker_routes_keep_their_names_and_types() {
     check_except("metrics", &metrics::observe(&cluster), unavailable);
     // Last, because its requests change the cluster.
     check_since_services("docker-api", &docker_api::observe(&cluster));
+}
+
+#[test]
+fn released_json_fields_metrics_and_docker_routes_of_feature_level_6_keep_their_names_and_types() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = level_6::start();
+    check_since_level_6("metrics-level-6", &level_6::observe_metrics(&cluster));
+    check_since_level_6("json-level-6", &level_6::observe_json(&cluster));
+    check_since_level_6("docker-api-level-6", &level_6::observe_docker_api(&cluster));
 }

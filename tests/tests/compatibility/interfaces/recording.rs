@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::facts::Facts;
-use crate::compatibility::releases::{releases, releases_with_services};
+use crate::compatibility::releases::{releases, releases_since_level_6, releases_with_services};
 
 /// The directory to write the lists to, instead of comparing them.
 const RECORD_TO: &str = "RCON_RECORD_TO";
@@ -31,6 +31,11 @@ pub fn check_except(name: &str, current: &Facts, unavailable: &[&str]) {
 /// Like [`check`], for a list that only the releases with services have.
 pub fn check_since_services(name: &str, current: &Facts) {
     record_or_compare(name, current, &[], releases_with_services);
+}
+
+/// Like [`check`], for a list that only the releases with feature level 6 or later have.
+pub fn check_since_level_6(name: &str, current: &Facts) {
+    record_or_compare(name, current, &[], releases_since_level_6);
 }
 
 fn record_or_compare(name: &str, current: &Facts, unavailable: &[&str], releases: fn() -> Vec<PathBuf>) {

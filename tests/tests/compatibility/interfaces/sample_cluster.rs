@@ -37,7 +37,7 @@ const SERVICES: &str = r#"
     create='rconctl service create --quiet --no-resolve-image --init'
     $create --detach --name pending --constraint node.hostname==missing busybox true
     $create --detach --name nightly --mode replicated-job --schedule '0 0 29 2 *' busybox true
-    $create --name job --mode replicated-job --max-concurrent 1 busybox true
+    $create --name job --mode replicated-job --constraint node.hostname==h1 --max-concurrent 1 busybox true
     $create --name app --constraint node.hostname==h1 --placement-pref spread=node.labels.key --replicas-max-per-node 2 \
         --label key=value --container-label key=value --env KEY=value --hostname app --workdir /www --user root --group 2000 \
         --network name=overlay,alias=service --publish 8081:80 --publish mode=host,published=8082,target=81 \

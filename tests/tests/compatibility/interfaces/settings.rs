@@ -7,7 +7,7 @@ use rcon_lab::Binaries;
 use super::facts::Facts;
 
 /// Types with a value of each. A setting has the first type whose value it accepts.
-const TYPES: [(&str, &str); 12] = [
+const TYPES: [(&str, &str); 13] = [
     ("string", r#""/srv/example""#),
     ("integer", "500"),
     ("boolean", "true"),
@@ -20,6 +20,7 @@ const TYPES: [(&str, &str); 12] = [
     ("list of KEY=VALUE", r#"["zone=east"]"#),
     ("list of NAME=COUNT", r#"["gpu=2"]"#),
     ("list of paths", r#"["/srv/example"]"#),
+    ("size", r#""4g""#),
 ];
 
 /// `rcond` cannot create this directory. It gets that far only after it has accepted its configuration.

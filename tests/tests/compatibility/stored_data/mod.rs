@@ -3,7 +3,10 @@
 //! `tests/fixtures/record-data.sh` created them, and defines the objects that are named here.
 
 mod expected;
+mod host;
+mod routes;
 mod services;
+mod volumes;
 
 use std::{
     fs,
@@ -22,7 +25,7 @@ const BUSYBOX: &str = "--volume /bin/busybox:/bin/busybox:ro";
 
 #[test]
 fn a_released_manager_and_worker_open_with_all_their_objects_and_go_on_working() {
-    for data in data_of_releases() {
+    for data in data_of(releases) {
         let cluster = Cluster::hosts(3);
         boot_from(&cluster, "h1", &data.join("manager.tar.gz"));
         boot_from(&cluster, "h2", &data.join("worker.tar.gz"));
@@ -36,7 +39,7 @@ fn a_released_manager_and_worker_open_with_all_their_objects_and_go_on_working()
 
 #[test]
 fn a_released_locked_manager_unlocks_with_its_key() {
-    for data in data_of_releases() {
+    for data in data_of(releases) {
         let cluster = Cluster::hosts(1);
         boot_from(&cluster, "h1", &data.join("locked.tar.gz"));
         eventually_prints(&cluster, "h1", "rconctl info --format '{{.Swarm.LocalNodeState}}'", "locked");
@@ -48,7 +51,7 @@ fn a_released_locked_manager_unlocks_with_its_key() {
 
 #[test]
 fn a_released_backup_restores_and_its_worker_reconnects() {
-    for data in data_of_releases() {
+    for data in data_of(releases) {
         let cluster = Cluster::hosts(2);
         run(&cluster, "h1", &format!("rconctl swarm restore --advertise-addr 10.99.0.11 {}", quoted(&data.join("cluster.backup"))))
             .unwrap();
@@ -62,7 +65,7 @@ fn a_released_backup_restores_and_its_worker_reconnects() {
 
 #[test]
 fn a_released_locked_backup_restores_with_its_key() {
-    for data in data_of_releases() {
+    for data in data_of(releases) {
         let cluster = Cluster::hosts(1);
         let [backup, key] = ["locked.backup", "unlock-key"].map(|name| quoted(&data.join(name)));
         run(&cluster, "h1", &format!("rconctl swarm restore --advertise-addr 10.99.0.11 {backup} <{key}")).unwrap();
@@ -73,7 +76,7 @@ fn a_released_locked_backup_restores_with_its_key() {
 
 #[test]
 fn released_archives_of_an_image_and_a_volume_load() {
-    for data in data_of_releases() {
+    for data in data_of(releases) {
         let cluster = Cluster::hosts(1);
         let [image, volume] = ["saved-image.tar.gz", "exported-volume.tar.gz"].map(|name| quoted(&data.join(name)));
         let load = format!("zcat {image} | rconctl load && zcat {volume} | rconctl volume import pages -");
@@ -131,8 +134,8 @@ fn assert_cluster_accepts_writes(cluster: &Cluster, data: &Path) {
     eventually_prints(cluster, "h1", "rconctl node ls --format '{{.Status}}' | sort | xargs", "Down Ready Ready Ready");
 }
 
-/// `data/` of each release; none on a machine that cannot run a lab.
-fn data_of_releases() -> Vec<PathBuf> {
+/// `data/` of each of these releases; none on a machine that cannot run a lab.
+fn data_of(releases: fn() -> Vec<PathBuf>) -> Vec<PathBuf> {
     if machine_can() { releases().iter().map(|release| release.join("data")).collect() } else { Vec::new() }
 }
 
@@ -152,6 +155,12 @@ fn boot_from(cluster: &Cluster, host: &str, archive: &Path) {
     // tar only warns about an extended attribute that it cannot set.
     assert!(unpacked.status.success() && unpacked.stderr.is_empty(), "{}", String::from_utf8_lossy(&unpacked.stderr));
     cluster.lab.on(host).unwrap();
+}
+
+/// Restores a backup that is encrypted with `backup-key` on h1.
+fn restore_with_key(cluster: &Cluster, data: &Path, backup: &str) {
+    let [backup, key] = [backup, "backup-key"].map(|name| quoted(&data.join(name)));
+    run(cluster, "h1", &format!("rconctl swarm restore --advertise-addr 10.99.0.11 --key-file {key} {backup}")).unwrap();
 }
 
 /// Creates the overlay network `new`: a write to the replicated state.

@@ -2,18 +2,18 @@
 //!
 //! Where a slot's volume is, is checked by what its task finds, never by how the cluster records it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::ensure;
 use rcon_tests::{
-    Cluster, eventually, machine_can,
+    Cluster, eventually,
     registry::{Registry, Security},
 };
 
 use super::{
-    boot_from, eventually_prints,
+    boot_from, data_of, eventually_prints,
     expected::{assert_as_recorded, run},
-    quoted,
+    quoted, restore_with_key,
 };
 use crate::compatibility::releases::releases_with_services;
 
@@ -22,7 +22,7 @@ const REGISTRY: &str = "127.0.0.1:5000";
 
 #[test]
 fn released_services_open_and_their_tasks_find_their_volumes_and_secrets() {
-    for data in data_of_releases() {
+    for data in data_of(releases_with_services) {
         let cluster = Cluster::hosts(2);
         boot_from(&cluster, "h1", &data.join("services-manager.tar.gz"));
         assert_as_recorded(&cluster, &data.join("services.json"));
@@ -40,10 +40,9 @@ fn released_services_open_and_their_tasks_find_their_volumes_and_secrets() {
 
 #[test]
 fn a_released_backup_of_services_restores_and_their_slots_return_to_their_volumes() {
-    for data in data_of_releases() {
+    for data in data_of(releases_with_services) {
         let cluster = Cluster::hosts(2);
-        let [backup, key] = ["services.backup", "backup-key"].map(|name| quoted(&data.join(name)));
-        run(&cluster, "h1", &format!("rconctl swarm restore --advertise-addr 10.99.0.11 --key-file {key} {backup}")).unwrap();
+        restore_with_key(&cluster, &data, "services.backup");
         assert_as_recorded(&cluster, &data.join("services.json"));
         assert_slot_waits_for_its_node(&cluster, &data);
         eventually_prints(&cluster, "h1", "rconctl service exec db.1 cat /data/origin", "db.1 on h2");
@@ -114,7 +113,7 @@ fn assert_slots_stay_on_a_drained_node(cluster: &Cluster, data: &Path) {
 }
 
 /// Waits until a slot has no running task, and one that says why it is pending.
-fn wait_until_pending(cluster: &Cluster, slot: &str) {
+pub fn wait_until_pending(cluster: &Cluster, slot: &str) {
     let (service, _) = slot.split_once('.').unwrap();
     eventually(&format!("{slot} is pending"), || {
         let mut tasks = cluster.rconctl("h1").tasks(service)?;
@@ -123,9 +122,4 @@ fn wait_until_pending(cluster: &Cluster, slot: &str) {
         ensure!(tasks.iter().any(|task| task.state == "Pending" && !task.error.is_empty()), "{tasks:#?}");
         Ok(())
     });
-}
-
-/// `data/` of each release with services; none on a machine that cannot run a lab.
-fn data_of_releases() -> Vec<PathBuf> {
-    if machine_can() { releases_with_services().iter().map(|release| release.join("data")).collect() } else { Vec::new() }
 }
