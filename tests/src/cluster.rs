@@ -192,7 +192,7 @@ fn patient(mut host: HostOptions) -> HostOptions {
     if let Daemon::Rcond { arguments } = &mut host.daemon
         && !arguments.iter().any(|argument| argument.contains("election"))
     {
-        arguments.extend(["--election-min-ms", "1500", "--election-max-ms", "3000"].map(String::from));
+        arguments.extend(["--heartbeat-ms", "300", "--election-min-ms", "1500", "--election-max-ms", "3000"].map(String::from));
     }
     host
 }

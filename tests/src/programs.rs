@@ -1,6 +1,6 @@
 //! The programs of one host, which are replaced below it as a package does that.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, os::unix::fs::FileExt, path::Path, process::Command};
 
 use rcon_lab::{Binaries, HostOptions};
 use tempfile::TempDir;
@@ -62,18 +62,15 @@ impl Programs {
         cluster.lab.start(host).unwrap();
     }
 
+    /// Patches an `rcond` that was just installed, and does not run yet.
     fn change_level(&self, change: impl FnOnce(u32) -> u32) {
         let path = self.0.path().join("rcond");
-        let mut program = fs::read(&path).unwrap();
+        let program = fs::read(&path).unwrap();
         let level = regex::bytes::Regex::new(LEVEL).unwrap();
         let place = level.captures(&program).expect("rcond has its feature level as text").get(1).unwrap().range();
-        let digits = &mut program[place];
-        let next = change(std::str::from_utf8(digits).unwrap().parse().unwrap());
-        digits.copy_from_slice(format!("{next:03}").as_bytes());
-        let new = self.0.path().join("rcond.new");
-        fs::write(&new, program).unwrap();
-        fs::set_permissions(&new, fs::metadata(&path).unwrap().permissions()).unwrap();
-        fs::rename(&new, &path).unwrap();
+        let next = change(std::str::from_utf8(&program[place.clone()]).unwrap().parse().unwrap());
+        let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
+        file.write_all_at(format!("{next:03}").as_bytes(), place.start as u64).unwrap();
     }
 }
 

@@ -71,9 +71,10 @@ impl<'a> Laptop<'a> {
                 server += &format!("{setting} {}\n", path.display());
             }
         }
+        // The default key exchange takes most of the CPU time of a login.
         let client = format!(
             "Host gateway\nHostName {address}\nHost *\nIdentityFile {home}/key\nIdentitiesOnly yes\nBatchMode yes\n\
-             UserKnownHostsFile {home}/known_hosts\nStrictHostKeyChecking accept-new\n"
+             UserKnownHostsFile {home}/known_hosts\nStrictHostKeyChecking accept-new\nKexAlgorithms curve25519-sha256\n"
         );
         let passwd = format!("root:*:0:0::{home}:/bin/sh\nsshd:*:65534:65534::/run/sshd:/usr/sbin/nologin\n");
         // ssh takes its home from the user database, not from HOME.

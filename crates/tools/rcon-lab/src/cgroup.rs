@@ -122,6 +122,13 @@ impl CgroupTree {
         Ok(())
     }
 
+    /// Multiplies the default CPU weight by `factor`. Does nothing without the `cpu` controller.
+    pub(crate) fn scale_cpu_weight(&self, factor: u32) -> Result<(), LabError> {
+        let v1 = self.v1.iter().map(|path| (path.join("cpu.shares"), 1024));
+        let v2 = self.v2.iter().map(|path| (path.join("cpu.weight"), 100));
+        v1.chain(v2).filter(|(file, _)| file.exists()).try_for_each(|(file, default)| write(&file, &(default * factor).to_string()))
+    }
+
     /// Makes the seats of a host's own processes.
     pub fn create_seats(&self) -> Result<(), LabError> {
         self.seats().iter().try_for_each(|path| make(path))

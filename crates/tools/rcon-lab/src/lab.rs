@@ -23,6 +23,9 @@ use crate::process::ProcessId;
 use crate::record::{FABRIC, HostRecord, Record};
 use crate::{daemon, vm, wait};
 
+/// The CPU weight of a lab whose test is in a `priority-` group of `.config/nextest.toml`, relative to other labs.
+const PRIORITY_WEIGHT: u32 = 5;
+
 /// A lab that is up.
 #[derive(Clone, Debug)]
 pub struct Lab {
@@ -238,6 +241,9 @@ impl Locked {
 
     fn bring_up(&mut self) -> Result<(), LabError> {
         self.record.cgroups.create()?;
+        if std::env::var("NEXTEST_TEST_GROUP").is_ok_and(|group| group.starts_with("priority-")) {
+            self.record.cgroups.scale_cpu_weight(PRIORITY_WEIGHT)?;
+        }
         let fabric = boot::boot_fabric(self)?;
         self.record.fabric = Some(fabric);
         self.save()?;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use super::{Direction, Frame, Listening};
+use super::{Frame, Listening};
 use crate::error::LabError;
 use crate::lab::Lab;
 
@@ -39,7 +39,7 @@ impl Lab {
     pub fn look_out(&self) -> Result<Lookout, LabError> {
         let look = self.listen(|socket, stopped| {
             let mut sightings = Sightings::default();
-            sightings.lost = socket.hear(stopped, LOOKED_AT, |frame, _| sightings.see(frame))?;
+            sightings.lost = socket.incoming_in_batches()?.hear(stopped, LOOKED_AT, |frame, _| sightings.see(frame))?;
             Ok(sightings)
         });
         look.map(Lookout)
@@ -55,16 +55,15 @@ impl Lookout {
 
 impl Sightings {
     fn see(&mut self, frame: Frame) {
-        // Once is enough: each frame is sent by one port and comes to others.
-        if frame.direction == Direction::ToHost {
-            return;
-        }
-        let named = frame.bytes.windows(6).filter(|window| window.starts_with(&PREFIX));
-        // Four bits alone would match ciphertext by chance.
-        let is_serial = |window: &&[u8]| window[0] & 0x0f == SERIAL_MARK && AFTER_SOURCE.iter().any(|next| window.ends_with(next));
-        let named = named.chain(frame.bytes.windows(9).filter(is_serial));
-        for address in named.map(|window| Ipv4Addr::new(window[2], window[3], window[4], window[5])).collect::<Vec<_>>() {
-            self.named.entry(address).or_insert_with(|| frame.clone());
+        // Slice patterns are fast in a debug build, which iterators are not.
+        let mut rest = &frame.bytes[..];
+        while let [first, second, a, b, c, d, ref after @ ..] = *rest {
+            // Four bits alone would match ciphertext by chance.
+            let is_serial = first & 0x0f == SERIAL_MARK && matches!(*after, [x, y, z, ..] if AFTER_SOURCE.contains(&[x, y, z]));
+            if is_serial || matches!([first, second], PREFIX) {
+                self.named.entry(Ipv4Addr::new(a, b, c, d)).or_insert_with(|| frame.clone());
+            }
+            rest = &rest[1..];
         }
     }
 }

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
@@ -23,6 +23,8 @@ use crate::vm;
 
 /// Bytes that the kernel may hold back for us.
 const SOCKET_BUFFER: libc::c_int = 64 << 20;
+/// [`SOCKET_BUFFER`] holds the frames of this time at 25 Gbit/s.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// The longest frame, with room for a kernel that merges more than 64 KiB.
 const LONGEST_FRAME: usize = 512 << 10;
 /// `struct virtio_net_hdr` (linux/virtio_net.h): flags, kind, header length, segment size, checksum start and offset.
@@ -38,6 +40,8 @@ pub struct PacketSocket {
     descriptor: OwnedFd,
     names: HashMap<i32, String>,
     hears_loopback: bool,
+    /// How long frames collect in the buffer between two reads.
+    batch_interval: Duration,
 }
 
 impl PacketSocket {
@@ -56,12 +60,19 @@ impl PacketSocket {
         let descriptor = unsafe { OwnedFd::from_raw_fd(raw) };
         set_option(&descriptor, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1).map_err(|_| failed())?;
         set_option(&descriptor, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, SOCKET_BUFFER).map_err(|_| failed())?;
-        Ok(Self { descriptor, names: HashMap::new(), hears_loopback: false })
+        Ok(Self { descriptor, names: HashMap::new(), hears_loopback: false, batch_interval: Duration::ZERO })
     }
 
     /// Makes it hear the loopback interface too.
     pub fn with_loopback(self) -> Self {
         Self { hears_loopback: true, ..self }
+    }
+
+    /// Makes it cheap enough to run beside every test: it gets each frame once, from its sender, and does not wake up for each.
+    pub fn incoming_in_batches(self) -> Result<Self, LabError> {
+        set_option(&self.descriptor, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, 1)
+            .map_err(|error| LabError::system("ignore outgoing frames", error))?;
+        Ok(Self { batch_interval: BATCH_INTERVAL, ..self })
     }
 
     /// Records until the other end of `stopped` is closed.
@@ -99,6 +110,9 @@ impl PacketSocket {
             }
             if last_round {
                 return Ok(lost + self.dropped_by_kernel()?);
+            }
+            if !self.batch_interval.is_zero() {
+                std::thread::park_timeout(self.batch_interval);
             }
         }
     }
