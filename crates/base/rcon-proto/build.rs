@@ -40,30 +40,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../../proto");
     // Relative to the crate: another checkout with the same target directory need not build this again.
     println!("cargo:rerun-if-changed=../../../proto");
-    let files = [
-        "objects",
-        "state",
-        "control",
-        "services",
-        "secrets",
-        "certificates",
-        "session",
-        "recall",
-        "ca",
-        "raft",
-        "limits",
-        "local",
-        "volumes",
-        "files",
-        "images",
-        "blobs",
-        "builds",
-        "usage",
-        "diagnosis",
-        "denials",
-        "forward",
-    ]
-    .map(|name| root.join(format!("rcon/v1/{name}.proto")));
+    let mut files = fs::read_dir(root.join("rcon/v1"))?.map(|entry| entry.map(|entry| entry.path())).collect::<Result<Vec<_>, _>>()?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "proto"));
+    files.sort();
     let descriptors = protox::compile(files, [&root])?;
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     let levels = Levels::read(&root.join("rcon/v1/levels.txt"))?;
