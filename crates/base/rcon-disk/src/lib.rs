@@ -28,6 +28,17 @@ pub fn is_full(error: &(dyn Error + 'static)) -> bool {
         .any(|error| matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
 }
 
+/// Treats an operation on a file that does not exist as done, which makes a removal idempotent.
+///
+/// # Errors
+/// Every other error of `outcome`.
+pub fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
 /// The bytes that new files can take on the file system of `path`, not counting root's reserved blocks. 0 without a free inode.
 ///
 /// # Errors

@@ -77,7 +77,11 @@ pub(crate) fn replace_and_wipe(path: &Path, contents: &[u8]) -> Result<(), Ident
 /// Removes a file, if it is there, and overwrites what was in it. Durable when it returns.
 pub(crate) fn remove(path: &Path) -> Result<(), IdentityError> {
     let before = OpenOptions::new().write(true).open(path);
-    remove_if_there(path).map_err(|source| IdentityError::File { action: "remove", path: path.to_owned(), source })?;
+    rcon_disk::ignore_missing(fs::remove_file(path)).map_err(|source| IdentityError::File {
+        action: "remove",
+        path: path.to_owned(),
+        source,
+    })?;
     wipe(before, path);
     sync_directory(path.parent().unwrap_or(path))
 }
@@ -93,11 +97,4 @@ fn wipe(file: io::Result<File>, path: &Path) {
 /// Makes the names in a directory durable.
 pub(crate) fn sync_directory(directory: &Path) -> Result<(), IdentityError> {
     rcon_disk::sync_directory(directory).map_err(|source| IdentityError::File { action: "sync", path: directory.to_owned(), source })
-}
-
-fn remove_if_there(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
-    }
 }

@@ -209,10 +209,7 @@ impl IdentityStore {
 
     fn remove_left(&self) -> Result<(), IdentityError> {
         let path = self.data.join(LEFT);
-        match fs::remove_dir_all(&path) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => Err(IdentityError::File { action: "remove", path, source }),
-            _ => Ok(()),
-        }
+        rcon_disk::ignore_missing(fs::remove_dir_all(&path)).map_err(|source| IdentityError::File { action: "remove", path, source })
     }
 
     fn read<T>(&self, name: &str, parse: impl FnOnce(&str) -> Result<T, IdentityError>) -> Result<Option<T>, IdentityError> {

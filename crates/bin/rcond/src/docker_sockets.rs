@@ -1,7 +1,7 @@
 //! The sockets of the Docker Engine API: which exist, and who may use them.
 
 use std::{
-    fs, io,
+    fs,
     os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
 };
@@ -62,8 +62,5 @@ fn listen_for_containers(path: &Path) -> anyhow::Result<UnixListener> {
 }
 
 fn remove(path: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("could not remove the old socket `{}`", path.display())),
-    }
+    rcon_disk::ignore_missing(fs::remove_file(path)).with_context(|| format!("could not remove the old socket `{}`", path.display()))
 }

@@ -66,10 +66,7 @@ pub(crate) fn clear(directory: &Path) -> Result<(), RaftError> {
     for name in ["log", "synced", "snapshot", "snapshot.new", "seal.key", "manager.new", "ballast", crate::rollback::MARKER] {
         let path = directory.join(name);
         let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-        match removed {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(RaftError::Io { what: "remove", path, source: error }),
-            _ => {}
-        }
+        rcon_disk::ignore_missing(removed).map_err(|error| RaftError::Io { what: "remove", path, source: error })?;
     }
     Ok(())
 }

@@ -124,8 +124,5 @@ fn put_in_place(new: &Path, directory: &Path, kept: &Path) -> Result<Option<Path
 }
 
 fn remove(path: &Path) -> Result<(), RaftError> {
-    match fs::remove_dir_all(path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => Err(RaftError::Io { what: "remove", path: path.to_owned(), source }),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(fs::remove_dir_all(path)).map_err(|source| RaftError::Io { what: "remove", path: path.to_owned(), source })
 }

@@ -81,10 +81,7 @@ pub(crate) fn remove(path: &Path) -> Result<(), NetError> {
     while exists(path) {
         umount2(path, MntFlags::MNT_DETACH).map_err(|errno| failed(errno.into()))?;
     }
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error)),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(fs::remove_file(path)).map_err(failed)
 }
 
 /// Whether `path` holds a namespace.

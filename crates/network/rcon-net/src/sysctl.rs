@@ -13,10 +13,7 @@ pub(crate) fn write(key: &str, value: &str) -> io::Result<()> {
 
 /// Writes a setting; a kernel that does not have it is left alone.
 pub(crate) fn write_if_present(key: &str, value: &str) -> io::Result<()> {
-    match write(key, value) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
+    rcon_disk::ignore_missing(write(key, value))
 }
 
 /// Reads a setting; `None` where the kernel does not have it.

@@ -43,8 +43,5 @@ pub fn forget(path: &Path) -> io::Result<()> {
 
 /// Removes a file; that it is not there is no error.
 pub fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(fs::remove_file(path))
 }

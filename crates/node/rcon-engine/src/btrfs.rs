@@ -82,10 +82,7 @@ pub(crate) fn snapshot(source: &Path, path: &Path) -> io::Result<()> {
 /// Removes a subvolume with all that is in it; one that is not there is no error.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     let (parent, name) = place(path)?;
-    match call(&parent, SUBVOLUME_DESTROY, &mut Arguments { fd: 0, name: filled(name) }) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
+    rcon_disk::ignore_missing(call(&parent, SUBVOLUME_DESTROY, &mut Arguments { fd: 0, name: filled(name) }))
 }
 
 /// Has the kernel count what subvolumes hold, and waits until it has counted what is there: the first time, that takes as long as there is much.

@@ -136,10 +136,7 @@ fn processes(dir: &Path) -> Vec<i32> {
 /// A cgroup is removed by rmdir(2) alone; its files cannot be.
 fn remove_tree(dir: &Path) -> io::Result<()> {
     children(dir).iter().try_for_each(|child| remove_tree(child))?;
-    match fs::remove_dir(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(fs::remove_dir(dir))
 }
 
 fn children(dir: &Path) -> Vec<PathBuf> {

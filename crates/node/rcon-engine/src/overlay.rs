@@ -122,10 +122,7 @@ pub(crate) fn is_unsynced(work: &Path) -> bool {
 }
 
 fn forget_unsynced(work: &Path) -> io::Result<()> {
-    match remove_tree(&work.join(UNSYNCED)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(remove_tree(&work.join(UNSYNCED)))
 }
 
 /// Has what was written to a fleeting overlay on disk after all.

@@ -124,10 +124,7 @@ pub fn read_set_aside(run_dir: &Path) -> Vec<SetAside> {
 pub(crate) fn write_report(data_dir: &Path, run_dir: &Path, items: Vec<SetAside>) -> Result<(), EngineError> {
     let path = run_dir.join(REPORT);
     if items.is_empty() {
-        return match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(EngineError::io("remove", path)(error)),
-            _ => Ok(()),
-        };
+        return rcon_disk::ignore_missing(fs::remove_file(&path)).map_err(EngineError::io("remove", path));
     }
     let text = serde_json::to_vec(&Report { data_dir: data_dir.to_owned(), items }).map_err(io::Error::other);
     text.and_then(|text| Replace::file(&path).mode(0o666).synced(false).write(&text)).map_err(EngineError::io("write", path))

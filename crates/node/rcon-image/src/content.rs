@@ -125,10 +125,7 @@ impl ContentStore {
     /// When it cannot be removed.
     pub fn remove(&self, digest: &Digest) -> Result<(), ImageError> {
         let path = self.path(digest);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ImageError::io("remove", path)(error)),
-            _ => Ok(()),
-        }
+        rcon_disk::ignore_missing(fs::remove_file(&path)).map_err(ImageError::io("remove", path))
     }
 
     /// All blobs, in no order.

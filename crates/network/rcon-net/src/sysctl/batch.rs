@@ -26,10 +26,7 @@ impl<'key> Batch<'key> {
 
     /// Does nothing if the kernel does not have the setting.
     pub(crate) fn write_if_present(&mut self, key: &'key str, value: &str) -> io::Result<()> {
-        match self.open(key, OFlag::O_WRONLY).and_then(|mut file| file.write_all(value.as_bytes())) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        }
+        rcon_disk::ignore_missing(self.open(key, OFlag::O_WRONLY).and_then(|mut file| file.write_all(value.as_bytes())))
     }
 
     fn open(&mut self, key: &'key str, access: OFlag) -> io::Result<File> {

@@ -1,6 +1,6 @@
 //! The end of a container: noticing it, clearing up after it, and removing it.
 
-use std::{fs, io, path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc};
 
 use rcon_oci::shim::{Request, Response, RunDirectory};
 use rcon_spawn::BoxFuture;
@@ -251,11 +251,7 @@ impl Inner {
         // One rename takes all of it away at once; whoever starts after us finds the rest by its name.
         let (dir, doomed) = (self.paths(id).dir().to_owned(), trash(&self.options.data_dir, id));
         let (from, to) = (dir.clone(), doomed.clone());
-        self.with_reserve(move || match fs::rename(&from, &to) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.map_err(EngineError::io("remove", &from)),
-        })
-        .await?;
+        self.with_reserve(move || rcon_disk::ignore_missing(fs::rename(&from, &to)).map_err(EngineError::io("remove", &from))).await?;
         let mounts = container.record().mounts.clone();
         let names = mounts.iter().filter_map(MountPoint::volume).filter(|_| volumes).cloned().collect();
         let doomed_volumes = self.doom_volumes_of(id, names).await;
@@ -289,8 +285,5 @@ pub(super) fn remove_all(path: &Path) -> Result<(), EngineError> {
     let _ = quota::release(&path.join("upper"));
     // With btrfs, all of a container's files go at once; where they do not, they go like others.
     let _ = btrfs::remove(&path.join("upper"));
-    match remove_tree(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(EngineError::io("remove", path)(error)),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(remove_tree(path)).map_err(EngineError::io("remove", path))
 }

@@ -172,10 +172,7 @@ fn make_data(dir: &Path) -> Result<(), EngineError> {
 /// Removes a directory of volumes' with all in it, but for what is only mounted there.
 pub(crate) fn remove(dir: &Path) -> Result<(), EngineError> {
     unmount(&dir.join("_data"))?;
-    match remove_tree(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(EngineError::io("remove", dir)(error)),
-        _ => Ok(()),
-    }
+    rcon_disk::ignore_missing(remove_tree(dir)).map_err(EngineError::io("remove", dir))
 }
 
 /// Whether a directory has nothing in it.

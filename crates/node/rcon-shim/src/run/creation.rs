@@ -144,10 +144,7 @@ pub(super) fn lock(run_dir: &RunDirectory) -> Result<Flock<fs::File>, RunError> 
 pub(super) fn listen(run_dir: &RunDirectory) -> Result<UnixListener, RunError> {
     let path = run_dir.socket();
     let failed = |source| RunError::File { action: "listen on", path: path.clone(), source };
-    match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
-        _ => {}
-    }
+    rcon_disk::ignore_missing(fs::remove_file(&path)).map_err(failed)?;
     let listener = bind_in(run_dir.path(), RunDirectory::socket_name()).map_err(failed)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).map_err(failed)?;
     listener.set_nonblocking(true).map_err(failed)?;

@@ -122,10 +122,6 @@ impl LogFile {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let unless_missing = |outcome: io::Result<()>| match outcome {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        };
         let last = self.rotation.max_files.saturating_sub(1);
         if let Ok(oldest) = File::open(rotated_name(&self.path, last)) {
             // Nobody can know a newer one than the only one.
@@ -134,10 +130,10 @@ impl LogFile {
         }
         if last == 0 {
             // A new file, not an emptied one: who reads the old one reads it to its end.
-            unless_missing(fs::remove_file(&self.path))?;
+            rcon_disk::ignore_missing(fs::remove_file(&self.path))?;
         }
         for age in (0..last).rev() {
-            unless_missing(fs::rename(rotated_name(&self.path, age), rotated_name(&self.path, age + 1)))?;
+            rcon_disk::ignore_missing(fs::rename(rotated_name(&self.path, age), rotated_name(&self.path, age + 1)))?;
         }
         self.file = open(&self.path)?;
         self.size = 0;
