@@ -111,8 +111,7 @@ pub async fn require_cdi(agent: &Agent) -> Result<(), Report> {
     if Box::pin(info(agent)).await?.details.is_some_and(|details| details.cdi.is_some()) {
         return Ok(());
     }
-    let failure = rcon_types::Failure::new(FailureKind::Unimplemented, "the running daemon is too old for GPUs and other CDI devices");
-    Err(failure.hint("upgrade rcond on this host and restart it").into())
+    Err(too_old("GPUs and other CDI devices"))
 }
 
 /// Fails if the daemon predates relays, and would therefore ignore their settings. They came in the same release as CDI devices.
@@ -120,8 +119,17 @@ pub async fn require_relays(agent: &Agent) -> Result<(), Report> {
     if Box::pin(info(agent)).await?.details.is_some_and(|details| details.cdi.is_some()) {
         return Ok(());
     }
-    let failure = rcon_types::Failure::new(FailureKind::Unimplemented, "the running daemon is too old for relays");
-    Err(failure.hint("upgrade rcond on this host and restart it").into())
+    Err(too_old("relays"))
+}
+
+/// The report for a failed call. If the daemon does not know the call, it says that the daemon predates `feature`.
+pub fn explain(status: Status, feature: &str) -> Report {
+    if is_unknown_method(&status) { too_old(feature) } else { status.into() }
+}
+
+fn too_old(feature: &str) -> Report {
+    let failure = rcon_types::Failure::new(FailureKind::Unimplemented, format!("the running daemon is too old for {feature}"));
+    failure.hint("upgrade rcond on this host and restart it").into()
 }
 
 async fn info(agent: &Agent) -> Result<v1::InfoResponse, Report> {

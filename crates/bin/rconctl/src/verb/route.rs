@@ -6,7 +6,6 @@ use clap::{Args, Subcommand};
 use rcon_compat::route::{row, select};
 use rcon_proto::v1;
 use rcon_rpc::{batches::collect, status::is_unknown_method, tonic::Status};
-use rcon_types::{Failure, FailureKind};
 
 use crate::{
     connect::Agent,
@@ -78,9 +77,5 @@ fn remedies(views: &[v1::RouteView]) -> Vec<String> {
 }
 
 fn explain(status: Status) -> Report {
-    if is_unknown_method(&status) {
-        let failure = Failure::new(FailureKind::Unimplemented, "the running daemon is too old for routes");
-        return failure.hint("upgrade rcond on this host and restart it").into();
-    }
-    status.into()
+    crate::older_daemon::explain(status, "routes")
 }

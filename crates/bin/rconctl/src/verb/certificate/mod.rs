@@ -8,8 +8,7 @@ mod rm;
 
 use clap::Subcommand;
 use rcon_proto::v1;
-use rcon_rpc::{Channel, batches::collect, status::is_unknown_method, tonic::Status, v1::certificates_client::CertificatesClient};
-use rcon_types::{Failure, FailureKind};
+use rcon_rpc::{Channel, batches::collect, tonic::Status, v1::certificates_client::CertificatesClient};
 
 use crate::{
     connect::Agent,
@@ -61,9 +60,5 @@ fn client(agent: &Agent) -> CertificatesClient<Channel> {
 }
 
 fn explain(status: Status) -> Report {
-    if is_unknown_method(&status) {
-        let failure = Failure::new(FailureKind::Unimplemented, "the running daemon is too old for certificates");
-        return failure.hint("upgrade rcond on this host and restart it").into();
-    }
-    status.into()
+    crate::older_daemon::explain(status, "certificates")
 }

@@ -6,7 +6,6 @@ use rcon_rpc::{
     status::is_unknown_method,
     tonic::{Response, Status},
 };
-use rcon_types::{Failure, FailureKind};
 
 use crate::{connect::Agent, report::Report};
 
@@ -42,9 +41,5 @@ pub async fn require_support(agent: &Agent, spec: &v1::ServiceSpec) -> Result<()
 }
 
 fn explain(status: Status) -> Report {
-    if is_unknown_method(&status) {
-        let failure = Failure::new(FailureKind::Unimplemented, "the running daemon is too old for secrets and configs");
-        return failure.hint("upgrade rcond on this host and restart it").into();
-    }
-    status.into()
+    crate::older_daemon::explain(status, "secrets and configs")
 }

@@ -7,7 +7,7 @@ use rcon_rpc::{
     status::is_unknown_method,
     tonic::{Response, Status},
 };
-use rcon_types::{Failure, FailureKind, id::ServiceKind};
+use rcon_types::{FailureKind, id::ServiceKind};
 
 use crate::{connect::Agent, report::Report};
 
@@ -106,9 +106,5 @@ pub fn spec(view: &v1::ServiceView) -> v1::ServiceSpec {
 }
 
 fn explain(status: Status) -> Report {
-    if is_unknown_method(&status) {
-        let failure = Failure::new(FailureKind::Unimplemented, "the running daemon is too old for services");
-        return failure.hint("upgrade rcond on this host and restart it").into();
-    }
-    status.into()
+    crate::older_daemon::explain(status, "services")
 }
