@@ -7,11 +7,11 @@ use std::{
 };
 
 use rustix::{
-    fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, fgetxattr, openat, statat},
+    fs::{AtFlags, FileType, Mode, OFlags, Stat, fgetxattr, openat, statat},
     io::Errno,
 };
 
-use crate::limits::TREE_DEPTH;
+use crate::{limits::TREE_DEPTH, volume::copy::names};
 
 /// A difference.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +68,7 @@ struct Level<'open> {
 
 impl Level<'_> {
     fn compare(&self, path: &str, changes: &mut Vec<FileChange>) -> Result<(), Errno> {
-        let own = names(self.upper)?;
+        let own = BTreeSet::from_iter(names(self.upper)?);
         for name in &own {
             let stat = statat(self.upper, name, AtFlags::SYMLINK_NOFOLLOW)?;
             let before = self.image.and_then(|image| present(image, name));
@@ -87,7 +87,7 @@ impl Level<'_> {
             changes.extend(kind.map(|kind| FileChange { path, kind }));
         }
         if let Some(image) = self.image.filter(|_| is_opaque(self.upper)) {
-            for name in names(image)?.difference(&own) {
+            for name in BTreeSet::from_iter(names(image)?).difference(&own) {
                 changes.push(FileChange { path: format!("{path}/{}", name.to_string_lossy()), kind: ChangeKind::Deleted });
             }
         }
@@ -129,17 +129,6 @@ fn present(image: BorrowedFd<'_>, name: &CString) -> Option<Stat> {
     let stat = statat(image, name, AtFlags::SYMLINK_NOFOLLOW).ok()?;
     let is_whiteout = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice && stat.st_rdev == 0;
     (!is_whiteout).then_some(stat)
-}
-
-fn names(directory: BorrowedFd<'_>) -> Result<BTreeSet<CString>, Errno> {
-    let mut names = BTreeSet::new();
-    for entry in Dir::read_from(directory)? {
-        let entry = entry?;
-        if !matches!(entry.file_name().to_bytes(), b"." | b"..") {
-            names.insert(entry.file_name().to_owned());
-        }
-    }
-    Ok(names)
 }
 
 /// Whether a directory hides its namesakes below (Documentation/filesystems/overlayfs.rst).

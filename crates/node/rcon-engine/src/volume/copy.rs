@@ -94,7 +94,7 @@ impl Copier<'_> {
 }
 
 /// The names in a directory; read at once, so that its descriptor is free again.
-pub(super) fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
+pub(crate) fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;

@@ -4,7 +4,7 @@
 //! making or its removal has come, so that [`VolumePaths::repair`] can finish or undo it after a crash; files of a volume that has a
 //! record are never removed by a repair.
 
-mod copy;
+pub(crate) mod copy;
 mod driver;
 mod filter;
 mod layered;
