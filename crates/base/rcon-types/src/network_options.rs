@@ -84,11 +84,7 @@ pub fn policy_denies(value: &str) -> Option<bool> {
 /// A boolean option, in the spellings of Go's `strconv.ParseBool`.
 #[must_use]
 pub fn boolean(value: &str) -> Option<bool> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
+    crate::boolean::parse(value)
 }
 
 /// Whether the options turn IPv6 on.
