@@ -17,6 +17,7 @@ mod in_process;
 mod incoming;
 pub mod limits;
 mod local_server;
+mod named;
 mod places;
 pub mod server;
 mod service;
@@ -36,6 +37,7 @@ pub use channel::{Channel, Keepalive, connect, connect_joining, connect_unix, co
 pub use dial::{ConnectError, first_to_answer};
 pub use in_process::in_process;
 pub use local_server::{LocalSocket, serve_listener, serve_unix};
+pub use named::Named;
 pub use server::{ServeError, serve};
 pub use status::{failure_to_status, status_to_failure};
 pub use tonic::{self, service::Routes};

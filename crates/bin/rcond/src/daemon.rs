@@ -10,7 +10,10 @@ use rcon_engine::{Engine, EngineOptions, Remap, StorageDriver};
 use rcon_identity::IdentityStore;
 use rcon_image::{Transfers, Unpacker};
 use rcon_net::HostNet;
-use rcon_rpc::{LocalSocket, v1::control_server::ControlServer};
+use rcon_rpc::{
+    LocalSocket, Named,
+    v1::{certificates_server::CertificatesServer, control_server::ControlServer, secrets_server::SecretsServer},
+};
 use rcon_types::Failure;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -20,7 +23,7 @@ use crate::{
     control::LocalControl,
     docker_sockets::DockerSockets,
     host_details,
-    local_services::{LocalCertificates, LocalSecrets, LocalServices},
+    local_services::LocalServices,
     node::{ForMembers, Node},
     remap,
     shutdown::{self, Ending},
@@ -113,8 +116,8 @@ async fn serve(config: Config, set_log_filter: SetLogFilter) -> anyhow::Result<(
     let routes = agent
         .routes()
         .add_service(ControlServer::new(control))
-        .add_service(LocalSecrets(services.clone()))
-        .add_service(LocalCertificates(services.clone()))
+        .add_service(Named::<SecretsServer<()>, _>::new(services.clone()))
+        .add_service(Named::<CertificatesServer<()>, _>::new(services.clone()))
         .add_service(services);
     let stop = CancellationToken::new();
     let socket = LocalSocket { path: config.run_dir.join("rcond.sock"), group };

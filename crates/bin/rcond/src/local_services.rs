@@ -20,13 +20,13 @@ use rcon_rpc::{
         },
         server::NamedService,
     },
-    v1::{certificates_server, secrets_server, services_server},
+    v1::services_server,
 };
 use rcon_types::Failure;
 
 use crate::node::Node;
 
-/// Services from this host.
+/// Services, secrets, configs and the certificates of routes from this host.
 #[derive(Clone)]
 pub struct LocalServices {
     /// Has the manager in this process.
@@ -62,49 +62,5 @@ impl Service<Request<Body>> for LocalServices {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let forwarded = self.clone().forward(request);
         Box::pin(async move { Ok(forwarded.await.unwrap_or_else(|failure| failure_to_status(failure).into_http())) })
-    }
-}
-
-/// Secrets and configs from this host.
-#[derive(Clone)]
-pub struct LocalSecrets(pub LocalServices);
-
-impl NamedService for LocalSecrets {
-    const NAME: &'static str = secrets_server::SERVICE_NAME;
-}
-
-impl Service<Request<Body>> for LocalSecrets {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request)
-    }
-}
-
-/// The certificates of routes from this host.
-#[derive(Clone)]
-pub struct LocalCertificates(pub LocalServices);
-
-impl NamedService for LocalCertificates {
-    const NAME: &'static str = certificates_server::SERVICE_NAME;
-}
-
-impl Service<Request<Body>> for LocalCertificates {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request)
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     convert::Infallible,
-    marker::PhantomData,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
 };
@@ -10,7 +9,7 @@ use std::{
 use futures::{StreamExt, future::BoxFuture, stream::BoxStream};
 use rcon_proto::v1::ConnectionData;
 use rcon_rpc::{
-    Routes,
+    Named, Routes,
     channel::NODE_HEADER,
     failure_to_status,
     tonic::{
@@ -90,13 +89,13 @@ impl NodeContainersService {
     #[must_use]
     pub fn add_to(self, routes: Routes) -> Routes {
         routes
-            .add_service(Named::<FilesServer<()>>(self.clone(), PhantomData))
-            .add_service(Named::<ImagesServer<()>>(self.clone(), PhantomData))
-            .add_service(Named::<BuildsServer<()>>(self.clone(), PhantomData))
-            .add_service(Named::<DiskUsageServer<()>>(self.clone(), PhantomData))
-            .add_service(Named::<MonitoringServer<()>>(self.clone(), PhantomData))
-            .add_service(Named::<PortForwardServer<()>>(self.clone(), PhantomData))
-            .add_service(Named::<NodePruneServer<()>>(self.clone(), PhantomData))
+            .add_service(Named::<FilesServer<()>, _>::new(self.clone()))
+            .add_service(Named::<ImagesServer<()>, _>::new(self.clone()))
+            .add_service(Named::<BuildsServer<()>, _>::new(self.clone()))
+            .add_service(Named::<DiskUsageServer<()>, _>::new(self.clone()))
+            .add_service(Named::<MonitoringServer<()>, _>::new(self.clone()))
+            .add_service(Named::<PortForwardServer<()>, _>::new(self.clone()))
+            .add_service(Named::<NodePruneServer<()>, _>::new(self.clone()))
             .add_service(NodeProxyServer::new(self.clone()))
             .add_service(ReverseDialServer::new(self.clone()))
             .add_service(self)
@@ -182,27 +181,5 @@ impl Service<Request<Body>> for NodeContainersService {
     fn call(&mut self, request: Request<Body>) -> Answer {
         let served = self.clone().serve(request);
         Box::pin(async move { Ok(served.await.unwrap_or_else(Status::into_http)) })
-    }
-}
-
-/// [`NodeContainersService`] under the name of the service `S`.
-#[derive(Clone)]
-struct Named<S>(NodeContainersService, PhantomData<S>);
-
-impl<S: NamedService> NamedService for Named<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> Service<Request<Body>> for Named<S> {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Answer;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Answer {
-        self.0.call(request)
     }
 }
