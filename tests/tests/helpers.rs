@@ -1,9 +1,9 @@
 //! The rights of the helper processes, and their supervision.
 
-use std::path::PathBuf;
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use anyhow::ensure;
-use rcon_lab::{HostOptions, Nat, Site};
+use rcon_lab::{Binaries, HostOptions, Nat, Site};
 use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
 
 use crate::nat::{cluster_of, start_container, wait_until_reachable};
@@ -146,6 +146,27 @@ fn helpers_recover_from_a_killed_broker_and_from_replaced_directories() {
     cluster.lab.kill("h1", None).unwrap();
     let dns = directory_of(&cluster, "--snapshot=");
     shell(&cluster, &format!("cd {dns}/..; for one in dns identity; do mv $one $one.old; cp -a $one.old $one; done")).unwrap();
+    cluster.lab.start("h1").unwrap();
+    for (role, old) in before {
+        process(&cluster, role, Some(old));
+    }
+    expect_service(&cluster);
+}
+
+#[test]
+fn a_daemon_without_cap_sys_ptrace_replaces_outdated_helpers() {
+    if !machine_can() {
+        return;
+    }
+    let programs = Programs::tested();
+    let cluster = cluster(programs.host());
+    let before = ROLES.map(|role| (role, process(&cluster, role, None)));
+    cluster.lab.kill("h1", None).unwrap();
+    let (wrapper, other) = (programs.host().programs.unwrap().join("rcond"), Binaries::find().unwrap().program("rcond"));
+    fs::remove_file(&wrapper).unwrap();
+    fs::write(&wrapper, format!("#!/bin/sh\nexec setpriv --bounding-set -sys_ptrace --inh-caps -all '{}' \"$@\"\n", other.display()))
+        .unwrap();
+    fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
     cluster.lab.start("h1").unwrap();
     for (role, old) in before {
         process(&cluster, role, Some(old));

@@ -31,9 +31,6 @@ struct TunnelFlags {
     /// Directory below which the private key may be read
     #[arg(long, default_value = "/")]
     keys: PathBuf,
-    /// Inode of that directory, by which rcond notices that it has been replaced
-    #[arg(long = "keys-id", value_name = "INODE")]
-    _keys_id: Option<u64>,
 }
 
 fn parse<T: Parser>(role: &str, arguments: Vec<OsString>) -> Result<T, ExitCode> {
@@ -44,7 +41,9 @@ fn parse<T: Parser>(role: &str, arguments: Vec<OsString>) -> Result<T, ExitCode>
     })
 }
 
-fn helper<T: Parser>(role: &str, arguments: Vec<OsString>, run: fn(T) -> anyhow::Result<()>) -> ExitCode {
+fn helper<T: Parser>(role: &str, mut arguments: Vec<OsString>, run: fn(T) -> anyhow::Result<()>) -> ExitCode {
+    // Only the supervisor reads this one, from `/proc`, to notice an outdated process.
+    arguments.retain(|argument| !argument.as_encoded_bytes().starts_with(b"--file-ids="));
     logging::start(logging::LogFormat::Text);
     parse(role, arguments).map_or_else(|code| code, |flags| finish(run(flags)))
 }
@@ -73,9 +72,6 @@ struct DnsFlags {
     /// File with the DNS records
     #[arg(long)]
     snapshot: PathBuf,
-    /// Inode of that file's directory, by which rcond notices that it has been replaced
-    #[arg(long = "directory-id", value_name = "INODE")]
-    _directory_id: Option<u64>,
     /// Control socket to listen on
     #[arg(long)]
     socket: PathBuf,
@@ -150,7 +146,7 @@ struct IngressFlags {
     /// Network namespace of the overlay networks
     #[arg(long)]
     namespace: PathBuf,
-    /// Inode of that namespace, by which rcond notices a proxy in one that has been replaced
+    /// Ignored; accepted for compatibility
     #[arg(long = "namespace-id", value_name = "INODE")]
     _namespace_id: Option<u64>,
     /// Directory of the access log; without it none is written

@@ -29,6 +29,8 @@ use tracing::{info, warn};
 
 use crate::limits;
 
+/// The running program, also after an upgrade has replaced its file.
+const PROGRAM: &str = "/proc/self/exe";
 /// How long a helper may take until it answers at its socket. One that ends before is not waited for.
 const STARTING: Duration = Duration::from_secs(20);
 /// How often its socket is tried meanwhile.
@@ -55,10 +57,10 @@ impl Supervisor {
     #[must_use]
     pub fn new(data_dir: &Path, run_dir: &Path, batch_cipher: bool, access_log: bool) -> Self {
         let flag = |name: &str, path: &Path| format!("--{name}={}", path.display());
-        let helper = |role, mut arguments: Vec<String>, anchor| {
+        let helper = |role, mut arguments: Vec<String>, anchors| {
             let socket = run_dir.join(format!("{role}.sock"));
             arguments.insert(0, flag("socket", &socket));
-            Arc::new(Helper { anchor, ..Helper::new(role, arguments, socket, run_dir) })
+            Arc::new(Helper { anchors, ..Helper::new(role, arguments, socket, run_dir) })
         };
         let (keys, snapshot) = (data_dir.join("identity"), data_dir.join(SNAPSHOT_FILE));
         let overlay = run_dir.join("netns").join(OVERLAY_NAMESPACE);
@@ -67,12 +69,12 @@ impl Supervisor {
         let mut ingress = vec![flag("namespace", &overlay)];
         ingress.extend(access_log.then(|| flag("access-log", &data_dir.join("ingress"))));
         Self {
-            tunnel: helper("tunnel", tunnel, Some(("keys-id", keys))),
-            dns: helper("dns", vec![flag("snapshot", &snapshot)], Some(("directory-id", snapshot.with_file_name(".")))),
-            relay: helper("relay", Vec::new(), None),
-            ingress: helper("ingress", ingress, Some(("namespace-id", overlay))),
-            peer_relay: helper("peer-relay", Vec::new(), None),
-            peer_paths: helper("peer-paths", Vec::new(), None),
+            tunnel: helper("tunnel", tunnel, vec![keys, data_dir.join("disk-reserve")]),
+            dns: helper("dns", vec![flag("snapshot", &snapshot)], vec![snapshot.with_file_name(".")]),
+            relay: helper("relay", Vec::new(), Vec::new()),
+            ingress: helper("ingress", ingress, vec![overlay]),
+            peer_relay: helper("peer-relay", Vec::new(), Vec::new()),
+            peer_paths: helper("peer-paths", Vec::new(), Vec::new()),
         }
     }
 
@@ -95,8 +97,8 @@ pub struct Helper {
     /// The role's name, which is also the first argument.
     role: &'static str,
     arguments: Vec<String>,
-    /// A namespace or directory that the process is confined to, and the flag that gets its inode. So replacing it replaces the process.
-    anchor: Option<(&'static str, PathBuf)>,
+    /// The namespace or the directories that the process is confined to. Creating or replacing one replaces the process.
+    anchors: Vec<PathBuf>,
     socket: PathBuf,
     log: PathBuf,
     starting: Mutex<()>,
@@ -117,8 +119,8 @@ impl Helper {
     /// A helper that serves `socket`; nothing is started yet.
     #[must_use]
     pub fn new(role: &'static str, arguments: Vec<String>, socket: PathBuf, run_dir: &Path) -> Self {
-        let (anchor, starting, handover, problem) = Default::default();
-        Self { role, arguments, anchor, socket, log: run_dir.join(format!("{role}.log")), starting, handover, problem }
+        let (anchors, starting, handover, problem) = Default::default();
+        Self { role, arguments, anchors, socket, log: run_dir.join(format!("{role}.log")), starting, handover, problem }
     }
 
     /// Where it is spoken to.
@@ -137,10 +139,10 @@ impl Helper {
         UnixStream::connect(&self.socket).await.ok()
     }
 
-    /// The inode of what a new process would be confined to; `None` while that does not exist.
+    /// The inode of the first path that a new process would be confined to; `None` while that does not exist.
     #[must_use]
     pub fn anchor(&self) -> Option<u64> {
-        Some(fs::metadata(&self.anchor.as_ref()?.1).ok()?.ino())
+        Some(fs::metadata(self.anchors.first()?).ok()?.ino())
     }
 
     /// What [`Helper::report`] was told last.
@@ -207,8 +209,7 @@ impl Helper {
     /// When it does not answer in time; its log says why.
     pub async fn connect(&self) -> Result<UnixStream, Failure> {
         let _starting = self.starting.lock().await;
-        let anchor = self.anchor.iter().map(|(flag, _)| format!("--{flag}={}", self.anchor().unwrap_or_default()));
-        let arguments: Vec<String> = anchor.chain(self.arguments.iter().cloned()).collect();
+        let arguments = self.command_line();
         let outcome = match self.running().await {
             Some(stream) if is_as_wanted(&stream, &arguments) => Ok(stream),
             Some(stream) if self.failed_handover().is_some_and(|failed| Instant::now() < failed.retry_at) => return Ok(stream),
@@ -226,6 +227,13 @@ impl Helper {
         let retry_at = Instant::now() + HANDOVER_RETRY.delay(attempts - 1);
         *self.handover.locked() = Some(FailedHandover { process, attempts, retry_at, failure });
         Ok(stream)
+    }
+
+    /// The arguments after the role. They identify the program too, because a helper's `/proc/PID/exe` needs `CAP_SYS_PTRACE`.
+    fn command_line(&self) -> Vec<String> {
+        let id = |path| fs::metadata(path).map(|file| format!("{}:{}", file.dev(), file.ino())).unwrap_or_default();
+        let ids: Vec<String> = self.anchors.iter().map(PathBuf::as_path).chain([Path::new(PROGRAM)]).map(id).collect();
+        self.arguments.iter().cloned().chain([format!("--file-ids={}", ids.join(","))]).collect()
     }
 
     fn failed_handover(&self) -> Option<FailedHandover> {
@@ -255,7 +263,7 @@ impl Helper {
     fn start(&self, arguments: &[String]) -> io::Result<(u32, oneshot::Receiver<ExitStatus>)> {
         let fresh = fs::metadata(&self.log).is_ok_and(|metadata| metadata.len() > LOG_BYTES);
         let log = OpenOptions::new().create(true).append(!fresh).write(true).truncate(fresh).open(&self.log)?;
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = Command::new(PROGRAM);
         command.arg0("rcond").arg(self.role).args(arguments);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let mut child = command.spawn()?;
@@ -287,8 +295,28 @@ pub(crate) fn process_of(stream: &UnixStream) -> Option<i32> {
 /// Whether the process at the other end runs the same program as this one, with today's settings. One that nobody can tell is taken for such.
 fn is_as_wanted(stream: &UnixStream, arguments: &[String]) -> bool {
     let Some(pid) = process_of(stream) else { return true };
-    let file = |process: &str| fs::metadata(format!("/proc/{process}/exe")).map(|metadata| (metadata.dev(), metadata.ino())).ok();
     let has_arguments = |line: String| line.split_terminator('\0').skip(2).eq(arguments);
-    file(&pid.to_string()).is_none_or(|theirs| Some(theirs) == file("self"))
-        && fs::read_to_string(format!("/proc/{pid}/cmdline")).ok().is_none_or(has_arguments)
+    fs::read_to_string(format!("/proc/{pid}/cmdline")).ok().is_none_or(has_arguments)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tunnel_is_outdated_when_the_disk_reserve_is_created_after_its_start() {
+        let data = tempfile::tempdir().unwrap();
+        let tunnel = Supervisor::new(data.path(), data.path(), true, false).tunnel;
+        let replenished = || rcon_disk::Reserve::of(data.path()).replenish().map(|()| tunnel.command_line()).unwrap();
+        let (without, with) = (tunnel.command_line(), replenished());
+        assert_ne!(without, with);
+        assert_eq!(replenished(), with);
+    }
+
+    #[test]
+    fn the_sockets_have_the_names_that_the_protocols_state() {
+        let helpers = Supervisor::new(Path::new("data"), Path::new("run"), true, false);
+        assert_eq!(helpers.dns.socket(), Path::new("run").join(rcon_netplan::dns::SOCKET_FILE));
+        assert_eq!(helpers.relay.socket(), Path::new("run").join(rcon_netplan::relay::SOCKET_FILE));
+    }
 }
