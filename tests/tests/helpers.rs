@@ -1,10 +1,10 @@
 //! The rights of the helper processes, and their supervision.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 
 use anyhow::ensure;
 use rcon_lab::{Binaries, HostOptions, Nat, Site};
-use rcon_tests::{Cluster, IMAGE, Programs, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, Programs, eventually, eventually_within, machine_can};
 
 use crate::nat::{cluster_of, start_container, wait_until_reachable};
 
@@ -172,4 +172,23 @@ fn a_daemon_without_cap_sys_ptrace_replaces_outdated_helpers() {
         process(&cluster, role, Some(old));
     }
     expect_service(&cluster);
+}
+
+#[test]
+fn a_successor_that_hangs_is_ended_before_the_next_attempt() {
+    if !machine_can() {
+        return;
+    }
+    let programs = Programs::tested();
+    let cluster = cluster(programs.host());
+    let old = process(&cluster, "peer-relay", None);
+    // Opening a FIFO blocks for ever.
+    let lock = format!("{}/peer-relay.lock", directory_of(&cluster, "--socket="));
+    shell(&cluster, &format!("rm {lock}; mkfifo {lock}")).unwrap();
+    programs.upgrade(&cluster, "h1");
+    let hanging = eventually("a successor starts", || shell(&cluster, &format!("pgrep --full '^rcond peer-relay' | grep -vx {old}")));
+    let gone = format!("timeout 10 tail --pid={} -s 0.1 -f /dev/null", hanging.trim());
+    eventually_within(Duration::from_secs(60), "it is ended", || shell(&cluster, &gone));
+    shell(&cluster, &format!("test -d /proc/{old}; rm {lock}")).unwrap();
+    process(&cluster, "peer-relay", Some(old));
 }

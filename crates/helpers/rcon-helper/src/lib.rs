@@ -7,6 +7,7 @@
 mod confine;
 pub mod control;
 pub mod handover;
+pub mod predecessor;
 mod requests;
 mod starting;
 

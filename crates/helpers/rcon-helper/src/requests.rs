@@ -84,8 +84,10 @@ impl<T: DeserializeOwned + Send + 'static> Requests<T> {
         to: Client,
         all: io::Result<Vec<Handed<K, N>>>,
     ) -> bool {
-        self.check_at = Some(Instant::now());
-        handover::answer(to, all).await
+        let is_taken = handover::answer(to, all).await;
+        // Not at once: if the successor has died, the supervisor gives the path back.
+        self.check_at = Some(Instant::now() + SUCCESSOR_CHECK);
+        is_taken
     }
 
     /// Sends a reply in the background. The client may then send another request.
@@ -97,7 +99,7 @@ impl<T: DeserializeOwned + Send + 'static> Requests<T> {
     }
 }
 
-fn inode(path: &Path) -> Option<u64> {
+pub(crate) fn inode(path: &Path) -> Option<u64> {
     Some(fs::metadata(path).ok()?.ino())
 }
 

@@ -300,3 +300,18 @@ async fn a_port_at_its_limit_leaves_room_for_the_clients_of_another() {
     assert_eq!(open.len(), rcon_relay::limits::GUARANTEED + pool.div_ceil(2));
     assert!(timeout(DEADLINE, connect(quiet.port)).await.unwrap().is_some());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_relay_gets_its_control_socket_back_from_a_successor_that_dies_before_it_confirms() {
+    let relay = relay().await;
+    let port = HeldPort { protocol: Protocol::Tcp, address: None, port: free(Protocol::Tcp).await, door: None };
+    assert_eq!(relay.hold(&[port]).await, []);
+    rcon_helper::predecessor::keep_reachable(&relay.socket).unwrap();
+    let mut starting = rcon_helper::Starting::begin(&relay.socket).unwrap();
+    drop((starting.take_over::<HeldPort, 1>().unwrap(), starting.listen().unwrap(), starting));
+    UnixStream::connect(&relay.socket).await.unwrap_err();
+
+    rcon_helper::predecessor::settle(&relay.socket).await.unwrap();
+    assert_eq!(TcpListener::bind(("127.0.0.1", port.port)).await.unwrap_err().kind(), ErrorKind::AddrInUse);
+    assert_eq!(relay.hold(&[port]).await, []);
+}

@@ -115,3 +115,25 @@ fn bad_requests_change_nothing_and_a_silent_one_blocks_nobody() {
     silent.write_all(b"tus\"\n").unwrap();
     assert!(matches!(reply(silent), Reply::Status(_)));
 }
+
+/// Like the helpers of the releases, this one does not notice that it has lost its control socket.
+#[tokio::test]
+async fn a_relay_that_has_missed_the_confirmation_is_ended_by_the_supervisor() {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("relay.sock");
+    let (options, (tell, ended)) = (crate::Options { socket: socket.clone() }, tokio::sync::oneshot::channel());
+    std::thread::spawn(move || tell.send(crate::run(&options)));
+    let handover = async {
+        while !socket.exists() {
+            tokio::task::yield_now().await;
+        }
+        rcon_helper::predecessor::keep_reachable(&socket).unwrap();
+        drop(rcon_helper::handover::take::<String, 1>(&socket, &"hand_over").unwrap());
+        let _successor = rcon_helper::control::bind(&socket).unwrap();
+        rcon_helper::predecessor::settle(&socket).await.unwrap();
+        ended.await.unwrap().unwrap();
+        UnixStream::connect(&socket).unwrap();
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), handover).await.unwrap();
+    assert!(!socket.with_extension("old").exists());
+}

@@ -16,9 +16,10 @@ use std::{
     time::Duration,
 };
 
+use rcon_helper::{handover, predecessor};
 use rcon_netplan::{dns::SNAPSHOT_FILE, names::OVERLAY_NAMESPACE};
 use rcon_types::{Backoff, Failure, FailureKind, MutexExt};
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open};
 use tokio::{
     io::{Interest, unix::AsyncFd},
     net::UnixStream,
@@ -33,7 +34,7 @@ use crate::limits;
 const PROGRAM: &str = "/proc/self/exe";
 /// How long a helper may take until it answers at its socket. One that ends before is not waited for.
 const STARTING: Duration = Duration::from_secs(20);
-/// How often its socket is tried meanwhile.
+/// How often its socket is tried at first.
 const TRY: Duration = Duration::from_millis(5);
 /// How often one is looked at that cannot be waited for.
 const LOOK: Duration = Duration::from_millis(250);
@@ -101,7 +102,8 @@ pub struct Helper {
     anchors: Vec<PathBuf>,
     socket: PathBuf,
     log: PathBuf,
-    starting: Mutex<()>,
+    /// Held by [`Helper::connect`]; says whether that has run before.
+    starting: Mutex<bool>,
     handover: std::sync::Mutex<Option<FailedHandover>>,
     problem: watch::Sender<Option<Failure>>,
 }
@@ -208,7 +210,11 @@ impl Helper {
     /// # Errors
     /// When it does not answer in time; its log says why.
     pub async fn connect(&self) -> Result<UnixStream, Failure> {
-        let _starting = self.starting.lock().await;
+        let mut has_connected = self.starting.lock().await;
+        if !std::mem::replace(&mut *has_connected, true) {
+            // The previous daemon may have ended in the middle of a handover.
+            self.settle().await;
+        }
         let arguments = self.command_line();
         let outcome = match self.running().await {
             Some(stream) if is_as_wanted(&stream, &arguments) => Ok(stream),
@@ -242,21 +248,45 @@ impl Helper {
 
     /// Starts a process and connects to it, or says why not.
     async fn launch(&self, arguments: &[String]) -> Result<UnixStream, String> {
-        let (started, end) = self.start(arguments).map_err(|error| error.to_string())?;
-        info!(role = self.role, pid = started, "started a helper process");
-        let answer = async {
-            loop {
-                match self.running().await {
-                    Some(stream) if is_as_wanted(&stream, arguments) => return stream,
-                    _ => time::sleep(TRY).await,
-                }
-            }
-        };
-        tokio::select! {
-            stream = answer => Ok(stream),
-            Ok(status) = end => Err(format!("it exited with {status}")),
-            () = time::sleep(STARTING) => Err("it does not answer on its socket".to_owned()),
+        let is_successor = self.answers().await;
+        if is_successor && let Err(error) = predecessor::keep_reachable(&self.socket) {
+            warn!(role = self.role, %error, "could not link the control socket of an outdated helper process");
         }
+        let started = self.start_and_wait(arguments, is_successor).await;
+        self.settle().await;
+        started?;
+        self.running().await.filter(|stream| is_as_wanted(stream, arguments)).ok_or_else(|| "it exited during its start".to_owned())
+    }
+
+    async fn settle(&self) {
+        if let Err(error) = predecessor::settle(&self.socket).await {
+            warn!(role = self.role, %error, "an outdated helper process may still run beside its successor");
+        }
+    }
+
+    async fn start_and_wait(&self, arguments: &[String], is_successor: bool) -> Result<(), String> {
+        let (started, mut end) = self.start(arguments).map_err(|error| error.to_string())?;
+        info!(role = self.role, pid = started, "started a helper process");
+        let began = Instant::now();
+        while !self.running().await.is_some_and(|stream| is_as_wanted(&stream, arguments)) {
+            if began.elapsed() >= STARTING {
+                // It would compete with the next attempt. Where no other process serves, a slow start is better than none.
+                if is_successor
+                    && self.answers().await
+                    && end.is_empty()
+                    && let Some(pid) = Pid::from_raw(started.cast_signed())
+                {
+                    let _ = kill_process(pid, Signal::KILL);
+                    let _ = time::timeout(handover::STEP, end).await;
+                }
+                return Err("it does not answer on its socket".to_owned());
+            }
+            // Ever less often, because each try stays in the backlog of a predecessor that hangs.
+            if let Ok(status) = time::timeout(TRY.max(began.elapsed() / 20), &mut end).await {
+                return Err(status.map_or_else(|_| "it exited".to_owned(), |status| format!("it exited with {status}")));
+            }
+        }
+        Ok(())
     }
 
     /// Gives its number, and later what it ended with.
