@@ -134,6 +134,13 @@ async fn serve((mut driver, mut requests): (Driver, Requests<Request>), shutdown
                         continue;
                     }
                 };
+                if let Err(error) = driver.broker.check() {
+                    // As after `Stop`: whoever gets the refusal can start another process at once.
+                    driver.release();
+                    drop(requests);
+                    let _ = control::write(client.get_mut(), &reply).await;
+                    return Err(PathsError::Broker(error));
+                }
                 requests.reply(client, &reply);
             }
         }
@@ -152,6 +159,38 @@ mod tests {
 
     use super::*;
     use crate::{control, limits};
+
+    #[tokio::test]
+    async fn tables_for_another_backend_are_refused_by_a_process_that_no_longer_listens() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("paths.sock");
+        let send = async |backend| {
+            let tables = control::Tables {
+                node: NodeId::from_bytes([1; 16]),
+                vtep: [10, 0, 0, 1].into(),
+                behind_nat: false,
+                private_key_file: directory.path().join("missing.key"),
+                wireguard_port: 0,
+                backend,
+                peers: Vec::new(),
+                relays: Vec::new(),
+                credentials: None,
+            };
+            control::set_tables(&mut UnixStream::connect(&socket).await.unwrap(), tables).await.unwrap_err().to_string()
+        };
+        let daemon = async {
+            while UnixStream::connect(&socket).await.is_err() {
+                sleep(limits::RETRY).await;
+            }
+            let refusal = send(control::Backend::Userspace { socket: directory.path().join("tunnel.sock") }).await;
+            assert!(refusal.contains("private key"), "{refusal}");
+            let refusal = send(control::Backend::Kernel { namespace: directory.path().join("namespace") }).await;
+            assert!(refusal.contains("another key file or WireGuard backend"), "{refusal}");
+            UnixStream::connect(&socket).await.unwrap_err();
+        };
+        let both = async { tokio::join!(run(Options { socket: socket.clone() }, std::future::pending()), daemon) };
+        assert!(matches!(timeout(Duration::from_secs(60), both).await.unwrap().0, Err(PathsError::Broker(_))));
+    }
 
     #[tokio::test]
     async fn the_process_ends_when_a_successor_takes_its_control_socket_after_a_failed_handover() {

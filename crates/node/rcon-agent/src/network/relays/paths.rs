@@ -58,10 +58,16 @@ impl PathsControl {
         if access != Access::Unknown || !has_relays.await {
             let mut stream = helper.connect().await?;
             let sent = process_of(&stream).map(|pid| (tables.clone(), pid));
-            if sent.is_none() || sent != before {
-                control::set_tables(&mut stream, tables).await?;
+            let is_new = sent.is_none() || sent != before;
+            if is_new && let Err(failure) = control::set_tables(&mut stream, tables.clone()).await {
+                if helper.answers().await {
+                    return Err(failure);
+                }
+                // It has ended, as it does when its broker is confined to another WireGuard backend.
+                control::set_tables(&mut helper.connect().await?, tables).await?;
+            } else {
+                self.sent = sent;
             }
-            self.sent = sent;
         }
         self.running = Some(access);
         Ok(())
