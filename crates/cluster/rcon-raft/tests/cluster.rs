@@ -324,19 +324,17 @@ async fn a_manager_that_is_far_behind_gets_a_snapshot_and_the_log_stays_short() 
     for n in 0..150 {
         cluster.running().propose(cluster.network(&format!("n{n}"))).await.unwrap();
     }
-    let mailbox = {
-        cluster.hosts[behind].start().await;
-        cluster.hosts[behind].consensus().subscribe_to_all()
-    };
+    // It subscribes before the leader can reach it. Old connections lead to the old gate.
+    let host = &mut cluster.hosts[behind];
+    host.gate = rcon_raft::RaftGate::new();
+    host.consensus = Some(Consensus::open(host.options(), host.identity.clone(), &host.gate).await.unwrap());
+    let mailbox = host.consensus().subscribe_to_all();
+    host.serve().await;
     let back = cluster.hosts[behind].consensus();
     assert_eq!(back.read().await.unwrap().networks().count(), 150);
     assert!(cluster.hosts[behind].directory.join("snapshot").exists());
-    // It had no network when it was killed, so changes that begin with networks are the entries after the snapshot.
-    if let Some(changes) = mailbox.take().filter(|changes| changes.before.networks().next().is_none()) {
-        assert!(changes.everything, "a snapshot changes everything");
-    } else {
-        eprintln!("SKIPPED: the notice of a snapshot: it was installed before the test subscribed");
-    }
+    mailbox.changed().await;
+    assert!(mailbox.take().unwrap().everything, "a snapshot changes everything");
     for host in &cluster.hosts {
         host.consensus().propose(cluster.network(&format!("h{}", host.node_id))).await.unwrap();
     }
