@@ -10,6 +10,8 @@ mod diff;
 mod history;
 mod mesh;
 mod peers;
+#[cfg(test)]
+mod restart_tests;
 mod schedule;
 mod step;
 #[cfg(test)]
@@ -117,6 +119,10 @@ impl Drop for Subscription<'_> {
 ///
 /// After a panic the sessions would stay open and get no changes. They are ended instead, and the next ones compare their whole sets.
 pub async fn run(shared: Arc<Shared>) {
+    supervise(shared, follow).await;
+}
+
+async fn supervise<F: Future<Output = ()> + Send + 'static>(shared: Arc<Shared>, mut follow: impl FnMut(Arc<Shared>) -> F) {
     let mut task = JoinSet::new();
     loop {
         task.spawn(follow(Arc::clone(&shared)));
