@@ -6,7 +6,7 @@ use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
 use rcon_clock::now_ms;
 use rcon_compat::container::api::{self as documents, Size, Summary};
 use rcon_proto::v1;
-use rcon_types::Failure;
+use rcon_types::{Failure, failure::untyped};
 use serde_json::{Value, json};
 
 use super::lookup::Container;
@@ -82,7 +82,8 @@ fn summaries(listed: &Listed, version: ApiVersion) -> Vec<Summary<'_>> {
 
 /// The messages name a flag of the command line.
 fn filter_error(failure: Failure) -> ApiError {
-    Failure { message: failure.message.replacen("--filter", "invalid filter", 1), ..failure }.into()
+    let Some(detail) = untyped::filter_detail(&failure.message) else { return failure.into() };
+    Failure { message: format!("invalid filter{detail}"), ..failure }.into()
 }
 
 pub async fn inspect(State(api): State<Api>, version: ApiVersion, query: Query, Container { name, mut view }: Container) -> ApiResult {
@@ -107,4 +108,16 @@ pub async fn prune(State(api): State<Api>, query: Query) -> ApiResult {
     }
     let deleted = Some(report.removed).filter(|ids| !ids.is_empty());
     Ok(json(&json!({ "ContainersDeleted": deleted, "SpaceReclaimed": report.reclaimed_bytes })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flag_is_reworded_and_the_value_of_a_filter_is_not() {
+        let reworded = |message| filter_error(Failure::new(rcon_types::FailureKind::InvalidArgument, message)).message;
+        assert_eq!(reworded("--filter: `--filter` is not KEY=VALUE"), "invalid filter: `--filter` is not KEY=VALUE");
+        assert_eq!(reworded("invalid filter 'is-task=[--filter]'"), "invalid filter 'is-task=[--filter]'");
+    }
 }

@@ -8,7 +8,7 @@ use futures::{
 use rcon_agent::operations::Messages;
 use rcon_compat::image::api::{self as docker, Name, PullProgress};
 use rcon_proto::v1;
-use rcon_types::{Failure, FailureKind};
+use rcon_types::{Failure, FailureKind, failure::untyped};
 
 use super::{Call, find_for, parse_name, registry::registry_error};
 use crate::http::{ApiError, ApiResult, json_lines};
@@ -56,7 +56,7 @@ fn pull_error(name: &Name, failure: Failure) -> ApiError {
     match failure.kind {
         FailureKind::NotFound if failure.causes.is_empty() => ApiError::not_found(format!("no matching manifest: {reason}")),
         FailureKind::NotFound => {
-            ApiError::not_found(format!("manifest for {name} not found: manifest unknown: {}", reason.trim_start_matches("not found: ")))
+            ApiError::not_found(format!("manifest for {name} not found: manifest unknown: {}", untyped::missing_image_detail(&reason)))
         }
         FailureKind::PermissionDenied => ApiError::not_found(format!(
             "pull access denied for {}, repository does not exist or may require 'docker login': {reason}",
