@@ -23,7 +23,7 @@ use rustls::{
 use crate::{
     ALPN, CertificateChain, Credentials, IdentityError, JoinToken, Membership, NodeKey, PeerIdentity, RootBundle,
     certificate::Validity,
-    verifier::{ClientVerifier, JoiningVerifier, ServerVerifier},
+    verifier::{ClientVerifier, ServerVerifier, Trust},
 };
 
 /// What one handshake uses; replaced as a whole.
@@ -156,7 +156,7 @@ impl Identity {
     /// # Errors
     /// When rustls refuses the configuration.
     pub fn client_config(&self, expected: Option<NodeId>) -> Result<Arc<ClientConfig>, IdentityError> {
-        let verifier = ServerVerifier::new(Arc::clone(&self.current), expected, &self.provider);
+        let verifier = ServerVerifier::new(Trust::Member { current: Arc::clone(&self.current), expected }, &self.provider);
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&TLS13])
             .map_err(|source| IdentityError::Tls { source })?
@@ -181,7 +181,7 @@ impl fmt::Debug for Identity {
 /// When rustls refuses the configuration.
 pub fn joining_config(token: &JoinToken) -> Result<Arc<ClientConfig>, IdentityError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = JoiningVerifier::new(token.root_key_digest(), &provider);
+    let verifier = ServerVerifier::new(Trust::Joining { root_key_digest: token.root_key_digest() }, &provider);
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .map_err(|source| IdentityError::Tls { source })?

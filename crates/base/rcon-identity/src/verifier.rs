@@ -192,22 +192,30 @@ fn last_moment(certificate: &CertificateDer<'_>) -> Result<UnixTime, rustls::Err
     Ok(UnixTime::since_unix_epoch(validity.not_after.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))
 }
 
-/// Checks a server: a node of this cluster, and the expected one where there is one.
+/// Checks a server.
 pub(crate) struct ServerVerifier {
-    current: Arc<ArcSwap<Current>>,
-    expected: Option<NodeId>,
+    trust: Trust,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
+/// Which servers are accepted.
+pub(crate) enum Trust {
+    /// A node of this cluster, and the expected one where there is one.
+    Member { current: Arc<ArcSwap<Current>>, expected: Option<NodeId> },
+    /// The manager that a joiner sends its secret to: the chain must hold a root with the key that the token names, the
+    /// server's certificate must be signed by that root, and state a manager of the root's cluster.
+    Joining { root_key_digest: KeyDigest },
+}
+
 impl ServerVerifier {
-    pub(crate) fn new(current: Arc<ArcSwap<Current>>, expected: Option<NodeId>, provider: &CryptoProvider) -> Self {
-        Self { current, expected, algorithms: provider.signature_verification_algorithms }
+    pub(crate) fn new(trust: Trust, provider: &CryptoProvider) -> Self {
+        Self { trust, algorithms: provider.signature_verification_algorithms }
     }
 }
 
 impl fmt::Debug for ServerVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ServerVerifier").field("expected", &self.expected).finish_non_exhaustive()
+        f.debug_struct("ServerVerifier").finish_non_exhaustive()
     }
 }
 
@@ -220,81 +228,39 @@ impl ServerCertVerifier for ServerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let current = self.current.load();
-        let found = stated_identity(end_entity, now)?;
-        if found.cluster_id != current.own.cluster_id {
-            return Err(PeerRefused::Cluster { found: found.cluster_id, expected: current.own.cluster_id }.into_tls());
-        }
-        if let Some(expected) = self.expected.filter(|expected| *expected != found.node_id) {
-            return Err(PeerRefused::Node { found: found.node_id, expected }.into_tls());
-        }
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(&certificate, &current.root_store, intermediates, now, self.algorithms.all)?;
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(no_tls12())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-/// Checks the manager that a joiner sends its secret to: the chain must hold a root with the key that the token names, the
-/// server's certificate must be signed by that root, and state a manager of the root's cluster.
-#[derive(Debug)]
-pub(crate) struct JoiningVerifier {
-    root_key_digest: KeyDigest,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl JoiningVerifier {
-    pub(crate) fn new(root_key_digest: KeyDigest, provider: &CryptoProvider) -> Self {
-        Self { root_key_digest, algorithms: provider.signature_verification_algorithms }
-    }
-}
-
-impl ServerCertVerifier for JoiningVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let root = intermediates
-            .iter()
-            .find(|shown| certificate_key_digest(shown).is_ok_and(|digest| digest == self.root_key_digest))
-            .ok_or_else(|| PeerRefused::Token.into_tls())?;
-        let mut anchor = RootCertStore::empty();
-        anchor.add(root.clone())?;
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(&certificate, &anchor, intermediates, now, self.algorithms.all)?;
-        let found = stated_identity(end_entity, now)?;
-        let expected = crate::certificate::cluster_of_root(root).map_err(|e| PeerRefused::Shape(e.to_string()).into_tls())?;
-        if found.cluster_id != expected {
-            return Err(PeerRefused::Cluster { found: found.cluster_id, expected }.into_tls());
-        }
-        match found.role {
-            Role::Manager => Ok(ServerCertVerified::assertion()),
-            Role::Worker => Err(PeerRefused::NotManager.into_tls()),
+        match &self.trust {
+            Trust::Member { current, expected } => {
+                let current = current.load();
+                let found = stated_identity(end_entity, now)?;
+                if found.cluster_id != current.own.cluster_id {
+                    return Err(PeerRefused::Cluster { found: found.cluster_id, expected: current.own.cluster_id }.into_tls());
+                }
+                if let Some(expected) = expected.filter(|expected| *expected != found.node_id) {
+                    return Err(PeerRefused::Node { found: found.node_id, expected }.into_tls());
+                }
+                let certificate = ParsedCertificate::try_from(end_entity)?;
+                verify_server_cert_signed_by_trust_anchor(&certificate, &current.root_store, intermediates, now, self.algorithms.all)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            Trust::Joining { root_key_digest } => {
+                let root = intermediates
+                    .iter()
+                    .find(|shown| certificate_key_digest(shown).is_ok_and(|digest| digest == *root_key_digest))
+                    .ok_or_else(|| PeerRefused::Token.into_tls())?;
+                let mut anchor = RootCertStore::empty();
+                anchor.add(root.clone())?;
+                let certificate = ParsedCertificate::try_from(end_entity)?;
+                verify_server_cert_signed_by_trust_anchor(&certificate, &anchor, intermediates, now, self.algorithms.all)?;
+                let found = stated_identity(end_entity, now)?;
+                let expected = crate::certificate::cluster_of_root(root).map_err(|e| PeerRefused::Shape(e.to_string()).into_tls())?;
+                if found.cluster_id != expected {
+                    return Err(PeerRefused::Cluster { found: found.cluster_id, expected }.into_tls());
+                }
+                match found.role {
+                    Role::Manager => Ok(ServerCertVerified::assertion()),
+                    Role::Worker => Err(PeerRefused::NotManager.into_tls()),
+                }
+            }
         }
     }
 
