@@ -83,6 +83,8 @@ fn own(file: &PathBuf) -> anyhow::Result<HostIds> {
     let Some(ids) = HostIds::free(&text, LEAST, COUNT) else { bail!("`{}` has no {COUNT} ids left", file.display()) };
     let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     let text = format!("{text}{end}{OWN}:{}:{}\n", ids.first, ids.count);
+    // A symbolic link stays one.
+    let file = &fs::canonicalize(file).unwrap_or_else(|_| file.clone());
     let old = fs::metadata(file).ok();
     let written = Replace::file(file).temporary(file.with_extension("rcond")).write_with(&mut |new| {
         fchown(&*new, old.as_ref().map(MetadataExt::uid), old.as_ref().map(MetadataExt::gid))?;
@@ -118,6 +120,17 @@ mod tests {
             assert_eq!(ids("default").unwrap(), (165_536, 100_000));
         }
         assert_eq!(fs::read_to_string(etc.path().join("subuid")).unwrap().lines().count(), 3);
+    }
+
+    #[test]
+    fn the_target_of_a_symbolic_link_gets_the_line() {
+        let etc = tempfile::tempdir().unwrap();
+        let [link, target] = ["subgid", "managed"].map(|name| etc.path().join(name));
+        fs::write(&target, "").unwrap();
+        std::os::unix::fs::symlink("managed", &link).unwrap();
+        ids_in(etc.path(), "default").unwrap();
+        assert!(link.is_symlink());
+        assert_eq!(fs::read_to_string(&target).unwrap(), "rconremap:100000:65536\n");
     }
 
     #[test]
