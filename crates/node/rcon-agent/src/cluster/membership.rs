@@ -95,9 +95,9 @@ impl Membership {
         unserved.into_iter().chain(unreachable).chain(view.link.refusal()).collect()
     }
 
-    /// The helper processes that could not be replaced.
-    pub async fn failed_handovers(&self) -> Vec<Failure> {
-        self.parts.networking.helpers.failed_handovers().await
+    /// The helper processes that could not be replaced, or hang.
+    pub async fn helper_warnings(&self) -> Vec<Failure> {
+        self.parts.networking.helpers.warnings().await
     }
 
     /// Why this node's proxy does not serve all routes.
