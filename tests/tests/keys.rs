@@ -191,7 +191,7 @@ fn the_batch_cipher_is_switched_off_in_a_tunnel_that_runs() {
     cluster.lab.start("h2").unwrap();
     eventually("the only tunnel is one without it", || {
         let tunnels = cluster.lab.run("h2", &["pgrep", "--list-full", "--full", "^rcond tunnel"])?.success()?;
-        ensure!(tunnels.lines().all(|tunnel| tunnel.ends_with("--no-batch-cipher")), "{tunnels}");
+        ensure!(tunnels.lines().all(|tunnel| tunnel.contains(" --no-batch-cipher ")), "{tunnels}");
         cluster.rconctl("h1").run(&["exec", "c1", "ping", "-c", "1", "-W", "1", "c2"])
     });
 }
