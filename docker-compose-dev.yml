@@ -18,6 +18,8 @@ x-host: &host
   security_opt: ["seccomp=unconfined", "apparmor=unconfined"]
   device_cgroup_rules: ["a *:* rwm"]
   devices: [/dev/net/tun]
+  # Passed on if it is set, as in the test lab, whose daemons refuse outside registries.
+  environment: [RCON_LAB_NETWORKS]
   restart: unless-stopped
   # As on a machine, /run is empty after a boot.
   tmpfs: /run:exec
@@ -30,7 +32,7 @@ services:
   h1:
     <<: *host
     hostname: h1
-    environment: {NETWORK: backend}
+    environment: [RCON_LAB_NETWORKS, NETWORK=backend]
     networks: {hosts: {ipv4_address: 172.31.99.11}}
     volumes: ["h1:/var/lib/rcond", "token:/token"]
   h2:

@@ -99,6 +99,10 @@ fn compose_brings_up_a_joined_cluster_with_an_encrypted_network() {
     assert_eq!(last, "This page came through the encrypted network.");
 
     let compose = |line: &str| engine.shell(&format!("docker-compose -f docker-compose-dev.yml {line}"));
+    for host in ["h1", "h2", "h3"] {
+        let environment = "/proc/$(pidof rcond | xargs -n1 | head -n1)/environ";
+        compose(&format!("exec -T {host} sh -c 'grep -q RCON_LAB_NETWORKS=localhost {environment}'"));
+    }
     compose("exec -T h2 rconctl update --restart always web");
     compose("restart h2");
     compose("exec -T h1 ready");

@@ -18,13 +18,14 @@ pub(crate) const RCOND: [(&str, &str); 1] = [("RCON_LAB_NETWORKS", NETWORKS)];
 /// For a Docker Engine or an older `rcond`: all but the lab's networks are behind a proxy that cannot exist.
 pub const OTHER_DAEMONS: [(&str, &str); 3] = [("HTTP_PROXY", REFUSING_PROXY), ("HTTPS_PROXY", REFUSING_PROXY), ("NO_PROXY", NETWORKS)];
 
-/// Guards the `rcond` that systemd starts in the system at `root`.
+/// Guards the `rcond` that systemd starts in the system at `root`, whichever release is installed there.
 ///
 /// # Errors
 /// When systemd's configuration cannot be written.
 pub fn install(root: &Path) -> Result<(), LabError> {
-    let (directory, [(name, value)]) = (root.join("etc/systemd/system.conf.d"), RCOND);
-    let text = format!("[Manager]\nDefaultEnvironment={name}={value}\n");
+    let directory = root.join("etc/systemd/system.conf.d");
+    let variables: Vec<String> = RCOND.iter().chain(&OTHER_DAEMONS).map(|(name, value)| format!("{name}={value}")).collect();
+    let text = format!("[Manager]\nDefaultEnvironment={}\n", variables.join(" "));
     let written = fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join("lab.conf"), text));
     written.map_err(|error| LabError::file("write to", &directory, error))
 }
