@@ -85,6 +85,26 @@ fn a_change_that_cannot_succeed_exits_with_1_and_quotes_the_tasks_error() {
 }
 
 #[test]
+fn a_failed_update_and_a_crash_loop_show_the_end_of_the_tasks_log() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_with_image(1);
+    let h1 = cluster.rconctl("h1");
+    let script = format!("if [ $BAD ]; then seq 40; printf 'no %s' $BAD; exit 3; fi; {GREETER}");
+    h1.run(&create("--name web --update-monitor 0 --rollback-monitor 0 --restart-delay 10ms", &script)).unwrap();
+    let update = "service update -q --update-monitor 1m --update-failure-action rollback --env-add BAD=database web";
+    let (code, errors) = outcome(&h1, &words(update));
+    assert!(code == 1 && errors.contains("web.1: its log ends with:\n  | 12\n") && errors.contains("  | no database"), "{code}: {errors}");
+
+    let arguments = create("--name loop -e BAD=cache --restart-delay 500ms --update-monitor 1m", &script);
+    let mut terminal = Terminal::rconctl(&cluster.lab, "h1", &arguments);
+    terminal.expect("| no cache");
+    run(&h1, "service rm loop");
+    assert!(!terminal.finish().success());
+}
+
+#[test]
 fn a_pending_task_says_why_and_ctrl_c_ends_only_the_waiting() {
     if !machine_can() {
         return;

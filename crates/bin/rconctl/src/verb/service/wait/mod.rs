@@ -5,6 +5,7 @@
 mod convergence;
 mod dependencies;
 mod frame;
+mod last_lines;
 mod paths;
 mod poller;
 mod screen;
@@ -86,6 +87,8 @@ struct Watched {
     verdict: Verdict,
     frame: Frame,
     warnings: Vec<String>,
+    /// The log of a task that keeps crashing; `None` until one has been read.
+    crash_log: Option<Vec<frame::Problem>>,
 }
 
 async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -> Outcome {
@@ -97,6 +100,7 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
         verdict: Verdict::Converging,
         frame: Frame::default(),
         warnings: Vec::new(),
+        crash_log: None,
     };
     let mut services: Vec<Watched> = changed.iter().map(new).collect();
     let (started, mut poller) = (Instant::now(), Poller::new());
@@ -109,6 +113,12 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
                 service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
                 service.frame = Frame::of_service(&view, &tasks, &service.verdict);
                 service.warnings = frame::task_warnings(&tasks);
+                if let Some(task) =
+                    last_lines::repeated_crash(&tasks).filter(|_| service.crash_log.is_none() && !service.verdict.is_final())
+                {
+                    service.crash_log = Some(Box::pin(last_lines::of_task(agent, task)).await.into_iter().collect());
+                }
+                service.frame.problems.extend(service.crash_log.iter().flatten().cloned());
             }
         }
         screen.show(Frame::join(services.iter().map(|service| (service.name.as_str(), &service.frame))))?;
@@ -124,11 +134,14 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
         services.iter().zip(changed).filter(|(service, view)| !matches!(service.verdict, Verdict::Failed(_)) && !changes_only_policy(view));
     warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect())).await);
     let mut code = ExitCode::SUCCESS;
-    for service in services {
+    for (service, view) in services.into_iter().zip(changed) {
         warnings(&service.warnings);
         match service.verdict {
             Verdict::Failed(failure) => {
                 Report::from(failure).print();
+                if let Some(log) = Box::pin(last_lines::of_failure(agent, view)).await {
+                    eprintln!("{log}");
+                }
                 code = ExitCode::FAILURE;
             }
             Verdict::Degraded(warning) => warnings(&[warning]),
