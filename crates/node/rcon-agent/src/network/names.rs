@@ -23,8 +23,8 @@ use crate::network::{
     inherited_dns::inherited_dns,
     local::{BRIDGE, Driver, LocalTable},
     name_settings::{DNS, Link, Resolvers},
-    service_names::ServiceNames,
-    shared_names::{add_down_hosts, link_aliases},
+    service_names::{RankedHosts, ServiceNames},
+    shared_names::link_aliases,
     view::Holder,
 };
 
@@ -80,9 +80,8 @@ fn partial_snapshot(
         if id != INGRESS_NETWORK && !skipped.contains(&id) {
             let containers = assignment.endpoints.iter().filter(|endpoint| endpoint.task_id.is_empty()).filter(lives);
             let (live, down): (Vec<_>, Vec<_>) = containers.partition(|endpoint| services.is_on_live_node(endpoint));
-            hosts.extend(live.into_iter().map(host));
-            hosts.extend(services.hosts(&network.id, &assignment.endpoints));
-            add_down_hosts(&mut hosts, down.into_iter().map(host).collect());
+            let (live, down) = (live.into_iter().map(host).collect(), down.into_iter().map(host).collect());
+            hosts = services.hosts(&network.id, &assignment.endpoints, RankedHosts { live, down, idle: Vec::new() });
         }
         snapshot.networks.insert(id.to_string(), DnsNetwork { name: spec.name, hosts });
     }

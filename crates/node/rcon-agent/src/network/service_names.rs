@@ -10,7 +10,8 @@
 //! | `SLOT.NAME` | the task of that slot, from its assignment on; in global modes SLOT is the node's id |
 //! | `_PORT._PROTOCOL.NAME` | SRV records of the backends |
 //!
-//! A task is also found by its `--hostname`, which is the alias of its endpoint.
+//! A task is also found by its `--hostname`, which is the alias of its endpoint. A name with several holders leaves out the VIPs without
+//! backends, unless nothing else is left.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +21,18 @@ use std::{
 use rcon_netplan::dns::{DnsHost, srv_name};
 use rcon_proto::{Bytes, convert, v1};
 use rcon_types::{ContainerId, NodeId};
+
+use super::shared_names::add_down_hosts;
+
+/// The hosts of a network, in the order in which they get a name that they share.
+#[derive(Default)]
+pub(super) struct RankedHosts {
+    pub live: Vec<DnsHost>,
+    /// Containers on down nodes, and VIPs whose backends are all there.
+    pub down: Vec<DnsHost>,
+    /// VIPs without backends.
+    pub idle: Vec<DnsHost>,
+}
 
 /// The services that a node was told of, and what it knows about their tasks' reachability.
 pub(super) struct ServiceNames<'set> {
@@ -37,26 +50,33 @@ impl<'set> ServiceNames<'set> {
         Self { services: &set.service_addresses, own_node, down_nodes: down.filter(|node| Some(*node) != own_node).collect(), held }
     }
 
-    /// One host for each service and each task on a network.
-    pub(super) fn hosts(&self, network: &Bytes, endpoints: &[v1::Endpoint]) -> Vec<DnsHost> {
+    /// One host for each service and each task on a network, added to those of its containers.
+    pub(super) fn hosts(&self, network: &Bytes, endpoints: &[v1::Endpoint], mut hosts: RankedHosts) -> Vec<DnsHost> {
         let mut tasks: BTreeMap<&Bytes, Vec<&v1::Endpoint>> = BTreeMap::new();
         for endpoint in endpoints.iter().filter(|endpoint| !endpoint.task_id.is_empty()) {
             tasks.entry(&endpoint.service_id).or_default().push(endpoint);
         }
-        let mut hosts = Vec::new();
         let services = || self.services.iter().filter(|service| service.network_id == network);
         let names = services().flat_map(|service| [&service.name].into_iter().chain(&service.aliases));
         let names: BTreeSet<String> = names.map(|name| name.to_ascii_lowercase()).collect();
         for service in services() {
-            hosts.extend(self.service_hosts(service, &tasks.remove(&service.service_id).unwrap_or_default(), &names));
+            self.add_service(&mut hosts, service, &tasks.remove(&service.service_id).unwrap_or_default(), &names);
         }
         // Tasks of a removed service keep their own names until they have stopped.
-        hosts.extend(tasks.into_values().flatten().map(task_host));
-        hosts
+        hosts.live.extend(tasks.into_values().flatten().map(task_host));
+        add_down_hosts(&mut hosts.live, hosts.down);
+        add_down_hosts(&mut hosts.live, hosts.idle);
+        hosts.live
     }
 
     /// A host name that is one of the network's `service_names` is left out: it would lead that service's clients past its VIP.
-    fn service_hosts(&self, service: &v1::ServiceAddress, tasks: &[&v1::Endpoint], service_names: &BTreeSet<String>) -> Vec<DnsHost> {
+    fn add_service(
+        &self,
+        hosts: &mut RankedHosts,
+        service: &v1::ServiceAddress,
+        tasks: &[&v1::Endpoint],
+        service_names: &BTreeSet<String>,
+    ) {
         let names: Vec<&String> = [&service.name].into_iter().chain(&service.aliases).collect();
         let prefixed = |prefix: &str| -> Vec<String> { names.iter().map(|name| format!("{prefix}.{name}")).collect() };
         let vips = addresses(&service.ipv4, &service.ipv6);
@@ -69,11 +89,16 @@ impl<'set> ServiceNames<'set> {
         }
         let all_names = prefixed("all.tasks");
         // These names exist even without a task, so that queries for them are not forwarded.
-        let mut hosts = vec![DnsHost { names: [&backend_names[..], &all_names].concat(), addresses: Vec::new() }];
-        if !vips.is_empty() {
-            hosts.push(DnsHost { names: names.iter().copied().cloned().collect(), addresses: vips });
-        }
+        hosts.live.push(DnsHost { names: [&backend_names[..], &all_names].concat(), addresses: Vec::new() });
         let backends = self.backends(tasks);
+        if !vips.is_empty() {
+            let group = match tasks.iter().find(|task| backends.contains(&task.id)) {
+                Some(backend) if self.is_on_live_node(backend) => &mut hosts.live,
+                Some(_) => &mut hosts.down,
+                None => &mut hosts.idle,
+            };
+            group.push(DnsHost { names: names.iter().copied().cloned().collect(), addresses: vips });
+        }
         let mut best_in_slot: BTreeMap<String, (bool, bool)> = BTreeMap::new();
         // A slot has two tasks while one replaces the other: its name goes to the one on a live node, then to the one that serves.
         let rank = |task: &v1::Endpoint| (self.is_on_live_node(task), backends.contains(&task.id));
@@ -97,9 +122,8 @@ impl<'set> ServiceNames<'set> {
             if backends.contains(&task.id) {
                 host.names.extend(backend_names.iter().cloned());
             }
-            hosts.push(host);
+            hosts.live.push(host);
         }
-        hosts
     }
 
     /// The endpoints that get traffic. Those on down nodes count only if there is no other: the fault may be in the control plane.

@@ -44,7 +44,7 @@ fn assignments(vip: bool) -> v1::Assignments {
 
 /// The last bytes of the addresses of a name, while this node holds endpoint 11 alone; none if the name does not exist.
 fn lookup(set: &v1::Assignments, tasks: &[v1::Endpoint], name: &str) -> Option<Vec<u8>> {
-    let hosts = ServiceNames::new(set, &BTreeSet::from([id(11)])).hosts(&id(8), tasks);
+    let hosts = ServiceNames::new(set, &BTreeSet::from([id(11)])).hosts(&id(8), tasks, RankedHosts::default());
     let named: Vec<&DnsHost> = hosts.iter().filter(|host| host.names.iter().any(|known| known == name)).collect();
     let last_bytes = named.iter().flat_map(|host| &host.addresses).map(|address| convert::ip_bytes(*address)[3]);
     (!named.is_empty()).then(|| last_bytes.collect())
@@ -121,4 +121,33 @@ fn a_host_name_resolves_from_assignment_on_and_prefers_the_tasks_that_serve() {
     for (name, expected) in [("broker-1", 13), ("pg", 15), ("www", VIP)] {
         assert_eq!(lookup(&assignments(true), &tasks, name), Some(vec![expected]), "{name}");
     }
+}
+
+#[test]
+fn a_shared_name_gives_only_the_vips_that_serve_unless_none_does() {
+    const GREEN: u8 = 101;
+    let mut set = assignments(true);
+    let (name, ipv4) = ("green".to_owned(), vec![10, 0, 0, GREEN].into());
+    set.service_addresses.push(v1::ServiceAddress { service_id: id(7), name, ipv4, ..set.service_addresses[0].clone() });
+    let green = |node| v1::Endpoint { service_id: id(7), ..task(14, 1, node, true) };
+    for (tasks, expected) in [
+        (vec![task(13, 1, LIVE, true), green(LIVE)], vec![VIP, GREEN]),
+        (vec![task(13, 1, LIVE, false), green(LIVE)], vec![GREEN]),
+        (vec![task(13, 1, DOWN, true), green(LIVE)], vec![GREEN]),
+        (vec![green(DOWN)], vec![GREEN]),
+        (vec![], vec![VIP, GREEN]),
+    ] {
+        assert_eq!(lookup(&set, &tasks, "www"), Some(expected), "{tasks:?}");
+        assert_eq!(lookup(&set, &tasks, "web"), Some(vec![VIP]));
+    }
+    set.service_addresses[1].ipv4.clear();
+    assert_eq!(lookup(&set, &[green(LIVE)], "www"), Some(vec![14]), "dnsrr");
+}
+
+#[test]
+fn a_vip_without_backends_leaves_a_shared_name_to_a_container() {
+    let live = vec![DnsHost { names: vec!["WWW".into()], addresses: vec![[10, 0, 0, 20].into()] }];
+    let hosts = ServiceNames::new(&assignments(true), &BTreeSet::new()).hosts(&id(8), &[], RankedHosts { live, ..Default::default() });
+    let vip = hosts.iter().find(|host| host.addresses == [IpAddr::from([10, 0, 0, VIP])]).unwrap();
+    assert_eq!(vip.names, ["web"]);
 }
