@@ -20,7 +20,9 @@ struct Input {
 }
 
 fuzz_target!(|input: Input| {
+    let checked = rcon_types::registry::check_image(&input.reference);
     if let Ok(reference) = input.reference.parse::<Reference>() {
+        assert_eq!(checked, Ok(()));
         assert_eq!(reference.to_string().parse::<Reference>().expect("our own writing"), reference);
     }
     let place = tempfile::tempdir().expect("a directory");

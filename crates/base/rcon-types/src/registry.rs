@@ -1,7 +1,11 @@
-//! The parts of an image's name, `[HOST[:PORT]/]PATH[:TAG][@DIGEST]`, by Docker's rules. Nothing is validated here.
+//! The parts of an image's name, `[HOST[:PORT]/]PATH[:TAG][@DIGEST]`, and their grammar, by Docker's rules.
 
 /// The registry of a name without a host.
 pub const DOCKER_HUB: &str = "docker.io";
+/// Most bytes of a `HOST/PATH:TAG`.
+pub const REFERENCE_BYTES: usize = 255;
+/// Longest tag (OCI distribution specification: `[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}`).
+const TAG_BYTES: usize = 128;
 
 /// An image's name in parts that are equal however the name is spelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,7 +21,7 @@ pub struct ImageParts<'name> {
 }
 
 impl<'name> ImageParts<'name> {
-    /// Splits a name.
+    /// Splits a name, without validating it.
     #[must_use]
     pub fn of(image: &'name str) -> Self {
         let (host, rest) = split_host(image);
@@ -53,9 +57,82 @@ pub fn registry_host(image: &str) -> &str {
     split_host(image).0
 }
 
+/// Checks the name of an image. An image id has the form of a name too.
+///
+/// # Errors
+/// Says which part is invalid.
+pub fn check_image(image: &str) -> Result<(), &'static str> {
+    let ImageParts { host, repository, tag, digest } = ImageParts::of(image);
+    let is_sha256 = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let library = if host == DOCKER_HUB && !repository.contains('/') { "library/" } else { "" };
+    // A node stores the name in full, and with the default tag if it has a digest.
+    let stored_bytes = format!("{host}/{library}{repository}:").len() + tag.len().max("latest".len());
+    let rules = [
+        (is_host(host), "its registry is not HOST or HOST:PORT"),
+        (repository.split('/').all(is_path_component), "its name must be lower-case letters and digits, separated by `.`, `_`, `-` or `/`"),
+        (!tag.is_empty(), "its tag is empty; name one, or remove the colon"),
+        (is_tag(tag), "its tag must be at most 128 letters, digits, `_`, `.` and `-`, and not start with `.` or `-`"),
+        (
+            digest.is_none_or(|digest| digest.strip_prefix("sha256:").is_some_and(is_sha256)),
+            "its digest must be `sha256:` and 64 hex digits",
+        ),
+        (stored_bytes <= REFERENCE_BYTES, "it has more than 255 bytes with its registry and tag"),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, reason)| Err(reason))
+}
+
+/// Whether a text is a registry's `HOST[:PORT]`.
+#[must_use]
+pub fn is_host(text: &str) -> bool {
+    let (name, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((address, rest)) => {
+            let known = address.parse::<std::net::Ipv6Addr>().is_ok();
+            return known && (rest.is_empty() || rest.strip_prefix(':').is_some_and(is_port));
+        }
+        None => text.split_once(':').map_or((text, None), |(name, port)| (name, Some(port))),
+    };
+    port.is_none_or(is_port)
+        && name.split('.').all(|label| {
+            !label.is_empty()
+                && !label.starts_with('-')
+                && !label.ends_with('-')
+                && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+        })
+}
+
+fn is_port(text: &str) -> bool {
+    !text.is_empty() && text.len() <= 5 && text.bytes().all(|b| b.is_ascii_digit())
+}
+
+/// `[a-z0-9]+(([.]|_|__|-+)[a-z0-9]+)*`
+#[must_use]
+pub fn is_path_component(text: &str) -> bool {
+    let word = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
+    let bytes = text.as_bytes();
+    if !bytes.first().copied().is_some_and(word) || !bytes.last().copied().is_some_and(word) {
+        return false;
+    }
+    bytes.split(|b| word(*b)).filter(|gap| !gap.is_empty()).all(|gap| matches!(gap, b"." | b"_" | b"__") || gap.iter().all(|b| *b == b'-'))
+}
+
+/// Whether a text is a valid tag.
+#[must_use]
+pub fn is_tag(text: &str) -> bool {
+    text.len() <= TAG_BYTES
+        && text.bytes().next().is_some_and(|b| b.is_ascii_alphanumeric() || b == b'_')
+        && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_image_id_is_a_valid_image() {
+        for id in ["0123abcd".to_owned(), "a".repeat(64), format!("sha256:{}", "a".repeat(64))] {
+            assert_eq!(check_image(&id), Ok(()), "{id}");
+        }
+    }
 
     #[test]
     fn the_host_of_a_name_is_dockers() {

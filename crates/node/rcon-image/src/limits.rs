@@ -23,7 +23,7 @@ pub const REPORT_BYTES: u64 = 64 * 1024;
 /// Largest image configuration, manifest or index, in bytes (the OCI distribution specification's advice for manifests).
 pub const DOCUMENT_BYTES: u64 = 4 * 1024 * 1024;
 /// Most bytes of a `NAME:TAG`.
-pub const REFERENCE_BYTES: usize = 255;
+pub const REFERENCE_BYTES: usize = rcon_types::registry::REFERENCE_BYTES;
 /// Most instructions of one import.
 pub const CHANGES: usize = 256;
 

@@ -5,14 +5,13 @@
 
 use std::{fmt, str::FromStr};
 
+use rcon_types::registry::is_tag;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
 use crate::{digest::Digest, limits::REFERENCE_BYTES, repository::Repository};
 
 const DEFAULT_TAG: &str = "latest";
-/// Longest tag (OCI distribution specification: `[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}`).
-const TAG_BYTES: usize = 128;
 
 /// Why a text is no name of an image.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -191,12 +190,6 @@ fn split_tag(text: &str) -> (&str, Option<&str>) {
     }
 }
 
-fn is_tag(text: &str) -> bool {
-    text.len() <= TAG_BYTES
-        && text.bytes().next().is_some_and(|b| b.is_ascii_alphanumeric() || b == b'_')
-        && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.' | b'-'))
-}
-
 impl Serialize for Reference {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.canonical())
@@ -252,6 +245,20 @@ mod tests {
         for reference in taken {
             let pinned = RepositoryDigest { repository: reference.repository.clone(), digest: Digest::of(b"x") };
             assert_eq!((reference.canonical().parse(), pinned.canonical().parse()), (Ok(reference), Ok(pinned)));
+        }
+    }
+
+    #[test]
+    fn managers_accept_the_names_that_nodes_parse() {
+        let names =
+            ["", "a", "A", "a/B", "A/b", "a//b", "a b", "r.lan:/a", "r.lan:1/a", "[::1]:1/a", "http://r.lan/a", "${A}", "library/a"];
+        let long = (220..=REFERENCE_BYTES).flat_map(|length| ["", "a/", "r.lan/"].map(|prefix| prefix.to_owned() + &"x".repeat(length)));
+        let digest = format!("@{}", Digest::of(b"x"));
+        for name in names.map(String::from).into_iter().chain(long) {
+            for suffix in ["", ":", ":1", ":-1", ":1:2", ":a/b", ":longer-tag", "@", "@sha256:1", &digest, &format!(":{digest}")] {
+                let text = format!("{name}{suffix}");
+                assert_eq!(rcon_types::registry::check_image(&text).is_ok(), text.parse::<ImageName>().is_ok(), "{text}");
+            }
         }
     }
 

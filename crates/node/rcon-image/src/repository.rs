@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use rcon_types::registry::{DOCKER_HUB, split_host};
+use rcon_types::registry::{DOCKER_HUB, is_host, is_path_component, split_host};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::reference::ReferenceError;
@@ -81,35 +81,4 @@ impl<'de> Deserialize<'de> for Repository {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
-}
-
-fn is_host(text: &str) -> bool {
-    let (name, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((address, rest)) => {
-            let known = address.parse::<std::net::Ipv6Addr>().is_ok();
-            return known && (rest.is_empty() || rest.strip_prefix(':').is_some_and(is_port));
-        }
-        None => text.split_once(':').map_or((text, None), |(name, port)| (name, Some(port))),
-    };
-    port.is_none_or(is_port)
-        && name.split('.').all(|label| {
-            !label.is_empty()
-                && !label.starts_with('-')
-                && !label.ends_with('-')
-                && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
-        })
-}
-
-fn is_port(text: &str) -> bool {
-    !text.is_empty() && text.len() <= 5 && text.bytes().all(|b| b.is_ascii_digit())
-}
-
-/// `[a-z0-9]+(([.]|_|__|-+)[a-z0-9]+)*`
-fn is_path_component(text: &str) -> bool {
-    let word = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit();
-    let bytes = text.as_bytes();
-    if !bytes.first().copied().is_some_and(word) || !bytes.last().copied().is_some_and(word) {
-        return false;
-    }
-    bytes.split(|b| word(*b)).filter(|gap| !gap.is_empty()).all(|gap| matches!(gap, b"." | b"_" | b"__") || gap.iter().all(|b| *b == b'-'))
 }

@@ -137,12 +137,8 @@ fn device_requests(state: &State, task: &v1::TaskSpec) -> Result<(), Failure> {
 }
 
 fn container_settings(container: &mut v1::CreateContainerRequest) -> Result<(), Failure> {
-    let is_printable = !container.image.contains(|c: char| c.is_whitespace() || c.is_control());
-    check(
-        !container.image.is_empty() && is_printable,
-        "--image",
-        format!("`{}` is not a valid image reference", container.image.escape_debug()),
-    )?;
+    rcon_types::registry::check_image(&container.image)
+        .map_err(|reason| refusal("--image", format!("`{}` is not a valid image reference: {reason}", container.image.escape_debug())))?;
     drop_empty(&mut container.restart);
     drop_empty(&mut container.health);
     drop_empty(&mut container.log);

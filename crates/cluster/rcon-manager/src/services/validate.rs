@@ -163,6 +163,16 @@ mod tests {
     }
 
     #[test]
+    fn an_image_that_no_node_could_parse_is_refused() {
+        for (image, reason) in [("web:", "tag is empty"), ("Web", "lower-case"), ("/web", "its name"), ("web@sha256:1", "its digest")] {
+            let mut spec = service_spec("web", &[], None);
+            spec.task.as_mut().unwrap().container.as_mut().unwrap().image = image.to_owned();
+            let refusal = normalise(&Fixture::new().state, spec).unwrap_err();
+            assert!(refusal.message.contains(reason), "{image}: {refusal:?}");
+        }
+    }
+
+    #[test]
     fn a_refusal_names_its_field() {
         use v1::ServiceField as Field;
         type Damage = fn(&mut v1::ServiceSpec);
