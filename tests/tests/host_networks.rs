@@ -165,6 +165,28 @@ fn a_container_may_use_the_network_of_the_host_or_of_another_container() {
 }
 
 #[test]
+fn flags_apply_beside_the_namespaces_of_another_container() {
+    let Some(cluster) = host() else { return };
+    let h1 = cluster.rconctl("h1");
+    serve(h1, "owner", &["--hostname", "site", "--ipc", "shareable"]);
+    let shared = "run --rm --network container:owner --ipc container:owner --uts host --shm-size 1m";
+    let sysctls = "--sysctl net.ipv4.ip_default_ttl=9 --sysctl kernel.msgmax=9000";
+    assert_eq!(h1.line(&format!("{shared} {sysctls} {IMAGE} hostname")).unwrap(), "h1");
+    assert_eq!(h1.line("exec owner cat /proc/sys/net/ipv4/ip_default_ttl /proc/sys/kernel/msgmax").unwrap(), "9\n9000");
+
+    let body = serde_json::json!({"Image": IMAGE, "Cmd": ["true"], "HostConfig": {"IpcMode": "container:owner", "ShmSize": 1 << 20}});
+    let created = rcon_tests::Docker::rcon(&cluster.lab, "h1").request("POST", "/containers/create", &body).unwrap().json();
+    assert_eq!(created["Warnings"], serde_json::json!([]), "{created}");
+
+    h1.line(&format!("create --name outside --network host {IMAGE} true")).unwrap();
+    let refusal = h1.fail(&["create", "--network", "container:outside", "--sysctl", "net.ipv4.ip_default_ttl=9", IMAGE, "true"]).unwrap();
+    assert!(refusal.contains("would change the host's network"), "{refusal}");
+
+    let hosts = h1.run(&["run", "--rm", "--add-host", "one two:192.0.2.4", IMAGE, "cat", "/etc/hosts"]).unwrap();
+    assert_eq!(hosts.matches("192.0.2.4").count(), 2, "{hosts}");
+}
+
+#[test]
 fn a_container_starts_again_while_another_one_keeps_the_network_of_its_last_run() {
     let Some(cluster) = host() else { return };
     let h1 = cluster.rconctl("h1");

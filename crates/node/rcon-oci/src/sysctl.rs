@@ -14,13 +14,12 @@ const IPC: [&str; 8] = [
     "kernel.shm_rmid_forced",
 ];
 
-/// Refuses what would change the host, or somebody else's namespace.
+/// Refuses what would change the host. As in runc, a namespace that is shared with another container may be changed.
 pub(crate) fn check(security: &Security) -> Result<(), SpecError> {
-    let has_own_ipc = !matches!(security.ipc, IpcNamespace::Host | IpcNamespace::Container(_));
     for name in security.sysctls.keys() {
         let refuse = |reason: String| Err(SpecError::Refused { what: "sysctl", reason });
         let is_ipc = IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.");
-        if is_ipc && !has_own_ipc {
+        if is_ipc && security.ipc == IpcNamespace::Host {
             return refuse(format!("`{name}` belongs to the IPC namespace, and this container has none of its own"));
         }
         if !is_ipc && !name.starts_with("net.") || name.contains('/') || name.contains("..") {

@@ -34,6 +34,15 @@ pub fn stored_host(text: &str) -> Option<String> {
     split_host(text).map(|(name, address)| format!("{name}:{address}"))
 }
 
+/// `NAME:ADDRESS` for each name of `NAME [NAME…]:ADDRESS`.
+#[must_use]
+pub fn one_host_each(text: &str) -> Vec<String> {
+    match text.split_once(['=', ':']).filter(|(names, _)| !names.trim().is_empty()) {
+        Some((names, address)) => names.split_whitespace().map(|name| format!("{name}:{address}")).collect(),
+        None => vec![text.to_owned()],
+    }
+}
+
 /// The name and the address of an extra host, without the brackets of an IPv6 address.
 pub fn split_host(text: &str) -> Option<(&str, &str)> {
     text.split_once(['=', ':']).map(|(name, address)| (name, address.trim().trim_matches(['[', ']'])))

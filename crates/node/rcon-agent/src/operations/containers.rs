@@ -125,6 +125,7 @@ impl Containers {
         }
         self.networking.check_new_policy(&notes)?;
         let security = rcon_request::security(asked.security, |name| self.resolve(name))?;
+        let omitted = if options.omits_namespace_warnings { security.warnings() } else { Vec::new() };
         (notes.publications, notes.exposed) = ports::requested(&asked.publications, &asked.exposed_ports)?;
         notes.names.hostname.clone_from(&asked.hostname);
         notes.names.domainname.clone_from(&asked.domainname);
@@ -147,7 +148,7 @@ impl Containers {
                 hostname_from_id: options.hostname_from_id,
                 declared_volumes: options.declared_volumes,
                 env: asked.env,
-                hostname: places::hostname(&self.engine, &notes, asked.hostname)?,
+                hostname: if security.uts_host { asked.hostname } else { places::hostname(&self.engine, &notes, asked.hostname)? },
                 domainname: asked.domainname,
                 user: asked.user,
                 workdir: asked.workdir,
@@ -171,7 +172,8 @@ impl Containers {
                 notes: notes.to_text(),
             })
             .await?;
-        let warnings = created.warnings.into_iter().chain(places::ignored_names(&notes)).collect();
+        let warnings =
+            created.warnings.into_iter().filter(|warning| !omitted.contains(warning)).chain(places::ignored_names(&notes)).collect();
         Ok(v1::CreateContainerResponse { id: created.id.to_string(), name: created.name.to_string(), warnings })
     }
 

@@ -80,14 +80,12 @@ pub fn hostname(engine: &Engine, notes: &Notes, asked: String) -> Result<String,
     })
 }
 
-/// Settings of the network belong to whoever has it.
+/// A container may change the sysctls of a network that it shares with another container, but not the host's.
 pub fn refuse_settings(notes: &Notes, sysctls: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let whose = match notes.mode {
-        NetworkMode::Own => return Ok(()),
-        NetworkMode::Host => "the host's",
-        NetworkMode::Container(_) => "another container's",
-    };
-    rcon_request::check_shared_network(sysctls, whose)
+    match notes.mode {
+        NetworkMode::Own | NetworkMode::Container(_) => Ok(()),
+        NetworkMode::Host => rcon_request::check_shared_network(sysctls, "the host's"),
+    }
 }
 
 /// The warning for a container that has settings for names, and gets the files of the container whose network it shares.

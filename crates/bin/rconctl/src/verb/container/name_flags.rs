@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use clap::Args;
+use rcon_compat::container::names::one_host_each;
 use rcon_proto::{convert, v1};
 
 /// What a container finds beside what its networks say.
@@ -32,7 +33,7 @@ impl NameFlags {
             servers: self.dns.into_iter().map(convert::ip_bytes).collect(),
             search: self.dns_search,
             options: self.dns_option,
-            extra_hosts: self.add_host,
+            extra_hosts: self.add_host.iter().flat_map(|text| one_host_each(text)).collect(),
             links: self.link,
         }
     }

@@ -13,6 +13,8 @@ use crate::invalid;
 /// What the Docker Engine API can express beyond [`v1::CreateContainerRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CreateOptions {
+    /// As in Docker, no warning names a size of `/dev/shm` that has no effect. Published commands often have one beside `--ipc host`.
+    pub omits_namespace_warnings: bool,
     /// How many of the first words of the command belong to the entrypoint.
     pub entrypoint_arguments: usize,
     /// The default host name is the start of the id, even for a container with a name.
@@ -102,6 +104,7 @@ pub fn creation(body: Value, version: u32) -> Result<Creation, Failure> {
     };
     let needs_image_command = config.entrypoint.as_ref().is_some_and(Vec::is_empty) && config.cmd.is_empty();
     let options = CreateOptions {
+        omits_namespace_warnings: true,
         entrypoint_arguments: entrypoint_arguments.len(),
         hostname_from_id: true,
         declared_volumes,

@@ -7,7 +7,7 @@ use rcon_types::{ContainerPort, Failure, MacAddr, PortError, Publication};
 use serde::{Deserialize, Serialize};
 
 use super::{config::Config, host_config::HostConfig, items};
-use crate::invalid;
+use crate::{container::names::one_host_each, invalid};
 
 /// The default network.
 pub(super) const BRIDGE: &str = "bridge";
@@ -135,14 +135,6 @@ pub(super) fn names(host: &HostConfig) -> Result<v1::NameSettings, Failure> {
         extra_hosts: items(&host.extra_hosts).iter().flat_map(|text| one_host_each(text)).collect(),
         links: items(&host.links).to_vec(),
     })
-}
-
-/// `NAME:ADDRESS` for each name of `NAME [NAME…]:ADDRESS`.
-fn one_host_each(text: &str) -> Vec<String> {
-    match text.split_once(['=', ':']).filter(|(names, _)| !names.trim().is_empty()) {
-        Some((names, address)) => names.split_whitespace().map(|name| format!("{name}:{address}")).collect(),
-        None => vec![text.to_owned()],
-    }
 }
 
 /// A port without any binding gets a free port of the host.
