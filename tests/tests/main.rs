@@ -35,6 +35,7 @@ mod host_networks;
 mod https;
 mod image_archives;
 mod image_copies;
+mod image_updates;
 mod images;
 mod install;
 mod intruders;

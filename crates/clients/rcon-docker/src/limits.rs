@@ -52,3 +52,5 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 pub fn max_clients() -> usize {
     rcon_rpc::limits::max_local() / 2
 }
+/// How long the update of a service looks up a tag that came without a digest. Docker's Python SDK waits a minute for an answer.
+pub const TAG_LOOKUP: Duration = Duration::from_secs(45);

@@ -53,6 +53,6 @@ pub use store::{
 pub use transfer::fuzzing;
 pub use transfer::{
     BlobStream, Credentials, Duties, Duty, Offer, Part, PartStep, PeerImage, Peers, Progress, PullRequest, Pulled, Pushed, Reach,
-    RegistryError, RegistrySettings, RemoteManifest, Resolved, TagLookup, TlsFiles, Transfers, Update,
+    RegistryError, RegistrySettings, RemoteManifest, Resolved, TagLookup, TlsFiles, Transfers, Update, UpdateCheck,
 };
 pub use unpack::{Purpose, UnpackReport, Unpacker, unpack_main};

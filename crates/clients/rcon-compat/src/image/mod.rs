@@ -2,6 +2,7 @@
 
 pub mod api;
 mod filter;
+pub mod kept;
 mod view;
 
 pub use filter::Shown;

@@ -28,6 +28,11 @@ pub struct Converted {
 }
 
 impl ServiceSpec {
+    /// The image of its tasks.
+    pub fn image_mut(&mut self) -> Option<&mut String> {
+        self.task_template.container_spec.as_mut().map(|container| &mut container.image)
+    }
+
     /// The specification of a new service. `networks` are the cluster's.
     ///
     /// # Errors

@@ -72,7 +72,7 @@ impl Call {
 }
 
 /// The credentials in the header `X-Registry-Auth`.
-fn credentials(headers: &HeaderMap) -> Option<v1::RegistryCredentials> {
+pub(crate) fn credentials(headers: &HeaderMap) -> Option<v1::RegistryCredentials> {
     AuthConfig::from_header(headers.get("x-registry-auth")?.to_str().ok()?).credentials()
 }
 

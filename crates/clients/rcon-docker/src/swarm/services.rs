@@ -18,7 +18,10 @@ use rcon_proto::{
 use rcon_types::id::ServiceKind;
 use serde_json::{Value, json};
 
-use super::errors::{refused, require_create, require_version, rpc_error, version};
+use super::{
+    errors::{refused, require_create, require_version, rpc_error, version},
+    image::ImageUpdate,
+};
 use crate::{
     Api,
     http::{ApiError, ApiResult, ApiVersion, JsonBody, OrNotFound, Query, created, json},
@@ -72,7 +75,7 @@ pub async fn update(
     State(api): State<Api>,
     Path(id): Path<String>,
     (api_version, query, headers): (ApiVersion, Query, HeaderMap),
-    JsonBody(sent): JsonBody<ServiceSpec>,
+    JsonBody(mut sent): JsonBody<ServiceSpec>,
 ) -> ApiResult {
     let based_on = version(&query, "service")?;
     let service = find(&api, &id).await?.0.service.unwrap_or_default();
@@ -94,6 +97,8 @@ pub async fn update(
         }
         Some(other) => return Err(ApiError::bad_request(format!("unrecognized rollback option {other}"))),
     }
+    let image = ImageUpdate { api: &api, headers: &headers, current: &current };
+    let pin_warnings = Box::pin(image.keep_pinned(&mut sent)).await;
     let Converted { spec, mut warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
     if spec.name != current.name {
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "renaming services is not supported"));
@@ -102,6 +107,10 @@ pub async fn update(
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "service mode change is not allowed"));
     }
     require_version(based_on, service.spec_version)?;
+    match pin_warnings {
+        Some(pin_warnings) => warnings.extend(pin_warnings),
+        None => warnings.extend(Box::pin(image.kept_warning(&spec, service.updated_ms)).await),
+    }
     warnings.extend(policy::dropped_lists(&current, &spec));
     let request = v1::UpdateServiceRequest {
         service: id,

@@ -5,6 +5,7 @@ mod lookup;
 mod names;
 mod needed;
 mod tags;
+mod updates;
 
 use std::sync::Arc;
 
@@ -118,7 +119,12 @@ impl Images {
             return Ok(v1::ResolveImageResponse { reference, platforms, is_local_build, ..Default::default() });
         }
         let name: ImageName = asked.image.parse().map_err(bad_name)?;
-        let resolved = self.transfers.resolve(&name, transfers::credentials(asked.credentials).as_ref()).await;
+        let credentials = transfers::credentials(asked.credentials);
+        let resolved = self.transfers.resolve(&name, credentials.as_ref()).await;
+        let check = match updates::pinned_to(&name, &asked.current) {
+            Some(current) => self.transfers.check_update(&current, &resolved, credentials.as_ref()).await,
+            None => rcon_image::UpdateCheck::default(),
+        };
         let reference = match (name.digest, resolved.digest) {
             (Some(_), _) => asked.image,
             (None, Some(digest)) => format!("{}@{digest}", name.reference),
@@ -145,7 +151,10 @@ impl Images {
             TagLookup::Failed => v1::TagLookup::Failed,
         };
         let (warning, is_local_build) = (warning.unwrap_or_default(), resolved.is_local_build);
-        Ok(v1::ResolveImageResponse { reference, platforms, warning, lookup: lookup.into(), is_local_build, registry_error })
+        let lookup = lookup.into();
+        let found =
+            v1::ResolveImageResponse { reference, platforms, warning, lookup, is_local_build, registry_error, ..Default::default() };
+        Ok(updates::checked(found, &check, &name.reference, asked.current))
     }
 
     /// Makes sure that this node has a task's image, and returns the reference to create the container from. A missing image is fetched

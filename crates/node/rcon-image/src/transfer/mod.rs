@@ -21,6 +21,7 @@ mod resolve;
 mod sink;
 mod tag_lookup;
 mod tls_files;
+mod update_check;
 
 use std::{
     fmt,
@@ -42,6 +43,7 @@ pub use registry::fuzzing;
 pub use registry_error::RegistryError;
 pub use resolve::{Resolved, TagLookup};
 pub use tls_files::TlsFiles;
+pub use update_check::UpdateCheck;
 
 use crate::{
     error::ImageError, limits::TRANSFERS, reference::ReferenceError, repository::Repository, store::ImageStore,

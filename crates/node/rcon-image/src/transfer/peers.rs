@@ -49,6 +49,8 @@ pub struct PeerImage {
     pub pinned_manifest: Digest,
     /// Where registries have it, by digest.
     pub digests: Vec<RepositoryDigest>,
+    /// When it was made, in ms since 1970; 0 when it does not say.
+    pub created_ms: u64,
 }
 
 /// What other nodes answer to a wish for a blob.

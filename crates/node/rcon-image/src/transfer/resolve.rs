@@ -134,7 +134,7 @@ impl Inner {
         Some(ClusterImage::new(name, image.pinned_manifest, &image.digests))
     }
 
-    async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {
+    pub(super) async fn resolve_at_registry(&self, name: &ImageName, credentials: Option<&Credentials>) -> Result<Resolved, ImageError> {
         let answer = timeout(RESOLVE_REGISTRY, self.resolved_document(name, credentials)).await;
         let NamedDocument { registry, bytes, digest, .. } = answer.unwrap_or_else(|_| Err(too_slow(name, RESOLVE_REGISTRY)))?;
         // The digest stands even if the platforms do not come.

@@ -1,7 +1,7 @@
 //! Pinning a service's image to a digest, so that all tasks run the same one.
 
 use clap::Args;
-use rcon_compat::text::printable;
+use rcon_compat::{image::kept, text::printable};
 use rcon_proto::{services::registry_host, v1};
 use rcon_types::{Failure, FailureKind, failure::untyped, registry::ImageParts};
 
@@ -36,6 +36,10 @@ pub struct Image {
     pub warning: Option<String>,
     /// The first part of `warning`, unless the daemon is too old to send it.
     pub lookup_error: Option<String>,
+    /// Why this is the image that the service has, and not what has the tag.
+    pub kept_reason: Option<String>,
+    /// A warning that the update passes over a build.
+    pub unused_build: Option<String>,
 }
 
 impl Image {
@@ -93,7 +97,13 @@ impl ImageFlags {
 
     /// The same for a service that runs `current`. Fails if the update might not deploy what the tag means now.
     pub async fn resolve_update(&self, agent: &Agent, image: &str, current: &str) -> Result<Image, Report> {
-        let found = self.look_up(agent, image).await?;
+        let found = self.look_up_for(agent, image, current).await?;
+        warnings(found.unused_build.as_slice());
+        if let Some(reason) = &found.kept_reason {
+            let kind = if found.lookup == v1::TagLookup::Settled { FailureKind::FailedPrecondition } else { FailureKind::Unavailable };
+            let failure = Failure::new(kind, reason.clone()).during("the service was not updated");
+            return Err(failure.hint("push or build the tag again; or name a digest, as NAME@sha256:…").into());
+        }
         if found.may_be_outdated(current) {
             let failure = Failure::new(FailureKind::Unavailable, found.registry_error())
                 .during(format!("the service was not updated, because the registry did not say what `{image}` means now"))
@@ -107,17 +117,40 @@ impl ImageFlags {
 
     /// As [`ImageFlags::resolve`], and leaves the warning to the caller.
     pub async fn look_up(&self, agent: &Agent, image: &str) -> Result<Image, Report> {
+        self.look_up_for(agent, image, "").await
+    }
+
+    /// Warns if a forced update of a service that runs `current` may not run what the image's tag means now.
+    pub async fn warn_if_kept(&self, agent: &Agent, current: &str) {
+        let lookup = async {
+            let tag = kept::tag_of(current).filter(|_| !self.no_resolve_image)?;
+            let credentials = credentials::for_image(tag).await.ok()?;
+            let request = v1::ResolveImageRequest { image: tag.to_owned(), credentials, current: current.to_owned() };
+            answer(agent.images().resolve(request)).await.ok()
+        };
+        let found = tokio::time::timeout(kept::LOOKUP, Box::pin(lookup)).await.ok().flatten();
+        warnings(kept::not_asked(current, found.as_ref()).as_deref().map(printable).as_slice());
+    }
+
+    /// As [`ImageFlags::look_up`], for a service that runs `current`.
+    pub async fn look_up_for(&self, agent: &Agent, image: &str, current: &str) -> Result<Image, Report> {
         let unpinned = Image { reference: with_default_tag(image), ..Image::default() };
         if self.no_resolve_image {
             return Ok(unpinned);
         }
-        let request = v1::ResolveImageRequest { image: image.to_owned(), credentials: credentials::for_image(image).await? };
+        let request = v1::ResolveImageRequest {
+            image: image.to_owned(),
+            credentials: credentials::for_image(image).await?,
+            current: current.to_owned(),
+        };
         match answer(agent.images().resolve(request)).await {
             Ok(resolved) => Ok(Image {
                 lookup: resolved.lookup(),
                 is_local_build: resolved.is_local_build,
                 warning: (!resolved.warning.is_empty()).then(|| printable(&resolved.warning)),
                 lookup_error: resolved.registry_error.as_deref().map(printable),
+                kept_reason: resolved.kept_reason.as_deref().map(printable),
+                unused_build: resolved.unused_build.as_deref().map(printable),
                 reference: resolved.reference,
                 platforms: resolved.platforms,
             }),

@@ -67,6 +67,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Some(image) => Some(args.resolution.resolve_update(agent, image, &current_image).await?),
         None => None,
     };
+    if args.force && image.is_none() {
+        args.resolution.warn_if_kept(agent, &current_image).await;
+    }
     let login = args.resolution.login(args.image.as_ref().unwrap_or(&current_image)).await?;
     let edit = |view: &v1::ServiceView| {
         let mut spec = args.edit(view)?;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
+use rcon_compat::image::kept;
 use rcon_compose::{Cluster, Diagnostics, Service, Stack};
 use rcon_proto::{services::registry_host, v1};
 use rcon_types::{FailureKind, registry::ImageParts};
@@ -51,26 +52,30 @@ impl ImageOptions {
     ) -> Result<Vec<Image>, Report> {
         let flags = &ImageFlags { no_resolve_image: self.resolve_image == Resolve::Never, with_registry_auth: false };
         let is_looked_up = |service: &&Service| self.resolve_image == Resolve::Always || current_image(cluster, service).is_none();
-        let names: BTreeSet<String> =
-            services.iter().map(|service| &**service).filter(is_looked_up).map(|service| service.image().to_owned()).collect();
-        let lookups = names.iter().map(|name| async move {
-            match flags.look_up(agent, name).await {
+        let key = |service: &Service| (service.image().to_owned(), current_image(cluster, service).unwrap_or_default().reference);
+        let keys: BTreeSet<(String, String)> = services.iter().map(|service| &**service).filter(is_looked_up).map(key).collect();
+        let lookups = keys.iter().map(|key| async move {
+            let (name, current) = key;
+            match flags.look_up_for(agent, name, current).await {
                 Err(failure) if failure.kind() != FailureKind::InvalidArgument => Err(failure),
-                outcome => Ok((name.as_str(), outcome)),
+                outcome => Ok((key.clone(), outcome)),
             }
         });
-        let found: BTreeMap<&str, Result<Image, Report>> = concurrently(lookups).await?.into_iter().collect();
+        let found: BTreeMap<(String, String), Result<Image, Report>> = concurrently(lookups).await?.into_iter().collect();
         let (mut notes, mut images) = (BTreeSet::new(), Vec::new());
         for service in services {
             let current = current_image(cluster, service);
-            let looked_up = found.get(service.image()).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
+            let looked_up = found.get(&key(service)).filter(|_| self.resolve_image == Resolve::Always || current.is_none());
+            notes.extend(looked_up.and_then(|found| found.as_ref().ok()?.unused_build.clone()));
             let image = match (looked_up, current) {
                 (Some(Err(refusal)), _) => {
                     diagnostics.errors.insert(service.position_of_field(v1::ServiceField::Image).refusal(refusal.failure()));
                     continue;
                 }
                 (Some(Ok(found)), Some(current)) if !replaces(agent, flags, found, &current).await? => {
-                    if found.warning.is_some() {
+                    if let Some(reason) = &found.kept_reason {
+                        notes.insert(kept::not_replaced(&service.spec.name, reason));
+                    } else if found.warning.is_some() {
                         notes.insert(format!("{}; service {} keeps the image that it has", found.registry_error(), service.spec.name));
                     }
                     current

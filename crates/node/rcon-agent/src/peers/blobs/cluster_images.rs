@@ -213,6 +213,7 @@ impl ClusterImages {
             manifest,
             pinned_manifest: newest.pinned_manifest[..].try_into().map_or(manifest, Digest::from_bytes),
             manifest_bytes: newest.manifest_bytes,
+            created_ms: newest.created_ms,
             digests: newest.digests.iter().filter_map(|digest| digest.parse().ok()).collect(),
         })
     }

@@ -1,0 +1,151 @@
+//! An update within one tag never moves a service to an older image unasked, and says when it keeps an old one.
+
+use std::fs;
+
+use rcon_tests::{
+    Client, Cluster, Docker, IMAGE, eventually, machine_can,
+    registry::{Registry, Security, Troublemaker, response},
+};
+
+/// Writes the file of the stack `shop`, and returns the arguments that deploy it.
+fn stack(cluster: &Cluster, image: &str) -> String {
+    let file = cluster.lab.directory().join("compose.yaml");
+    fs::write(&file, format!("services: {{app: {{image: '{image}', deploy: {{replicas: 0}}}}}}")).unwrap();
+    format!("stack deploy -c {} shop", file.display())
+}
+
+fn image(cluster: &Cluster) -> String {
+    cluster.rconctl("h1").line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_app").unwrap()
+}
+
+/// Runs a command that must succeed, and returns its warnings.
+fn warnings(cluster: &Cluster, host: &str, line: &str) -> String {
+    let finished = cluster.rconctl(host).finish(&Vec::from_iter(line.split(' '))).unwrap();
+    assert!(finished.status.success(), "{finished:?}");
+    finished.stderr
+}
+
+#[track_caller]
+fn assert_says(output: &str, text: &str) {
+    assert!(output.contains(text), "no `{text}` in: {output}");
+}
+
+#[track_caller]
+fn assert_image_is_kept(cluster: &Cluster, host: &str, tag: &str) {
+    let before = image(cluster);
+    assert_says(&warnings(cluster, host, &stack(cluster, tag)), "keeps the image that it has");
+    assert_says(&cluster.rconctl(host).fail(&["service", "update", "-d", "--image", tag, "shop_app"]).unwrap(), "was not updated");
+    assert_eq!(image(cluster), before);
+}
+
+#[test]
+fn a_service_keeps_its_image_when_the_registry_loses_the_tag_or_fails() {
+    if !machine_can() || !Registry::is_installed() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    let proxy = Troublemaker::before(&cluster.lab, "h1", &registry.address, "127.0.0.1");
+    let (h1, tag) = (cluster.rconctl("h1"), format!("{}/app:stable", proxy.address));
+    let import_as = |name: &str| {
+        cluster.import_image("h1");
+        h1.run(&["tag", IMAGE, name]).unwrap();
+    };
+    import_as("unpushed");
+    import_as(&tag);
+    h1.run(&["push", &tag]).unwrap();
+    h1.line(&stack(&cluster, &tag)).unwrap();
+    // Another name of the registry, so that this node's tag stays on the older image.
+    let direct = format!("{}/app:stable", registry.address);
+    import_as(&direct);
+    h1.run(&["push", &direct]).unwrap();
+    h1.run(&["rmi", &direct, IMAGE]).unwrap();
+    assert_says(&warnings(&cluster, "h1", "service update -d --force shop_app"), "is another image now");
+    h1.line(&stack(&cluster, &tag)).unwrap();
+
+    proxy.intercept(|request, _| request.contains("/manifests/stable").then(|| response(404, &[], b"")));
+    assert_image_is_kept(&cluster, "h1", &tag);
+    h1.run(&["rmi", &tag]).unwrap();
+    assert_image_is_kept(&cluster, "h1", &tag);
+    h1.run(&["tag", "unpushed", &tag]).unwrap();
+    assert_image_is_kept(&cluster, "h1", &tag);
+    // The lookup fails as in an outage, but without the retries.
+    proxy.intercept(|_, _| Some(response(400, &[], b"")));
+    assert_image_is_kept(&cluster, "h1", &tag);
+
+    // A build that was never pushed outlives the registry's older image, and its denial.
+    proxy.intercept(|_, _| None);
+    import_as(&tag);
+    h1.run(&["rmi", IMAGE]).unwrap();
+    let id = h1.run(&["image", "inspect", "--format", "{{.Id}}", &tag]).unwrap();
+    h1.run(&["service", "update", "-d", "--image", &id, "shop_app"]).unwrap();
+    assert_image_is_kept(&cluster, "h1", &tag);
+    h1.run(&["rmi", &tag]).unwrap();
+    proxy.intercept(|request, _| request.contains("/manifests/").then(|| response(403, &[], b"")));
+    assert_image_is_kept(&cluster, "h1", &tag);
+}
+
+#[test]
+fn an_older_build_replaces_a_newer_one_only_when_the_user_moves_the_tag_back() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(2);
+    cluster.init();
+    cluster.join("h2", "manager");
+    eventually("h2 answers as a manager", || cluster.rconctl("h2").line("service ls"));
+    let (h1, deploy, force) = (cluster.rconctl("h1"), stack(&cluster, IMAGE), "service update -d --force shop_app");
+    cluster.import_image("h2");
+    cluster.import_image("h1");
+    h1.line(&deploy).unwrap();
+    let first = image(&cluster);
+    assert!(!warnings(&cluster, "h1", force).contains("image"));
+    assert_image_is_kept(&cluster, "h2", IMAGE);
+
+    cluster.import_image("h1");
+    assert_says(&warnings(&cluster, "h1", force), "keeps its old image");
+    // The prune removes the new build with its tag, which leaves the oldest one, on h2.
+    h1.line("image prune -af").unwrap();
+    assert_image_is_kept(&cluster, "h1", IMAGE);
+
+    cluster.import_image("h1");
+    h1.line(&deploy).unwrap();
+    assert_ne!(image(&cluster), first);
+    h1.run(&["tag", &first, IMAGE]).unwrap();
+    h1.line(&deploy).unwrap();
+    assert_eq!(image(&cluster), first);
+
+    cluster.import_image("h2");
+    for line in [deploy.as_str(), force] {
+        assert_says(&warnings(&cluster, "h1", line), "another node has a newer build");
+    }
+    cluster.rconctl("h2").line(&deploy).unwrap();
+    assert_ne!(image(&cluster), first);
+}
+
+#[test]
+fn dockers_cli_deploys_a_rebuilt_image_or_says_that_it_keeps_the_old_one() {
+    let Some(cli) = machine_can().then(|| Client::CurrentCli.find_or_skip()).flatten() else { return };
+    let cluster = Cluster::one_manager(2);
+    let client = Docker::rcon(&cluster.lab, "h1").with_cli(&cli);
+    let docker = |line: &str| client.sh(&format!("docker {line} 2>&1")).unwrap();
+    let deploy = stack(&cluster, IMAGE);
+    cluster.import_image("h2");
+    docker(&deploy);
+    cluster.import_image("h1");
+    let warning = docker(&deploy);
+    let remedy = warning.split('`').find(|part| part.starts_with("service update")).expect(&warning);
+    docker(&format!("{remedy} -d shop_app"));
+    let first = image(&cluster);
+    assert_says(&first, "@sha256:");
+
+    cluster.import_image("h1");
+    assert_says(&docker("service update -d --force shop_app"), "keeps its old image");
+    docker(&deploy);
+    let second = image(&cluster);
+    assert!(second.contains('@') && second != first, "{second}");
+
+    docker(&format!("rmi {IMAGE}"));
+    assert_says(&docker(&deploy), "keeps the image that it has");
+    assert_eq!(image(&cluster), second);
+}
