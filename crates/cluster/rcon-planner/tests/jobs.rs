@@ -105,3 +105,49 @@ fn a_new_leader_makes_up_one_missed_run() {
     cluster.log.change_leader();
     assert_eq!(starts(cluster.run(55)), ["1 up 1 batch", "51 up 1 batch"]);
 }
+
+const SECRET_ID: [u8; 16] = [7; 16];
+
+/// Stores a version of a secret, as a manager does: its jobs keep their status.
+fn put_secret(cluster: &mut Cluster) {
+    let state = &cluster.log.state;
+    let new = v1::Secret { id: SECRET_ID.to_vec().into(), name: "key".into(), ..Default::default() };
+    let secret = state.secret_by_name(new.kind(), "key").map_or(new, |(_, stored)| stored.clone());
+    let data = v1::SecretData { data: secret.version.to_string().into(), ..Default::default() };
+    let jobs = state.services().map(|(_, job)| v1::SetServiceStatus {
+        service_id: job.id.clone(),
+        spec_version: job.spec_version,
+        status: job.status.clone(),
+    });
+    let put = v1::PutSecret { secret: Some(secret), data: Some(data), updated_services: jobs.collect(), ..Default::default() };
+    cluster.log.apply(vec![Op::PutSecret(put)]);
+}
+
+#[test]
+fn a_new_version_of_a_secret_gives_a_job_no_further_attempts() {
+    let used = v1::SecretReference {
+        secret_id: SECRET_ID.to_vec().into(),
+        name: "key".into(),
+        target: "key".into(),
+        data_version: 1,
+        ..Default::default()
+    };
+    let never = |spec: Spec| spec.restart(|policy| policy.set_condition(v1::RestartCondition::None));
+    let twice = job(1).image("crash").restart(|policy| policy.max_attempts = 1);
+    for (name, spec, seconds, later_starts) in [
+        ("failed", never(job(1).image("crash")), 30, 0),
+        ("global", never(global_job().image("crash")), 30, 0),
+        ("no attempt left", twice.clone(), 30, 0),
+        ("one attempt left", twice, 5, 1),
+        ("running", never(job(1).image("v1")), 30, 1),
+    ] {
+        let mut cluster = Cluster::new(1);
+        put_secret(&mut cluster);
+        cluster.create(spec.task(|task| task.secrets.push(used.clone())));
+        assert!(!starts(cluster.run(seconds)).is_empty(), "{name}");
+        put_secret(&mut cluster);
+        assert_eq!(starts(cluster.run(60)).len(), later_starts, "{name}");
+        cluster.update(Spec(cluster.service().spec.clone().unwrap()).forced());
+        assert!(!starts(cluster.run(30)).is_empty(), "{name}");
+    }
+}

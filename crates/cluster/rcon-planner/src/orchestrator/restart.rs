@@ -6,6 +6,7 @@ use rcon_proto::{
 };
 
 use super::{Context, task};
+use crate::{constraint, spec::supports_platform};
 
 /// The least time between the creations of a task that never ran and of its successor, whatever the delay.
 const MIN_RETRY_INTERVAL_MS: u64 = 500;
@@ -66,7 +67,22 @@ pub(super) fn ended_before_update(context: &Context<'_>, task: &v1::Task) -> boo
 fn starts_afresh(context: &Context<'_>, task: &v1::Task) -> bool {
     let condition = context.spec.task.as_ref().and_then(|task| task.restart).unwrap_or_default().condition();
     let runs_for_ever = condition == RestartCondition::Any && !context.spec.mode().is_job();
-    task.spec_version != context.service.spec_version && (runs_for_ever || context.supersedes(task))
+    task.spec_version != context.service.spec_version
+        && (runs_for_ever || (context.supersedes(task) && !is_job_with_rotated_secrets(context, task)))
+}
+
+/// Whether a job's task is outdated only by new versions of its secrets and configs. They give no slot further attempts.
+fn is_job_with_rotated_secrets(context: &Context<'_>, task: &v1::Task) -> bool {
+    let Some(template) = context.state.template_of(task).filter(|_| context.spec.mode().is_job()) else { return false };
+    let mut rotated = template.task.clone().unwrap_or_default();
+    for (used, wanted) in rotated.secrets.iter_mut().zip(context.spec.secrets()) {
+        used.data_version = wanted.data_version;
+    }
+    let wanted = context.spec.task.as_ref();
+    let fits = |node: &v1::Node| constraint::satisfied(wanted, node) && supports_platform(wanted, node);
+    template.secrets() != context.spec.secrets()
+        && context.spec.has_same_work(Some(&rotated), template.endpoint.as_ref())
+        && context.node_of(task).is_none_or(fits)
 }
 
 /// The restart accounting that a task passes on.
