@@ -22,6 +22,7 @@ mod dns_settings;
 mod docker_api;
 mod docker_scripts;
 mod doctor;
+mod encryption;
 mod features;
 mod files;
 mod firewalls;

@@ -36,6 +36,7 @@ fn provisioning_forms_and_extends_a_cluster_and_refuses_a_host_of_another() {
     assert_eq!(cluster.rconctl("h1").line("info --format '{{.Swarm.LocalNodeState}}'").unwrap(), "inactive");
     assert!(provision(two).unwrap().ends_with("The cluster is ready. The current context is `h1` (ssh://root@10.99.0.11)."));
     assert_eq!(laptop.run("rconctl info --format '{{.Name}} {{.Swarm.Nodes}} {{.Swarm.Managers}}'").unwrap(), "h1 2 1");
+    assert_eq!(laptop.run("rconctl info --format '{{.Swarm.Cluster.EncryptOverlays}}'").unwrap(), "true");
 
     cluster.rconctl("h3").line("swarm init --advertise-addr 10.99.0.13").unwrap();
     assert_refused(three, "root@10.99.0.13 is in another cluster");

@@ -9,6 +9,7 @@ pub mod certificates;
 pub mod cluster_ports;
 pub mod convert;
 pub mod devices;
+pub mod encryption;
 pub mod fingerprint;
 pub mod heartbeat;
 pub mod levels;

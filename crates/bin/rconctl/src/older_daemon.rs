@@ -4,7 +4,7 @@
 //! calls and the same rules from `rcon-compat`.
 
 use rcon_compat::{container, image, network, node, prune};
-use rcon_proto::v1;
+use rcon_proto::{encryption::ENCRYPTION_LEVEL, v1};
 use rcon_rpc::{status::is_unknown_method, status_to_failure, tonic::Status};
 use rcon_types::FailureKind;
 
@@ -120,6 +120,18 @@ pub async fn require_relays(agent: &Agent) -> Result<(), Report> {
         return Ok(());
     }
     Err(too_old("relays"))
+}
+
+/// Fails unless the cluster can encrypt overlays by default. An older manager would ignore the setting.
+pub async fn require_default_encryption(agent: &Agent) -> Result<(), Report> {
+    let known = answer(agent.control().get_cluster(v1::GetClusterRequest { stale: false })).await?;
+    let level = known.cluster.map_or(0, |cluster| cluster.feature_level);
+    if level >= ENCRYPTION_LEVEL {
+        return Ok(());
+    }
+    let message =
+        format!("the cluster cannot encrypt overlays by default yet: it is at feature level {level}, and that needs {ENCRYPTION_LEVEL}");
+    Err(rcon_types::Failure::new(FailureKind::FailedPrecondition, message).hint("upgrade rcond on every manager").into())
 }
 
 /// The report for a failed call. If the daemon does not know the call, it says that the daemon predates `feature`.

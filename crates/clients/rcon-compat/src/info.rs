@@ -73,6 +73,7 @@ pub fn object(info: &v1::InfoResponse, known: &v1::GetClusterResponse) -> Value 
             },
         },
     });
+    object["Swarm"]["Cluster"]["EncryptOverlays"] = cluster.encrypt_overlays.into();
     if let Some(details) = &info.details {
         add_details(&mut object, details, &info.cgroup_version);
     }

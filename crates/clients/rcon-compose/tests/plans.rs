@@ -109,6 +109,21 @@ fn what_cannot_be_changed_is_said_before_anything_is() {
     }
 }
 
+fn with_encryption(value: bool) -> Files {
+    web("").overridden(&format!("networks: {{default: {{driver_opts: {{encrypted: {value}}}}}}}"))
+}
+
+#[test]
+fn a_file_that_says_nothing_about_encryption_leaves_it_to_the_cluster() {
+    let chooses = |files: Files| files.stack().networks[0].spec.chooses_encryption();
+    assert_eq!([web(""), with_encryption(false), with_encryption(true)].map(chooses), [false, true, true]);
+    let cluster = deployed(&with_encryption(true));
+    let (steps, found) = plan(&web(""), &cluster);
+    assert!(found.errors.is_empty() && found.warnings.is_empty());
+    assert_eq!(steps.to_string(), "No changes.\n");
+    assert_has(&lines(&plan(&with_encryption(false), &cluster).1.warnings).concat(), &["differs in encrypted"]);
+}
+
 #[test]
 fn a_port_is_given_up_before_it_is_taken() {
     let stack = |[a, b, c]: [u16; 3], rest: &str| {

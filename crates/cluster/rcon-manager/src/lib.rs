@@ -14,6 +14,7 @@ mod certificates;
 pub mod change;
 mod cluster_read;
 mod control_service;
+mod encryption;
 mod fanout;
 mod feature_level;
 #[cfg(test)]

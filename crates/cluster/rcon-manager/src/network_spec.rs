@@ -178,6 +178,7 @@ pub fn warnings(network: &v1::Network, state: &State, underlay: Underlay) -> Vec
     if spec.encrypted {
         out.extend(keyless(state));
     }
+    out.extend(crate::encryption::network_warnings(state, &spec));
     out
 }
 

@@ -97,6 +97,8 @@ impl Daemon {
         } else if !info.cluster_id.is_empty() {
             findings.push(session(info));
             findings.extend(self.check().and_then(relay));
+            let cleartext = self.check().into_iter().flat_map(|check| &check.cleartext);
+            findings.extend(cleartext.map(|exposed| Finding::bad("cleartext", Verdict::Warning, &exposed.text, &exposed.hint)));
             match check {
                 Ok(check) => findings.extend(check.probes.iter().map(probe).chain(check.paths.iter().flat_map(paths))),
                 Err(why) => findings.push(Finding::unknown("cluster", format!("no connections to other nodes were tried: {why}"))),

@@ -98,11 +98,12 @@ impl<'a> Converter<'a> {
             _ => None,
         };
         let encrypted = options.get("encrypted");
-        spec.encrypted = encrypted.parse("true or false", switch).unwrap_or(encrypted.is_present());
+        if encrypted.is_present() {
+            spec.set_encrypted(encrypted.parse("true or false", switch).unwrap_or(true));
+        }
         let range = Mtu::SMALLEST.0..=Mtu::LARGEST.0;
         let expected = format!("a number from {} to {}", range.start(), range.end());
         spec.mtu = options.get(MTU_OPTION).parse(&expected, |text| text.parse().ok().filter(|mtu| range.contains(mtu))).unwrap_or(0);
-        spec.options.extend(spec.encrypted.then(|| ("encrypted".to_owned(), String::new())));
         spec.options.extend((spec.mtu != 0).then(|| (MTU_OPTION.to_owned(), spec.mtu.to_string())));
         let policy = options.get(network_options::POLICY);
         match policy.text().and_then(network_options::policy_denies) {

@@ -67,12 +67,13 @@ fn foreign(stack: &Stack, noun: &str, name: &str, labels: &BTreeMap<String, Stri
 fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &mut Diagnostics) {
     let wanted = &network.spec;
     let differences = [
-        ("encrypted", wanted.encrypted != current.encrypted),
+        ("encrypted", wanted.chooses_encryption() && wanted.encrypted != current.encrypted),
         ("policy", denies_by_default(wanted) != denies_by_default(current)),
         ("internal", wanted.internal != current.internal),
         ("attachable", wanted.attachable != current.attachable),
         ("enable_ipv6", wanted.ipv6 && !current.ipv6),
-        ("its MTU", wanted.mtu != current.mtu),
+        // The cluster may have lowered the field; the option stays as it was asked for.
+        ("its MTU", wanted.mtu != current.mtu && current.options.get("com.docker.network.driver.mtu") != Some(&wanted.mtu.to_string())),
         ("ipam", prefixes(&wanted.subnets).any(|net| !prefixes(&current.subnets).any(|other| other == net))),
         ("labels", wanted.labels != current.labels),
     ];

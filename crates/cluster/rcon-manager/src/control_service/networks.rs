@@ -11,6 +11,7 @@ use rcon_types::{Failure, FailureKind, NetworkId, NodeId, failure::Reason, netwo
 
 use crate::{
     assignments::Underlay,
+    encryption,
     feature_level::require_level,
     network_spec::{normalise, require_policy_level, take_unknown_options, warnings},
     random::{self, RandomError},
@@ -25,6 +26,11 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let ignored = spec.as_mut().filter(|_| request.ignore_unknown_options).map(take_unknown_options).unwrap_or_default();
     let mut spec = normalise(spec)?;
     ignored.restore(&mut spec.options, &mut spec.ipam_options);
+    let crosses_nat = encryption::depends_on_nat(&spec) && has_node_behind_nat(shared).await;
+    let lowered_mtu = encryption::fit_mtu_to_default(&shared.replica.state(), &mut spec, crosses_nat);
+    if crosses_nat {
+        spec.set_encrypted(true);
+    }
     require_policy_level(&shared.replica.state(), &spec)?;
     let requested_vni = spec.options.get(VXLAN_ID).cloned();
     if shared.replica.state().feature_level() < NETWORK_OPTIONS_LEVEL {
@@ -52,11 +58,18 @@ pub(super) async fn create(shared: &Shared, request: v1::CreateNetworkRequest) -
     let state = shared.replica.state();
     let mut warnings = warnings(&network, &state, Underlay::of(&state));
     warnings.extend(ignored.warnings());
+    warnings.extend(lowered_mtu);
     // A client that copies a network sends the id of the original, so this is no error.
     let unused_vni = requested_vni.filter(|requested| requested.parse::<u32>() != Ok(network.vni));
     warnings.extend(unused_vni.map(|requested| format!("the VXLAN id `{requested}` is not available; the network has {}", network.vni)));
     tracing::info!(network = %id, vni = network.vni, "a network was created");
     Ok(v1::CreateNetworkResponse { network: Some(network), warnings })
+}
+
+/// The sessions count too: an older node never reports NAT in its description, and a new one only after a moment.
+async fn has_node_behind_nat(shared: &Shared) -> bool {
+    let is_reported = shared.replica.state().nodes().any(|(_, node)| node.is_behind_nat());
+    is_reported || heard_everywhere(shared).await.values().any(|heard| heard.translated.is_some())
 }
 
 fn written(applied: v1::Applied) -> Option<v1::Network> {

@@ -3,7 +3,7 @@
 
 use ipnet::IpNet;
 use rcon_identity::{MINIMUM_CERTIFICATE_LIFE, UnlockKey};
-use rcon_proto::{convert, routes::ROUTES_LEVEL, services::SERVICES_LEVEL, v1};
+use rcon_proto::{convert, encryption::ENCRYPTION_LEVEL, routes::ROUTES_LEVEL, services::SERVICES_LEVEL, v1};
 use rcon_state::{ObjectKey, State};
 use rcon_types::{Failure, FailureKind, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
@@ -33,6 +33,9 @@ pub(super) async fn update(shared: &Shared, asked: &v1::UpdateClusterRequest) ->
         }
         if new.ingress != old.ingress {
             require_level(state, ROUTES_LEVEL, "have settings for routes")?;
+        }
+        if new.encrypt_overlays {
+            require_level(state, ENCRYPTION_LEVEL, "encrypt overlays by default")?;
         }
         shown = None;
         match asked.autolock {
@@ -64,6 +67,7 @@ fn changed(old: &v1::Cluster, asked: &v1::UpdateClusterRequest) -> Result<v1::Cl
         data_path_port: asked.data_path_port.unwrap_or(old.data_path_port),
         encrypted_port: asked.encrypted_port.unwrap_or(old.encrypted_port),
         relay_port: asked.relay_port.unwrap_or(old.relay_port),
+        encrypt_overlays: asked.encrypt_overlays.unwrap_or(old.encrypt_overlays),
         ..old.clone()
     };
     if let Some(port) = [new.data_path_port, new.encrypted_port, new.relay_port].into_iter().find(|port| u16::try_from(*port).is_err()) {
@@ -166,6 +170,7 @@ mod tests {
             data_path_port: 4789,
             encrypted_port: 51820,
             relay_port: 443,
+            encrypt_overlays: true,
             default_address_pools: vec![pool("10.0.0.0/8")],
             ..Default::default()
         };

@@ -1,6 +1,8 @@
 //! Checks the specifications of several services without storing them: they are applied to a copy of the state, after what the caller
 //! plans to create and remove.
 
+use std::collections::BTreeSet;
+
 use rcon_proto::{
     Bytes, Message, convert,
     secrets::SECRETS_LEVEL,
@@ -37,6 +39,11 @@ pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> R
     for validated in &mut services {
         let id = validated.spec.as_ref().and_then(|spec| preview.state.service_by_name(&spec.name));
         validated.warnings.extend(id.into_iter().flat_map(|id| super::policy_warnings::of_service(&preview.state, id)));
+    }
+    // A planned network has no id here. It gets its warnings when it is created.
+    let mut known = BTreeSet::new();
+    for v1::ValidatedService { spec, warnings, .. } in &mut services {
+        warnings.extend(spec.iter().flat_map(|spec| crate::encryption::service_warnings(&preview.state, spec, &mut known)));
     }
     Ok(v1::ValidateServicesResponse { services })
 }

@@ -39,6 +39,9 @@ impl Transition {
         }
         let subnets = self.subnets(&cluster, spec)?;
         let mut spec = spec.clone();
+        if cluster.encrypt_overlays && !spec.chooses_encryption() {
+            spec.set_encrypted(true);
+        }
         let vni = self.choose_vni(&mut spec)?;
         let network = v1::Network { version: self.index, vni: vni.get(), subnets, spec: Some(spec), ..network.clone() };
         self.state.index.insert_network(id, &network);

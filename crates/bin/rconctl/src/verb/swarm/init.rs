@@ -100,6 +100,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         unlock_key: String::new(),
         task_history_limit: args.task_history_limit,
         relay_port: args.relay_port.map_or(0, u32::from),
+        encrypt_overlays: false,
     };
     let made = answer(agent.swarm().init(made)).await?;
     warnings(&made.warnings);

@@ -22,6 +22,9 @@ pub struct Args {
     /// Encrypt the managers' keys at rest: a restarted manager needs the unlock key
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
     autolock: Option<bool>,
+    /// Encrypt every new overlay network, unless it has the option encrypted=false
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "true|false")]
+    encrypt_overlays: Option<bool>,
     /// Validity period of new node certificates: 720h, or a number of hours
     #[arg(long, value_name = "DURATION", value_parser = certificate_life)]
     cert_expiry: Option<u64>,
@@ -78,6 +81,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         crate::older_daemon::require_relays(agent).await?;
     }
     let ingress = args.ingress()?;
+    if args.encrypt_overlays == Some(true) {
+        crate::older_daemon::require_default_encryption(agent).await?;
+    }
     if ingress.is_some() {
         route::require_support(agent).await?;
     }
@@ -88,6 +94,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         relay_port: args.relay_port.map(u32::from),
         add_address_pools: pools,
         autolock: args.autolock,
+        encrypt_overlays: args.encrypt_overlays,
         certificate_life_s: args.cert_expiry,
         task_history_limit: args.task_history_limit,
         ingress,

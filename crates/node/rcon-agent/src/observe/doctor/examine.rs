@@ -392,7 +392,15 @@ impl DoctorHandler for DoctorService {
         let relay_port = rcon_proto::relays::served_port(&self.figures.networking.ledger.current()).map_or(0, u32::from);
         let relay_failure = self.figures.paths.relay_failure().await;
         let is_ingress = self.figures.networking.ledger.current().ingress.is_some();
-        Ok(Response::new(v1::HostCheck { paths: Some(paths), relay_port, relay_failure, is_ingress, ..check.map_err(failure_to_status)? }))
+        let cleartext = rcon_proto::encryption::exposed_networks(&self.figures.networking.ledger.current());
+        Ok(Response::new(v1::HostCheck {
+            paths: Some(paths),
+            relay_port,
+            relay_failure,
+            is_ingress,
+            cleartext,
+            ..check.map_err(failure_to_status)?
+        }))
     }
 
     async fn check_paths(&self, request: Request<v1::CheckPathsRequest>) -> Result<Response<v1::PathCheck>, Status> {
