@@ -27,6 +27,13 @@ fn is_encrypted(cluster: &Cluster, network: &str) -> bool {
     cluster.rconctl("h1").object(&["network", "inspect", network]).unwrap()["Encrypted"] == true
 }
 
+/// Whether a frame of the cluster's first overlay is between the hosts in cleartext during `traffic`.
+fn has_cleartext(cluster: &Cluster, traffic: impl FnOnce()) -> bool {
+    let lookout = cluster.lab.look_out().unwrap();
+    traffic();
+    lookout.stop().unwrap().named.keys().any(|address| matches!(address.octets(), [10, 0, 0, 1..=255]))
+}
+
 /// A manager and a worker whose overlays use addresses of the documentation range, which count as public.
 fn cluster_on_public_addresses() -> Cluster {
     let cluster = Cluster::hosts(2);
@@ -68,7 +75,7 @@ fn an_ordinary_stack_is_encrypted_across_nat_and_the_setting_encrypts_every_new_
 }
 
 #[test]
-fn every_deploy_and_the_doctor_warn_of_cleartext_on_public_addresses() {
+fn every_deploy_and_the_doctor_warn_of_cleartext_on_public_addresses_until_a_redeploy_encrypts() {
     if !machine_can() {
         return;
     }
@@ -80,4 +87,51 @@ fn every_deploy_and_the_doctor_warn_of_cleartext_on_public_addresses() {
     wait_until_served(&cluster);
     let doctor = || cluster.rconctl("h2").finish(&["doctor"]).unwrap().stdout;
     assert!(doctor().contains(warning), "{}", doctor());
+    assert!(has_cleartext(&cluster, || wait_until_served(&cluster)));
+
+    let containers = || ["h1", "h2"].map(|host| cluster.rconctl(host).line("ps -q").unwrap());
+    let before = containers();
+    let deployed = deploy(&cluster, "driver_opts: {encrypted: 'true'}");
+    assert!(deployed.status.success() && !deployed.stderr.contains(warning), "{}", deployed.stderr);
+    assert!(!has_cleartext(&cluster, || wait_until_served(&cluster)));
+    assert_eq!(containers(), before);
+    assert!(!doctor().contains(warning), "{}", doctor());
+}
+
+#[test]
+fn encryption_in_place_fails_while_a_node_is_down_and_keeps_open_connections() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    let [h1, h2] = ["h1", "h2"].map(|host| cluster.rconctl(host));
+    cluster.import_image("h1");
+    cluster.import_image("h2");
+    h1.line("network create -d overlay --attachable --subnet 10.0.0.0/24 backend").unwrap();
+    // The server accepts one connection. The client sends full-size segments on it whenever it is told to.
+    h2.line(&format!("run -d --name server --network backend {IMAGE} sh -c 'sleep 600 | busybox nc -l -p 90 >/received'")).unwrap();
+    let client = ": >/sent; until busybox nc server 90 -e busybox tail -c +1 -f /sent; do sleep 0.1; done";
+    h1.line(&format!("run -d --name client --network backend {IMAGE} sh -c '{client}'")).unwrap();
+    let transfer = |total: &str| {
+        eventually("the client has started", || h1.line("exec client sh -c 'test -e /sent && busybox head -c 50000 /dev/zero >>/sent'"));
+        eventually("the data arrives", || {
+            let size = h2.line("exec server busybox stat -c %s /received")?;
+            ensure!(size == total, "{size}");
+            Ok(())
+        });
+    };
+    assert!(has_cleartext(&cluster, || transfer("50000")));
+
+    cluster.lab.kill("h2", None).unwrap();
+    for _ in 0..2 {
+        let error = h1.fail(&["network", "encrypt", "backend"]).unwrap();
+        assert!(error.contains("may still send cleartext") && error.contains("h2"), "{error}");
+    }
+    cluster.lab.start("h2").unwrap();
+    eventually("h2 confirms", || h1.line("network encrypt backend"));
+    assert!(!has_cleartext(&cluster, || transfer("100000")));
+    assert_eq!(h2.line("exec server cat /sys/class/net/eth0/mtu").unwrap(), "1370");
+
+    cluster.lab.kill("h2", None).unwrap();
+    h1.line("network encrypt backend").expect("a node that has confirmed is not asked again");
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use crate::{convert, v1};
 
-/// The feature level from which a cluster can encrypt overlays by default.
+/// The feature level from which a cluster can encrypt overlays by default, and in place.
 pub const ENCRYPTION_LEVEL: u32 = 7;
 /// The driver option.
 const OPTION: &str = "encrypted";
@@ -48,7 +48,7 @@ pub fn exposure(network: &str, node: &str, address: IpAddr) -> v1::Trouble {
 /// How to get encryption for a plain overlay.
 #[must_use]
 pub fn remedy(network: &str) -> String {
-    format!("create `{network}` again with the driver option `encrypted`")
+    format!("`rconctl network encrypt {network}` encrypts it while its containers run")
 }
 
 /// Warnings of the plain overlays that the node with these assignments shares with another one, where either has a public address.
@@ -64,6 +64,13 @@ pub fn exposed_networks(set: &v1::Assignments) -> Vec<v1::Trouble> {
         Some(exposure(&spec.name, node, *address))
     });
     exposed.take(MAX_EXPOSED).collect()
+}
+
+/// Whether the encryption of a network waits for the node with these assignments.
+#[must_use]
+pub fn awaits_confirmation(set: &v1::Assignments) -> bool {
+    let mut pending = set.networks.iter().filter_map(|assignment| assignment.network.as_ref()?.pending_encryption.as_ref());
+    set.node.as_ref().is_some_and(|own| pending.any(|pending| pending.node_ids.contains(&own.id)))
 }
 
 #[cfg(test)]

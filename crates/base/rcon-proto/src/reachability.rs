@@ -47,8 +47,7 @@ impl v1::MissingPath {
     #[must_use]
     pub fn on_plain_overlay(network: &str) -> Self {
         let reason = format!("network `{network}` is not encrypted, and plain overlays cannot cross NAT and are never relayed");
-        let hint =
-            "use an encrypted network (`rconctl network create --driver overlay --opt encrypted NAME`), or keep the containers at one site";
+        let hint = format!("{}; create new networks with `--opt encrypted`", crate::encryption::remedy(network));
         Self { networks: vec![network.to_owned()], ..Self::new(Cause::PlainOverlay, reason, hint) }
     }
 

@@ -96,7 +96,7 @@ fn objects_of_others_are_not_taken_over_and_external_ones_must_exist() {
 #[test]
 fn what_cannot_be_changed_is_said_before_anything_is() {
     let with_network = |keys: &str| web("").overridden(&format!("networks: {{default: {{{keys}}}}}"));
-    let cluster = deployed(&with_network("ipam: {config: [{subnet: 10.9.0.0/16}]}"));
+    let cluster = Cluster { feature_level: 6, ..deployed(&with_network("ipam: {config: [{subnet: 10.9.0.0/16}]}")) };
     let found = plan(&with_network("internal: true"), &cluster).1;
     assert!(found.errors.is_empty());
     assert_has(&lines(&found.warnings).concat(), &["cannot be changed; it differs in internal"]);
@@ -122,6 +122,20 @@ fn a_file_that_says_nothing_about_encryption_leaves_it_to_the_cluster() {
     assert!(found.errors.is_empty() && found.warnings.is_empty());
     assert_eq!(steps.to_string(), "No changes.\n");
     assert_has(&lines(&plan(&with_encryption(false), &cluster).1.warnings).concat(), &["differs in encrypted"]);
+}
+
+#[test]
+fn a_redeploy_encrypts_a_network_until_all_its_nodes_have_confirmed() {
+    let steps = |cluster: &Cluster| {
+        let (steps, found) = plan(&with_encryption(true), cluster);
+        assert!(found.errors.is_empty() && found.warnings.is_empty());
+        steps.to_string()
+    };
+    assert_eq!(steps(&deployed(&web(""))), "~ network shop_default (encrypts it)\n");
+    let mut cluster = deployed(&with_encryption(true));
+    assert_eq!(steps(&cluster), "No changes.\n");
+    cluster.networks[0].pending_encryption = Some(v1::PendingEncryption::default());
+    assert_eq!(steps(&cluster), "~ network shop_default (encrypts it)\n");
 }
 
 #[test]

@@ -172,6 +172,9 @@ mod tests {
         Constrain {
             to_managers: bool,
         },
+        Encrypt {
+            network: usize,
+        },
         Replace {
             network: usize,
         },
@@ -203,6 +206,7 @@ mod tests {
         let (node, network) = (NODES, 0..NETWORKS);
         prop_oneof![
             6 => (node.clone(), network.clone()).prop_map(|(node, network)| Event::Attach { node, network }),
+            1 => network.clone().prop_map(|network| Event::Encrypt { network }),
             4 => (0_usize..8).prop_map(|nth| Event::Detach { nth }),
             3 => (node.clone(), network.clone(), 0_usize..8).prop_map(|(node, network, meanwhile)| Event::Return { node, network, meanwhile }),
             1 => (node.clone(), any::<bool>()).prop_map(|(node, ready)| Event::Beat { node, ready }),
@@ -375,6 +379,11 @@ mod tests {
                     let constraints = Vec::from_iter(to_managers.then(|| "node.role==manager".to_owned()));
                     let ingress = Some(v1::IngressSettings { constraints, ..Default::default() });
                     Some(vec![Op::PutCluster(v1::Cluster { ingress, ..state.cluster()?.clone() })])
+                }
+                Event::Encrypt { network } => {
+                    let network_id = convert::id_bytes(self.networks[network]);
+                    let confirmed_node_ids = state.nodes().map(|(id, _)| convert::id_bytes(id)).collect();
+                    Some(vec![Op::EncryptNetwork(v1::EncryptNetwork { network_id, confirmed_node_ids })])
                 }
                 Event::Rotate => {
                     let cluster = state.cluster()?.clone();

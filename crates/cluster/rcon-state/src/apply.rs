@@ -215,6 +215,7 @@ impl Transition {
             Some(Op::RemoveNode(id)) => self.remove_node(id),
             Some(Op::CreateNetwork(network)) => self.create_network(network),
             Some(Op::RemoveNetwork(id)) => self.remove_network(id),
+            Some(Op::EncryptNetwork(encrypt)) => return unrecorded(self.encrypt_network(encrypt)),
             Some(Op::CreateEndpoint(endpoint)) => self.create_endpoint(endpoint),
             Some(Op::RemoveEndpoint(id)) => self.remove_endpoint(id),
             Some(Op::PutToken(token)) => self.put_token(token),

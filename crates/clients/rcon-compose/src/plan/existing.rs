@@ -3,12 +3,22 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use rcon_proto::{convert, policy::denies_by_default, v1};
+use rcon_proto::{convert, encryption::ENCRYPTION_LEVEL, policy::denies_by_default, v1};
 
 use super::Cluster;
 use crate::{Diagnostics, Network, Position, Problem, STACK_LABEL, Stack};
 
-/// The networks to create. An existing one is never changed.
+/// The networks for which the files ask for encryption, and that are plain or still wait for a node to confirm it.
+pub fn networks_to_encrypt(stack: &Stack, cluster: &Cluster) -> Vec<String> {
+    let is_asked = |name: &str| stack.networks.iter().any(|network| network.spec.name == name && network.spec.encrypted);
+    let specs = cluster
+        .networks
+        .iter()
+        .filter_map(|network| network.spec.as_ref().filter(|spec| !spec.encrypted || network.pending_encryption.is_some()));
+    specs.filter(|spec| is_asked(&spec.name)).map(|spec| spec.name.clone()).collect()
+}
+
+/// The networks to create.
 pub fn missing_networks(stack: &Stack, cluster: &Cluster, diagnostics: &mut Diagnostics) -> Vec<v1::NetworkSpec> {
     let existing: Vec<(&v1::NetworkSpec, &[v1::Subnet])> =
         cluster.networks.iter().filter_map(|network| Some((network.spec.as_ref()?, network.subnets.as_slice()))).collect();
@@ -25,7 +35,7 @@ pub fn missing_networks(stack: &Stack, cluster: &Cluster, diagnostics: &mut Diag
             }
             (Some((current, _)), false) => {
                 diagnostics.errors.extend(foreign(stack, "network", name, &current.labels, position));
-                compare_network(network, current, diagnostics);
+                compare_network(network, current, cluster.feature_level, diagnostics);
             }
             (None, false) => {
                 for net in prefixes(&spec.subnets) {
@@ -64,10 +74,11 @@ fn foreign(stack: &Stack, noun: &str, name: &str, labels: &BTreeMap<String, Stri
 }
 
 /// Traffic must not stay in clear while the file says that it is encrypted, nor open while it says `policy: deny`: those are errors.
-fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &mut Diagnostics) {
+fn compare_network(network: &Network, current: &v1::NetworkSpec, feature_level: u32, diagnostics: &mut Diagnostics) {
     let wanted = &network.spec;
+    let will_be_encrypted = current.encrypted || (wanted.encrypted && feature_level >= ENCRYPTION_LEVEL);
     let differences = [
-        ("encrypted", wanted.chooses_encryption() && wanted.encrypted != current.encrypted),
+        ("encrypted", wanted.chooses_encryption() && wanted.encrypted != will_be_encrypted),
         ("policy", denies_by_default(wanted) != denies_by_default(current)),
         ("internal", wanted.internal != current.internal),
         ("attachable", wanted.attachable != current.attachable),
@@ -80,7 +91,7 @@ fn compare_network(network: &Network, current: &v1::NetworkSpec, diagnostics: &m
     let differing: Vec<&str> = differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect();
     if !differing.is_empty() {
         let message = format!("network `{}` exists and cannot be changed; it differs in {}", wanted.name, differing.join(", "));
-        let is_weaker = (wanted.encrypted && !current.encrypted) || (denies_by_default(wanted) && !denies_by_default(current));
+        let is_weaker = (wanted.encrypted && !will_be_encrypted) || (denies_by_default(wanted) && !denies_by_default(current));
         let problems = if is_weaker { &mut diagnostics.errors } else { &mut diagnostics.warnings };
         problems.insert(network.position.problem(message, "rename the network, or remove the stack and deploy it again"));
     }

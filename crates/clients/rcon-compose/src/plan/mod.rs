@@ -37,6 +37,8 @@ impl Cluster {
 #[derive(Debug, Default)]
 pub struct Plan {
     stack: String,
+    /// The names of the existing networks to encrypt.
+    pub encryptions: Vec<String>,
     /// The names of the services to prune.
     pub removals: Vec<String>,
     /// The names of the services that the files no longer have, and that stay because the deploy does not prune.
@@ -89,6 +91,7 @@ impl Plan {
         existing::check_secrets(stack, cluster, diagnostics);
         Self {
             stack: stack.name.clone(),
+            encryptions: existing::networks_to_encrypt(stack, cluster),
             removals,
             orphans,
             port_releases,
@@ -111,6 +114,7 @@ impl Plan {
         v1::ValidateServicesRequest {
             specs: self.port_releases.iter().chain(stack.services.iter().map(|service| &service.spec)).cloned().collect(),
             planned_networks: self.networks.clone(),
+            planned_encryptions: self.encryptions.clone(),
             planned_secrets: versioned.map(|step| v1::SecretName { kind: step.request.kind, name: step.request.name.clone() }).collect(),
             planned_removals: self.removals.clone(),
         }

@@ -107,6 +107,8 @@ pub const STREAM_NETWORKS: Rule = rule("Control", "StreamNetworks", ADMINISTRATO
 pub const STREAM_NETWORK: Rule = rule("Control", "StreamNetwork", ADMINISTRATORS);
 /// Removes one that nobody uses.
 pub const REMOVE_NETWORK: Rule = rule("Control", "RemoveNetwork", ADMINISTRATORS);
+/// Encrypts one in place.
+pub const ENCRYPT_NETWORK: Rule = rule("Control", "EncryptNetwork", ADMINISTRATORS);
 /// Reads nodes, services, tasks or networks with the objects that they refer to.
 pub const READ_CLUSTER: Rule = rule("Control", "ReadCluster", ADMINISTRATORS);
 /// Creates a service.
@@ -227,6 +229,7 @@ pub const TABLE: &[Rule] = &[
     STREAM_NETWORKS,
     STREAM_NETWORK,
     REMOVE_NETWORK,
+    ENCRYPT_NETWORK,
     READ_CLUSTER,
     CREATE_SERVICE,
     UPDATE_SERVICE,

@@ -33,6 +33,7 @@ const EXPECTED: &str = "
     Control.InspectNetwork          x x - - - - - - - -
     Control.StreamNetwork           x x - - - - - - - -
     Control.RemoveNetwork           x x - - - - - - - -
+    Control.EncryptNetwork          x x - - - - - - - -
     Control.ReadCluster             x x - - - - - - - -
     Services.Create                 x x - - - - - - - -
     Services.Update                 x x - - - - - - - -

@@ -309,7 +309,7 @@ fn network_view(view: &mut v1::NetworkView) {
 }
 
 fn network(network: &mut v1::Network) {
-    let v1::Network { spec, id: _, version: _, created_ms: _, vni: _, subnets: _ } = network;
+    let v1::Network { spec, id: _, version: _, created_ms: _, vni: _, subnets: _, pending_encryption: _ } = network;
     spec.iter_mut().for_each(network_spec);
 }
 

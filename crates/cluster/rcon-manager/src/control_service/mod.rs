@@ -6,6 +6,7 @@
 mod authority;
 mod cluster;
 mod ingress_settings;
+pub(crate) mod network_encryption;
 pub(crate) mod networks;
 mod node_changes;
 pub(crate) mod nodes;
@@ -143,6 +144,11 @@ impl ControlHandler for ControlService {
     async fn stream_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<Self::StreamNetworkStream>, Status> {
         let at = self.gate.admit(&table::STREAM_NETWORK, &request).await?;
         batches::respond(networks::inspect(&at.shared, &request.into_inner().network).await)
+    }
+
+    async fn encrypt_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::EncryptNetworkResponse>, Status> {
+        let at = self.gate.admit(&table::ENCRYPT_NETWORK, &request).await?;
+        reply(network_encryption::encrypt(&at.shared, &request.into_inner().network).await)
     }
 
     async fn remove_network(&self, request: Request<v1::NetworkReference>) -> Result<Response<v1::RemoveNetworkResponse>, Status> {

@@ -13,6 +13,7 @@ use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
 
 use super::{Preview, changes::require_services, spec::normalise, views};
 use crate::{
+    control_service::network_encryption,
     feature_level::require_level,
     limits::VALIDATED_OBJECTS,
     random::{self, RandomError},
@@ -22,7 +23,7 @@ use crate::{
 pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> Result<v1::ValidateServicesResponse, Failure> {
     require_services(state)?;
     let counts = [request.specs.len(), request.planned_networks.len(), request.planned_secrets.len(), request.planned_removals.len()];
-    if counts.into_iter().any(|count| count > VALIDATED_OBJECTS) {
+    if counts.into_iter().chain([request.planned_encryptions.len()]).any(|count| count > VALIDATED_OBJECTS) {
         let message = format!("at most {VALIDATED_OBJECTS} services, networks or secrets can be validated together");
         return Err(Failure::new(FailureKind::InvalidArgument, message).hint("split the stack"));
     }
@@ -30,6 +31,11 @@ pub(super) fn validate(state: &State, request: v1::ValidateServicesRequest) -> R
     for id in request.planned_removals.iter().filter_map(|name| state.service_by_name(name)) {
         if preview.state.service(id).is_some() {
             preview.apply(Op::RemoveService(convert::id_bytes(id)))?;
+        }
+    }
+    for name in &request.planned_encryptions {
+        if let Some(op) = network_encryption::start(&preview.state, name)? {
+            preview.apply(op)?;
         }
     }
     request.planned_networks.iter().try_for_each(|spec| plan_network(&mut preview, spec))?;

@@ -133,7 +133,7 @@ fn check(network: &v1::Network, node: Option<&v1::Node>, translated: Option<IpAd
             "node `{}` is behind NAT (public address {address}): network `{}` is not encrypted, and plain VXLAN cannot cross NAT",
             description.hostname, spec.name
         );
-        return refuse(message, "encrypted networks can: `rconctl network create --opt encrypted`");
+        return refuse(message, "encrypted networks can: `rconctl network create --opt encrypted`, or `rconctl network encrypt NETWORK`");
     }
     if network.subnets.len() > 1 + usize::from(spec.ipv6) && description.feature_level < ADDRESSING_LEVEL {
         let message = format!(

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use rcon_proto::{convert, v1};
 use rcon_types::{NetworkId, NetworkName, Vni, network_options::VXLAN_ID};
 
-use super::{Done, Transition, removed};
+use super::{Done, Halt, Transition, removed};
 use crate::{
     ObjectKey,
     allocate::{self, AddressSpace},
@@ -64,6 +64,26 @@ impl Transition {
             allocate::vni(self.state.next_vni, in_use).ok_or_else(|| Refusal::exhausted("all VXLAN network identifiers are in use"))?;
         self.state.next_vni = allocate::following_vni(vni);
         Ok(vni)
+    }
+
+    pub(super) fn encrypt_network(&mut self, encrypt: &v1::EncryptNetwork) -> Result<(), Halt> {
+        let id: NetworkId = convert::id("network_id", &encrypt.network_id)?;
+        let mut network = self.state.network(id).cloned().ok_or_else(|| Refusal::not_found(format!("there is no network {id}")))?;
+        if let Some(spec) = network.spec.as_mut().filter(|spec| !spec.encrypted) {
+            spec.set_encrypted(true);
+            let node_ids = self.state.nodes_of_network(id).map(convert::id_bytes).collect();
+            network.pending_encryption = Some(v1::PendingEncryption { revision: self.index, node_ids });
+        } else if let Some(pending) = &mut network.pending_encryption {
+            let confirmed: BTreeSet<_> = encrypt.confirmed_node_ids.iter().collect();
+            pending.node_ids.retain(|node| !confirmed.contains(node));
+        } else {
+            return Ok(());
+        }
+        network.pending_encryption.take_if(|pending| pending.node_ids.is_empty());
+        network.version = self.index;
+        self.state.networks.insert(id, Arc::new(network));
+        self.dirty.keys.insert(ObjectKey::Network(id));
+        Ok(())
     }
 
     pub(super) fn remove_network(&mut self, id: &[u8]) -> Done {

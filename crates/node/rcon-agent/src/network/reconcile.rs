@@ -18,7 +18,7 @@ use std::{
 
 use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
 use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK, Policies};
-use rcon_proto::{cluster_ports::ClusterPort, v1::Assignments};
+use rcon_proto::{cluster_ports::ClusterPort, encryption::awaits_confirmation, v1::Assignments};
 use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
     sync::{Notify, watch},
@@ -348,7 +348,7 @@ impl Reconciler {
         sent: &mut Option<SentTables>,
     ) -> (bool, Option<Duration>) {
         let Prepared { wanted, routes, mut problems, has_mesh_ports: mut whole, next } = self.prepare(set, table, locals).await;
-        let storing = self.store_policies(&wanted.policies);
+        let storing = self.store_policies(set, &wanted.policies);
         let revision = Revision(set.revision);
         let tables = tunnel_tables(&wanted, revision, &self.private_key_file);
         let paths = self.paths.tables(set, tables.as_ref());
@@ -430,10 +430,11 @@ impl Reconciler {
         (whole, next)
     }
 
-    /// Starts to store the assignments if a list has changed. Their revision counts as applied only after that: a restart must not
-    /// bring back what an earlier list allowed.
-    fn store_policies(&self, policies: &Policies) -> Option<JoinHandle<bool>> {
-        (policies.containers != self.stored_policies.containers).then(|| rcon_spawn::task(Arc::clone(&self.ledger).store_now()))
+    /// Starts to store the assignments if a list has changed, or a network was encrypted. Their revision counts as applied only after
+    /// that: a restart must not bring back cleartext, or what an earlier list allowed.
+    fn store_policies(&self, set: &Assignments, policies: &Policies) -> Option<JoinHandle<bool>> {
+        (policies.containers != self.stored_policies.containers || awaits_confirmation(set))
+            .then(|| rcon_spawn::task(Arc::clone(&self.ledger).store_now()))
     }
 
     /// What is there now: all of the networks that are whole, and of the others what was there before. One that is broken is nobody

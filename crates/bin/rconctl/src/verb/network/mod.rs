@@ -5,6 +5,7 @@ mod create;
 mod denied;
 mod disconnect;
 mod doctor;
+pub mod encrypt;
 pub mod inspect;
 mod ls;
 mod prune;
@@ -26,6 +27,8 @@ pub enum Network {
     Ls(ls::Args),
     /// Show details of networks, and their problems on this host
     Inspect(inspect::Args),
+    /// Encrypt an existing overlay network while its containers run
+    Encrypt(encrypt::Args),
     /// Remove networks
     #[command(alias = "remove")]
     Rm(rm::Args),
@@ -50,6 +53,7 @@ impl Network {
             Self::Create(args) => create::run(args, agent).await,
             Self::Ls(args) => ls::run(args, agent).await,
             Self::Inspect(args) => inspect::run(args, agent).await,
+            Self::Encrypt(args) => encrypt::run(args, agent).await,
             Self::Rm(args) => rm::run(args, agent).await,
             Self::Prune(args) => prune::run(args, agent).await,
             Self::Connect(args) => connect::run(args, agent).await,

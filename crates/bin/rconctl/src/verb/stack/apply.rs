@@ -18,6 +18,7 @@ pub type Logins = BTreeMap<String, v1::RegistryLogin>;
 
 /// Returns the services that there is a reason to wait for.
 pub async fn run(agent: &Agent, plan: &Plan, logins: &Logins) -> Result<Vec<v1::ServiceView>, Report> {
+    concurrently(plan.encryptions.iter().map(|name| encrypt_network(agent, name))).await?;
     concurrently(plan.removals.iter().map(|name| remove_service(agent, name))).await?;
     let (fixed, allocated) = plan.networks.split_at(plan.networks.partition_point(|network| !network.subnets.is_empty()));
     concurrently(fixed.iter().map(|network| create_network(agent, network))).await?;
@@ -61,6 +62,11 @@ async fn create_network(agent: &Agent, spec: &v1::NetworkSpec) -> Result<(), Rep
         answer(agent.control().create_network(v1::CreateNetworkRequest { spec: Some(spec.clone()), ..Default::default() })).await?;
     warnings(&created.warnings);
     Ok(())
+}
+
+async fn encrypt_network(agent: &Agent, name: &str) -> Result<(), Report> {
+    line(format!("Encrypting network {name}"))?;
+    Box::pin(crate::verb::network::encrypt::in_place(agent, name)).await
 }
 
 async fn put_secret(agent: &Agent, step: &SecretStep) -> Result<(), Report> {
