@@ -5,6 +5,7 @@ mod changes;
 mod clients;
 mod outages;
 mod proxy;
+mod readiness;
 mod routes;
 
 use std::net::Ipv4Addr;

@@ -14,6 +14,7 @@ pub mod fingerprint;
 pub mod heartbeat;
 pub mod levels;
 pub mod limits;
+pub mod listening;
 pub mod mounts;
 pub mod network_dns;
 pub mod pieces;

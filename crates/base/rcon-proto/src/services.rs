@@ -95,6 +95,12 @@ impl v1::Task {
         self.status.as_ref().is_some_and(|status| status.withdrawn)
     }
 
+    /// Its TCP ports, if its node has reported them.
+    #[must_use]
+    pub fn listening(&self) -> Option<&v1::ListeningPorts> {
+        self.status.as_ref()?.listening.as_ref()
+    }
+
     /// Its node. A global task has one before it is assigned.
     #[must_use]
     pub fn node(&self) -> Option<NodeId> {
@@ -126,7 +132,9 @@ impl v1::Task {
             TaskState::Ready => self.state() < TaskState::Ready && self.desired_state() == TaskState::Ready,
             TaskState::Running if self.state() < TaskState::Running || reported.local_restarts > restarts => true,
             TaskState::Running => {
-                reported.local_restarts == restarts && reported.withdrawn != self.is_withdrawn_by_node() && !self.is_meant_to_stop()
+                let has_other_ports = reported.listening.is_some() && reported.listening.as_ref() != self.listening();
+                let has_changed = has_other_ports || reported.withdrawn != self.is_withdrawn_by_node();
+                reported.local_restarts == restarts && has_changed && !self.is_meant_to_stop()
             }
             state => state.is_finished() && state != TaskState::Remove,
         }

@@ -9,6 +9,7 @@ mod context;
 mod handover;
 mod held;
 mod job;
+mod listen_wait;
 mod progress;
 mod rebalance;
 mod rejection;

@@ -123,8 +123,11 @@ pub const TASK_PULLS: usize = 4;
 pub const LOCAL_RESTART_AFTER: Duration = Duration::from_secs(3);
 /// The longest default restart delay; a run of this length resets it.
 pub const MAX_RESTART_DELAY: Duration = Duration::from_millis(rcon_proto::services::MAX_RESTART_DELAY_MS);
-/// How long a task without a health check may take to listen on one of its service's ports before it gets traffic all the same.
+/// How long a task without a health check may take to listen on one of its service's ports before it gets traffic all the same, unless the
+/// leader has set another time. After it, the status says what the task waits for.
 pub const TASK_LISTEN: Duration = Duration::from_secs(3);
+/// The longest pause between two looks at a running task that does not listen on all of its ports.
+pub const MISSING_PORT_POLL: Duration = Duration::from_secs(5);
 /// How long a node waits for the managers to withdraw a task that it stops on its own account. The leader waits up to 2 s for other nodes.
 pub const WITHDRAWAL: Duration = Duration::from_secs(3);
 /// The least `--stop-drain` for a stop that is requested on the node, since the task's networks may go with it.

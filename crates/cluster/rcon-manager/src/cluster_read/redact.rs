@@ -156,6 +156,7 @@ fn task_status(status: &mut v1::TaskStatus) {
         local_restarts: _,
         never_started: _,
         withdrawn: _,
+        listening: _,
     } = status;
     error.clear();
     hint.clear();

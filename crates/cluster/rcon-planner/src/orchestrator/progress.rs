@@ -123,6 +123,11 @@ fn describe_failure(context: &Context<'_>, census: &Census) -> String {
     let unplaced = |id| explain_unplaced(context.state, &[id]).remove(&id).map(|(_, detail)| crate::pending_detail::pending_text(&detail));
     match pending.and_then(|id| context.waiting_reason.clone().or_else(|| unplaced(id))) {
         Some(reason) => format!("{late}: {reason}"),
-        None => late,
+        None => match task::origin(task).listen_wait.as_ref().filter(|wait| task.assigned_ms != 0 && !wait.required_ports.is_empty()) {
+            Some(wait) => {
+                format!("{late}; to count as running, it has to listen on {}", rcon_proto::listening::port_list(&wait.required_ports))
+            }
+            None => late,
+        },
     }
 }

@@ -174,7 +174,7 @@ impl Worker {
             }
             Action::ReadSockets { .. } => {
                 let listens = self.observed.since_start >= Duration::from_secs(1);
-                self.observed.sockets = Some(Sockets { listening: listens.then_some(80).into_iter().collect(), clients: 0 });
+                self.observed.sockets = Some(Sockets { listening: listens.then_some(80).into_iter().collect(), ..Sockets::default() });
                 return listens;
             }
             Action::Stop => {

@@ -35,6 +35,12 @@ impl Assigned {
     pub fn is_released(&self) -> bool {
         self.confirmed && self.task.is_meant_to_stop() && self.task.withdrawn_revision == 0
     }
+
+    /// Whether the sockets of its network namespace are those of the whole host.
+    pub(super) fn is_on_host_network(&self) -> bool {
+        let container = self.template.task.as_ref().and_then(|task| task.container.as_ref());
+        container.is_some_and(|container| container.networks.iter().any(|attachment| attachment.network == "host"))
+    }
 }
 
 /// What the node knows of a task.
@@ -60,6 +66,8 @@ pub struct Observed {
     pub withdrawal_requested: bool,
     /// Whether the cluster's feature level lets managers withdraw a task at its node's request.
     pub can_withdraw: bool,
+    /// Whether it lets them store the ports that a task listens on.
+    pub can_report_ports: bool,
     /// For how long the node has been withdrawing it, on such a request or because it is unhealthy.
     pub since_withdrawal: Duration,
     /// For how long it has got no new connections.
@@ -83,6 +91,7 @@ impl Observed {
             since_start: Duration::ZERO,
             withdrawal_requested: false,
             can_withdraw: true,
+            can_report_ports: false,
             since_withdrawal: Duration::ZERO,
             since_release: Duration::ZERO,
             since_exit: Duration::ZERO,

@@ -11,6 +11,7 @@ mod executor;
 mod inputs;
 mod markers;
 mod occupancy;
+mod readiness;
 mod request;
 mod restart;
 mod runner;

@@ -1,6 +1,6 @@
 //! The TCP sockets of a container, from the kernel's tables in `/proc/PID/net` (proc_net(5)).
 
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, fs, net::SocketAddr};
 
 /// States of `include/net/tcp_states.h`: ESTABLISHED, SYN_RECV and CLOSE_WAIT, in which the server may still owe an answer.
 const OPEN: [&str; 3] = ["01", "03", "08"];
@@ -11,6 +11,10 @@ const LISTEN: &str = "0A";
 pub struct Sockets {
     /// The ports that they listen on.
     pub listening: BTreeSet<u16>,
+    /// Those of them that only have a loopback address.
+    pub loopback: BTreeSet<u16>,
+    /// Whether the only process is `sleep`, which will never listen.
+    pub is_placeholder: bool,
     /// Open connections to those ports. Outgoing ones are left out: a pool of them to a database would never drain.
     pub clients: usize,
 }
@@ -23,16 +27,29 @@ impl Sockets {
 
     /// The same without the clients, which takes far less time.
     pub fn listeners_of_process(pid: u32) -> Self {
-        let ports = rcon_net::listening_tcp_ports(format!("/proc/{pid}/ns/net").as_ref());
-        ports.map_or_else(|_| Self::of_process(pid), |listening| Self { listening, clients: 0 })
+        let listeners = rcon_net::tcp_listeners(format!("/proc/{pid}/ns/net").as_ref());
+        let sockets = listeners.map_or_else(|_| Self::of_process(pid), |listeners| Self::of_listeners(&listeners));
+        Self { is_placeholder: is_placeholder(pid), ..sockets }
+    }
+
+    fn of_listeners(listeners: &[SocketAddr]) -> Self {
+        let own = listeners.iter().filter(|address| address.ip() != rcon_netplan::DNS_ADDRESS);
+        let listening: BTreeSet<u16> = own.clone().map(SocketAddr::port).collect();
+        let reachable: BTreeSet<u16> = own.filter(|address| !address.ip().is_loopback()).map(SocketAddr::port).collect();
+        Self { loopback: &listening - &reachable, listening, ..Self::default() }
     }
 
     fn parse(table: &str) -> Self {
         let sockets: Vec<(u16, &str)> = table.lines().filter_map(local_port_and_state).collect();
         let listening: BTreeSet<u16> = sockets.iter().filter(|(_, state)| *state == LISTEN).map(|(port, _)| *port).collect();
         let clients = sockets.iter().filter(|(port, state)| OPEN.contains(state) && listening.contains(port)).count();
-        Self { listening, clients }
+        Self { listening, clients, ..Self::default() }
     }
+}
+
+fn is_placeholder(pid: u32) -> bool {
+    let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}"));
+    read("comm").is_ok_and(|name| name == "sleep\n") && read(&format!("task/{pid}/children")).is_ok_and(|children| children.is_empty())
 }
 
 fn local_port_and_state(line: &str) -> Option<(u16, &str)> {
@@ -46,6 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn loopback_listeners_are_told_apart_and_the_dns_server_is_left_out() {
+        let listeners = ["0.0.0.0:80", "[::1]:80", "127.0.0.1:81", "127.0.0.11:53"].map(|address| address.parse().unwrap());
+        let sockets = Sockets::of_listeners(&listeners);
+        assert_eq!((sockets.listening, sockets.loopback), ([80, 81].into(), [81].into()));
+    }
+
+    #[test]
     fn only_open_connections_to_listening_ports_are_clients() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue\n\
                      0: 00000000000000000000000000000000:0050 00000000000000000000000000000000:0000 0A 00000000:00000000\n\
@@ -53,7 +77,7 @@ mod tests {
                      2: 0200000A:0050 0300000A:C002 08 00000000:00000000\n\
                      3: 0200000A:0050 0300000A:C003 06 00000000:00000000\n\
                      4: 0200000A:C004 0400000A:1538 01 00000000:00000000\n";
-        assert_eq!(Sockets::parse(table), Sockets { listening: [80].into(), clients: 2 });
+        assert_eq!(Sockets::parse(table), Sockets { listening: [80].into(), clients: 2, ..Sockets::default() });
         assert_eq!(Sockets::parse(""), Sockets::default());
     }
 }

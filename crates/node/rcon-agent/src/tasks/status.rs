@@ -47,10 +47,12 @@ pub fn of_failure(state: TaskState, failure: &Failure) -> TaskStatus {
 
 /// Gives the status of a task that runs or has completed a warning as its error. Without one, it keeps that of the `logged` task.
 pub fn with_warning(status: TaskStatus, warning: Option<&Failure>, logged: &v1::Task) -> TaskStatus {
-    if !matches!(status.state(), TaskState::Running | TaskState::Complete) {
+    if !matches!(status.state(), TaskState::Running | TaskState::Complete) || !status.error.is_empty() {
         return status;
     }
-    let stored = || logged.status.clone().filter(|_| logged.state() == TaskState::Running);
+    // A warning about ports is derived anew each time.
+    let is_about_ports = logged.listening().is_some_and(|ports| !ports.missing.is_empty());
+    let stored = || logged.status.clone().filter(|_| logged.state() == TaskState::Running && !is_about_ports);
     let TaskStatus { error, hint, .. } = warning.map(|warning| of_failure(status.state(), warning)).or_else(stored).unwrap_or_default();
     TaskStatus { error, hint, ..status }
 }

@@ -11,11 +11,12 @@ use rcon_proto::v1::{TaskState, TaskStatus};
 use super::{
     inputs::{Assigned, Assignment, Observed},
     markers::Started,
+    readiness::Readiness,
     restart::{EndedRun, local_restart_delay},
     status, traffic,
 };
 use crate::{
-    limits::{SLOT_POLL, SOCKET_POLL, TASK_LISTEN, WITHDRAWAL},
+    limits::{MISSING_PORT_POLL, SLOT_POLL, SOCKET_POLL, WITHDRAWAL},
     operations::{TaskContainer, TaskRun},
     session::withdrawals::Traffic,
 };
@@ -116,9 +117,14 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
     let (status, withdraws) = (status::running(container), traffic::is_withdrawing(observed));
     let action = match traffic::of_assigned(assigned, observed) {
         Some(Traffic::Open) if withdraws => Action::WaitFor(WITHDRAWAL.saturating_sub(observed.since_withdrawal)),
-        Some(Traffic::Open) if container.health.is_none() && awaits_listener(assigned, observed) => {
-            let status = TaskStatus { state: TaskState::Starting.into(), ..status };
-            return Step { status: Some(status), action: read_sockets(observed.since_start) };
+        Some(Traffic::Open) if status.state() == TaskState::Running => {
+            let readiness = Readiness::of(assigned, observed);
+            if readiness.is_starting() {
+                return Step { status: Some(readiness.starting(status)), action: read_sockets(observed.since_start) };
+            }
+            let pause = (observed.since_start / 32).clamp(SOCKET_POLL.1, MISSING_PORT_POLL);
+            let action = if readiness.is_incomplete() { Action::ReadSockets { pid, pause } } else { Action::Wait };
+            return Step { status: Some(readiness.running(status)), action };
         }
         Some(Traffic::Draining) => read_sockets(observed.since_release),
         None if assigned.is_released() || status::unhealthy(container).is_some() => Action::Stop,
@@ -126,6 +132,10 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
         Some(Traffic::Open) | None => Action::Wait,
     };
     if !withdraws {
+        // A task that is stopped while it starts has never been ready.
+        let was_starting =
+            assigned.is_released() && assigned.task.state() < TaskState::Running && !assigned.template.awaited_ports().is_empty();
+        let status = if was_starting { TaskStatus { state: TaskState::Starting.into(), ..status } } else { status };
         return Step { status: Some(status), action };
     }
     // Dependents and updates need to know of an unhealthy task even if it has no endpoints.
@@ -133,16 +143,6 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
     // A task that has not served yet is not reported as running any more.
     let has_served = assigned.task.state() == TaskState::Running && is_reported;
     Step { status: has_served.then(|| TaskStatus { state: TaskState::Running.into(), withdrawn: true, ..status }), action }
-}
-
-/// Whether a new task does not listen on any TCP port of its service yet: clients that were sent to it now would be refused.
-fn awaits_listener(assigned: &Assigned, observed: &Observed) -> bool {
-    let ports = assigned.template.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let published = ports.filter(|port| port.protocol == "tcp").map(|port| port.target);
-    let routed = assigned.template.routes.iter().map(|route| route.port);
-    let mut targets = published.chain(routed).filter_map(|port| u16::try_from(port).ok()).peekable();
-    let is_open = |port| observed.sockets.as_ref().is_some_and(|sockets| sockets.listening.contains(&port));
-    assigned.task.state() < TaskState::Running && observed.since_start < TASK_LISTEN && targets.peek().is_some() && !targets.any(is_open)
 }
 
 struct Ended<'a> {

@@ -1,8 +1,9 @@
 //! The loop of one task: observe, [`step`], publish the status, execute the action.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rcon_proto::{
+    listening::LISTENING_LEVEL,
     services::TRAFFIC_LEVEL,
     v1::{TaskState, TaskStatus},
 };
@@ -36,6 +37,8 @@ pub struct Worker {
     observed: Observed,
     /// Made when it is first needed.
     footprint: Option<Arc<Footprint>>,
+    /// The ports that were awaited when the sockets were read.
+    awaited_ports: BTreeSet<u32>,
     start_noticed: Option<Instant>,
     withdrawal_noticed: Option<Instant>,
     release_noticed: Option<Instant>,
@@ -55,6 +58,7 @@ impl Worker {
             statuses,
             observed,
             footprint: None,
+            awaited_ports: BTreeSet::new(),
             start_noticed,
             withdrawal_noticed: None,
             release_noticed,
@@ -93,8 +97,12 @@ impl Worker {
             _ => None,
         };
         observed.withdrawal_requested = withdrawals.is_requested(self.id);
-        observed.can_withdraw =
-            self.executor.ledger.current().cluster.as_ref().is_some_and(|cluster| cluster.feature_level >= TRAFFIC_LEVEL);
+        let level = self.executor.ledger.current().cluster.as_ref().map_or(0, |cluster| cluster.feature_level);
+        (observed.can_withdraw, observed.can_report_ports) = (level >= TRAFFIC_LEVEL, level >= LISTENING_LEVEL);
+        let awaited_ports = running.map(|assigned| assigned.template.awaited_ports()).unwrap_or_default();
+        if awaited_ports != self.awaited_ports {
+            (self.awaited_ports, observed.sockets) = (awaited_ports, None);
+        }
         observed.since_withdrawal = held_for(&mut self.withdrawal_noticed, is_running && traffic::is_withdrawing(observed));
         let is_released = running.is_some_and(|assigned| traffic::is_closed(assigned, observed));
         if is_released && self.release_noticed.is_none() {
@@ -174,7 +182,7 @@ impl Worker {
             }
             Action::ReadSockets { pid, pause } => {
                 if self.observed.sockets.is_some() {
-                    sleep(pause).await;
+                    timeout(pause, self.changed()).await.unwrap_or(());
                 }
                 let read = if self.release_noticed.is_some() { Sockets::of_process } else { Sockets::listeners_of_process };
                 self.observed.sockets = Some(rcon_spawn::blocking(move || read(pid)).await.unwrap_or_default());

@@ -4,7 +4,10 @@ use rcon_engine::{Health, HealthStatus};
 use rcon_proto::v1;
 
 use super::*;
-use crate::{limits::LOCAL_RESTART_AFTER, tasks::Sockets};
+use crate::{
+    limits::{LOCAL_RESTART_AFTER, TASK_LISTEN},
+    tasks::Sockets,
+};
 
 const RUNNING: TaskRun = TaskRun::Running { pid: 7 };
 const READ_SOCKETS: Action = Action::ReadSockets { pid: 7, pause: SOCKET_POLL.0 };
@@ -40,7 +43,7 @@ impl Case {
     }
 
     fn sockets(self, port: u16, clients: usize) -> Self {
-        self.with(|case| case.observed.sockets = Some(Sockets { listening: [port].into(), clients }))
+        self.with(|case| case.observed.sockets = Some(Sockets { listening: [port].into(), clients, ..Sockets::default() }))
     }
 
     fn step(&self) -> Step {
@@ -107,6 +110,46 @@ fn without_a_health_check_a_task_is_starting_until_it_listens_or_its_time_is_ove
     assert_eq!(publish("udp").next(), running);
     let routed = assigned(Some(RUNNING)).with(|case| case.routes = vec![v1::Route { port: 80, ..Default::default() }]);
     assert_eq!((routed.next(), routed.sockets(80, 0).next()), (starting, running));
+}
+
+/// With a route to port 80, for which the leader allows 30 s.
+fn routed(case: Case, required_ports: &[u32], age_s: u64) -> Case {
+    let listen_wait = Some(v1::ListenWait { timeout_ms: 30_000, ports: vec![80], required_ports: required_ports.to_vec() });
+    case.with(|case| {
+        case.routes = vec![v1::Route { port: 80, ..Default::default() }];
+        case.task.origin = Some(v1::TaskOrigin { listen_wait, ..Default::default() });
+        (case.observed.can_report_ports, case.observed.since_start) = (true, Duration::from_secs(age_s));
+    })
+}
+
+#[test]
+fn a_task_has_the_leaders_time_to_listen_and_never_runs_without_a_required_port() {
+    let new = |required: &[u32], age_s| routed(assigned(Some(RUNNING)), required, age_s).sockets(81, 0);
+    let runs = |case: Case| case.next().0 == Some(TaskState::Running);
+    assert_eq!(new(&[], 1).step().status.unwrap().error, "");
+    assert_eq!(new(&[], 29).step().status.unwrap().error, "waiting for the task to listen on port 80; it listens on port 81");
+    assert!(!runs(new(&[], 29)) && runs(new(&[], 30)) && !runs(new(&[80], 9_999)));
+    assert_eq!(new(&[80], 0).sockets(80, 0).next(), (Some(TaskState::Running), Action::Wait));
+    assert!(runs(new(&[], 30).health(HealthStatus::Healthy)) && !runs(new(&[], 0).health(HealthStatus::Healthy)));
+    assert!(!runs(new(&[], 0).sockets(80, 0).with(|case| case.observed.sockets.as_mut().unwrap().loopback = [80].into())));
+    assert!(runs(new(&[], 3).with(|case| case.observed.sockets.as_mut().unwrap().is_placeholder = true)));
+    assert!(!runs(new(&[80], 9).with(|case| case.task.set_desired_state(TaskState::Shutdown))));
+}
+
+#[test]
+fn a_missing_port_is_a_warning_until_the_task_listens_or_the_route_is_removed() {
+    let case = routed(serving(Some(RUNNING)), &[], 9_999).sockets(81, 0);
+    let Step { status, action } = case.step();
+    assert_eq!(status.as_ref().unwrap().error, "the task does not listen on port 80; it listens on port 81");
+    assert_eq!(action, Action::ReadSockets { pid: 7, pause: MISSING_PORT_POLL });
+    let stored = case.with(|case| case.task.status = status);
+    for unchanged in [stored.clone(), stored.clone().with(|case| case.observed.sockets = None)] {
+        assert!(!unchanged.task.needs(&unchanged.step().status.unwrap()));
+    }
+    for solved in [stored.clone().sockets(80, 0), stored.with(|case| case.routes.clear())] {
+        let status = solved.step().status.unwrap();
+        assert!(status.error.is_empty() && solved.task.needs(&status) && solved.next().1 == Action::Wait);
+    }
 }
 
 #[test]

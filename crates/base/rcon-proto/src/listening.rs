@@ -1,0 +1,59 @@
+//! The TCP ports that a task is expected to listen on, and the words for those that it does listen on.
+
+use std::collections::BTreeSet;
+
+use crate::v1;
+
+/// The feature level from which nodes report the ports of tasks, and the leader says how long a new task may take to listen.
+pub const LISTENING_LEVEL: u32 = 7;
+/// The most ports in a list of [`v1::ListeningPorts`] or [`v1::ListenWait`].
+pub const MAX_LISTED_PORTS: usize = 64;
+
+impl v1::Template {
+    /// The tasks' ports that routes lead to.
+    #[must_use]
+    pub fn routed_ports(&self) -> BTreeSet<u32> {
+        self.routes.iter().map(|route| route.port).collect()
+    }
+
+    /// The targets of the published TCP ports.
+    #[must_use]
+    pub fn published_tcp_targets(&self) -> BTreeSet<u32> {
+        let ports = self.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        ports.filter(|port| port.protocol == "tcp").map(|port| port.target).collect()
+    }
+
+    /// The ports of the routes, and the targets of the published TCP ports.
+    #[must_use]
+    pub fn awaited_ports(&self) -> BTreeSet<u32> {
+        &self.routed_ports() | &self.published_tcp_targets()
+    }
+}
+
+impl v1::ListeningPorts {
+    /// A clause such as "it listens on port 8000".
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let (reachable, loopback) = (port_list(&self.ports), port_list(&self.loopback));
+        match (self.ports.is_empty(), self.loopback.is_empty()) {
+            (true, true) => "it listens on no TCP port".to_owned(),
+            (false, true) => format!("it listens on {reachable}"),
+            (true, false) => format!("it listens on {loopback} of its loopback address only"),
+            (false, false) => format!("it listens on {reachable}, and on {loopback} of its loopback address only"),
+        }
+    }
+
+    /// Cuts each list to [`MAX_LISTED_PORTS`].
+    pub fn truncate(&mut self) {
+        for list in [&mut self.ports, &mut self.loopback, &mut self.missing] {
+            list.truncate(MAX_LISTED_PORTS);
+        }
+    }
+}
+
+/// "port 80", or "ports 80, 443".
+#[must_use]
+pub fn port_list(ports: &[u32]) -> String {
+    let numbers: Vec<String> = ports.iter().map(u32::to_string).collect();
+    format!("{} {}", if ports.len() == 1 { "port" } else { "ports" }, numbers.join(", "))
+}

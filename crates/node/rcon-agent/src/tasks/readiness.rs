@@ -1,0 +1,92 @@
+//! Whether a new task listens, so that it may get traffic, and what its status says about its ports. Pure.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use rcon_proto::{
+    listening::port_list,
+    v1::{self, TaskState, TaskStatus},
+};
+
+use super::inputs::{Assigned, Observed};
+use crate::limits::TASK_LISTEN;
+
+/// The ports of a task whose container runs and has passed its health check, if it has one.
+pub struct Readiness<'a> {
+    assigned: &'a Assigned,
+    observed: &'a Observed,
+    awaited: BTreeSet<u32>,
+    found: v1::ListeningPorts,
+}
+
+impl<'a> Readiness<'a> {
+    /// Compares the task's sockets with its routes and published ports.
+    pub fn of(assigned: &'a Assigned, observed: &'a Observed) -> Self {
+        let (awaited, is_on_host) = (assigned.template.awaited_ports(), assigned.is_on_host_network());
+        let mut found = v1::ListeningPorts::default();
+        if let Some(sockets) = &observed.sockets {
+            for &port in sockets.listening.iter().filter(|port| !is_on_host || awaited.contains(&u32::from(**port))) {
+                let list = if sockets.loopback.contains(&port) && !is_on_host { &mut found.loopback } else { &mut found.ports };
+                list.push(port.into());
+            }
+        }
+        found.missing = awaited.iter().copied().filter(|port| found.ports.binary_search(port).is_err()).collect();
+        Self { assigned, observed, awaited, found }
+    }
+
+    /// Whether the task does not count as running yet.
+    pub fn is_starting(&self) -> bool {
+        let (task, observed) = (&self.assigned.task, self.observed);
+        if task.state() >= TaskState::Running || self.found.missing.is_empty() {
+            return false;
+        }
+        // The ports go into the first report, which saves a second write.
+        if observed.can_report_ports && observed.sockets.is_none() {
+            return true;
+        }
+        let is_missing = |port: &u32| self.found.missing.contains(port);
+        let wait = task.origin.as_ref().and_then(|origin| origin.listen_wait.as_ref());
+        if wait.is_some_and(|wait| !wait.required_ports.is_empty() && wait.required_ports.iter().all(is_missing)) {
+            return true;
+        }
+        let wait = wait.filter(|_| !observed.sockets.as_ref().is_some_and(|sockets| sockets.is_placeholder));
+        let has_health_check = observed.container.as_ref().is_some_and(|container| container.health.is_some());
+        let lacks_all = self.found.missing.len() == self.awaited.len() && !has_health_check;
+        let lacks_port = lacks_all || wait.is_some_and(|wait| wait.ports.iter().any(is_missing));
+        lacks_port && observed.since_start < wait.map_or(TASK_LISTEN, |wait| Duration::from_millis(wait.timeout_ms))
+    }
+
+    /// Whether the sockets of a running task have to be read again.
+    pub fn is_incomplete(&self) -> bool {
+        self.observed.can_report_ports && !self.found.missing.is_empty()
+    }
+
+    /// The status while [`Self::is_starting`]. An ordinary start is over before it has a message.
+    pub fn starting(mut self, mut status: TaskStatus) -> TaskStatus {
+        status.set_state(TaskState::Starting);
+        if self.observed.since_start >= TASK_LISTEN && self.observed.sockets.is_some() {
+            self.found.truncate();
+            status.error = format!("waiting for the task to listen on {}; {}", port_list(&self.found.missing), self.found.describe());
+        }
+        status
+    }
+
+    /// The status afterwards. A missing port is a warning.
+    pub fn running(mut self, mut status: TaskStatus) -> TaskStatus {
+        if !self.observed.can_report_ports || (self.observed.sockets.is_none() && !self.awaited.is_empty()) {
+            return status;
+        }
+        self.found.truncate();
+        let found = self.found;
+        if !found.missing.is_empty() {
+            status.error = format!("the task does not listen on {}; {}", port_list(&found.missing), found.describe());
+            status.hint = String::from(if found.missing.iter().any(|port| found.loopback.contains(port)) {
+                "make the program listen on 0.0.0.0"
+            } else {
+                "unless it is still starting, correct the port of the route or the target of the published port"
+            });
+        }
+        // After the last route is removed, a report without missing ports clears the warning.
+        status.listening = (!self.awaited.is_empty() || self.assigned.task.listening().is_some()).then_some(found);
+        status
+    }
+}

@@ -1,0 +1,39 @@
+//! A task with a route counts as running only when it listens.
+
+use anyhow::ensure;
+use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+
+#[test]
+fn an_update_waits_until_the_new_task_listens_and_keeps_the_old_one_if_it_never_does() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    let flags = "--route host=a.test,port=80,tls=none --update-order start-first --update-monitor 0s --stop-signal KILL -e GATE=/www";
+    let server = "sh -c 'httpd -p 81; until [ -e $GATE ]; do sleep 0.1; done; exec httpd -f -h /www'";
+    h1.line(&format!("service create -d --no-resolve-image --name web {flags} {IMAGE} {server}")).unwrap();
+    let running = || h1.wait_for_tasks("web", 1).remove(0).id;
+    let page =
+        || anyhow::Ok(cluster.lab.run("h1", &["curl", "-fsS", "--noproxy", "*", "-m", "9", "-HHost:a.test", "127.0.0.1"])?.success()?);
+    let first = running();
+    eventually("the route serves", page);
+
+    h1.line("service update -d --env-add GATE=/open web").unwrap();
+    h1.wait_for_task_error("web", "waiting for the task to listen on port 80; it listens on port 81");
+    assert_eq!(running(), first);
+    page().unwrap();
+    let second = h1.tasks("web").unwrap().into_iter().find(|task| task.id != first).unwrap().id;
+    let container = h1.line(&format!("ps -q --filter name={second}")).unwrap();
+    h1.line(&format!("exec {container} touch /open")).unwrap();
+    eventually("the update completes", || {
+        ensure!(h1.update_state("web")? == "completed", "{:#?}", h1.tasks("web")?);
+        Ok(())
+    });
+
+    let failure = h1.fail(&["service", "update", "--force", "--update-deadline", "4s", "web"]).unwrap();
+    assert!(failure.contains("it has to listen on port 80"), "{failure}");
+    assert_eq!(running(), second);
+    page().unwrap();
+}
