@@ -3,6 +3,7 @@
 mod certificates;
 mod changes;
 mod clients;
+mod in_flight;
 mod outages;
 mod proxy;
 mod readiness;

@@ -39,6 +39,10 @@ pub const MAX_RESTART_DELAY_MS: u64 = 60_000;
 pub const DEFAULT_MONITOR_MS: u64 = 5_000;
 /// Default of `UpdateConfig.deadline_ms`.
 pub const DEFAULT_UPDATE_DEADLINE_MS: u64 = 600_000;
+/// How long a task without `TaskSpec.stop_drain_ms` may finish its requests before the stop signal.
+pub const DEFAULT_REQUEST_DRAIN_MS: u64 = 30_000;
+/// The same for ports that are neither routed nor published, where a client may block for ever, as on a queue.
+pub const INTERNAL_REQUEST_DRAIN_MS: u64 = 10_000;
 /// Default of `Cluster.task_history_limit`.
 pub const DEFAULT_TASK_HISTORY: u32 = 5;
 /// The most reports in one `TaskReports`.

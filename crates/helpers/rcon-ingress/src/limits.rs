@@ -60,6 +60,9 @@ pub const DEAD_PEER: Duration = Duration::from_secs(60);
 pub const DEAD_BACKEND: Duration = Duration::from_secs(10);
 /// A body that fits the window of a task that does not read yet.
 pub const SMALL_BODY_BYTES: u64 = 16 * 1024;
+/// The TCP maximum segment size of a WebSocket's connection to a backend. The task's node can read it from the task's socket, and so tells
+/// a WebSocket from a request that it has to wait for. It is below that of every usual path, and must never change.
+pub const WEBSOCKET_MSS: u32 = 1111;
 
 /// Idle HTTP/1.1 connections to one backend.
 pub const POOL_IDLE: usize = 256;

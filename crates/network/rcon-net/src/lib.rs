@@ -9,6 +9,7 @@ mod applied;
 mod attribute;
 mod balancer;
 mod capability;
+mod connections;
 mod conntrack;
 mod container_port;
 mod dns_redirect;
@@ -55,6 +56,7 @@ mod wireguard;
 mod worker;
 
 pub use capability::{Capabilities, MissingCapability, probe};
+pub use connections::{TcpConnection, tcp_connections};
 pub use container_port::connect_in_namespace;
 pub use error::NetError;
 pub use host_net::{HostNet, Options, Surroundings, Underlay};

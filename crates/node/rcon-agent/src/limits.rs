@@ -132,6 +132,15 @@ pub const MISSING_PORT_POLL: Duration = Duration::from_secs(5);
 pub const WITHDRAWAL: Duration = Duration::from_secs(3);
 /// The least `--stop-drain` for a stop that is requested on the node, since the task's networks may go with it.
 pub const REQUESTED_DRAIN: Duration = Duration::from_secs(1);
+/// How long a task without `--stop-drain` may finish its requests.
+pub const REQUEST_DRAIN: Duration = Duration::from_millis(rcon_proto::services::DEFAULT_REQUEST_DRAIN_MS);
+/// After this silence a connection to a published port is idle, if the task was the last to send. A response may pause, and with TLS or
+/// HTTP/2 a server sends data before it has answered.
+pub const PUBLISHED_IDLE: Duration = Duration::from_secs(5);
+/// The same for other ports. Their clients mostly keep pools, and get no new connection while a service's only task drains.
+pub const INTERNAL_IDLE: Duration = Duration::from_secs(1);
+/// A request that begins on an open connection this long after the task's release is not waited for, as more would follow it.
+pub const LAST_REQUEST: Duration = Duration::from_secs(1);
 /// The longest that `swarm leave` waits for connections to tasks to close. The call has a deadline of a minute.
 pub const LEAVE_DRAIN: Duration = Duration::from_secs(20);
 /// The longest that `stop` or the host's shutdown waits for that.

@@ -4,7 +4,11 @@
 //! however long that takes, or when its node is down.
 //! Start-first: the new task starts; the old one stops when the new is running. Tasks that cannot coexist always go stop-first.
 
-use rcon_proto::v1::{self, TaskCause, TaskState};
+use rcon_proto::{
+    listening::LISTENING_LEVEL,
+    services::{DEFAULT_REQUEST_DRAIN_MS, INTERNAL_REQUEST_DRAIN_MS},
+    v1::{self, TaskCause, TaskState},
+};
 
 use super::{
     slot::{SlotPlanner, TaskRef},
@@ -58,16 +62,23 @@ impl<'a> SlotPlanner<'a> {
         })
     }
 
-    /// How long the tasks that a new one has to wait for may take to stop, as far as their specifications set that.
+    /// How long the tasks that a new one has to wait for may take to stop, as far as their specifications and ports tell.
     pub fn longest_stop_ms(&self) -> u64 {
         let context = self.context;
         let awaited =
             self.tasks.iter().filter(|(_, old)| old.is_active() && (!context.rollout.start_first || self.cannot_coexist(None, old)));
-        let stop_ms = |spec: &v1::TaskSpec| {
+        let stop_ms = |old: &v1::Task| {
+            let template = context.state.template_of(old)?;
+            let spec = template.task.as_ref()?;
             let grace_s = spec.container.as_ref().and_then(|container| container.stop_timeout_s).unwrap_or(0);
-            spec.stop_drain_ms.saturating_add(u64::from(grace_s) * 1_000)
+            let drain_ms = match spec.stop_drain_ms {
+                0 if old.listening().is_some_and(|listening| !listening.ports.is_empty()) => DEFAULT_REQUEST_DRAIN_MS,
+                0 if !template.network_ids.is_empty() && context.state.feature_level() >= LISTENING_LEVEL => INTERNAL_REQUEST_DRAIN_MS,
+                specified => specified,
+            };
+            Some(drain_ms.saturating_add(u64::from(grace_s) * 1_000))
         };
-        awaited.filter_map(|(_, old)| context.state.template_of(old)?.task.as_ref()).map(stop_ms).max().unwrap_or(0)
+        awaited.filter_map(|(_, old)| stop_ms(old)).max().unwrap_or(0)
     }
 
     /// A task that was created to stop first keeps that order, because its node enforces it.

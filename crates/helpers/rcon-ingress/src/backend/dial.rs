@@ -5,12 +5,15 @@ use std::{io, net::SocketAddr, time::Duration};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    time::timeout,
+};
 
-use crate::{body::RequestBody, limits};
+use crate::{body::RequestBody, limits, rules::headers::Hop};
 
-pub(super) async fn http1(address: SocketAddr, dead_after: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
-    let stream = connect(address, dead_after).await?;
+pub(super) async fn http1(address: SocketAddr, hop: Hop, dead_after: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
+    let stream = connect(address, hop, dead_after).await?;
     let handshake = http1::Builder::new()
         // Some old servers take header names only in their usual case.
         .title_case_headers(true)
@@ -26,7 +29,7 @@ pub(super) async fn http1(address: SocketAddr, dead_after: Duration) -> io::Resu
 }
 
 pub(super) async fn http2(address: SocketAddr) -> io::Result<http2::SendRequest<RequestBody>> {
-    let stream = connect(address, limits::DEAD_BACKEND).await?;
+    let stream = connect(address, Hop::Http2, limits::DEAD_BACKEND).await?;
     // Clients share the connection, so the streams of slow ones must not be able to fill its window.
     let window = limits::STREAM_WINDOW * (limits::POOL_STREAMS as u32 + 1);
     let handshake = http2::Builder::new(TokioExecutor::new())
@@ -46,8 +49,12 @@ pub(crate) fn detect_dead_peer(socket: &SockRef<'_>, after: Duration) -> io::Res
     socket.set_tcp_user_timeout(Some(after))
 }
 
-async fn connect(address: SocketAddr, dead_after: Duration) -> io::Result<TokioIo<TcpStream>> {
-    let stream = timeout(limits::CONNECT, TcpStream::connect(address)).await??;
+async fn connect(address: SocketAddr, hop: Hop, dead_after: Duration) -> io::Result<TokioIo<TcpStream>> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if hop == Hop::WebSocket {
+        SockRef::from(&socket).set_tcp_mss(limits::WEBSOCKET_MSS)?;
+    }
+    let stream = timeout(limits::CONNECT, socket.connect(address)).await??;
     stream.set_nodelay(true)?;
     detect_dead_peer(&SockRef::from(&stream), dead_after)?;
     Ok(TokioIo::new(stream))

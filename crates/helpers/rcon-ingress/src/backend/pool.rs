@@ -189,7 +189,7 @@ impl Lease {
         let (address, opened) = (self.address(), Instant::now());
         if self.need.hop != Hop::Http2 {
             let dead_after = self.need.dead_after;
-            let sender = dial::http1(address, dead_after).await?;
+            let sender = dial::http1(address, self.need.hop, dead_after).await?;
             self.connection = Some(Connection::Http1(Http1 { sender, opened, used: opened, dead_after }));
             return Ok(());
         }

@@ -8,6 +8,7 @@
 //! is created, started for the first time, stopped on request or removed.
 
 mod executor;
+mod in_flight;
 mod inputs;
 mod markers;
 mod occupancy;

@@ -1,6 +1,12 @@
-//! The TCP sockets of a container, from the kernel's tables in `/proc/PID/net` (proc_net(5)).
+//! The TCP sockets of a container, from sock_diag(7), or else from the kernel's tables in `/proc/PID/net` (proc_net(5)).
 
-use std::{collections::BTreeSet, fs, net::SocketAddr};
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+};
+
+use rcon_net::TcpConnection;
 
 /// States of `include/net/tcp_states.h`: ESTABLISHED, SYN_RECV and CLOSE_WAIT, in which the server may still owe an answer.
 const OPEN: [&str; 3] = ["01", "03", "08"];
@@ -17,18 +23,33 @@ pub struct Sockets {
     pub is_placeholder: bool,
     /// Open connections to those ports. Outgoing ones are left out: a pool of them to a database would never drain.
     pub clients: usize,
+    /// Their details, unless the kernel has no `tcp_diag`.
+    pub connections: Option<Vec<TcpConnection>>,
+    /// The gateway of the default route, from which this node's proxy connects.
+    pub gateway: Option<Ipv4Addr>,
 }
 
 impl Sockets {
     /// The sockets in the network namespace of a process; none if it has ended. Blocks.
     pub fn of_process(pid: u32) -> Self {
+        let sockets = Self::listeners_of_process(pid);
+        if sockets.listening.is_empty() {
+            return sockets;
+        }
+        let Ok(mut connections) = rcon_net::tcp_connections(format!("/proc/{pid}/ns/net").as_ref()) else { return Self::of_tables(pid) };
+        connections.retain(|connection| sockets.listening.contains(&connection.port));
+        let gateway = default_gateway(&fs::read_to_string(format!("/proc/{pid}/net/route")).unwrap_or_default());
+        Self { clients: connections.len(), connections: Some(connections), gateway, ..sockets }
+    }
+
+    fn of_tables(pid: u32) -> Self {
         Self::parse(&["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default()).concat())
     }
 
-    /// The same without the clients, which takes far less time.
+    /// The sockets without the clients, which takes far less time.
     pub fn listeners_of_process(pid: u32) -> Self {
         let listeners = rcon_net::tcp_listeners(format!("/proc/{pid}/ns/net").as_ref());
-        let sockets = listeners.map_or_else(|_| Self::of_process(pid), |listeners| Self::of_listeners(&listeners));
+        let sockets = listeners.map_or_else(|_| Self::of_tables(pid), |listeners| Self::of_listeners(&listeners));
         Self { is_placeholder: is_placeholder(pid), ..sockets }
     }
 
@@ -45,6 +66,14 @@ impl Sockets {
         let clients = sockets.iter().filter(|(port, state)| OPEN.contains(state) && listening.contains(port)).count();
         Self { listening, clients, ..Self::default() }
     }
+}
+
+/// The columns are the interface, the destination and the gateway. Addresses are hexadecimal numbers in the host's byte order.
+fn default_gateway(routes: &str) -> Option<Ipv4Addr> {
+    routes.lines().find_map(|line| {
+        let mut addresses = line.split_whitespace().skip(1).map_while(|column| u32::from_str_radix(column, 16).ok());
+        (addresses.next()? == 0).then_some(Ipv4Addr::from(addresses.next()?.to_ne_bytes()))
+    })
 }
 
 fn is_placeholder(pid: u32) -> bool {

@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use super::{
+    in_flight::has_requests,
     inputs::{Assigned, Observed},
     status,
 };
 use crate::{
-    limits::{REQUESTED_DRAIN, WITHDRAWAL},
+    limits::{REQUEST_DRAIN, REQUESTED_DRAIN, WITHDRAWAL},
     session::withdrawals::Traffic,
 };
 
@@ -40,7 +41,12 @@ pub fn of_assigned(assigned: &Assigned, observed: &Observed) -> Option<Traffic> 
     let limit =
         if observed.withdrawal_requested && is_withdrawable(assigned, observed) { specified.max(REQUESTED_DRAIN) } else { specified };
     let is_drained = observed.since_release >= limit || observed.sockets.as_ref().is_some_and(|sockets| sockets.clients == 0);
-    (!is_drained && !is_unhealthy(observed)).then_some(Traffic::Draining)
+    let is_reachable = !assigned.template.network_ids.is_empty() || !assigned.template.awaited_ports().is_empty();
+    let is_answering = specified.is_zero()
+        && is_reachable
+        && observed.since_release < REQUEST_DRAIN
+        && observed.sockets.as_ref().is_none_or(|sockets| has_requests(assigned, sockets, observed.since_release));
+    ((!is_drained || is_answering) && !is_unhealthy(observed)).then_some(Traffic::Draining)
 }
 
 fn is_unhealthy(observed: &Observed) -> bool {

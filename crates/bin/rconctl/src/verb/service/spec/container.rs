@@ -53,7 +53,7 @@ pub struct ContainerSettings {
     /// Limit of a task's processes and threads; 0 for no limit
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     limit_pids: Option<i64>,
-    /// Longest wait for open connections to close before the stop signal (default 0s)
+    /// Longest wait for all open connections to close before the stop signal (default: 30s, for requests in progress only)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     stop_drain: Option<u64>,
     /// Signal that stops a container
