@@ -65,6 +65,7 @@ fn routes_change_through_flags_a_rollback_and_dockers_label_while_the_task_stays
     assert_eq!(docker.request("POST", &target, &service["Spec"]).unwrap().status, 200);
     serves("b.test", "200");
     serves("a.test", "404");
+    assert_eq!(docker.get("/services/web").unwrap()["Spec"]["UpdateConfig"]["Order"], "start-first");
 
     h1.line("swarm update --ingress-constraint node.hostname==h1").unwrap();
     assert!(h1.line("info").unwrap().contains("\n Ingress Constraints: node.hostname==h1\n"));

@@ -18,6 +18,8 @@ pub const TRAFFIC_LEVEL: u32 = 6;
 pub const SAFE_UPDATES_LEVEL: u32 = 6;
 /// The feature level from which tasks on the network `host` may have ports in `host` mode.
 pub const HOST_NETWORK_PORTS_LEVEL: u32 = 6;
+/// The feature level from which managers choose the update order of a service that names none.
+pub const AUTOMATIC_ORDER_LEVEL: u32 = 7;
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -146,6 +148,16 @@ impl v1::Task {
 }
 
 impl v1::ServiceSpec {
+    /// Lets the managers choose the orders of updates and of rollbacks that the user has not named. They do that only for services with routes.
+    pub fn request_automatic_orders(&mut self, [names_update, names_rollback]: [bool; 2]) {
+        let is_routed = !self.routes.is_empty() && !self.mode().is_job();
+        for (config, is_named) in [(&mut self.update, names_update), (&mut self.rollback, names_rollback)] {
+            if is_routed && !is_named {
+                config.get_or_insert_default().automatic_order = true;
+            }
+        }
+    }
+
     /// Whether it has these tasks and ports, wherever it places them.
     #[must_use]
     pub fn has_same_work(&self, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {

@@ -162,6 +162,6 @@ impl Group<'_> {
     fn drain_stops_first(&self, batch: &Batch<'_>, task: &v1::Task, needs: &Needs) -> bool {
         let service = ServiceId::from_slice(&task.service_id).ok().and_then(|id| batch.state.service(id));
         task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Drain)
-            && (needs.is_bound() || service.is_some_and(|service| !Rollout::of(service).start_first))
+            && (needs.is_bound() || service.is_some_and(|service| !Rollout::of(service).keeps_drained_tasks))
     }
 }

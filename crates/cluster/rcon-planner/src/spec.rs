@@ -18,6 +18,8 @@ pub(crate) struct Rollout {
     pub delay_ms: u64,
     pub monitor_ms: u64,
     pub start_first: bool,
+    /// Whether a drained task stays while its replacement has no node. Only a user who has named start-first asks for that.
+    pub keeps_drained_tasks: bool,
     pub failure_action: v1::FailureAction,
     pub max_failure_ppm: u32,
     pub deadline_ms: Option<u64>,
@@ -32,6 +34,7 @@ impl Rollout {
             delay_ms: config.delay_ms,
             monitor_ms: config.monitor_ms.unwrap_or(DEFAULT_MONITOR_MS),
             start_first: config.order() == v1::UpdateOrder::StartFirst,
+            keeps_drained_tasks: config.order() == v1::UpdateOrder::StartFirst && !config.automatic_order,
             failure_action: config.failure_action(),
             max_failure_ppm: config.max_failure_ppm,
             deadline_ms: Some(config.deadline_ms.unwrap_or(DEFAULT_UPDATE_DEADLINE_MS)).filter(|deadline| *deadline > 0),

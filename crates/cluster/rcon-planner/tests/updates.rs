@@ -233,3 +233,10 @@ fn a_new_leader_continues_an_update_exactly() {
         assert_eq!(history(image, true), history(image, false));
     }
 }
+
+#[test]
+fn an_automatic_order_keeps_no_task_on_a_drained_node() {
+    let mut cluster = Cluster::running(1, web(1).start_first().update(|update| update.automatic_order = true));
+    cluster.set_availability(1, v1::Availability::Drain);
+    assert!(cluster.run(30).concat().ends_with("down 1 v1"));
+}

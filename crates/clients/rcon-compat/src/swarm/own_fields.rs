@@ -46,7 +46,17 @@ pub(super) fn keep_own_fields(new: &mut v1::ServiceSpec, shown: v1::ServiceSpec,
 }
 
 fn keep_in_update(new: &mut v1::UpdateConfig, shown: v1::UpdateConfig, stored: v1::UpdateConfig) {
-    let v1::UpdateConfig { parallelism: _, delay_ms: _, order: _, failure_action: _, max_failure_ppm: _, monitor_ms, deadline_ms } = stored;
+    let v1::UpdateConfig {
+        parallelism: _,
+        delay_ms: _,
+        order,
+        failure_action: _,
+        max_failure_ppm: _,
+        monitor_ms,
+        deadline_ms,
+        automatic_order,
+    } = stored;
+    new.automatic_order |= automatic_order && new.order == order;
     new.deadline_ms = deadline_ms;
     // To Docker, a monitor time of 0 means the default.
     keep(&mut new.monitor_ms, &shown.monitor_ms, monitor_ms);

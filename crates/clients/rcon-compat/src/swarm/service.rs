@@ -72,6 +72,7 @@ impl ServiceSpec {
             return converted;
         }
         let mut warnings = Vec::new();
+        let named_orders = [&self.update_config, &self.rollback_config].map(|config| config.iter().any(|config| !config.order.is_empty()));
         let mut spec = v1::ServiceSpec {
             name: self.name.clone(),
             labels: self.labels.clone(),
@@ -83,6 +84,7 @@ impl ServiceSpec {
         };
         set_mode(&mut spec, &mut self.mode)?;
         rcon_proto::routes::take_label(&mut spec)?;
+        spec.request_automatic_orders(named_orders);
         rcon_proto::policy::labels::take_of_service(&mut spec)?;
         Ok(Converted { spec, warnings })
     }
@@ -155,6 +157,7 @@ fn update_config(config: &mut UpdateConfig) -> Result<v1::UpdateConfig, Failure>
         failure_action: settle("FailureAction", &mut config.failure_action, &actions, words::failure_action)?.into(),
         max_failure_ppm: (config.max_failure_ratio * 1e6).round() as u32,
         deadline_ms: None,
+        automatic_order: false,
     })
 }
 

@@ -13,7 +13,7 @@ use super::{
     omit_empty,
     spec::{Privileges, Profile, RestartPolicy, ServiceSpec, UpdateConfig},
 };
-use crate::service::service_spec;
+use crate::service::{service_spec, words};
 
 /// The default of `StopGracePeriod`, in nanoseconds.
 const STOP_GRACE_PERIOD: u64 = DEFAULT_STOP_TIMEOUT_S as u64 * 1_000_000_000;
@@ -23,7 +23,14 @@ impl ServiceSpec {
     pub(super) fn shown(spec: &v1::ServiceSpec) -> Self {
         // The name may have been generated.
         let sent = go_json::from_slice(spec.docker_spec.as_bytes()).map(|sent| Self { name: spec.name.clone(), ..sent });
-        sent.unwrap_or_else(|_| Self::of_fields(spec))
+        let mut shown = sent.unwrap_or_else(|_| Self::of_fields(spec));
+        // Managers may have chosen the orders.
+        for (config, stored) in
+            [shown.update_config.as_mut().zip(spec.update), shown.rollback_config.as_mut().zip(spec.rollback)].into_iter().flatten()
+        {
+            words::update_order(stored.order()).clone_into(&mut config.order);
+        }
+        shown
     }
 
     /// The stored fields, with all defaults.
@@ -56,7 +63,7 @@ impl ServiceSpec {
             return;
         }
         for (config, stored) in [(&mut self.update_config, stored.update), (&mut self.rollback_config, stored.rollback)] {
-            let (failure_action, order) = ("pause".to_owned(), "stop-first".to_owned());
+            let (failure_action, order) = ("pause".to_owned(), words::update_order(stored.unwrap_or_default().order()).to_owned());
             let config = config.get_or_insert(UpdateConfig { parallelism: 1, failure_action, order, ..Default::default() });
             if config.monitor == 0 {
                 config.monitor = stored.and_then(|stored| stored.monitor_ms).unwrap_or(DEFAULT_MONITOR_MS).saturating_mul(1_000_000);

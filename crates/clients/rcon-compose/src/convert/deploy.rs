@@ -32,6 +32,7 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
         let actions = [FailureAction::Pause, FailureAction::Continue, FailureAction::Rollback];
         spec.update = Some(update_config(deploy.get("update_config"), extensions.get("update_deadline"), &actions));
         spec.rollback = Some(update_config(deploy.get("rollback_config"), extensions.get("rollback_deadline"), &actions[..2]));
+        spec.request_automatic_orders(["update_config", "rollback_config"].map(|key| deploy.get(key).get("order").is_present()));
     }
     let task = spec.task.get_or_insert_default();
     task.stop_drain_ms = extensions.get("stop_drain").milliseconds().unwrap_or(0);
@@ -71,6 +72,7 @@ fn update_config(config: Field<'_>, deadline: Field<'_>, actions: &[FailureActio
         failure_action: config.get("failure_action").choice(actions, words::failure_action).unwrap_or_default().into(),
         max_failure_ppm: config.get("max_failure_ratio").parse("a number from 0 to 1", ratio).unwrap_or(0),
         deadline_ms: deadline.milliseconds(),
+        automatic_order: false,
     }
 }
 

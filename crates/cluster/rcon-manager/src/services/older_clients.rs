@@ -2,7 +2,7 @@
 //!
 //! An update replaces the specification as a whole, and a client drops unknown fields from the one that it has read.
 
-use rcon_proto::{devices::DEVICES_LEVEL, policy::POLICY_LEVEL, routes::ROUTES_LEVEL, v1};
+use rcon_proto::{devices::DEVICES_LEVEL, policy::POLICY_LEVEL, routes::ROUTES_LEVEL, services::AUTOMATIC_ORDER_LEVEL, v1};
 use rcon_rules::log_driver::LOG_OPTIONS_LEVEL;
 
 /// Fills the fields of levels above `client_level` from `current`, where `asked` leaves them empty.
@@ -12,6 +12,13 @@ pub(super) fn keep_unknown_fields(asked: &mut v1::ServiceSpec, current: &v1::Ser
     }
     if client_level < POLICY_LEVEL && asked.policy.is_none() {
         asked.policy.clone_from(&current.policy);
+    }
+    if client_level < AUTOMATIC_ORDER_LEVEL {
+        for (asked, current) in
+            [asked.update.as_mut().zip(current.update), asked.rollback.as_mut().zip(current.rollback)].into_iter().flatten()
+        {
+            asked.automatic_order |= current.automatic_order && asked.order == current.order;
+        }
     }
     let (Some(asked), Some(current)) = (&mut asked.task, &current.task) else { return };
     if client_level < DEVICES_LEVEL {
@@ -83,6 +90,17 @@ mod tests {
         assert_eq!(updated(bare.clone(), &current, feature_level()), bare);
         assert_eq!(updated(with_level_6("b"), &current, 0), with_level_6("b"));
         assert_eq!(updated(bare.clone(), &bare, 0), bare);
+    }
+
+    #[test]
+    fn an_automatic_order_stays_unless_an_older_client_changes_it() {
+        let spec = |order: v1::UpdateOrder, automatic_order| {
+            let update = Some(v1::UpdateConfig { order: order.into(), automatic_order, ..Default::default() });
+            v1::ServiceSpec { update, ..Default::default() }
+        };
+        let (current, named) = (spec(v1::UpdateOrder::StartFirst, true), spec(v1::UpdateOrder::StopFirst, false));
+        assert_eq!(updated(spec(v1::UpdateOrder::StartFirst, false), &current, 6), current);
+        assert_eq!(updated(named.clone(), &current, 6), named);
     }
 
     #[test]

@@ -137,7 +137,7 @@ impl SlotPlanner<'_> {
         has_no_node
             && match origin(newest).cause() {
                 TaskCause::New => true,
-                TaskCause::Drain => is_alone || context.rollout.start_first,
+                TaskCause::Drain => is_alone || context.rollout.keeps_drained_tasks,
                 TaskCause::Update => {
                     is_alone && self.tasks.iter().rfind(|(_, old)| old.assigned_ms != 0).is_some_and(|(_, old)| has_lost_node(old))
                 }

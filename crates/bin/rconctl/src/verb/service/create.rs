@@ -73,6 +73,7 @@ impl Args {
         self.lists.add_to(&mut spec, &Default::default())?;
         labels::take_of_service(&mut spec)?;
         self.policy.apply(&mut spec.policy)?;
+        spec.request_automatic_orders(self.settings.named_orders());
         check(&spec, None)?;
         Ok(spec)
     }

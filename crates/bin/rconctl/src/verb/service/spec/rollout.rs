@@ -16,9 +16,9 @@ pub struct UpdateFlags {
     /// Delay between task updates
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_delay: Option<u64>,
-    /// Update order: stop-first (default) or start-first
+    /// Update order: stop-first or start-first (default: start-first for a new stateless service with one replica and a route, else stop-first)
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
-    update_order: Option<v1::UpdateOrder>,
+    pub(super) update_order: Option<v1::UpdateOrder>,
     /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     update_monitor: Option<u64>,
@@ -59,9 +59,9 @@ pub struct RollbackFlags {
     /// Delay between task rollbacks
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_delay: Option<u64>,
-    /// Rollback order: stop-first (default) or start-first
+    /// Rollback order: stop-first or start-first (default: start-first for a new stateless service with one replica and a route, else stop-first)
     #[arg(long, value_name = "ORDER", value_parser = values::order)]
-    rollback_order: Option<v1::UpdateOrder>,
+    pub(super) rollback_order: Option<v1::UpdateOrder>,
     /// Time to monitor each new task for failure; the second batch waits for the first to survive it (default 5s)
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     rollback_monitor: Option<u64>,
@@ -117,6 +117,7 @@ impl Changes {
         config.deadline_ms = self.deadline_ms.or(config.deadline_ms);
         set(&mut config.delay_ms, &self.delay_ms);
         set(&mut config.order, &self.order.map(i32::from));
+        config.automatic_order &= self.order.is_none();
         set(&mut config.max_failure_ppm, &self.max_failure_ppm);
         set(&mut config.failure_action, &self.failure_action.map(i32::from));
         Ok(())

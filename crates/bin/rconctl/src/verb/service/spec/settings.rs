@@ -33,6 +33,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Whether the order of updates, and that of rollbacks, was given.
+    pub const fn named_orders(&self) -> [bool; 2] {
+        [self.update.update_order.is_some(), self.rollback.rollback_order.is_some()]
+    }
+
     /// Writes the values that were given into a specification.
     pub fn apply(&self, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
         self.scheduling.apply(spec)?;
