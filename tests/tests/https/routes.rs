@@ -117,3 +117,48 @@ fn routes_cross_nat_and_leave_a_node_of_an_older_release_out_until_its_upgrade()
     }
     assert_eq!(h1.wait_for_tasks("old", 1)[0].id, task);
 }
+
+#[test]
+fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_of(vec![HostOptions::default(); 2]);
+    let h1 = cluster.rconctl("h1");
+    let shows = |route_state: &str, service_state: &str, problem: &str| {
+        eventually(&format!("the route is {route_state}: {problem}"), || {
+            for (noun, state) in [("route", route_state), ("service", service_state)] {
+                let row = h1.run(&[noun, "ls", "--format", "{{.State}} {{.Error}}"])?;
+                ensure!(row.starts_with(state) && row.contains(problem) && (row == state) == problem.is_empty(), "{noun}: {row}");
+            }
+            Ok(())
+        });
+    };
+    let flags = format!("--name web --constraint node.hostname==h2 --update-monitor 0 --route {}", route("a.test", 80));
+    let script = format!("while :; do {SERVER} & echo $! >/pid; wait; until rm /again 2>/dev/null; do sleep 0.1; done; done");
+    let created = h1.line(&format!("service create --no-resolve-image {flags} {IMAGE} sh -c '{script}'")).unwrap();
+    assert!(created.ends_with("http://a.test: serving"), "{created}");
+    shows("serving", "running", "");
+
+    // Only a proxy notices a listener that has closed, and it needs no request to notice the repair.
+    h1.line("service exec web sh -c 'kill $(cat /pid)'").unwrap();
+    wait_for_status(&cluster, "h1", "a.test", "502");
+    shows("failing", "failing", "refuse connections on port 80");
+    h1.line("service exec web touch /again").unwrap();
+    shows("serving", "running", "");
+
+    h1.line("service update -d --route-add host=a.test,port=80,protocol=h2c,tls=none web").unwrap();
+    (0..3).for_each(|_| wait_for_status(&cluster, "h1", "a.test", "502"));
+    shows("failing", "failing", "no valid HTTP/2 response");
+
+    h1.line(&format!("service update -d --route-add {} web", route("a.test", 3000))).unwrap();
+    shows("failing", "failing", "on port 3000; it listens on port 80");
+    let remedy = format!("service update --route-add '{}' web", route("a.test", 80));
+    for command in [&["service", "ls"][..], &["service", "scale", "-q", "web=1"]] {
+        let finished = h1.finish(command).unwrap();
+        let said = finished.stderr;
+        assert!(finished.status.success() && said.contains("warning: web (failing)") && said.contains(&remedy), "{said}");
+    }
+    h1.line(&remedy).unwrap();
+    shows("serving", "running", "");
+}

@@ -13,6 +13,8 @@ pub const ROUTES_LEVEL: u32 = 6;
 pub const INGRESS_PORTS: [u16; 2] = [80, 443];
 /// The longest text in a node's report of its proxy.
 pub const MAX_PROBLEM_BYTES: usize = 1024;
+/// The most routes whose faults a node reports.
+pub const MAX_ROUTE_FAULTS: usize = 128;
 /// The most routes of a service.
 pub const MAX_SERVICE_ROUTES: usize = 100;
 /// The service label that stands for routes in Docker's formats. It is never stored as a label.

@@ -18,6 +18,39 @@ pub fn object(route: &v1::Route) -> Value {
     json!({"Host": route.host, "Path": route.path, "Port": route.port, "Protocol": route.protocol().name(), "TLS": route.tls().name()})
 }
 
+/// Where clients reach a route.
+#[must_use]
+pub fn url(view: &v1::RouteView) -> String {
+    let route = view.route.clone().unwrap_or_default();
+    printable(&format!("{}://{}", if route.tls() == v1::RouteTls::None { "http" } else { "https" }, route.location()))
+}
+
+/// The state of a route; never `Unspecified`. For an older manager it is inferred from the other fields.
+#[must_use]
+pub fn state(view: &v1::RouteView) -> v1::RouteState {
+    if view.state() != v1::RouteState::Unspecified {
+        return view.state();
+    }
+    let lacks_certificate = view.certificate_expires_ms == 0 && view.route.as_ref().is_some_and(|route| route.tls() == v1::RouteTls::Auto);
+    match (view.serving_tasks > 0 && !lacks_certificate, view.problem.is_empty()) {
+        (true, true) => v1::RouteState::Serving,
+        (false, true) => v1::RouteState::Pending,
+        (true, false) => v1::RouteState::Degraded,
+        (false, false) => v1::RouteState::Failing,
+    }
+}
+
+/// [`state`] as users see it.
+#[must_use]
+pub fn state_word(view: &v1::RouteView) -> &'static str {
+    match state(view) {
+        v1::RouteState::Serving => "serving",
+        v1::RouteState::Unspecified | v1::RouteState::Pending => "pending",
+        v1::RouteState::Degraded => "degraded",
+        v1::RouteState::Failing => "failing",
+    }
+}
+
 /// The row of a route.
 #[must_use]
 pub fn row(view: &v1::RouteView, no_trunc: bool) -> Value {
@@ -36,6 +69,7 @@ pub fn row(view: &v1::RouteView, no_trunc: bool) -> Value {
     row["Certificate"] = certificate.into();
     row["CertificateName"] = printable(&view.certificate).into();
     row["ExpiresAt"] = expires.into();
+    row["State"] = state_word(view).into();
     row["Error"] = printable(&view.problem).into();
     row["Hint"] = printable(&view.hint).into();
     row

@@ -26,6 +26,7 @@ use rcon_rpc::Channel;
 use rcon_types::{Failure, FailureKind};
 use tokio::net::TcpListener;
 
+pub use crate::model::state::{ServiceLists, ServiceState};
 use crate::{daemon::Daemon, hub::Hub, server::Server};
 
 /// A dashboard that has its port, and does not answer yet.

@@ -44,38 +44,17 @@ export function isRolling(service) {
   return service.update?.state === "updating" || service.update?.state === "rollback_started";
 }
 
-/** @param {Service} service @param {Problem} problem Its worst. */
-function troubleWord(service, { kind, severity }) {
-  if (kind === "update") {
-    return service.update?.state === "paused"
-      ? "update paused"
-      : service.update?.state === "rollback_paused"
-        ? "rollback paused"
-        : "rolled back";
-  }
-  if (kind === "route" || severity === "warning") return "degraded";
-  return kind === "pending" ? "pending" : "failing";
+/** @param {Service} service @param {Pick<ViewProps, "cluster">} props @returns {State} */
+export function serviceState(service, { cluster }) {
+  return cluster.outdated ? UNKNOWN_STATE : service.state;
 }
 
-/** @param {Service} service @param {Pick<ViewProps, "cluster" | "problems">} props @returns {State} */
-export function serviceState(service, { cluster, problems }) {
-  if (cluster.outdated) return UNKNOWN_STATE;
-  const problem = problems.find((found) => found.service === service.name);
-  if (problem) return { word: troubleWord(service, problem), tone: problem.kind === "route" ? "warn" : problemTone(problem) };
-  if (isRolling(service)) return { word: service.update?.state === "updating" ? "updating" : "rolling back", tone: "info" };
-  if (service.desired > 0) {
-    const isUp = service.job ? service.running > 0 : service.running >= service.desired;
-    return isUp ? { word: "running", tone: "good" } : { word: "starting", tone: "info" };
-  }
-  return { word: service.schedule ? "scheduled" : service.job && service.completed > 0 ? "complete" : "no tasks", tone: "plain" };
-}
+/** @type {Record<Route["state"], Tone>} */
+const ROUTE_TONES = { serving: "good", pending: "info", degraded: "warn", failing: "bad" };
 
 /** @param {Route} route @param {Index} cluster @returns {State} */
-export function routeState({ tls, tasks, expiresMs, problem }, cluster) {
-  if (cluster.outdated) return UNKNOWN_STATE;
-  const works = tasks > 0 && (!tls || expiresMs > Date.now());
-  if (problem) return works ? { word: "degraded", tone: "warn" } : { word: "failing", tone: "bad" };
-  return works ? { word: "serving", tone: "good" } : { word: "pending", tone: "info" };
+export function routeState({ state }, cluster) {
+  return cluster.outdated ? UNKNOWN_STATE : { word: state, tone: ROUTE_TONES[state] };
 }
 
 /** @param {Certificate} certificate @param {Index} cluster @returns {State} */

@@ -34,6 +34,7 @@ interface ClusterNode {
 interface Service {
   id: string;
   name: string;
+  state: State;
   mode: string;
   job: boolean;
   image: string;
@@ -97,6 +98,7 @@ interface Network {
 
 interface Route {
   location: string;
+  state: "serving" | "pending" | "degraded" | "failing";
   tls: boolean;
   service: string;
   port: number;

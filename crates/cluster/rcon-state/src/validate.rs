@@ -84,6 +84,10 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
     if description.ingress_problem.as_ref().is_some_and(|problem| problem.message.len().max(problem.hint.len()) > most) {
         return Err(Refusal::invalid(format!("a node reports the problem of its proxy in at most {most} bytes")));
     }
+    let (faults, most_faults) = (&description.route_faults, rcon_proto::routes::MAX_ROUTE_FAULTS);
+    if faults.len() > most_faults || faults.iter().any(|fault| fault.host.len() + fault.path.len() > most) {
+        return Err(Refusal::invalid(format!("a node reports at most {most_faults} faults of routes, each in at most {most} bytes")));
+    }
     if !description.wireguard_public_key.is_empty() {
         bytes("wireguard_public_key", &description.wireguard_public_key, 32)?;
     }

@@ -162,6 +162,24 @@ pub struct RouteStatus {
     pub duration_seconds: f64,
     /// Connections to backends that could not be opened, or broke before a response. Most are hidden by a retry.
     pub backend_errors: u64,
+    /// Set while none of its backends serves, or some refuse connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<Fault>,
+}
+
+/// Why a backend does not serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fault {
+    /// It refuses connections.
+    Refused,
+    /// Of a route: some of its backends do, but not all.
+    PartlyRefused,
+    /// It accepts connections, but has never responded in the route's protocol.
+    InvalidResponse,
+    /// Connections fail in another way.
+    #[serde(other)]
+    Unreachable,
 }
 
 /// A request of `rcond`, or of a successor.

@@ -52,6 +52,14 @@ pub const CONNECT_ATTEMPTS: u32 = 3;
 pub const AVOID_REFUSED: Duration = Duration::from_millis(500);
 /// The same for one that did not answer; its node is probably down.
 pub const AVOID_SILENT: Duration = Duration::from_secs(10);
+/// The pause between rounds of probes.
+pub const PROBE: Duration = Duration::from_secs(1);
+/// Concurrent probes.
+pub const PROBES: usize = 64;
+/// Connections that must break before a backend's first response to count as a fault: those of three requests with their resends.
+pub const BREAKS: u32 = 3 * (RESENDS + 1);
+/// How long an invalid response counts as a fault. Probes send no request, so they cannot end it.
+pub const INVALID_RESPONSE: Duration = Duration::from_secs(60);
 /// How often an idempotent request without a body is sent again when its connection breaks before the response.
 pub const RESENDS: u32 = 2;
 /// A peer that acknowledges nothing, or keeps its TCP window closed, for this long is gone. Silent connections are probed after half of it.

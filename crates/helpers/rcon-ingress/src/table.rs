@@ -1,6 +1,6 @@
 //! The tables in the form in which requests use them. A change makes a new one, which keeps the pools and counters that still apply.
 
-use std::{cmp::Reverse, collections::HashMap, net::IpAddr, sync::Arc};
+use std::{cmp::Reverse, collections::HashMap, net::IpAddr, sync::Arc, time::Instant};
 
 use crate::{
     backend::{Backends, Pool},
@@ -74,6 +74,10 @@ impl Table {
         self.source.trusted_proxies.iter().any(|subnet| subnet.contains(&peer))
     }
 
+    pub(crate) fn routes(&self) -> impl Iterator<Item = &Arc<Route>> {
+        self.hosts.values().flatten()
+    }
+
     pub(crate) fn pools(&self) -> impl Iterator<Item = &Arc<Pool>> {
         self.pools.values()
     }
@@ -82,7 +86,7 @@ impl Table {
     pub(crate) fn statuses(&self) -> Vec<RouteStatus> {
         let status = |route: &Arc<Route>| {
             let (host, path, service) = (route.spec.host.clone(), route.spec.path.clone(), route.spec.service.clone());
-            RouteStatus { host, path, service, ..route.metrics.status() }
+            RouteStatus { host, path, service, fault: route.backends.fault(Instant::now()), ..route.metrics.status() }
         };
         self.source.routes.iter().filter_map(|spec| self.same_route(spec)).map(status).collect()
     }

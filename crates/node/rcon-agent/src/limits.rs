@@ -65,6 +65,8 @@ pub const HANDSHAKE: Duration = Duration::from_secs(1);
 pub const HOSTS_IN_WARNING: usize = 10;
 /// The kernel is compared with what it should be at least this often.
 pub const RESYNC: Duration = Duration::from_secs(30);
+/// How often the proxy is asked for the faults of its routes. Each change is a write to the cluster.
+pub const ROUTE_FAULT_POLL: Duration = Duration::from_secs(2);
 /// After a pass that failed, the next one comes after the first pause, doubled up to the second.
 pub const PASS_RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// A leased endpoint without a container is given back after this long: a start may be under way.

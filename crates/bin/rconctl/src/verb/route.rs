@@ -58,6 +58,14 @@ impl Route {
     }
 }
 
+/// All routes; none if the daemon predates them.
+pub async fn views(agent: &Agent) -> Result<Vec<v1::RouteView>, Report> {
+    match Box::pin(collect(agent.services().list_routes(v1::ListRoutesRequest {}))).await {
+        Err(status) if is_unknown_method(&status) => Ok(Vec::new()),
+        listed => Ok(listed?.routes),
+    }
+}
+
 /// Fails if the daemon predates routes, and would therefore ignore them and their settings.
 pub async fn require_support(agent: &Agent) -> Result<(), Report> {
     match Box::pin(agent.services().list_routes(v1::ListRoutesRequest {})).await {

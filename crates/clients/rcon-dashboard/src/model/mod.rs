@@ -14,6 +14,7 @@ pub mod route;
 pub mod service;
 pub mod settings;
 pub mod standalone;
+pub mod state;
 pub mod storage;
 pub mod usage;
 

@@ -9,6 +9,8 @@ use serde::Serialize;
 pub struct Route {
     /// `HOST[/PATH]`
     pub location: String,
+    /// `serving`, `pending`, `degraded` or `failing`.
+    pub state: &'static str,
     pub tls: bool,
     /// The service's name.
     pub service: String,
@@ -29,6 +31,7 @@ impl From<&v1::RouteView> for Route {
         let route = view.route.clone().unwrap_or_default();
         Self {
             location: route.location(),
+            state: rcon_compat::route::state_word(view),
             tls: route.tls() != v1::RouteTls::None,
             service: view.service_name.clone(),
             port: route.port,

@@ -10,7 +10,10 @@ use rcon_proto::v1;
 use rcon_types::id::{NodeKind, ServiceKind, TaskKind};
 use serde::Serialize;
 
-use super::settings::{Placement, Schedule, Settings};
+use super::{
+    settings::{Placement, Schedule, Settings},
+    state::ServiceState,
+};
 
 /// A service, with the counts of `service ls`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -18,6 +21,8 @@ use super::settings::{Placement, Schedule, Settings};
 pub struct Service {
     pub id: String,
     pub name: String,
+    /// Set once its tasks and routes are read.
+    pub state: ServiceState,
     /// As `--mode` names it.
     pub mode: &'static str,
     pub job: bool,
@@ -74,6 +79,7 @@ impl Service {
         Self {
             id: id_text::<ServiceKind>(&service.id),
             name: spec.name,
+            state: ServiceState::default(),
             mode: words::mode(mode),
             job: mode.is_job(),
             image: container.image,
@@ -142,6 +148,9 @@ pub struct Task {
     /// How many tasks before it crashed in a row.
     #[serde(skip)]
     pub crashes: u32,
+    /// Whether it gets traffic for a port on which it does not listen. Its error then says so.
+    #[serde(skip)]
+    pub lacks_port: bool,
 }
 
 impl Task {
@@ -173,6 +182,7 @@ impl From<&v1::TaskView> for Task {
             stopping: task.is_meant_to_stop(),
             current: view.current,
             has_log: has_started(&task),
+            lacks_port: task.is_serving() && status.listening.as_ref().is_some_and(|ports| !ports.missing.is_empty()),
             error: status.error,
             hint: status.hint,
             created_ms: task.created_ms,

@@ -16,6 +16,7 @@ use crate::{
         network::Network,
         route::{Certificate, Route},
         service::{Service, Task},
+        state,
     },
 };
 
@@ -92,6 +93,8 @@ impl Poller<'_> {
         let (routes, certificates) = tokio::try_join!(self.daemon.routes(), self.daemon.certificates())?;
         after.routes = routes.iter().map(Route::from).collect();
         after.certificates = certificates.iter().map(Certificate::from).collect();
+        let states = state::of_services(&after, now_ms());
+        after.services.iter_mut().zip(states).for_each(|(service, state)| service.state = state);
         Ok(after)
     }
 

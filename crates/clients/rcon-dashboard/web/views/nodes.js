@@ -36,21 +36,21 @@ function meter(label, share, whole) {
   );
 }
 
-/** The tasks of a crash loop also run for moments. @param {Task} task @param {Index} cluster @param {Problem[]} problems */
-function hasFailingService(task, cluster, problems) {
+/** The tasks of a crash loop also run for moments. @param {Task} task @param {Index} cluster */
+function hasFailingService(task, cluster) {
   const service = cluster.service.get(task.service);
-  return service !== undefined && serviceState(service, { cluster, problems }).word === "failing";
+  return service !== undefined && serviceState(service, { cluster }).word === "failing";
 }
 
-/** @param {Task[]} tasks @param {Index} cluster @param {Problem[]} problems */
-function chips(tasks, cluster, problems) {
+/** @param {Task[]} tasks @param {Index} cluster */
+function chips(tasks, cluster) {
   const groups = [...groupBy(tasks, (task) => (tasks.length > CHIPS ? task.service : task.id))];
   const items = groups.slice(0, CHIPS).map(([key, group]) => {
     const service = cluster.service.get(group[0].service);
     const states = group.map((task) => taskState(task, cluster));
     const { word, tone } = states.find((state) => state.tone !== "good") ?? states[0];
     const name = group.length === 1 && !service?.mode.startsWith("global") ? group[0].name : (service?.name ?? group[0].name);
-    const isFailing = hasFailingService(group[0], cluster, problems);
+    const isFailing = hasFailingService(group[0], cluster);
     const link = {
       class: `chip is-${isFailing && tone !== "bad" ? "failing" : tone}`,
       style: hue(group[0].service),
@@ -97,7 +97,7 @@ function card(node, { cluster, usage, problems }) {
     h("header", null, h("h3", { title: node.name }, nodeName(node)), badges(node, cluster)),
     h("p", { class: "facts", title: facts }, facts),
     h("div", { class: "load" }, silence ? h("p", { title: silence }, silence) : meters),
-    tasks.length > 0 ? chips(tasks, cluster, problems) : h("p", { class: "chips muted" }, "No tasks"),
+    tasks.length > 0 ? chips(tasks, cluster) : h("p", { class: "chips muted" }, "No tasks"),
     counts.length > 0 &&
       !node.down &&
       h("a", { class: `facts ${standalone[0].tone}`, href: nodeLink(node) }, `Standalone containers: ${counts.join(", ")}`),
@@ -105,13 +105,13 @@ function card(node, { cluster, usage, problems }) {
 }
 
 /** @param {ClusterNode} node @param {ViewProps} props @param {boolean} isOpen Whether its card is shown too. @param {() => void} toggle */
-function tile(node, { cluster, usage, problems }, isOpen, toggle) {
+function tile(node, { cluster, usage }, isOpen, toggle) {
   const load = usage.nodes[node.id];
   const tasks = cluster.tasksOfNode.get(node.id) ?? [];
   const services = [...groupBy(tasks, (task) => task.service)].slice(0, CHIPS);
   const shares = services.map(([key, group]) => h("span", { key, style: { ...hue(key), flexGrow: group.length } }));
   const { word } = nodeState(node, cluster);
-  const failing = tasks.filter((task) => hasFailingService(task, cluster, problems)).length;
+  const failing = tasks.filter((task) => hasFailingService(task, cluster)).length;
   const summary = failing > 0 ? `${failing} of ${tasks.length} failing` : count(tasks.length, "task");
   const note = word === "ready" ? summary : word;
   return h(

@@ -68,16 +68,24 @@ impl<'a> Views<'a> {
         Ok(v1::CertificateView { chain_pem: chain_pem.unwrap_or_default(), ..self.view(name) })
     }
 
-    /// All routes, with the certificates of their hosts. A route's own problem comes before its certificate's.
+    /// All routes, with the certificates of their hosts. A route's own problem comes before its certificate's, unless that is worse.
     pub(crate) fn routes(&self) -> Vec<v1::RouteView> {
         let mut views = crate::services::routes::list(self.state);
         for view in &mut views {
             let Some(route) = view.route.as_ref().filter(|route| route.tls() == v1::RouteTls::Auto) else { continue };
             let status = self.status_of_host(&route.host);
+            let of_certificate = match (status.state() == CertificateState::Valid, status.problem.is_some()) {
+                (true, false) => v1::RouteState::Serving,
+                (false, false) => v1::RouteState::Pending,
+                (true, true) => v1::RouteState::Degraded,
+                (false, true) => v1::RouteState::Failing,
+            };
+            let own = view.state();
+            view.set_state(own.max(of_certificate));
             if status.not_after_ms > 0 {
                 (view.certificate, view.certificate_expires_ms) = (status.name, status.not_after_ms);
             }
-            if let Some(problem) = status.problem.filter(|_| view.problem.is_empty()) {
+            if let Some(problem) = status.problem.filter(|_| of_certificate > own) {
                 (view.problem, view.hint) = (problem.message, problem.hint);
                 if status.retry_at_ms > 0 {
                     view.problem = format!("{}; next attempt at {}", view.problem, time_text(status.retry_at_ms / 1_000 * 1_000));

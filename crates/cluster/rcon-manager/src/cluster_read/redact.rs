@@ -43,6 +43,7 @@ fn service_view(view: &mut v1::ServiceView) {
         converged: _,
         exhausted_slots: _,
         deferred_slots: _,
+        suspect_tasks: _,
         network_names: _,
     } = view;
     warnings.clear();

@@ -1,14 +1,16 @@
 //! Routes as users see them, each with what keeps it from working. Pure.
 
+mod observed;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use rcon_proto::{convert, v1};
 use rcon_state::State;
 use rcon_types::ServiceId;
 
+use self::observed::{ClosedPorts, Proxies, severity};
 use crate::certificates::views::{acme_settings, no_email};
 
 /// A message and its remedy.
@@ -16,23 +18,37 @@ type Problem = (String, String);
 
 /// All routes, in order of their hosts and paths.
 pub(crate) fn list(state: &State) -> Vec<v1::RouteView> {
-    let of_cluster = state.routes().next().and_then(|_| ingress_problem(state));
-    let of_proxies = state.routes().next().and_then(|_| proxy_problem(state));
-    let mut services: BTreeMap<ServiceId, Backends<'_>> = BTreeMap::new();
-    let view = |(id, route): (ServiceId, &v1::Route)| {
-        let backends = services.entry(id).or_insert_with(|| Backends::of(state, id));
-        let (problem, hint) = of_cluster.clone().or_else(|| backends.problem()).or_else(|| of_proxies.clone()).unwrap_or_default();
+    if state.routes().next().is_none() {
+        return Vec::new();
+    }
+    let proxies = Proxies::of(state);
+    let of_cluster = ingress_problem(state).map(|problem| (v1::RouteState::Failing, problem));
+    let of_proxies = proxy_problem(state).map(|problem| (severity(proxies.all_have_problems()), problem));
+    let mut services: BTreeMap<ServiceId, (Backends<'_>, ClosedPorts<'_>)> = BTreeMap::new();
+    let views = state.routes().map(|(id, route)| {
+        let (backends, closed) = services.entry(id).or_insert_with(|| (Backends::of(state, id), ClosedPorts::of(state, id)));
+        let found = [
+            of_cluster.clone(),
+            backends.problem().map(|problem| (severity(backends.serving == 0), problem)),
+            of_proxies.clone(),
+            closed.problem(route, backends.service, backends.serving),
+            proxies.fault(route, backends.service),
+        ];
+        // The first of the worst, as causes come before their consequences.
+        let worst = found.into_iter().flatten().min_by_key(|(route_state, _)| Reverse(*route_state));
+        let (route_state, (problem, hint)) = worst.unwrap_or((v1::RouteState::Serving, Problem::default()));
         v1::RouteView {
             route: Some(route.clone()),
             service_id: convert::id_bytes(id),
             service_name: backends.service.to_owned(),
             serving_tasks: backends.serving,
+            state: route_state.into(),
             problem,
             hint,
             ..Default::default()
         }
-    };
-    state.routes().map(view).collect()
+    });
+    views.collect()
 }
 
 /// Warnings for a service that was just stored.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rcon_proto::v1;
 use rcon_rules::service::ServiceFilter;
 use rcon_state::State;
-use rcon_types::{Failure, FailureKind, NetworkId};
+use rcon_types::{Failure, FailureKind, NetworkId, ServiceId};
 
 use crate::shared::Shared;
 
@@ -36,7 +36,14 @@ pub(super) fn of(state: &State, reference: &str) -> Result<v1::ServiceView, Fail
 
 pub(super) fn view(state: &State, service: &v1::Service) -> v1::ServiceView {
     let network_names = network_names(state, service.spec.iter().chain(&service.previous_spec));
-    v1::ServiceView { network_names, ..rcon_planner::view(state, service) }
+    let tasks = ServiceId::from_slice(&service.id).into_iter().flat_map(|id| state.tasks_of_service(id));
+    let suspect_tasks = tasks.filter(|(_, task)| is_suspect(task)).count() as u64;
+    v1::ServiceView { network_names, suspect_tasks, ..rcon_planner::view(state, service) }
+}
+
+fn is_suspect(task: &v1::Task) -> bool {
+    let lacks_port = task.status.iter().flat_map(|status| &status.listening).any(|ports| !ports.missing.is_empty());
+    task.state() == v1::TaskState::Running && (lacks_port || task.origin.as_ref().is_some_and(|origin| origin.crashes > 0))
 }
 
 /// The names of the overlays in some specifications, by id.

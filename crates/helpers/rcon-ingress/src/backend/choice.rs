@@ -8,7 +8,10 @@ use std::{
     time::Instant,
 };
 
+use rcon_types::MutexExt;
+
 use super::Pool;
+use crate::control::Fault;
 
 #[derive(Debug)]
 pub(crate) struct Backends {
@@ -47,6 +50,23 @@ impl Backends {
         let working = || self.pools.iter().filter(|pool| !pool.is_failing(now));
         let index = (turn / total).checked_rem(working().count() as u64);
         index.and_then(|index| working().nth(index as usize)).or(Some(first))
+    }
+
+    /// The fault of the first backend, if all have one. One that is unreachable among others is left to its node's heartbeat.
+    pub(crate) fn fault(&self, now: Instant) -> Option<Fault> {
+        let faults: Vec<Fault> = self.pools.iter().filter_map(|pool| pool.health.locked().fault(now)).collect();
+        if faults.len() == self.pools.len() {
+            return faults.first().copied();
+        }
+        faults.contains(&Fault::Refused).then_some(Fault::PartlyRefused)
+    }
+
+    /// A backend that has not been tried, unless another is known to accept connections.
+    pub(super) fn untried(&self) -> Option<&Arc<Pool>> {
+        if self.pools.iter().any(|pool| pool.health.locked().accepts()) {
+            return None;
+        }
+        self.pools.iter().find(|pool| !pool.health.locked().needs_probe())
     }
 
     pub(crate) fn are_all_failing(&self, now: Instant) -> bool {

@@ -2,7 +2,9 @@
 
 mod choice;
 mod dial;
+mod health;
 mod pool;
+mod probe;
 
 use std::{error::Error, io, sync::Arc, time::Instant};
 
@@ -18,6 +20,7 @@ pub(crate) use self::{
     choice::Backends,
     dial::detect_dead_peer,
     pool::{Lease, Pool},
+    probe::probe_backends,
 };
 use crate::{
     body::RequestBody,

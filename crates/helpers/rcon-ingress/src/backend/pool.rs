@@ -19,12 +19,13 @@ use hyper::{
 };
 use rcon_types::MutexExt;
 
-use super::dial;
+use super::{dial, health::Health};
 use crate::{body::RequestBody, control::Backend, limits, rules::headers::Hop};
 
 #[derive(Debug)]
 pub(crate) struct Pool {
     pub(super) backend: Backend,
+    pub(super) health: Mutex<Health>,
     state: Mutex<State>,
 }
 
@@ -89,7 +90,7 @@ pub(super) type Failed = Box<(Option<Request<RequestBody>>, Option<hyper::Error>
 
 impl Pool {
     pub(crate) fn new(backend: Backend) -> Self {
-        Self { backend, state: Mutex::default() }
+        Self { backend, health: Mutex::default(), state: Mutex::default() }
     }
 
     /// Closes the idle connections, and the others after their requests.
@@ -210,6 +211,7 @@ impl Lease {
         if is_first {
             tracing::warn!(service, backend = %self.address(), %error, "could not connect to a backend");
         }
+        self.pool.health.locked().connect_failed(error.kind(), Instant::now());
         let pause = if error.kind() == io::ErrorKind::ConnectionRefused { limits::AVOID_REFUSED } else { limits::AVOID_SILENT };
         self.pool.avoid_until(Instant::now() + pause);
     }
@@ -225,6 +227,11 @@ impl Lease {
             Some(Connection::Http2(shared)) => shared.sender.clone().try_send_request(request).await,
             None => return Err(Box::new((Some(request), None))),
         };
+        match &sent {
+            Ok(_) => self.pool.health.locked().responded(),
+            Err(error) if error.error().is_user() => {}
+            Err(error) => self.pool.health.locked().broke(error.error().is_parse(), Instant::now()),
+        }
         sent.map_err(|mut error| {
             // An HTTP/2 connection that has sent GOAWAY refuses new streams long before it is closed.
             if let Some(Connection::Http2(failed)) = self.connection.take().filter(|_| !error.error().is_user()) {

@@ -23,6 +23,7 @@ use tracing::{debug, warn};
 use super::{Started, listeners::Listeners};
 use crate::{
     access_log::AccessLog,
+    backend::probe_backends,
     control::{Applied, Client, Port, Reply, Request, Status, Tables},
     limits,
     proxy::Proxy,
@@ -76,6 +77,7 @@ impl Server {
         tokio::select! {
             () = serve => {}
             () = server.sweep_pools() => {}
+            () = probe_backends(&server.proxy.table, server.proxy.scaled(limits::PROBE)) => {}
             () = server.write_access_log() => {}
         }
         if let Some(log) = &server.proxy.access_log {

@@ -11,7 +11,7 @@ use crate::{limits, network::ingress::Ingress, session::link::ManagerLink};
 
 /// Runs for as long as the node is a member.
 pub(super) async fn run(ingress: Arc<Ingress>, link: Arc<ManagerLink>, description: watch::Sender<v1::NodeDescription>) {
-    tokio::join!(fetch_keys(&ingress, &link), report(&ingress, &description));
+    tokio::join!(fetch_keys(&ingress, &link), report(&ingress, &description), super::route_faults::report(&ingress, &description));
 }
 
 async fn fetch_keys(ingress: &Ingress, link: &ManagerLink) {

@@ -18,6 +18,7 @@ mod presence;
 pub mod recall;
 mod relays;
 mod role;
+mod route_faults;
 pub mod settings;
 pub mod view;
 pub mod volume_inventory;

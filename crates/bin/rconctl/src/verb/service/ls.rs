@@ -1,13 +1,15 @@
 //! `rconctl service ls`
 
 use clap::Args as ClapArgs;
-use rcon_compat::service::service_row;
+use rcon_compat::{service::service_row, text::printable};
+use rcon_proto::v1;
 
-use super::client;
+use super::{client, state};
 use crate::{
     connect::Agent,
-    output::{Column, ListFormat, list},
+    output::{Column, ListFormat, list, warnings},
     report::Outcome,
+    verb::route,
 };
 
 /// The table of services.
@@ -32,6 +34,36 @@ pub struct Args {
 
 /// Runs the verb.
 pub async fn run(args: Args, agent: &Agent) -> Outcome {
-    let rows: Vec<_> = client::list(agent, args.filter).await?.iter().map(|view| service_row(view, args.format.no_trunc)).collect();
-    list(&args.format, &COLUMNS, &rows)
+    show(agent, &args.format, &client::list(agent, args.filter).await?).await
+}
+
+/// Prints services. The default table has Docker's columns, and is followed by a warning for each service with a problem.
+pub async fn show(agent: &Agent, format: &ListFormat, services: &[v1::ServiceView]) -> Outcome {
+    let mut rows: Vec<_> = services.iter().map(|view| service_row(view, format.no_trunc)).collect();
+    let template = format.format.as_deref().unwrap_or("table");
+    let is_table = template == "table" && !format.quiet;
+    let mut problems = Vec::new();
+    // Scripts that poll other fields do not make the manager list tasks.
+    if is_table || ["json", "State", "Error", "Hint"].into_iter().any(|word| template.contains(word)) {
+        let read = async {
+            let routes = if services.iter().any(state::has_routes) { route::views(agent).await? } else { Vec::new() };
+            state::read(agent, services, &routes).await
+        };
+        let states = Box::pin(read).await.unwrap_or_else(|report| {
+            problems.push(format!("the states of the services are unknown: {}", report.summary()));
+            vec![Default::default(); services.len()]
+        });
+        for ((row, view), state) in rows.iter_mut().zip(services).zip(states) {
+            let (problem, hint) = (printable(&state.problem), printable(&state.hint));
+            if is_table && !problem.is_empty() {
+                problems.push(format!("{} ({}): {problem}\n  hint: {hint}", client::name(view), state.word));
+            }
+            row["State"] = state.word.into();
+            row["Error"] = problem.into();
+            row["Hint"] = hint.into();
+        }
+    }
+    let code = list(format, &COLUMNS, &rows)?;
+    warnings(&problems);
+    Ok(code)
 }

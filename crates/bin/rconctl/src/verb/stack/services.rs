@@ -3,14 +3,13 @@
 use std::process::ExitCode;
 
 use clap::Args as ClapArgs;
-use rcon_compat::service::service_row;
 
 use super::{label_filter, stack_name};
 use crate::{
     connect::Agent,
-    output::{ListFormat, list},
+    output::ListFormat,
     report::Outcome,
-    verb::service::{client, ls::COLUMNS},
+    verb::service::{client, ls},
 };
 
 /// Example: rconctl stack services shop
@@ -33,5 +32,5 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         eprintln!("Nothing found in stack: {}", args.stack);
         return Ok(ExitCode::SUCCESS);
     }
-    list(&args.format, &COLUMNS, &services.iter().map(|view| service_row(view, args.format.no_trunc)).collect::<Vec<_>>())
+    ls::show(agent, &args.format, &services).await
 }

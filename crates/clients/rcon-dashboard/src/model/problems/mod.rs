@@ -84,9 +84,16 @@ pub fn find(cluster: &Cluster, usage: &Usage, now_ms: u64) -> Vec<Problem> {
         return vec![nodes::no_quorum(cluster, error)];
     }
     let mut problems = nodes::find(cluster, usage);
-    problems.extend(services::find(cluster, now_ms));
-    problems.extend(routes::find(cluster, now_ms));
+    problems.extend(of_services(cluster, now_ms));
     problems.extend(containers::find(cluster, usage, now_ms));
+    problems.sort_by_key(|problem| (problem.severity, problem.kind));
+    problems
+}
+
+/// The problems of services and routes, the worst first.
+pub fn of_services(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
+    let mut problems = services::find(cluster, now_ms);
+    problems.extend(routes::find(cluster, now_ms));
     problems.sort_by_key(|problem| (problem.severity, problem.kind));
     problems
 }

@@ -17,6 +17,8 @@ pub(super) fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
         let more = if routes.len() > 1 { format!(" and {} more", routes.len() - 1) } else { String::new() };
         let (severity, title) = if first.tls && first.expires_ms <= now_ms {
             (Severity::Error, format!("No valid certificate for {}{more}", first.location))
+        } else if first.state == "failing" {
+            (Severity::Error, format!("Requests for {}{more} fail", first.location))
         } else {
             (Severity::Warning, format!("Problem with route {}{more}", first.location))
         };

@@ -25,10 +25,20 @@ pub fn find(cluster: &Cluster, now_ms: u64) -> Vec<Problem> {
     }
     let of_service = |service: &Service| {
         let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
-        let found = [update(service), replicas(cluster, service, tasks, &down, now_ms)];
+        let found = [update(service), replicas(cluster, service, tasks, &down, now_ms), closed_port(cluster, service, tasks, &down)];
         found.map(|problem| problem.map(|problem| Problem { service: Some(service.name.clone()), ..problem }))
     };
     cluster.services.iter().flat_map(of_service).flatten().collect()
+}
+
+/// A task that does not listen on a published port. The port of a route is that route's problem.
+fn closed_port(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSet<&str>) -> Option<Problem> {
+    let task = tasks.iter().find(|task| task.lacks_port && !down.contains(task.node.as_str()))?;
+    if cluster.routes.iter().any(|route| route.service == service.name && !route.problem.is_empty()) {
+        return None;
+    }
+    let title = format!("A port of service {} is closed", service.name);
+    Some(Problem::new(Kind::Tasks, Warning, title, format!("{}: {}", task.name, task.error), &task.hint))
 }
 
 fn update(service: &Service) -> Option<Problem> {
@@ -120,6 +130,9 @@ fn replicas(cluster: &Cluster, service: &Service, tasks: &[&Task], down: &HashSe
         return problem(short, format!("{} is on a node that is down.", task.name), remedy);
     }
     let stuck = wanted().find(|task| task.is_starting() && !is_recent(task, now_ms))?;
+    if !stuck.error.is_empty() {
+        return problem(short, format!("{} has not started for over a minute: {}", stuck.name, stuck.error), or(&stuck.hint, logs));
+    }
     let remedy = if stuck.state == "starting" {
         format!("Its health check has not passed yet. {logs}")
     } else {

@@ -235,3 +235,43 @@ fn a_route_that_would_never_get_a_certificate_is_warned_of() {
     set_acme(&mut fixture, "https://ca.test");
     assert!(!warns(&fixture, web));
 }
+
+#[test]
+fn a_route_has_the_state_of_its_worst_problem_until_the_cause_ends() {
+    use v1::{RouteFaultKind as Kind, RouteState::*};
+    let mut fixture = Fixture::new();
+    let [node, _] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
+    let web = fixture.create_service(plain("web", &["a.org:3000"]));
+    let tasks = [1, 2].map(|slot| fixture.run_task(web, slot, node));
+    let listens = |task: TaskId, port: u32| {
+        let missing = if port == 3000 { Vec::new() } else { vec![3000] };
+        let listening = Some(v1::ListeningPorts { ports: vec![port], missing, ..Default::default() });
+        let status = Some(v1::TaskStatus { state: v1::TaskState::Running.into(), listening, ..Default::default() });
+        Op::ReportTask(v1::TaskReport { task_id: convert::id_bytes(task), node_id: convert::id_bytes(node), status })
+    };
+    let sees = |kind: Option<Kind>| {
+        let fault = kind.map(|kind| v1::RouteFault { host: "a.org".into(), path: "/".into(), kind: kind.into() });
+        let description = Some(v1::NodeDescription { route_faults: fault.into_iter().collect(), ..description(2) });
+        Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(node), description })
+    };
+    for (op, state, text) in [
+        (listens(tasks[0], 80), Degraded, "on port 3000 in 1 of 2 tasks"),
+        (sees(Some(Kind::Refused)), Failing, "refuse connections on port 3000"),
+        (listens(tasks[1], 80), Failing, "on port 3000; it listens on port 80"),
+        (listens(tasks[0], 3000), Failing, "refuse connections"),
+        (sees(None), Degraded, "in 1 of 2 tasks"),
+        (listens(tasks[1], 3000), Serving, ""),
+        (sees(Some(Kind::InvalidResponse)), Failing, "no valid HTTP/1.1 response"),
+        (sees(Some(Kind::PartlyRefused)), Degraded, "some tasks refuse"),
+        (sees(Some(Kind::Unreachable)), Degraded, "no task can be reached from h2"),
+        (sees(None), Serving, ""),
+    ] {
+        fixture.apply(vec![op]);
+        let view = list(&fixture.state).remove(0);
+        assert!(view.state() == state && view.problem.contains(text) && view.hint.is_empty() == text.is_empty(), "{text}: {view:?}");
+    }
+    let with_certificate = |fixture: &Fixture| crate::certificates::views::Views::of(&fixture.state, 1).routes()[0].state();
+    assert_eq!(with_certificate(&fixture), Failing);
+    set_acme(&mut fixture, "https://ca.test");
+    assert_eq!(with_certificate(&fixture), Pending);
+}

@@ -51,6 +51,12 @@ impl Ingress {
         self.wanted.send_replace(Some(wanted.map(Arc::new)));
     }
 
+    /// Waits until this node is to run a proxy.
+    pub async fn until_wanted(&self) {
+        // The sender is in `self`.
+        drop(self.wanted.subscribe().wait_for(|wanted| matches!(wanted, Some(Some(_)))).await);
+    }
+
     /// The latest revision that both the kernel and the proxy follow.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Revision> {

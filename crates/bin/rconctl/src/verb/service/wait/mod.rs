@@ -9,6 +9,7 @@ mod last_lines;
 mod paths;
 mod poller;
 mod screen;
+pub mod urls;
 
 use std::{
     process::ExitCode,
@@ -48,12 +49,19 @@ pub struct WaitFlags {
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
+    #[arg(skip)]
+    omits_urls: bool,
 }
 
 impl WaitFlags {
     /// The flags of a verb that waits.
     pub const fn waiting(quiet: bool) -> Self {
-        Self { detach: false, quiet }
+        Self { detach: false, quiet, omits_urls: false }
+    }
+
+    /// For a verb that reports the URLs itself.
+    pub const fn without_urls(self) -> Self {
+        Self { omits_urls: true, ..self }
     }
 
     /// Waits for services as the managers returned them after a change, unless the flags say not to.
@@ -63,7 +71,14 @@ impl WaitFlags {
         }
         let names: Vec<&str> = changed.iter().map(client::name).collect();
         let notice = format!("Use `rconctl service ps {}` to check progress.", names.join(" "));
-        interruptible(&notice, Box::pin(watch(agent, &changed, Screen::new(self.quiet)))).await
+        let wait = async {
+            let code = Box::pin(watch(agent, &changed, Screen::new(self.quiet))).await?;
+            if !self.omits_urls {
+                Box::pin(urls::report(agent, &changed, code == ExitCode::SUCCESS, self.quiet)).await?;
+            }
+            Ok(code)
+        };
+        interruptible(&notice, wait).await
     }
 }
 

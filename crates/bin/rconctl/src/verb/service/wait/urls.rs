@@ -1,0 +1,95 @@
+//! How a command that waits ends: with the URL of each route, or with its problem. A route never changes the exit code.
+
+use std::time::{Duration, Instant};
+
+use rcon_compat::{
+    route::{state as route_state, state_word as route_word, url},
+    text::printable,
+};
+use rcon_proto::v1::{self, RouteState};
+
+use super::Poller;
+use crate::{
+    connect::Agent,
+    output::{print, warnings},
+    report::Report,
+    verb::{
+        route,
+        service::{client, state},
+    },
+};
+
+/// How long a certificate that is being ordered is waited for.
+const CERTIFICATE_WAIT: Duration = Duration::from_secs(30);
+/// How long a problem may outlast the change that ends it. Nodes read their proxies' faults every 2 s.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
+
+/// Prints the routes of `services` with their states, unless `quiet`, and warns of their problems. With `wait`, they first get time to settle.
+pub async fn report(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet: bool) -> Result<(), Report> {
+    if !services.iter().any(state::has_routes) {
+        return Ok(());
+    }
+    let routes = match settled(agent, services, wait, quiet).await {
+        Ok(routes) => routes,
+        Err(report) => {
+            warnings(&[format!("the routes were not checked: {}; see `rconctl route ls`", report.summary())]);
+            return Ok(());
+        }
+    };
+    for view in routes.iter().filter(|_| !quiet) {
+        print(&format!("{}: {}\n", url(view), route_word(view)))?;
+    }
+    for service in services {
+        let own: Vec<&v1::RouteView> =
+            routes.iter().filter(|view| route_state(view) != RouteState::Serving && is_of(view, service)).collect();
+        if !own.is_empty() {
+            let word = Box::pin(state_word(agent, service, &routes)).await.unwrap_or("unknown");
+            warnings(&own.into_iter().map(|view| warning(view, word)).collect::<Vec<_>>());
+        }
+    }
+    Ok(())
+}
+
+async fn settled(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet: bool) -> Result<Vec<v1::RouteView>, Report> {
+    let (started, mut poller, mut announces) = (Instant::now(), Poller::new(), !quiet);
+    loop {
+        if let Some(mut routes) = poller.tolerate(route::views(agent).await)? {
+            routes.retain(|view| services.iter().any(|service| is_of(view, service)));
+            if !wait || routes.iter().all(|view| started.elapsed() >= patience(view)) {
+                return Ok(routes);
+            }
+            if let Some(view) = routes.iter().find(|view| announces && route_state(view) == RouteState::Pending) {
+                print(&format!("{}: waiting for its certificate\n", url(view)))?;
+                announces = false;
+            }
+        }
+        poller.pause().await;
+    }
+}
+
+fn patience(view: &v1::RouteView) -> Duration {
+    match route_state(view) {
+        RouteState::Pending => CERTIFICATE_WAIT,
+        RouteState::Degraded | RouteState::Failing if view.serving_tasks > 0 => REPORT_DELAY,
+        _ => Duration::ZERO,
+    }
+}
+
+fn is_of(view: &v1::RouteView, service: &v1::ServiceView) -> bool {
+    service.service.as_ref().is_some_and(|service| service.id == view.service_id)
+}
+
+async fn state_word(agent: &Agent, service: &v1::ServiceView, routes: &[v1::RouteView]) -> Option<&'static str> {
+    let current = [client::inspect(agent, &client::id(service)).await.ok()?];
+    let states = state::read(agent, &current, routes).await.ok()?;
+    states.first().map(|state| state.word)
+}
+
+fn warning(view: &v1::RouteView, service_state: &str) -> String {
+    let (problem, hint) = if view.problem.is_empty() {
+        ("its certificate is still being ordered", "`rconctl route ls` shows the outcome")
+    } else {
+        (view.problem.as_str(), view.hint.as_str())
+    };
+    format!("{} ({service_state}): {}: {}\n  hint: {}", view.service_name, url(view), printable(problem), printable(hint))
+}
