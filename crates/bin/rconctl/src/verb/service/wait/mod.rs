@@ -3,6 +3,7 @@
 //! This file polls the managers; [`convergence`] decides when the wait is over, and [`frame`] what is shown.
 
 mod convergence;
+mod crash_loop;
 mod dependencies;
 mod frame;
 mod last_lines;
@@ -51,12 +52,19 @@ pub struct WaitFlags {
     quiet: bool,
     #[arg(skip)]
     omits_urls: bool,
+    #[arg(skip)]
+    ends_at_crash_loop: bool,
 }
 
 impl WaitFlags {
     /// The flags of a verb that waits.
     pub const fn waiting(quiet: bool) -> Self {
-        Self { detach: false, quiet, omits_urls: false }
+        Self { detach: false, quiet, omits_urls: false, ends_at_crash_loop: false }
+    }
+
+    /// Whether a service that keeps crashing is a failure. Otherwise it is waited for without a limit.
+    pub const fn ending_at_crash_loop(self, ends_at_crash_loop: bool) -> Self {
+        Self { ends_at_crash_loop, ..self }
     }
 
     /// For a verb that reports the URLs itself.
@@ -72,7 +80,7 @@ impl WaitFlags {
         let names: Vec<&str> = changed.iter().map(client::name).collect();
         let notice = format!("Use `rconctl service ps {}` to check progress.", names.join(" "));
         let wait = async {
-            let code = Box::pin(watch(agent, &changed, Screen::new(self.quiet))).await?;
+            let code = Box::pin(watch(agent, &changed, Screen::new(self.quiet), self.ends_at_crash_loop)).await?;
             if !self.omits_urls {
                 Box::pin(urls::report(agent, &changed, code == ExitCode::SUCCESS, self.quiet)).await?;
             }
@@ -106,7 +114,7 @@ struct Watched {
     crash_log: Option<Vec<frame::Problem>>,
 }
 
-async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -> Outcome {
+async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, ends_at_crash_loop: bool) -> Outcome {
     Box::pin(until_enforced(agent, changed)).await?;
     let new = |view| Watched {
         id: client::id(view),
@@ -119,12 +127,18 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen) -
     };
     let mut services: Vec<Watched> = changed.iter().map(new).collect();
     let (started, mut poller) = (Instant::now(), Poller::new());
+    let mut last_progress = started;
     loop {
         let failed: Vec<String> =
             services.iter().filter(|service| matches!(service.verdict, Verdict::Failed(_))).map(|service| service.name.clone()).collect();
         for service in services.iter_mut().filter(|service| !service.verdict.is_final()) {
             if let Some((view, tasks)) = poller.tolerate(observe(agent, &service.id).await)? {
-                let verdict = service.convergence.observe(&view, &tasks, started.elapsed());
+                let mut verdict = service.convergence.observe(&view, &tasks, started.elapsed());
+                if !crash_loop::is_stalled(&view, &tasks) {
+                    last_progress = Instant::now();
+                } else if ends_at_crash_loop && !verdict.is_final() {
+                    verdict = crash_loop::verdict(&view, &tasks, last_progress.elapsed()).unwrap_or(verdict);
+                }
                 service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
                 service.frame = Frame::of_service(&view, &tasks, &service.verdict);
                 service.warnings = frame::task_warnings(&tasks);
