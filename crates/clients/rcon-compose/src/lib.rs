@@ -11,6 +11,7 @@ mod interpolate;
 mod limits;
 mod load;
 mod merge;
+mod misplaced_routes;
 mod node;
 mod path;
 mod plan;

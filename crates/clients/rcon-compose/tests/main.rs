@@ -7,5 +7,6 @@ mod files;
 mod merging;
 mod plans;
 mod policy;
+mod routes;
 mod syntax;
 mod variables;

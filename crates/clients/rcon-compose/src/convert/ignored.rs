@@ -18,6 +18,7 @@ const REASONS: &[(&str, &str, &str)] = &[
     ("credential_spec isolation", "it is for Windows containers", ""),
     ("develop attach", "it is for development with Compose", ""),
     ("volume_driver", "each volume has a driver of its own", "set `driver` under the top-level `volumes`"),
+    ("x-rcon", "it has no effect here", "move it to the service's `deploy.x-rcon`"),
 ];
 
 pub fn warn(node: &Node, record: &Record) {

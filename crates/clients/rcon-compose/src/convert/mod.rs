@@ -81,6 +81,7 @@ impl Project {
         converter.ignore_unused("volumes");
         let stack = Stack { name: name.to_owned(), networks: converter.networks(), secrets: converter.secrets(), services };
         ignored::warn(&self.root, &record);
+        crate::misplaced_routes::warn(&self.root, &stack, diagnostics);
         let mut found = record.diagnostics.take();
         diagnostics.errors.append(&mut found.errors);
         diagnostics.warnings.append(&mut found.warnings);

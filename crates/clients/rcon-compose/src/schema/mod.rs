@@ -12,6 +12,7 @@ use crate::{
     Diagnostics, Host, Problem,
     limits::Budget,
     merge::names_to_map,
+    misplaced_routes::with_hint,
     node::{Map, Node, Tag, Value},
     path,
 };
@@ -69,7 +70,7 @@ impl Normaliser<'_> {
         if node.tag == Tag::Reset || (node.is_null() && !matches!(kind, Kind::AllowList)) || self.awaits_interpolation(node) {
             return;
         }
-        let result = self.normalise(node, kind);
+        let result = self.normalise(node, kind).map_err(|problem| with_hint(node, problem));
         self.diagnostics.check(result);
     }
 
@@ -167,7 +168,10 @@ impl Normaliser<'_> {
         let items = list(node)?;
         for item in std::mem::take(items) {
             let mut entries = match item.text().filter(|_| !self.awaits_interpolation(&item)) {
-                Some(text) => self.diagnostics.check(short::port_entries(&item, text)).unwrap_or_default(),
+                Some(text) => {
+                    let entries = short::port_entries(&item, text).map_err(|problem| with_hint(&item, problem));
+                    self.diagnostics.check(entries).unwrap_or_default()
+                }
                 None => vec![item],
             };
             for entry in &mut entries {
@@ -215,7 +219,7 @@ fn unknown_key<'a>(key: &str, value: &Node, known: impl Iterator<Item = &'a str>
         _ if is_document && value.get("image").or(value.get("build")).is_some() => "services belong under `services:`".to_owned(),
         _ => "check its indentation or remove it; a key of your own must start with `x-`".to_owned(),
     };
-    value.position.problem("unknown key", hint)
+    with_hint(value, value.position.problem("unknown key", hint))
 }
 
 fn allow_list(node: &mut Node) -> Result<(), Problem> {
