@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use anyhow::ensure;
-use rcon_tests::{Cluster, IMAGE, Task, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, Task, Terminal, eventually, machine_can};
 
 const FILE: &str = "
 x-task: &task
@@ -217,6 +217,25 @@ services:
     let Some(site) = Site::new(file) else { return };
     let complaint = site.refused("--detach=false");
     assert!(complaint.contains("service `shop_web` waits for `shop_migrate`, which has failed"), "{complaint}");
+}
+
+#[test]
+fn at_a_terminal_a_deploy_ends_with_the_urls_or_with_the_log_of_the_failed_task() {
+    let deploy = "    deploy: {update_config: {monitor: 100ms}, x-rcon: {routes: [{host: shop.lan, port: 80, tls: none}]}}\n    ports:";
+    let file = FILE.replace("    ports:", deploy);
+    let Some(site) = Site::new(&file) else { return };
+    let line = site.deploy_line("");
+    let deploy = |shown: &[&str]| {
+        let mut terminal = Terminal::rconctl(&site.cluster.lab, "h1", &line.split_whitespace().collect::<Vec<_>>());
+        shown.iter().for_each(|text| terminal.expect(text));
+        terminal.finish().code()
+    };
+    assert_eq!(deploy(&[":8080: published by shop_web\r", "http://shop.lan: serving"]), Some(0));
+    assert_eq!(site.cluster.page("h1").unwrap().trim(), "first");
+
+    let job = "  job: {image: $IMAGE, command: sh -c 'echo no such table; exit 3', restart: no, deploy: {mode: replicated-job}}\n  db:";
+    site.write("compose.yaml", &file.replace("  db:", job));
+    assert_eq!(deploy(&["no such table", "http://shop.lan: serving"]), Some(1));
 }
 
 #[test]

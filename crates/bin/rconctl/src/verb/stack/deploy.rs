@@ -1,6 +1,9 @@
 //! `rconctl stack deploy`: checks everything and plans, and only then lets [`apply`](super::apply) change the cluster.
 
-use std::process::ExitCode;
+use std::{
+    io::{IsTerminal, stdout},
+    process::ExitCode,
+};
 
 use clap::Args as ClapArgs;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -14,6 +17,7 @@ use super::{
     files::{FileFlags, ThisMachine, report},
     images::{ImageOptions, pin_built, replicate},
     label_filter, stack_name,
+    wait::{Waiting, until_served},
 };
 use crate::{
     connect::{Agent, answer},
@@ -24,7 +28,7 @@ use crate::{
         each::MANY,
         policy::wait::until_enforced,
         secret,
-        service::{client, image::Image, wait::WaitFlags},
+        service::{client, image::Image},
     },
 };
 
@@ -48,7 +52,7 @@ pub struct Args {
     /// Check everything and show what would change, but build and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Return at once; with --detach=false, wait for the services to converge. By default only changed allow lists are waited for
+    /// Return at once; with --detach=false, wait for the services to converge. Default: wait at a terminal, and elsewhere only for changed allow lists
     #[arg(short, long, value_name = "BOOL", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]
     detach: Option<bool>,
@@ -93,13 +97,15 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         _ => report,
     };
     let unsettled = Box::pin(apply::run(agent, &plan, &logins)).await.map_err(again)?;
+    let waits = args.detach.map_or_else(|| stdout().is_terminal(), |detach| !detach);
     if args.detach != Some(true) {
         // An earlier deploy may have stored lists that are still not enforced.
         let unchanged = plan.services.iter().filter(|step| !step.validated.changed).filter_map(|step| step.validated.current.clone());
-        let changed = unsettled.iter().filter(|_| args.detach.is_none()).cloned();
+        let changed = unsettled.iter().filter(|_| !waits).cloned();
         Box::pin(until_enforced(agent, &unchanged.chain(changed).collect::<Vec<_>>())).await?;
     }
-    if args.detach == Some(false) { WaitFlags::waiting(args.quiet).until_converged(agent, unsettled).await } else { Ok(ExitCode::SUCCESS) }
+    let waiting = Waiting { quiet: args.quiet, ends_at_crash_loop: args.detach.is_none() };
+    if waits { Box::pin(until_served(agent, &args.stack, unsettled, waiting)).await } else { Ok(ExitCode::SUCCESS) }
 }
 
 struct Planner<'a> {

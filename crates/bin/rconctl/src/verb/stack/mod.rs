@@ -11,6 +11,7 @@ mod ls;
 mod ps;
 mod rm;
 mod services;
+mod wait;
 
 use clap::Subcommand;
 use rcon_compose::STACK_LABEL;
