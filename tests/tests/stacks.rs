@@ -235,7 +235,7 @@ fn at_a_terminal_a_deploy_ends_with_the_urls_or_with_the_log_of_the_failed_task(
 
     let job = "  job: {image: $IMAGE, command: sh -c 'echo no such table; exit 3', restart: no, deploy: {mode: replicated-job}}\n  db:";
     site.write("compose.yaml", &file.replace("  db:", job));
-    assert_eq!(deploy(&["no such table", "http://shop.lan: serving"]), Some(1));
+    assert_eq!(deploy(&["no such table", "http://shop.lan: serving", "`rconctl stack rollback shop`"]), Some(1));
 }
 
 #[test]
@@ -264,4 +264,30 @@ fn services_that_swap_ports_keep_their_rollback_targets() {
         let ports = ["PreviousSpec", "Spec"].map(|spec| document[spec]["EndpointSpec"]["Ports"][0]["PublishedPort"].as_u64());
         assert_eq!(ports, expected.map(Some), "{service}");
     }
+}
+
+#[test]
+fn a_rollback_restores_configs_and_pruned_services_and_runs_no_completed_job_again() {
+    let job = "  job: {image: $IMAGE, command: echo one, deploy: {mode: replicated-job}}\n  db:";
+    let file = FILE.replace("  db:", job).replace("{monitor: 100ms}", "{monitor: 100ms}, rollback_config: {monitor: 100ms}");
+    let Some(site) = Site::new(&file) else { return };
+    site.deploy("--detach=false");
+    site.write("page", "second\n");
+    site.write("compose.yaml", &file.replace("echo one", "echo two").replace("  db:", "  store:"));
+    site.deploy("--detach=false --prune");
+    site.deploy("");
+    site.run("service scale --detach shop_web=2");
+    site.wait_for_page("second");
+    let runs = site.tasks("job").len();
+
+    let plan = site.run("stack rollback --dry-run shop");
+    assert!(plan.ends_with("\n- service shop_store\n~ service shop_job\n~ service shop_web\n+ service shop_db"), "{plan}");
+    site.run("stack rollback shop");
+    assert_eq!(site.cluster.page("h1").unwrap().trim(), "first");
+    assert_eq!(site.objects(), "shop_db shop_job shop_web shop_default shop_key shop_page");
+    assert_eq!(site.run("service exec shop_db.1 cat /data/starts"), "k\nk\nk");
+    assert_eq!(site.tasks("job").len(), runs);
+
+    site.run("stack rollback --detach shop");
+    site.wait_for_page("second");
 }

@@ -23,6 +23,8 @@ pub const AUTOMATIC_ORDER_LEVEL: u32 = 7;
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The feature level from which a deploy saves its stack for a rollback.
+pub const STACK_ROLLBACK_LEVEL: u32 = 7;
 
 /// The network of published tasks that have no overlay with a gateway. Each node knows only its own endpoints on it.
 pub const INGRESS_NETWORK: NetworkId = NetworkId::from_bytes(*b"rcon-ingress-net");

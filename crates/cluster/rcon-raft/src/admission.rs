@@ -28,6 +28,9 @@ impl Purpose {
 }
 
 const fn is_growth(op: &Op) -> bool {
+    if let Op::SaveStack(v1::SaveStack { deploy: Some(deploy), .. }) = op {
+        return !deploy.changed.is_empty();
+    }
     matches!(
         op,
         Op::InitCluster(_)
@@ -39,6 +42,7 @@ const fn is_growth(op: &Op) -> bool {
             | Op::PutToken(_)
             | Op::CreateService(_)
             | Op::UpdateService(_)
+            | Op::RestoreStack(_)
             | Op::PutRegistryLogin(_)
             | Op::PutSecret(_)
             | Op::PutCertificate(_)
@@ -58,6 +62,7 @@ const fn is_recovery(op: &Op) -> bool {
             | Op::RemoveEndpoint(_)
             | Op::RemoveToken(_)
             | Op::RemoveService(_)
+            | Op::SaveStack(_)
             | Op::SetDesiredState(_)
             | Op::ReleaseTask(_)
             | Op::RemoveSecret(_)

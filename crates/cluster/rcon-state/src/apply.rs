@@ -14,6 +14,7 @@ mod port;
 mod route;
 mod secret;
 mod service;
+mod stack;
 mod task;
 mod token;
 mod volume;
@@ -224,6 +225,8 @@ impl Transition {
             Some(Op::CreateService(service)) => return unrecorded(self.create_service(service)),
             Some(Op::UpdateService(update)) => return unrecorded(self.update_service(update)),
             Some(Op::RemoveService(id)) => return unrecorded(self.remove_service(id)),
+            Some(Op::SaveStack(save)) => return unrecorded(self.save_stack(save)),
+            Some(Op::RestoreStack(restore)) => return unrecorded(self.restore_stack(restore)),
             Some(Op::SetServiceStatus(set)) => return unrecorded(self.set_service_status(set)),
             Some(Op::CreateTask(task)) => return unrecorded(self.create_task(task)),
             Some(Op::AssignTask(assign)) => return unrecorded(self.assign_task(assign)),

@@ -85,6 +85,7 @@ pub(crate) struct Workloads {
     pub(crate) tasks: OrdMap<TaskId, Arc<v1::Task>>,
     pub(crate) pins: OrdMap<(ServiceId, u64), NodeId>,
     pub(crate) logins: Logins,
+    pub(crate) stacks: OrdMap<String, Arc<v1::SavedStack>>,
     pub(crate) secrets: Secrets,
     pub(crate) certificates: Certificates,
     pub(crate) volumes: Volumes,

@@ -28,7 +28,7 @@ pub const COUNTERPARTS: &[(&str, &str, &str)] = &[
 ];
 
 const READS_FILES: &[&str] = &["stack", "stack deploy", "stack config"];
-const NAMES_STACK: &[&str] = &["stack rm", "stack ps", "stack services", "stack logs"];
+const NAMES_STACK: &[&str] = &["stack rm", "stack rollback", "stack ps", "stack services", "stack logs"];
 
 /// Flags with advice of their own, most of them from `docker compose`: the verbs that may be given them, their spellings, and the advice.
 const SPECIAL: &[(&[&str], &[&str], &str)] = &[

@@ -119,6 +119,10 @@ pub const UPDATE_SERVICE: Rule = rule("Services", "Update", ADMINISTRATORS);
 pub const ROLL_BACK_SERVICE: Rule = rule("Services", "Rollback", ADMINISTRATORS);
 /// Spreads a service's tasks evenly again.
 pub const REBALANCE_SERVICE: Rule = rule("Services", "Rebalance", ADMINISTRATORS);
+/// Saves a stack's services before a deploy.
+pub const BEGIN_STACK_DEPLOY: Rule = rule("Services", "BeginStackDeploy", ADMINISTRATORS);
+/// Restores them.
+pub const ROLL_BACK_STACK: Rule = rule("Services", "RollbackStack", ADMINISTRATORS);
 /// Removes a service and its tasks.
 pub const REMOVE_SERVICE: Rule = rule("Services", "Remove", ADMINISTRATORS);
 /// Shows one service.
@@ -235,6 +239,8 @@ pub const TABLE: &[Rule] = &[
     UPDATE_SERVICE,
     ROLL_BACK_SERVICE,
     REBALANCE_SERVICE,
+    BEGIN_STACK_DEPLOY,
+    ROLL_BACK_STACK,
     REMOVE_SERVICE,
     INSPECT_SERVICE,
     AWAIT_POLICY,

@@ -39,6 +39,8 @@ const EXPECTED: &str = "
     Services.Update                 x x - - - - - - - -
     Services.Rollback               x x - - - - - - - -
     Services.Rebalance              x x - - - - - - - -
+    Services.BeginStackDeploy       x x - - - - - - - -
+    Services.RollbackStack          x x - - - - - - - -
     Services.Remove                 x x - - - - - - - -
     Services.Inspect                x x - - - - - - - -
     Services.AwaitPolicy            x x - - - - - - - -

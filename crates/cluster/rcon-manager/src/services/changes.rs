@@ -128,7 +128,7 @@ async fn change(
 }
 
 /// A service after a change from `before`.
-fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId) -> Result<v1::ServiceView, Failure> {
+pub(super) fn with_warnings(state: &State, before: Option<&v1::ServiceSpec>, id: ServiceId) -> Result<v1::ServiceView, Failure> {
     let spec = state.service(id).and_then(|service| service.spec.as_ref());
     let mut warnings = spec.map(|spec| rcon_planner::volumes::warnings(state, before, spec)).unwrap_or_default();
     warnings.extend(spec.into_iter().flat_map(|spec| super::cluster_ports::warnings(state, spec)));

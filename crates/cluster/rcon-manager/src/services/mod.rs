@@ -8,6 +8,7 @@ mod policy_warnings;
 mod preview;
 pub(crate) mod routes;
 mod spec;
+mod stacks;
 pub(crate) mod tasks;
 mod validate;
 pub(crate) mod views;
@@ -62,6 +63,16 @@ impl ServicesHandler for ServicesApi {
     async fn rebalance(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::ServiceView>, Status> {
         let at = self.gate.admit(&table::REBALANCE_SERVICE, &request).await?;
         reply(changes::rebalance(&at.shared, &request.into_inner().service).await)
+    }
+
+    async fn begin_stack_deploy(&self, request: Request<v1::StackDeploy>) -> Result<Response<v1::BeginStackDeployResponse>, Status> {
+        let at = self.gate.admit(&table::BEGIN_STACK_DEPLOY, &request).await?;
+        reply(stacks::begin_deploy(&at.shared, &request.into_inner()).await)
+    }
+
+    async fn rollback_stack(&self, request: Request<v1::RollbackStackRequest>) -> Result<Response<v1::RollbackStackResponse>, Status> {
+        let at = self.gate.admit(&table::ROLL_BACK_STACK, &request).await?;
+        reply(stacks::roll_back(&at.shared, &request.into_inner()).await)
     }
 
     async fn remove(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::RemoveServiceResponse>, Status> {

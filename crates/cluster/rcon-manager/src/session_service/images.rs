@@ -31,7 +31,7 @@ pub(super) fn pinned(state: &State) -> v1::ListServiceImagesResponse {
 /// Each image with the name of a service that needs it.
 fn images(state: &State) -> BTreeMap<&str, &str> {
     let specs = state.services().flat_map(|(_, service)| [&service.spec, &service.previous_spec]).flatten();
-    let in_specs = specs.map(|spec| (&spec.task, &spec.name));
+    let in_specs = specs.chain(state.saved_specs()).map(|spec| (&spec.task, &spec.name));
     // After two updates in a row, tasks of a third specification may be left.
     let is_wanted = |task: &v1::Task| task.state() <= v1::TaskState::Running && task.desired_state() < v1::TaskState::Shutdown;
     let templates = state.tasks().filter(|(_, task)| is_wanted(task)).filter_map(|(_, task)| state.template_of(task));

@@ -57,7 +57,7 @@ impl Transition {
     }
 
     /// Gives a service a login for an image of the same registry, unless it has one.
-    fn copy_login(&mut self, login: &v1::RegistryLogin, id: ServiceId, image: &str) {
+    pub(super) fn copy_login(&mut self, login: &v1::RegistryLogin, id: ServiceId, image: &str) {
         let (logins, parts) = (&mut self.state.workloads.logins, ImageParts::of(image));
         if parts.host == login.host && logins.own(id, image).is_none() {
             logins.put_own(
@@ -89,6 +89,6 @@ impl Transition {
     }
 }
 
-fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
+pub(super) fn image_of(task: Option<&v1::TaskSpec>) -> Option<&str> {
     Some(&task?.container.as_ref()?.image)
 }

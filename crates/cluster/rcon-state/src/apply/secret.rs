@@ -88,13 +88,14 @@ impl Transition {
         std::mem::take(&mut self.released_secrets).into_iter().for_each(|id| self.collect_versions(id));
     }
 
-    /// Removes the versions of a secret that are neither current nor in a service's current or previous specification.
+    /// Removes the versions of a secret that are neither current nor in a service's current, previous or saved specification.
     ///
     /// Tasks do not count: a node fetches a version before its task starts, and tasks of other specifications are not started.
     pub(super) fn collect_versions(&mut self, id: SecretId) {
         let mut kept = BTreeSet::new();
         if let Some(secret) = self.state.secret(id) {
             let used = self.state.holders_of_secret(id).flat_map(|(_, service)| references(service));
+            let used = used.chain(self.state.saved_references(secret));
             kept.extend(used.filter(|used| used.id() == Some(id)).map(|used| used.data_version).chain([secret.data_version]));
         }
         for version in self.state.secret_versions(id).filter(|version| !kept.contains(version)).collect::<Vec<_>>() {

@@ -104,8 +104,9 @@ impl Transition {
 
     pub(super) fn remove_service(&mut self, id: &[u8]) -> Result<(), Halt> {
         let id: ServiceId = convert::id("service_id", id)?;
-        self.find_service(id)?;
+        let old = self.find_service(id)?;
         self.write_service(id, None);
+        self.leave_stack(&old);
         self.unpin_all(id);
         let tasks: Vec<TaskId> = self.state.tasks_of_service(id).map(|(task, _)| task).collect();
         tasks.into_iter().try_for_each(|task| self.advance_desired_state(task, TaskState::Remove))
@@ -165,7 +166,7 @@ impl Transition {
     }
 
     /// Stores a service whose specification is new. Its `addresses` and `ports` are still those of the one before.
-    fn store_spec(&mut self, id: ServiceId, mut service: v1::Service) -> Result<(), Halt> {
+    pub(super) fn store_spec(&mut self, id: ServiceId, mut service: v1::Service) -> Result<(), Halt> {
         let spec = service.spec.clone().ok_or_else(|| Refusal::invalid("the service has no such specification"))?;
         validate::service_name(&spec.name)?;
         validate::labels("labels", &spec.labels)?;
@@ -239,7 +240,7 @@ impl Transition {
 
     /// Whether all tasks of a service have run its current template for so long that neither the update nor the restart policy would
     /// count a crash against it. Nothing ends the pause of an update that recovered.
-    fn has_proven_itself(&self, service: &v1::Service) -> bool {
+    pub(super) fn has_proven_itself(&self, service: &v1::Service) -> bool {
         let monitor_ms = service.spec.as_ref().and_then(|spec| spec.update?.monitor_ms).unwrap_or(0);
         let window_ms = service.spec.as_ref().and_then(|spec| spec.task.as_ref()?.restart).map_or(0, |policy| policy.window_ms);
         let stable_ms = monitor_ms.max(window_ms).max(MAX_RESTART_DELAY_MS);
@@ -267,7 +268,7 @@ impl Transition {
 /// Whether an update leaves the previous specification alone, because the current one is not known to work.
 ///
 /// That holds after a failed update, and during an update that `new` only continues: with the same tasks, but for their secrets' versions.
-fn keeps_rollback_target(old: &v1::Service, new: Option<&v1::ServiceSpec>) -> bool {
+pub(super) fn keeps_rollback_target(old: &v1::Service, new: Option<&v1::ServiceSpec>) -> bool {
     let tasks = |spec: &v1::ServiceSpec| {
         let mut task = spec.task.clone().unwrap_or_default();
         task.secrets.iter_mut().for_each(|used| used.data_version = 0);

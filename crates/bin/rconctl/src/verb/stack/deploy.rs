@@ -2,6 +2,7 @@
 
 use std::{
     io::{IsTerminal, stdout},
+    mem::take,
     process::ExitCode,
 };
 
@@ -16,7 +17,7 @@ use super::{
     builds::{BuildFlags, Builds},
     files::{FileFlags, ThisMachine, report},
     images::{ImageOptions, pin_built, replicate},
-    label_filter, stack_name,
+    label_filter, rollback, stack_name,
     wait::{Waiting, until_served},
 };
 use crate::{
@@ -78,7 +79,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Box::pin(builds.run(agent, &args.builds, args.quiet)).await?;
     }
     let planner = Planner { agent, args: &args, builds: &builds, is_trial: false };
-    let (plan, images) = Box::pin(planner.plan(&mut stack, secrets)).await?;
+    let (mut plan, images) = Box::pin(planner.plan(&mut stack, secrets)).await?;
     let logins = Box::pin(args.images.logins(&stack, &builds)).await?;
     let orphan = |name| {
         let remedy = format!("unless a file or a profile is missing, add --prune, or run `rconctl service rm {name}`");
@@ -96,6 +97,8 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         _ => report,
     };
+    Box::pin(apply::run(agent, &take_preparation(&mut plan), &logins)).await.map_err(again)?;
+    Box::pin(rollback::save(agent, &args.stack, &plan)).await.map_err(again)?;
     let unsettled = Box::pin(apply::run(agent, &plan, &logins)).await.map_err(again)?;
     let waits = args.detach.map_or_else(|| stdout().is_terminal(), |detach| !detach);
     if args.detach != Some(true) {
@@ -105,7 +108,21 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         Box::pin(until_enforced(agent, &unchanged.chain(changed).collect::<Vec<_>>())).await?;
     }
     let waiting = Waiting { quiet: args.quiet, ends_at_crash_loop: args.detach.is_none() };
-    if waits { Box::pin(until_served(agent, &args.stack, unsettled, waiting)).await } else { Ok(ExitCode::SUCCESS) }
+    let code = if waits { Box::pin(until_served(agent, &args.stack, unsettled, waiting)).await? } else { ExitCode::SUCCESS };
+    if code == ExitCode::FAILURE {
+        rollback::suggest(agent, &args.stack).await;
+    }
+    Ok(code)
+}
+
+/// The steps that precede the first change of a service. A deploy that fails in them leaves the rollback target alone.
+fn take_preparation(plan: &mut Plan) -> Plan {
+    let mut preparation = Plan::default();
+    preparation.encryptions = take(&mut plan.encryptions);
+    if plan.removals.is_empty() {
+        (preparation.networks, preparation.secrets) = (take(&mut plan.networks), take(&mut plan.secrets));
+    }
+    preparation
 }
 
 struct Planner<'a> {

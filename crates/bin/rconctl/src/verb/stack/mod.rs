@@ -10,6 +10,7 @@ mod logs;
 mod ls;
 mod ps;
 mod rm;
+mod rollback;
 mod services;
 mod wait;
 
@@ -32,6 +33,8 @@ pub enum Stack {
     /// Create or update a stack from Compose files
     #[command(alias = "up")]
     Deploy(deploy::Args),
+    /// Return the services of a stack to the previous deploy
+    Rollback(rollback::Args),
     /// List stacks
     #[command(alias = "list")]
     Ls(ls::Args),
@@ -53,6 +56,7 @@ impl Stack {
     pub async fn run(self, agent: &Agent) -> Outcome {
         match self {
             Self::Deploy(args) => Box::pin(deploy::run(args, agent)).await,
+            Self::Rollback(args) => Box::pin(rollback::run(args, agent)).await,
             Self::Ls(args) => Box::pin(ls::run(args, agent)).await,
             Self::Ps(args) => Box::pin(ps::run(args, agent)).await,
             Self::Services(args) => Box::pin(services::run(args, agent)).await,

@@ -10,7 +10,7 @@ use rcon_types::FailureKind;
 
 use super::{
     apply::{concurrently, remove_service},
-    label_filter, missing_stack_hint, stack_name,
+    label_filter, missing_stack_hint, rollback, stack_name,
 };
 use crate::{
     connect::{Agent, answer},
@@ -56,6 +56,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
     }
     let mut removed = concurrently(services.iter().map(|view| or_report(remove_service(agent, client::name(view))))).await?;
     removed.extend(concurrently(secrets.iter().map(|secret| or_report(remove_secret(agent, secret)))).await?);
+    concurrently(args.stacks.iter().map(|stack| rollback::forget(agent, stack))).await?;
     let rest = async {
         if !args.detach || !own_networks.is_empty() {
             wait_for_tasks(agent, &args.stacks).await?;

@@ -1,0 +1,159 @@
+//! Decides what a deploy saves of its stack, and what a rollback of the stack writes.
+
+#[cfg(test)]
+mod tests;
+
+use rcon_proto::{
+    convert,
+    services::{DEFAULT_MONITOR_MS, STACK_ROLLBACK_LEVEL},
+    v1::{self, ServiceChange, TaskState, UpdateState, op::Op},
+};
+use rcon_state::{RollbackStep, State};
+use rcon_types::{Failure, FailureKind, ServiceId};
+
+use super::{Preview, changes::with_warnings, cluster_ports};
+use crate::{
+    feature_level::require_level,
+    limits::VALIDATED_OBJECTS,
+    random::{self, RandomError},
+    replica::Change,
+    shared::Shared,
+};
+
+/// A failed deploy that has stayed for this long is in use, so a rollback does not skip it.
+const SKIPPABLE_MS: u64 = 24 * 3_600_000;
+/// The most services that one warning names.
+const NAMED_SERVICES: usize = 8;
+
+pub(super) async fn begin_deploy(shared: &Shared, deploy: &v1::StackDeploy) -> Result<v1::BeginStackDeployResponse, Failure> {
+    if deploy.changed.len().max(deploy.pruned.len()) > VALIDATED_OBJECTS {
+        let message = format!("a deploy changes at most {VALIDATED_OBJECTS} services");
+        return Err(Failure::new(FailureKind::InvalidArgument, message).hint("split the stack"));
+    }
+    shared.replica.change(|state: &State| Ok(plan_save(state, deploy, rcon_clock::now_ms()).map(|op| Change::new(vec![op])))).await?;
+    Ok(v1::BeginStackDeployResponse {})
+}
+
+pub(super) async fn roll_back(shared: &Shared, request: &v1::RollbackStackRequest) -> Result<v1::RollbackStackResponse, Failure> {
+    let mut response = v1::RollbackStackResponse::default();
+    let decide = |state: &State| {
+        let (op, planned) = plan_rollback(state, &request.stack, rcon_clock::now_ms())?;
+        response = planned;
+        Ok(op.filter(|_| !request.dry_run).map(|op| Change::new(vec![op])))
+    };
+    if shared.replica.change(decide).await?.applied.is_some() {
+        tracing::info!(stack = request.stack, "a stack was rolled back");
+    }
+    Ok(response)
+}
+
+fn plan_save(state: &State, deploy: &v1::StackDeploy, now_ms: u64) -> Option<Op> {
+    let saved = state.saved_stack(&deploy.stack);
+    let has_effect =
+        !deploy.changed.is_empty() || !deploy.pruned.is_empty() || (saved.is_some() && state.services_of_stack(&deploy.stack).is_empty());
+    let keep_services = saved.is_some_and(|saved| has_failed(state, saved, now_ms));
+    let save = v1::SaveStack { deploy: Some(deploy.clone()), version: saved.map_or(0, |saved| saved.version), keep_services };
+    (has_effect && state.feature_level() >= STACK_ROLLBACK_LEVEL).then_some(Op::SaveStack(save))
+}
+
+/// Whether the latest deploy is recent, and was interrupted or has left a service that does not work.
+fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
+    let has_failed_for = |name: &String| {
+        let stored = state.service_by_name(name).and_then(|id| Some((id, state.service(id)?)));
+        let Some((id, service)) = stored.filter(|(_, service)| service.spec_version > saved.version) else { return true };
+        // Otherwise the service's latest update is a later one than the deploy's.
+        let is_saved = |spec: Option<&v1::ServiceSpec>| saved.services.iter().any(|saved| saved.spec.as_ref() == spec);
+        let update = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
+        let is_unproven = match (service.change(), update) {
+            (ServiceChange::AutomaticRollback, _) => return is_saved(service.spec.as_ref()),
+            (ServiceChange::Update, Some(UpdateState::Paused)) => is_saved(service.previous_spec.as_ref()),
+            (ServiceChange::Update, Some(UpdateState::Updating)) => saved.skips_deploy || is_saved(service.previous_spec.as_ref()),
+            (ServiceChange::Update, _) => service.spec.as_ref().is_some_and(runs_once),
+            (ServiceChange::Create, _) => service.spec.as_ref().is_some_and(|spec| spec.schedule.is_empty()),
+            _ => false,
+        };
+        // A first deploy has no better predecessor.
+        is_unproven && !saved.services.is_empty() && !works(state, id, service, now_ms)
+    };
+    now_ms < saved.deploy_ms.saturating_add(SKIPPABLE_MS) && (!saved.pruned.is_empty() || saved.changed.iter().any(has_failed_for))
+}
+
+/// A service in a crash loop has converged between its crashes, so after a failure its tasks must have run for a while.
+fn works(state: &State, id: ServiceId, service: &v1::Service, now_ms: u64) -> bool {
+    let tasks = || state.tasks_of_service(id).map(|(_, task)| task).filter(|task| rcon_planner::is_current(state, service, task));
+    let is_young = |task: &v1::Task| task.is_serving() && now_ms < task.running_ms.saturating_add(DEFAULT_MONITOR_MS);
+    rcon_planner::view(state, service).converged && !(tasks().any(|task| task.state() == TaskState::Failed) && tasks().any(is_young))
+}
+
+/// Where a rollback does more than undo the latest deploy.
+fn scope_warning(saved: &v1::SavedStack, steps: &[RollbackStep<'_>]) -> Option<String> {
+    if saved.skips_deploy {
+        return Some("the deploy before the last one had failed or not finished, so this rollback goes back further".to_owned());
+    }
+    let existing = steps.iter().filter(|step| step.current.is_some()).map(|step| step.name.to_owned());
+    let others: Vec<String> = existing.filter(|name| !saved.changed.contains(name)).collect();
+    let names = rcon_types::list::abridged(&others, NAMED_SERVICES);
+    (saved.deploy_ms != 0 && !others.is_empty())
+        .then(|| format!("this also undoes what was changed after the last `rconctl stack deploy`, in {names}"))
+}
+
+/// There is no operation if the stack is as it was saved.
+fn plan_rollback(state: &State, stack: &str, now_ms: u64) -> Result<(Option<Op>, v1::RollbackStackResponse), Failure> {
+    require_level(state, STACK_ROLLBACK_LEVEL, "roll back a stack")?;
+    let saved = state.saved_stack(stack).filter(|saved| !saved.services.is_empty()).ok_or_else(|| nothing_saved(state, stack))?;
+    let steps = state.stack_rollback(saved);
+    let mut response = v1::RollbackStackResponse { saved_ms: saved.saved_ms, ..Default::default() };
+    let mut restore = v1::RestoreStack { stack: stack.to_owned(), version: saved.version, services: Vec::new() };
+    response.warnings.extend(scope_warning(saved, &steps));
+    for step in &steps {
+        step.target.iter().try_for_each(|spec| cluster_ports::check_service(state, spec))?;
+        let new_id: ServiceId = random::id().map_err(RandomError::failure)?;
+        let (service_id, spec_version) =
+            step.current.map_or_else(|| (convert::id_bytes(new_id), 0), |old| (old.id.clone(), old.spec_version));
+        let status = status_after(state, step, now_ms, &mut response.warnings);
+        restore.services.push(v1::SetServiceStatus { service_id, spec_version, status });
+        let names = match (step.current, &step.target) {
+            (_, None) => &mut response.removed,
+            (Some(_), Some(_)) => &mut response.updated,
+            (None, Some(_)) => &mut response.created,
+        };
+        names.push(step.name.to_owned());
+    }
+    let (op, mut preview) = (Op::RestoreStack(restore), Preview::of(state));
+    preview.apply(op.clone()).map_err(|failure| {
+        let hint = "nothing was changed; remove the cause, or deploy the earlier Compose files";
+        failure.during(format!("stack `{stack}` cannot be rolled back")).hint(hint)
+    })?;
+    for (step, id) in steps.iter().filter_map(|step| Some((step, preview.state.service_by_name(step.name)?))) {
+        response.warnings.extend(with_warnings(&preview.state, step.current.and_then(|old| old.spec.as_ref()), id)?.warnings);
+    }
+    Ok(((!steps.is_empty()).then_some(op), response))
+}
+
+/// A job that has completed keeps its status: an earlier migration must not run on a later schema unasked.
+fn status_after(state: &State, step: &RollbackStep<'_>, now_ms: u64, warnings: &mut Vec<String>) -> Option<v1::ServiceStatus> {
+    let (spec, name) = (step.target.as_ref()?, step.name);
+    let change = if step.current.is_some() { ServiceChange::Rollback } else { ServiceChange::Create };
+    let status = rcon_planner::status_after(step.current, spec, change, now_ms);
+    if !runs_once(spec) || step.current.is_some_and(|old| old.status.as_ref() == Some(&status)) {
+        return Some(status);
+    }
+    if let Some(old) = step.current.filter(|old| old.spec.as_ref().is_some_and(runs_once) && rcon_planner::view(state, old).converged) {
+        warnings.push(format!("job `{name}` has completed and does not run again; `rconctl service update --force {name}` runs it"));
+        return old.status.clone();
+    }
+    warnings.push(format!("job `{name}` runs again with its earlier specification, in place of any run in progress"));
+    Some(status)
+}
+
+fn runs_once(spec: &v1::ServiceSpec) -> bool {
+    spec.mode().is_job() && spec.schedule.is_empty()
+}
+
+fn nothing_saved(state: &State, stack: &str) -> Failure {
+    if state.services_of_stack(stack).is_empty() {
+        return Failure::new(FailureKind::NotFound, format!("nothing found in stack: {stack}")).hint("`rconctl stack ls` lists the stacks");
+    }
+    Failure::new(FailureKind::FailedPrecondition, format!("stack `{stack}` has no previous deploy"))
+        .hint("one is saved when `rconctl stack deploy` changes a deployed stack; for one service, use `rconctl service rollback SERVICE`")
+}

@@ -1,0 +1,202 @@
+//! Deploys and rollbacks on the real state machine.
+
+use rcon_proto::{
+    convert,
+    services::STACK_LABEL,
+    v1::{self, ServiceChange, UpdateState, op::Op},
+};
+use rcon_state::State;
+use rcon_types::FailureKind;
+
+use super::{has_failed, plan_rollback, plan_save};
+use crate::fixture::{Fixture, service_spec};
+
+/// Without replicas it has converged.
+fn spec(name: &str, image: &str) -> v1::ServiceSpec {
+    let mut spec = v1::ServiceSpec { replicas: Some(0), ..service_spec(name, &[], None) };
+    spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    image.clone_into(&mut spec.task.as_mut().unwrap().container.as_mut().unwrap().image);
+    spec
+}
+
+fn service(fixture: &Fixture, name: &str) -> v1::Service {
+    fixture.state.service(fixture.state.service_by_name(name).unwrap()).unwrap().clone()
+}
+
+fn specs(fixture: &Fixture) -> Vec<v1::ServiceSpec> {
+    fixture.state.services_of_stack("shop").into_values().filter_map(|(_, service)| service.spec.clone()).collect()
+}
+
+fn change(fixture: &mut Fixture, spec: v1::ServiceSpec, change: ServiceChange, state: UpdateState) {
+    let v1::Service { id: service_id, spec_version, .. } = service(fixture, &spec.name);
+    let status = Some(v1::ServiceStatus { update: Some(v1::UpdateStatus { state: state.into(), ..Default::default() }), job: None });
+    let update = v1::UpdateService { service_id, spec_version, change: change.into(), spec: Some(spec), status, ..Default::default() };
+    fixture.apply(vec![Op::UpdateService(update)]);
+}
+
+fn store(fixture: &mut Fixture, spec: v1::ServiceSpec) {
+    if fixture.state.service_by_name(&spec.name).is_none() {
+        fixture.create_service(spec);
+    } else if !specs(fixture).contains(&spec) {
+        change(fixture, spec, ServiceChange::Update, UpdateState::Completed);
+    }
+}
+
+fn remove(fixture: &mut Fixture, name: &str) {
+    let id = service(fixture, name).id;
+    fixture.apply(vec![Op::RemoveService(id)]);
+}
+
+/// Saves and prunes, but stores no service.
+fn begin(fixture: &mut Fixture, wanted: &[v1::ServiceSpec]) {
+    let current = specs(fixture);
+    let changed = wanted.iter().filter(|spec| !current.contains(spec)).map(|spec| spec.name.clone()).collect();
+    let pruned = current.into_iter().map(|spec| spec.name).filter(|name| wanted.iter().all(|spec| spec.name != *name)).collect();
+    let deploy = v1::StackDeploy { stack: "shop".to_owned(), changed, pruned };
+    let ops = plan_save(&fixture.state, &deploy, 1).into_iter().collect();
+    fixture.apply(ops);
+    for name in &deploy.pruned {
+        remove(fixture, name);
+    }
+}
+
+fn deploy(fixture: &mut Fixture, wanted: &[v1::ServiceSpec]) {
+    begin(fixture, wanted);
+    for spec in wanted {
+        store(fixture, spec.clone());
+    }
+}
+
+fn deployed(wanted: &[v1::ServiceSpec]) -> Fixture {
+    let mut fixture = Fixture::new();
+    deploy(&mut fixture, wanted);
+    fixture
+}
+
+/// On a state that was read from its snapshot.
+fn roll_back(fixture: &mut Fixture) -> Vec<v1::ServiceSpec> {
+    fixture.state = State::from_snapshot(fixture.state.snapshot()).unwrap();
+    let (op, _) = plan_rollback(&fixture.state, "shop", 1).unwrap();
+    fixture.apply(op.into_iter().collect());
+    assert!(fixture.state.has_consistent_indexes());
+    specs(fixture)
+}
+
+#[test]
+fn a_rollback_restores_the_stack_before_its_last_changing_deploy_and_a_second_one_undoes_it() {
+    let mut fixture = deployed(&[spec("db", "db:0")]);
+    deploy(&mut fixture, &[spec("db", "db:1"), spec("old", "old"), spec("web", "web:1")]);
+    for _ in 0..2 {
+        deploy(&mut fixture, &[spec("db", "db:1"), spec("new", "new"), spec("web", "web:2")]);
+    }
+    store(&mut fixture, v1::ServiceSpec { replicas: Some(5), ..spec("web", "web:2") });
+    let mut restarted = spec("db", "db:1");
+    restarted.task.as_mut().unwrap().force_update = 1;
+    store(&mut fixture, restarted.clone());
+    let (latest, db) = (specs(&fixture), service(&fixture, "db"));
+    assert_eq!(roll_back(&mut fixture), [restarted, spec("old", "old"), spec("web", "web:1")]);
+    assert_eq!(roll_back(&mut fixture), latest);
+    assert_eq!(service(&fixture, "db"), db);
+}
+
+#[test]
+fn a_failed_or_interrupted_deploy_is_no_rollback_target() {
+    let version = |image| [spec("a", image), spec("b", image)];
+    let broken = || v1::ServiceSpec { replicas: Some(1), ..spec("b", "broken") };
+    let skipped = ["interrupted", "paused", "stuck", "rolled back"].map(|ending| (ending, "1"));
+    for (ending, expected) in skipped.into_iter().chain([("paused later", "2")]) {
+        let mut fixture = deployed(&version("1"));
+        begin(&mut fixture, &version("2"));
+        store(&mut fixture, spec("a", "2"));
+        if matches!(ending, "rolled back" | "paused later") {
+            store(&mut fixture, spec("b", "2"));
+        }
+        match ending {
+            "interrupted" => {}
+            "rolled back" => change(&mut fixture, spec("b", "1"), ServiceChange::AutomaticRollback, UpdateState::RollbackCompleted),
+            "stuck" => change(&mut fixture, broken(), ServiceChange::Update, UpdateState::Updating),
+            _ => change(&mut fixture, broken(), ServiceChange::Update, UpdateState::Paused),
+        }
+        deploy(&mut fixture, &version("3"));
+        assert_eq!(roll_back(&mut fixture), version(expected), "{ending}");
+    }
+}
+
+#[test]
+fn a_deploy_counts_as_failed_only_while_it_is_recent_and_has_not_recovered() {
+    let failed = |fixture: &Fixture, now_ms| has_failed(&fixture.state, fixture.state.saved_stack("shop").unwrap(), now_ms);
+    let mut fixture = deployed(&[spec("a", "1")]);
+    begin(&mut fixture, &[spec("a", "2")]);
+    change(&mut fixture, spec("a", "2"), ServiceChange::Update, UpdateState::Paused);
+    assert!(!failed(&fixture, 1));
+    deploy(&mut fixture, &[spec("a", "2"), v1::ServiceSpec { replicas: Some(1), ..spec("new", "broken") }]);
+    assert!(failed(&fixture, 1) && !failed(&fixture, u64::MAX));
+}
+
+#[test]
+fn a_stack_that_has_rolled_back_by_itself_is_left_alone() {
+    let mut fixture = deployed(&[spec("a", "1")]);
+    deploy(&mut fixture, &[spec("a", "2")]);
+    change(&mut fixture, spec("a", "1"), ServiceChange::AutomaticRollback, UpdateState::RollbackCompleted);
+    assert_eq!(plan_rollback(&fixture.state, "shop", 1).unwrap().0, None);
+}
+
+#[test]
+fn a_rollback_swaps_ports_and_routes_back_unless_another_service_has_taken_them() {
+    let on = |name, port: u32| {
+        let routes = vec![v1::Route { host: format!("h{port}.org"), path: "/".to_owned(), port: 80, ..Default::default() }];
+        v1::ServiceSpec { routes, endpoint: service_spec(name, &[], Some(port)).endpoint, ..spec(name, "1") }
+    };
+    let (first, swapped) = ([on("a", 81), on("b", 82)], [on("b", 81), on("a", 82)]);
+    let mut fixture = deployed(&first);
+    begin(&mut fixture, &swapped);
+    for spec in [spec("a", "1")].into_iter().chain(swapped) {
+        store(&mut fixture, spec);
+    }
+    assert_eq!(roll_back(&mut fixture), first);
+
+    deploy(&mut fixture, &[on("a", 83)]);
+    fixture.add_service("other", &[], Some(82));
+    assert!(plan_rollback(&fixture.state, "shop", 1).unwrap_err().causes.concat().contains("in use by service `other`"));
+}
+
+#[test]
+fn a_pruned_service_returns_with_its_login_its_own_old_secret_and_the_current_external_one() {
+    let (mut fixture, mut old) = (Fixture::new(), spec("old", "registry.org/old"));
+    let [own, external] = ["own", "external"].map(|name| {
+        let id = fixture.add_secret(name, "1");
+        let used = v1::SecretReference { name: name.to_owned(), secret_id: convert::id_bytes(id), data_version: 1, ..Default::default() };
+        old.task.as_mut().unwrap().secrets.push(used);
+        id
+    });
+    let labels = old.labels.clone();
+    deploy(&mut fixture, &[old]);
+    let (host, repository, service_id) = ("registry.org".to_owned(), "old".to_owned(), service(&fixture, "old").id);
+    fixture.apply(vec![Op::PutRegistryLogin(v1::RegistryLogin { host, service_id, repository, ..Default::default() })]);
+    deploy(&mut fixture, &[spec("new", "new")]);
+    for (id, labels) in [(own, labels), (external, [].into())] {
+        let secret = Some(v1::Secret { labels, ..fixture.state.secret(id).unwrap().clone() });
+        let data = Some(v1::SecretData { data: "2".into(), ..Default::default() });
+        fixture.apply(vec![Op::PutSecret(v1::PutSecret { secret, data, ..Default::default() })]);
+    }
+    assert_eq!(roll_back(&mut fixture)[0].secrets().iter().map(|used| used.data_version).collect::<Vec<_>>(), [1, 2]);
+    assert!(fixture.state.service_login(fixture.state.service_by_name("old").unwrap(), "registry.org/old").is_some());
+
+    roll_back(&mut fixture);
+    remove(&mut fixture, "new");
+    assert_eq!((fixture.state.saved_stack("shop"), fixture.state.secret_versions(own).count()), (None, 1));
+}
+
+#[test]
+fn a_first_deploy_has_no_rollback_and_an_older_cluster_saves_nothing() {
+    let mut fixture = deployed(&[spec("a", "1")]);
+    let kinds = ["shop", "other"].map(|stack| plan_rollback(&fixture.state, stack, 1).unwrap_err().kind);
+    assert_eq!(kinds, [FailureKind::FailedPrecondition, FailureKind::NotFound]);
+
+    let mut snapshot = Fixture::new().state.snapshot();
+    snapshot.cluster.as_mut().unwrap().feature_level = 6;
+    fixture.state = State::from_snapshot(snapshot).unwrap();
+    deploy(&mut fixture, &[spec("a", "1")]);
+    assert_eq!(fixture.state.saved_stack("shop"), None);
+    assert!(plan_rollback(&fixture.state, "shop", 1).unwrap_err().message.contains("feature level 6"));
+}

@@ -1,0 +1,147 @@
+//! Saves the services of a stack before a deploy, and restores them.
+
+use std::sync::Arc;
+
+use rcon_proto::{convert, v1};
+use rcon_types::ServiceId;
+
+use super::{Halt, Transition, login::image_of, service::keeps_rollback_target};
+use crate::{
+    RollbackStep,
+    error::Refusal,
+    stacks::{specs, stack_of},
+    validate,
+    workloads::service_name,
+};
+
+impl Transition {
+    pub(super) fn save_stack(&mut self, save: &v1::SaveStack) -> Result<(), Halt> {
+        let deploy = save.deploy.as_ref().ok_or_else(|| Refusal::invalid("field `deploy` is missing"))?;
+        validate::text("stack", &deploy.stack)?;
+        deploy.changed.iter().chain(&deploy.pruned).try_for_each(|name| validate::service_name(name))?;
+        let old = self.state.saved_stack(&deploy.stack);
+        if old.map_or(0, |old| old.version) != save.version {
+            return Err(modified_concurrently(&deploy.stack).into());
+        }
+        if deploy.changed.is_empty() && deploy.pruned.is_empty() {
+            self.forget_empty_stack(&deploy.stack);
+            return Ok(());
+        }
+        let has_failed = |service: &v1::Service| keeps_rollback_target(service, None) && !self.has_proven_itself(service);
+        let saved = old.filter(|_| save.keep_services).cloned().unwrap_or_else(|| self.capture_stack(&deploy.stack, has_failed));
+        self.write_stack(v1::SavedStack {
+            version: self.index,
+            changed: deploy.changed.clone(),
+            pruned: deploy.pruned.clone(),
+            deploy_ms: self.time_ms,
+            skips_deploy: save.keep_services,
+            ..saved
+        });
+        Ok(())
+    }
+
+    pub(super) fn restore_stack(&mut self, restore: &v1::RestoreStack) -> Result<(), Halt> {
+        let before = self.state.clone();
+        let saved = before.saved_stack(&restore.stack).filter(|saved| saved.version == restore.version);
+        let steps = before.stack_rollback(saved.ok_or_else(|| modified_concurrently(&restore.stack))?);
+        let is_as_read = steps.iter().zip(&restore.services).all(|(step, read)| {
+            step.current
+                .map_or(read.spec_version == 0, |service| service.id == read.service_id && service.spec_version == read.spec_version)
+        });
+        if !is_as_read || steps.len() != restore.services.len() {
+            return Err(modified_concurrently(&restore.stack).into());
+        }
+        let replaced = self.capture_stack(&restore.stack, |_| false);
+        for service in steps.iter().filter_map(|step| step.current) {
+            self.release_ports_and_routes(service)?;
+        }
+        for (step, read) in steps.into_iter().zip(&restore.services) {
+            self.restore_service(step, read)?;
+        }
+        self.write_stack(replaced);
+        Ok(())
+    }
+
+    /// Follows the removal of a service. A deploy prunes first, so its stack may have no service for a moment.
+    pub(super) fn leave_stack(&mut self, service: &v1::Service) {
+        let Some(stack) = stack_of(service) else { return };
+        let Some(saved) = self.state.workloads.stacks.get_mut(stack) else { return };
+        let (saved, name) = (Arc::make_mut(saved), service_name(service));
+        let is_pruned = saved.pruned.iter().any(|other| other == name);
+        saved.changed.retain(|other| other != name);
+        saved.pruned.retain(|other| other != name);
+        if !is_pruned {
+            self.forget_empty_stack(stack);
+        }
+    }
+
+    /// The stack as it is. A service that `has_failed` is saved with its previous specification.
+    fn capture_stack(&self, stack: &str, has_failed: impl Fn(&v1::Service) -> bool) -> v1::SavedStack {
+        let services = self.state.services_of_stack(stack).into_values().map(|(id, service)| {
+            let spec = if has_failed(service) { service.previous_spec.clone() } else { service.spec.clone() };
+            let login = spec.as_ref().and_then(|spec| self.state.workloads.logins.own(id, image_of(spec.task.as_ref())?)).cloned();
+            v1::SavedService { spec, login }
+        });
+        v1::SavedStack {
+            name: stack.to_owned(),
+            version: self.index,
+            saved_ms: self.time_ms,
+            services: services.collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Lets services swap them within the transaction. Allocated numbers stay, so that the service gets them again.
+    fn release_ports_and_routes(&mut self, service: &v1::Service) -> Result<(), Halt> {
+        let mut service = service.clone();
+        let id: ServiceId = convert::id("service.id", &service.id)?;
+        if let Some(spec) = &mut service.spec {
+            spec.routes.clear();
+            service.ports.retain(|port| spec.endpoint.as_ref().is_none_or(|endpoint| !endpoint.ports.contains(port)));
+        }
+        self.state.workloads.write_service(id, Some(service));
+        Ok(())
+    }
+
+    fn restore_service(&mut self, step: RollbackStep<'_>, read: &v1::SetServiceStatus) -> Result<(), Halt> {
+        let Some(spec) = step.target else { return self.remove_service(&read.service_id) };
+        let id: ServiceId = convert::id("service_id", &read.service_id)?;
+        let (image, status) = (image_of(spec.task.as_ref()).map(str::to_owned), read.status.clone());
+        match step.current {
+            None => self.create_service(&v1::Service { id: read.service_id.clone(), spec: Some(spec), status, ..Default::default() })?,
+            Some(old) if old.spec.as_ref().is_some_and(|old| old.mode != spec.mode) => {
+                let refusal = Refusal::invalid(format!("the mode of service `{}` cannot be changed", step.name));
+                return Err(refusal.hint(format!("remove it first: `rconctl service rm {}`", step.name)).into());
+            }
+            Some(old) => {
+                let change = v1::ServiceChange::Rollback.into();
+                self.store_spec(id, v1::Service { spec: Some(spec), previous_spec: old.spec.clone(), change, status, ..old.clone() })?;
+            }
+        }
+        if let Some((login, image)) = step.login.zip(image) {
+            self.copy_login(login, id, &image);
+        }
+        Ok(())
+    }
+
+    fn forget_empty_stack(&mut self, stack: &str) {
+        if self.state.services().all(|(_, service)| stack_of(service) != Some(stack)) {
+            self.forget_stack(stack);
+        }
+    }
+
+    fn forget_stack(&mut self, stack: &str) {
+        if let Some(old) = self.state.workloads.stacks.remove(stack) {
+            self.released_secrets.extend(specs(&old).flat_map(v1::ServiceSpec::secrets).filter_map(v1::SecretReference::id));
+        }
+    }
+
+    fn write_stack(&mut self, saved: v1::SavedStack) {
+        self.forget_stack(&saved.name);
+        self.state.workloads.stacks.insert(saved.name.clone(), Arc::new(saved));
+    }
+}
+
+fn modified_concurrently(stack: &str) -> Refusal {
+    Refusal::conflict(format!("stack `{stack}` was modified concurrently")).hint("read it again and retry")
+}
