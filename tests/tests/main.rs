@@ -1,6 +1,7 @@
 //! The cluster tests, as one program: each file beside this one is a module.
 
 mod addresses;
+mod apps;
 mod architecture;
 mod arguments;
 mod authority;

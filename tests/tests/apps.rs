@@ -1,0 +1,31 @@
+//! Real applications with default settings. They and their scenario are in `tests/apps`; this module gives each a lab.
+
+use std::process::Command;
+
+use rcon_lab::Binaries;
+use rcon_tests::{Cluster, machine_can};
+
+#[test]
+fn socket_io_is_deployed_and_updated_without_a_failed_request() {
+    run(&["socketio", "--steps", "update"]);
+}
+
+#[test]
+#[ignore = "takes minutes; `./dev test --all` runs it"]
+fn socket_io_answers_every_request_and_message_through_the_scenario() {
+    run(&["socketio"]);
+}
+
+fn run(arguments: &[&str]) {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::hosts(3);
+    let status = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/apps/run"))
+        .args(["--lab", &cluster.lab.name().id])
+        .args(arguments)
+        .env("RCON_BIN_DIR", Binaries::find().unwrap().directory())
+        .status()
+        .unwrap();
+    assert!(status.success(), "`tests/apps/run {}` failed; its output says why", arguments.join(" "));
+}
