@@ -16,6 +16,12 @@ fn socket_io_answers_every_request_and_message_through_the_scenario() {
     run(&["socketio"]);
 }
 
+#[test]
+#[ignore = "takes minutes; `./dev test --all` runs it"]
+fn a_slowly_starting_tomcat_answers_every_request_while_its_host_is_up() {
+    run(&["tomcat"]);
+}
+
 fn run(arguments: &[&str]) {
     if !machine_can() {
         return;

@@ -1,0 +1,3 @@
+FROM tomcat
+COPY server.xml conf/
+COPY webapp webapps/ROOT
