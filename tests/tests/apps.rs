@@ -22,6 +22,12 @@ fn a_slowly_starting_tomcat_answers_every_request_while_its_host_is_up() {
     run(&["tomcat"]);
 }
 
+#[test]
+#[ignore = "takes minutes; `./dev test --all` runs it"]
+fn django_keeps_every_commit_and_its_worker_finishes_every_task_through_the_scenario() {
+    run(&["django"]);
+}
+
 fn run(arguments: &[&str]) {
     if !machine_can() {
         return;

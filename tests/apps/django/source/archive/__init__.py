@@ -1,0 +1,4 @@
+from celery import Celery
+
+app = Celery("archive", broker="redis://redis")
+app.autodiscover_tasks()

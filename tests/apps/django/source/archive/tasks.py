@@ -1,0 +1,12 @@
+import time
+
+from celery import shared_task
+
+from .models import Export
+
+
+@shared_task
+def run_export(key):
+    Export.objects.filter(pk=key).update(state="started")
+    time.sleep(3)
+    Export.objects.filter(pk=key).update(state="done")
