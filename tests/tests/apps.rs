@@ -28,6 +28,12 @@ fn django_keeps_every_commit_and_its_worker_finishes_every_task_through_the_scen
     run(&["django"]);
 }
 
+#[test]
+#[ignore = "takes minutes; `./dev test --all` runs it"]
+fn wordpress_keeps_its_uploads_in_a_shared_volume_through_the_scenario() {
+    run(&["wordpress"]);
+}
+
 fn run(arguments: &[&str]) {
     if !machine_can() {
         return;

@@ -1,0 +1,2 @@
+FROM wordpress
+COPY plugins /usr/src/plugins
