@@ -58,13 +58,14 @@ fn a_stopping_task_finishes_its_requests_and_waits_for_no_websocket_or_idle_conn
     cluster.import_image("h2");
     let (h1, h2) = (cluster.rconctl("h1"), cluster.rconctl("h2"));
     // One service for each path, so that no request protects another.
-    let paths = [("remote", "h1", 80), ("local", "h2", 80), ("mesh", "h1", 8080)];
+    let paths = [("remote", "h1", 80), ("local", "h2", 80), ("mesh", "h1", 8080), ("zero", "h1", 8081)];
     for (name, _, port) in paths {
         let entry = if port == 80 { format!("--route host={name}.test,port=80,tls=none") } else { format!("-p {port}:80") };
-        let flags = format!("--name {name} {entry} --constraint node.hostname==h2 --stop-signal KILL");
+        let drain = if name == "zero" { " --stop-drain 0s" } else { "" };
+        let flags = format!("--name {name} {entry}{drain} --constraint node.hostname==h2 --stop-signal KILL");
         h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} sleep 1000")).unwrap();
     }
-    let mut open = paths.map(|path @ (name, _, port)| {
+    let [mut open @ .., _unanswered] = paths.map(|path @ (name, _, port)| {
         h1.wait_for_task_error(name, "the task does not listen on port 80; it listens on no TCP port");
         let container = h2.line(&format!("ps -q --no-trunc --filter name={name}.1")).unwrap();
         let server = inside(&cluster.network_of("h2", &container), || TcpListener::bind("0.0.0.0:80")).unwrap();
@@ -78,11 +79,16 @@ fn a_stopping_task_finishes_its_requests_and_waits_for_no_websocket_or_idle_conn
         (slow, lasting, server)
     });
 
+    let running = || h2.line("ps --format {{.Names}}").unwrap();
+    h1.line("service scale -d zero=0").unwrap();
+    eventually_within(STOP, "`--stop-drain 0s` waits for no request", || {
+        ensure!(!running().contains("zero"));
+        Ok(())
+    });
     h1.line("service scale -d remote=0 local=0 mesh=0").unwrap();
     #[allow(clippy::disallowed_methods, reason = "it is the time that the server takes for its requests")]
     sleep(WORK);
-    let running = || h2.line("ps --format {{.Names}}").unwrap();
-    assert_eq!(running().lines().count(), paths.len(), "{}", running());
+    assert_eq!(running().lines().count(), open.len(), "{}", running());
     for ((client, served), ..) in &mut open {
         served.write_all(b">").unwrap();
         read_until(client, ">");

@@ -20,6 +20,8 @@ pub const SAFE_UPDATES_LEVEL: u32 = 6;
 pub const HOST_NETWORK_PORTS_LEVEL: u32 = 6;
 /// The feature level from which managers choose the update order of a service that names none.
 pub const AUTOMATIC_ORDER_LEVEL: u32 = 7;
+/// The feature level of `TaskSpec.drains_requests`.
+pub const REQUEST_DRAIN_LEVEL: u32 = 7;
 
 /// The label that makes an object part of a stack; its value is the stack's name.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
@@ -43,7 +45,7 @@ pub const MAX_RESTART_DELAY_MS: u64 = 60_000;
 pub const DEFAULT_MONITOR_MS: u64 = 5_000;
 /// Default of `UpdateConfig.deadline_ms`.
 pub const DEFAULT_UPDATE_DEADLINE_MS: u64 = 600_000;
-/// How long a task without `TaskSpec.stop_drain_ms` may finish its requests before the stop signal.
+/// How long a task with `TaskSpec.drains_requests` may finish its requests before the stop signal.
 pub const DEFAULT_REQUEST_DRAIN_MS: u64 = 30_000;
 /// The same for ports that are neither routed nor published, where a client may block for ever, as on a queue.
 pub const INTERNAL_REQUEST_DRAIN_MS: u64 = 10_000;
@@ -165,9 +167,20 @@ impl v1::ServiceSpec {
     pub fn has_same_work(&self, task: Option<&v1::TaskSpec>, endpoint: Option<&v1::EndpointSpec>) -> bool {
         let (Some(wanted), Some(actual)) = (&self.task, task) else { return false };
         // Without `..`, so that a new field cannot be forgotten.
-        let v1::TaskSpec { container, reservations, placement: _, restart, force_update, stop_drain_ms, entrypoint_args, secrets } = wanted;
+        let v1::TaskSpec {
+            container,
+            reservations,
+            placement: _,
+            restart,
+            force_update,
+            stop_drain_ms,
+            entrypoint_args,
+            secrets,
+            drains_requests,
+        } = wanted;
         (container, reservations, restart, secrets) == (&actual.container, &actual.reservations, &actual.restart, &actual.secrets)
             && (*force_update, *stop_drain_ms, entrypoint_args) == (actual.force_update, actual.stop_drain_ms, &actual.entrypoint_args)
+            && *drains_requests == actual.drains_requests
             && self.endpoint.as_ref() == endpoint
     }
 }

@@ -47,6 +47,14 @@ configs: {site: {content: 'key is $KEY'}}",
 }
 
 #[test]
+fn a_stop_drain_of_zero_is_not_the_default() {
+    for (keys, expected) in [("init: true", true), ("deploy: {x-rcon: {stop_drain: 0s}}", false)] {
+        let task = web(keys).spec("web").task.unwrap();
+        assert_eq!((task.stop_drain_ms, task.drains_requests), (0, expected), "{keys}");
+    }
+}
+
+#[test]
 fn deploy_sets_scheduling_updates_and_restarts() {
     let files = web(
         "platform: linux/arm64, ports: [{target: 53, published: 53-54, protocol: udp, mode: host}], deploy: {replicas: 2, x-rcon: {stop_drain: 2s}, \

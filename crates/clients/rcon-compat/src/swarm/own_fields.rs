@@ -75,8 +75,18 @@ fn keep_addresses(ports: &mut [v1::ServicePort], mut stored: Vec<v1::ServicePort
 }
 
 fn keep_in_task(new: &mut v1::TaskSpec, shown: v1::TaskSpec, stored: v1::TaskSpec) {
-    let v1::TaskSpec { reservations, force_update: _, entrypoint_args: _, stop_drain_ms, restart, placement, secrets, container } = stored;
-    new.stop_drain_ms = stop_drain_ms;
+    let v1::TaskSpec {
+        reservations,
+        force_update: _,
+        entrypoint_args: _,
+        stop_drain_ms,
+        drains_requests,
+        restart,
+        placement,
+        secrets,
+        container,
+    } = stored;
+    (new.stop_drain_ms, new.drains_requests) = (stop_drain_ms, drains_requests);
     let v1::Resources { nano_cpus: _, memory_bytes: _, generic: _, devices } = reservations.unwrap_or_default();
     if !devices.is_empty() {
         new.reservations.get_or_insert_default().devices = devices;

@@ -187,6 +187,7 @@ fn task(spec: &mut TaskSpec, warnings: &mut Vec<String>) -> Result<v1::TaskSpec,
         placement: Some(spec.placement.as_ref().map(|spec| placement(spec, warnings)).unwrap_or_default()),
         restart: Some(spec.restart_policy.as_mut().map(restart_policy).transpose()?.unwrap_or_default()),
         force_update: spec.force_update,
+        drains_requests: true,
         ..container::task(spec, warnings)?
     })
 }

@@ -35,7 +35,8 @@ pub fn apply(service: Field<'_>, is_awaited: bool, spec: &mut v1::ServiceSpec) {
         spec.request_automatic_orders(["update_config", "rollback_config"].map(|key| deploy.get(key).get("order").is_present()));
     }
     let task = spec.task.get_or_insert_default();
-    task.stop_drain_ms = extensions.get("stop_drain").milliseconds().unwrap_or(0);
+    let stop_drain_ms = extensions.get("stop_drain").milliseconds();
+    (task.stop_drain_ms, task.drains_requests) = (stop_drain_ms.unwrap_or(0), stop_drain_ms.is_none());
     task.restart = Some(restart_policy(deploy.get("restart_policy"), service.get("restart")));
     task.reservations = Some(reservations(deploy.get("resources").get("reservations"), service.get("gpus")));
     task.placement = Some(placement(deploy.get("placement"), service.get("platform"), mode));

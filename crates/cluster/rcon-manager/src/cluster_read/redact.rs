@@ -181,8 +181,17 @@ fn template(template: &mut v1::Template) {
 }
 
 fn task_spec(spec: &mut v1::TaskSpec) {
-    let v1::TaskSpec { container, entrypoint_args, reservations, placement: _, restart: _, force_update: _, stop_drain_ms: _, secrets: _ } =
-        spec;
+    let v1::TaskSpec {
+        container,
+        entrypoint_args,
+        reservations,
+        placement: _,
+        restart: _,
+        force_update: _,
+        stop_drain_ms: _,
+        drains_requests: _,
+        secrets: _,
+    } = spec;
     reservations.iter_mut().flat_map(|reserved| &mut reserved.devices).for_each(|request| request.options.clear());
     entrypoint_args.clear();
     container.iter_mut().for_each(self::container);

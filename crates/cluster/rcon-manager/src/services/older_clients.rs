@@ -2,7 +2,13 @@
 //!
 //! An update replaces the specification as a whole, and a client drops unknown fields from the one that it has read.
 
-use rcon_proto::{devices::DEVICES_LEVEL, policy::POLICY_LEVEL, routes::ROUTES_LEVEL, services::AUTOMATIC_ORDER_LEVEL, v1};
+use rcon_proto::{
+    devices::DEVICES_LEVEL,
+    policy::POLICY_LEVEL,
+    routes::ROUTES_LEVEL,
+    services::{AUTOMATIC_ORDER_LEVEL, REQUEST_DRAIN_LEVEL},
+    v1,
+};
 use rcon_rules::log_driver::LOG_OPTIONS_LEVEL;
 
 /// Fills the fields of levels above `client_level` from `current`, where `asked` leaves them empty.
@@ -21,6 +27,9 @@ pub(super) fn keep_unknown_fields(asked: &mut v1::ServiceSpec, current: &v1::Ser
         }
     }
     let (Some(asked), Some(current)) = (&mut asked.task, &current.task) else { return };
+    if client_level < REQUEST_DRAIN_LEVEL {
+        asked.drains_requests |= current.drains_requests;
+    }
     if client_level < DEVICES_LEVEL {
         keep_devices(asked, current);
     }

@@ -2,6 +2,7 @@
 //!
 //! A refusal names the flag of `rconctl service create`. What depends on other services, such as a taken name or port, is checked in `apply`.
 
+mod drain;
 mod order;
 mod policy;
 mod process;
@@ -54,6 +55,7 @@ pub(super) fn normalise(state: &State, mut spec: v1::ServiceSpec) -> Result<v1::
     routes::normalise(state, &mut spec).map_err(|failure| failure.field("--route"))?;
     policy::normalise(state, &mut spec)?;
     order::normalise(state, &mut spec);
+    drain::normalise(state, &mut spec);
     super::cluster_ports::check_service(state, &spec)?;
     process::validate(state, &spec)?;
     rcon_planner::validate(&spec)?;

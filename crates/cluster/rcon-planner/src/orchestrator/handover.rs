@@ -5,7 +5,6 @@
 //! Start-first: the new task starts; the old one stops when the new is running. Tasks that cannot coexist always go stop-first.
 
 use rcon_proto::{
-    listening::LISTENING_LEVEL,
     services::{DEFAULT_REQUEST_DRAIN_MS, INTERNAL_REQUEST_DRAIN_MS},
     v1::{self, TaskCause, TaskState},
 };
@@ -71,9 +70,10 @@ impl<'a> SlotPlanner<'a> {
             let template = context.state.template_of(old)?;
             let spec = template.task.as_ref()?;
             let grace_s = spec.container.as_ref().and_then(|container| container.stop_timeout_s).unwrap_or(0);
+            let listens = old.listening().is_some_and(|listening| !listening.ports.is_empty());
             let drain_ms = match spec.stop_drain_ms {
-                0 if old.listening().is_some_and(|listening| !listening.ports.is_empty()) => DEFAULT_REQUEST_DRAIN_MS,
-                0 if !template.network_ids.is_empty() && context.state.feature_level() >= LISTENING_LEVEL => INTERNAL_REQUEST_DRAIN_MS,
+                0 if spec.drains_requests && listens && !template.awaited_ports().is_empty() => DEFAULT_REQUEST_DRAIN_MS,
+                0 if spec.drains_requests && !template.network_ids.is_empty() => INTERNAL_REQUEST_DRAIN_MS,
                 specified => specified,
             };
             Some(drain_ms.saturating_add(u64::from(grace_s) * 1_000))

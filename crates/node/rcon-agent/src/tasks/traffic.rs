@@ -42,7 +42,7 @@ pub fn of_assigned(assigned: &Assigned, observed: &Observed) -> Option<Traffic> 
         if observed.withdrawal_requested && is_withdrawable(assigned, observed) { specified.max(REQUESTED_DRAIN) } else { specified };
     let is_drained = observed.since_release >= limit || observed.sockets.as_ref().is_some_and(|sockets| sockets.clients == 0);
     let is_reachable = !assigned.template.network_ids.is_empty() || !assigned.template.awaited_ports().is_empty();
-    let is_answering = specified.is_zero()
+    let is_answering = assigned.template.task.as_ref().is_some_and(|spec| spec.drains_requests)
         && is_reachable
         && observed.since_release < REQUEST_DRAIN
         && observed.sockets.as_ref().is_none_or(|sockets| has_requests(assigned, sockets, observed.since_release));

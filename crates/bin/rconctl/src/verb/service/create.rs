@@ -66,7 +66,7 @@ impl Args {
         let mut spec = v1::ServiceSpec {
             name: self.name.clone().unwrap_or_default(),
             mode: self.mode.into(),
-            task: Some(v1::TaskSpec { container: Some(container), ..Default::default() }),
+            task: Some(v1::TaskSpec { container: Some(container), drains_requests: true, ..Default::default() }),
             ..Default::default()
         };
         self.settings.apply(&mut spec)?;

@@ -87,6 +87,7 @@ impl ContainerSettings {
             return Err(invalid(format!("{flag} is for Windows containers, which rcon does not run; leave it out")));
         }
         set(&mut task.stop_drain_ms, &self.stop_drain);
+        task.drains_requests &= self.stop_drain.is_none();
         let container = task.container.get_or_insert_default();
         if let Some(words) = &self.entrypoint {
             // No words restore the image's entrypoint.
