@@ -4,7 +4,7 @@ use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
     thread::sleep,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::ensure;
@@ -40,6 +40,29 @@ fn request(cluster: &Cluster, server: &TcpListener, (name, host, port): (&str, &
     (client, served)
 }
 
+/// Listens on port 80 of the service's task, and waits until that runs.
+fn listen_in_task(cluster: &Cluster, service: &str) -> TcpListener {
+    let container = eventually("its container runs", || {
+        let id = cluster.rconctl("h2").line(&format!("ps -q --no-trunc --filter name={service}.1"))?;
+        ensure!(!id.is_empty());
+        Ok(id)
+    });
+    let server = inside(&cluster.network_of("h2", &container), || TcpListener::bind("0.0.0.0:80")).unwrap();
+    server.set_nonblocking(true).unwrap();
+    cluster.rconctl("h1").wait_for_tasks(service, 1);
+    server
+}
+
+/// The server sends data, and the client sends more after a pause.
+fn exchange((client, served): &mut (TcpStream, TcpStream), pause: Duration) {
+    served.write_all(b">").unwrap();
+    read_until(client, ">");
+    #[allow(clippy::disallowed_methods, reason = "it is the client's time between two messages")]
+    sleep(pause);
+    client.write_all(b"<").unwrap();
+    read_until(served, "<");
+}
+
 fn read_until(mut stream: &TcpStream, end: &str) {
     stream.set_read_timeout(Some(STOP)).unwrap();
     let (mut text, mut byte) = (Vec::new(), [0]);
@@ -66,10 +89,7 @@ fn a_stopping_task_finishes_its_requests_and_waits_for_no_websocket_or_idle_conn
         h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} sleep 1000")).unwrap();
     }
     let [mut open @ .., _unanswered] = paths.map(|path @ (name, _, port)| {
-        h1.wait_for_task_error(name, "the task does not listen on port 80; it listens on no TCP port");
-        let container = h2.line(&format!("ps -q --no-trunc --filter name={name}.1")).unwrap();
-        let server = inside(&cluster.network_of("h2", &container), || TcpListener::bind("0.0.0.0:80")).unwrap();
-        server.set_nonblocking(true).unwrap();
+        let server = listen_in_task(&cluster, name);
         let (mut slow, mut lasting) = (request(&cluster, &server, path, ""), request(&cluster, &server, path, UPGRADE));
         lasting.1.write_all(format!("HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}\r\n").as_bytes()).unwrap();
         read_until(&lasting.0, "\r\n\r\n");
@@ -97,4 +117,55 @@ fn a_stopping_task_finishes_its_requests_and_waits_for_no_websocket_or_idle_conn
         ensure!(running().is_empty(), "{}", running());
         Ok(())
     });
+}
+
+#[test]
+fn an_update_stops_a_task_between_requests_or_warns_and_does_not_wait_long_for_a_pong() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(2);
+    cluster.import_image("h2");
+    let h1 = cluster.rconctl("h1");
+    let [(mut busy, _busy_server), (mut pong, _pong_server), _slow] =
+        [("busy", 8080, ""), ("pong", 8081, ""), ("slow", 8082, " --stop-drain 100ms")].map(|(name, port, drain)| {
+            let flags = format!("--name {name} -p {port}:80{drain} --constraint node.hostname==h2 --stop-signal KILL --update-monitor 1s");
+            h1.line(&format!("service create -d --no-resolve-image {flags} {IMAGE} sleep 1000")).unwrap();
+            let server = listen_in_task(&cluster, name);
+            ([(); 2].map(|()| request(&cluster, &server, (name, "h1", port), "")), server)
+        });
+    let warnings = |arguments: &[&str]| {
+        let finished = h1.finish(arguments).unwrap();
+        assert!(finished.status.success(), "{}", finished.stderr);
+        finished.stderr
+    };
+    for connection in &mut pong {
+        // On a busy machine, the client may be too slow for a pong.
+        eventually("the client replies at once", || {
+            let began = Instant::now();
+            exchange(connection, Duration::from_millis(12));
+            ensure!(began.elapsed() < Duration::from_millis(40));
+            Ok(())
+        });
+    }
+
+    // For three seconds, one of the two connections always has a request.
+    h1.run(&["service", "update", "-d", "--args", "httpd -f", "busy"]).unwrap();
+    for round in 0..10 {
+        exchange(&mut busy[round % 2], Duration::from_millis(300));
+    }
+    for (_, served) in &mut busy {
+        served.write_all(b">").unwrap();
+    }
+
+    let began = Instant::now();
+    let warned = warnings(&["service", "update", "--args", "httpd -f", "pong"]);
+    assert!(began.elapsed() < Duration::from_secs(29), "the pongs were waited for as requests");
+    assert!(warned.contains("pong.1: stopped with requests in progress") && warned.contains("--stop-drain"), "{warned}");
+    h1.wait_for_task_error("pong", "on 2 connections");
+
+    let warned = warnings(&["node", "update", "--availability", "drain", "--wait", "h2"]);
+    assert!(warned.contains("slow.1: stopped with requests in progress"), "{warned}");
+    let tasks = h1.tasks("busy").unwrap();
+    assert!(tasks.iter().all(|task| !task.error.contains("requests")), "{tasks:#?}");
 }

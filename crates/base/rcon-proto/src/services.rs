@@ -49,6 +49,8 @@ pub const DEFAULT_UPDATE_DEADLINE_MS: u64 = 600_000;
 pub const DEFAULT_REQUEST_DRAIN_MS: u64 = 30_000;
 /// The same for ports that are neither routed nor published, where a client may block for ever, as on a queue.
 pub const INTERNAL_REQUEST_DRAIN_MS: u64 = 10_000;
+/// How `TaskStatus.error` begins if the task got its stop signal while it had requests.
+pub const UNFINISHED_REQUESTS: &str = "stopped with requests in progress";
 /// Default of `Cluster.task_history_limit`.
 pub const DEFAULT_TASK_HISTORY: u32 = 5;
 /// The most reports in one `TaskReports`.
@@ -109,6 +111,12 @@ impl v1::Task {
     #[must_use]
     pub fn listening(&self) -> Option<&v1::ListeningPorts> {
         self.status.as_ref()?.listening.as_ref()
+    }
+
+    /// Whether it was stopped while it had requests. Its error is then a warning.
+    #[must_use]
+    pub fn has_unfinished_requests(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.error.starts_with(UNFINISHED_REQUESTS))
     }
 
     /// Its node. A global task has one before it is assigned.

@@ -22,8 +22,12 @@ const INFO: u16 = 2;
 const SND_MSS: usize = 16;
 const LAST_DATA_SENT: usize = 44;
 const LAST_DATA_RECV: usize = 52;
+const RTT_US: usize = 68;
+const SEGS_OUT: usize = 136;
 const DATA_SEGS_IN: usize = 152;
 const DATA_SEGS_OUT: usize = 156;
+/// A new connection, with its TLS handshake, may send this many ACKs without data although it answers at once.
+const INITIAL_ACKS: u32 = 2;
 
 /// A connection on which the local side can still send, or has data to deliver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +46,9 @@ pub struct TcpConnection {
     pub since_sent: Duration,
     /// The same for received data.
     pub since_received: Duration,
+    /// If the peer's last data followed data of the local side: how long the peer took, without the round trip. Within one tick this is an
+    /// estimate: a side that mostly sends its ACKs without data answers slowly, so it was not the one that followed.
+    pub reply_delay: Option<Duration>,
     /// The payload of a full segment to the peer, in bytes.
     pub mss: u32,
 }
@@ -65,6 +72,10 @@ fn connection(body: &[u8]) -> Option<TcpConnection> {
     // The FIN counts as one byte.
     let is_sending = number(body, WRITE_QUEUE) > u32::from(is_closed);
     let [since_sent, since_received] = [LAST_DATA_SENT, LAST_DATA_RECV].map(|offset| Duration::from_millis(number(info, offset).into()));
+    let round_trip = Duration::from_micros(number(info, RTT_US).into());
+    let bare_acks = number(info, SEGS_OUT).wrapping_sub(number(info, DATA_SEGS_OUT));
+    let answers_slowly = bare_acks > INITIAL_ACKS && bare_acks >= number(info, DATA_SEGS_IN) / 2;
+    let is_reply = number(info, DATA_SEGS_OUT) > 0 && (since_received < since_sent || (since_received == since_sent && answers_slowly));
     (is_sending || !is_closed).then_some(TcpConnection {
         port: local_port(body)?,
         peer: address_at(body, PEER_ADDRESS)?,
@@ -73,6 +84,7 @@ fn connection(body: &[u8]) -> Option<TcpConnection> {
         is_unanswered: number(info, DATA_SEGS_IN) > 0 && (number(info, DATA_SEGS_OUT) == 0 || since_received < since_sent),
         since_sent,
         since_received,
+        reply_delay: is_reply.then(|| since_sent.saturating_sub(since_received + round_trip)),
         mss: number(info, SND_MSS),
     })
 }
@@ -103,5 +115,17 @@ mod tests {
             to.read_exact(&mut [0]).unwrap();
             assert_eq!(seen().is_unanswered, is_unanswered);
         }
+        // A slow server, whose client sends the next request at once.
+        (&client).write_all(b"x").unwrap();
+        for _ in 0..6 {
+            #[allow(clippy::disallowed_methods, reason = "it is the time that the server takes for a request")]
+            std::thread::sleep(Duration::from_millis(100));
+            for mut side in [&server, &client] {
+                side.read_exact(&mut [0]).unwrap();
+                side.write_all(b"x").unwrap();
+            }
+        }
+        server.peek(&mut [0]).unwrap();
+        assert!(seen().reply_delay.is_some(), "{:?}", seen());
     }
 }

@@ -141,8 +141,18 @@ pub const REQUEST_DRAIN: Duration = Duration::from_millis(rcon_proto::services::
 pub const PUBLISHED_IDLE: Duration = Duration::from_secs(5);
 /// The same for other ports. Their clients mostly keep pools, and get no new connection while a service's only task drains.
 pub const INTERNAL_IDLE: Duration = Duration::from_secs(1);
-/// A request that begins on an open connection this long after the task's release is not waited for, as more would follow it.
+/// A request that begins on an open connection this long after the task's release is one of a series that may never end.
 pub const LAST_REQUEST: Duration = Duration::from_secs(1);
+/// How long a task that only has such series left waits for a moment at which all of them are between two requests.
+pub const QUIET_WAIT: Duration = Duration::from_secs(5);
+/// The pause between two looks for that moment, and the least silence that counts as one. The kernel's clock may tick this slowly.
+pub const QUIET_POLL: Duration = Duration::from_millis(10);
+/// What a client sends this soon after the task's data may be the reply to a heartbeat, which gets no answer.
+pub const HEARTBEAT_REPLY: Duration = Duration::from_millis(50);
+/// It may also be the next request, so the task has this long from its arrival.
+pub const HEARTBEAT_WAIT: Duration = Duration::from_secs(10);
+/// A client's data that has had no answer for this long is not waited for. This is nginx's default `proxy_read_timeout`.
+pub const UNANSWERED_WAIT: Duration = Duration::from_secs(60);
 /// The longest that `swarm leave` waits for connections to tasks to close. The call has a deadline of a minute.
 pub const LEAVE_DRAIN: Duration = Duration::from_secs(20);
 /// The longest that `stop` or the host's shutdown waits for that.

@@ -60,6 +60,8 @@ pub struct Observed {
     pub rival: Option<String>,
     /// Its sockets, where [`Action::ReadSockets`](super::Action::ReadSockets) has read them.
     pub sockets: Option<Sockets>,
+    /// The requests on those sockets, since its release.
+    pub requests: Requests,
     /// How long ago it was first seen running.
     pub since_start: Duration,
     /// Whether something on this node is stopping it, or is about to.
@@ -88,6 +90,7 @@ impl Observed {
             image_warning: None,
             rival: None,
             sockets: None,
+            requests: Requests::NONE,
             since_start: Duration::ZERO,
             withdrawal_requested: false,
             can_withdraw: true,
@@ -97,4 +100,22 @@ impl Observed {
             since_exit: Duration::ZERO,
         }
     }
+}
+
+/// The requests of a released task, as of the last look at its sockets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Requests {
+    /// Whether the stop signal should wait.
+    pub is_awaited: bool,
+    /// Whether it waits for a moment between requests, which may be short.
+    pub awaits_quiet: bool,
+    /// The connections on which a stop would now interrupt a request.
+    pub(super) unfinished: usize,
+    /// When the requests from before the release had ended, counted from the release.
+    pub(super) answered_after: Option<Duration>,
+}
+
+impl Requests {
+    /// Before the first look.
+    pub const NONE: Self = Self { is_awaited: false, awaits_quiet: false, unfinished: 0, answered_after: None };
 }

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use super::{
-    in_flight::has_requests,
     inputs::{Assigned, Observed},
     status,
 };
@@ -45,7 +44,7 @@ pub fn of_assigned(assigned: &Assigned, observed: &Observed) -> Option<Traffic> 
     let is_answering = assigned.template.task.as_ref().is_some_and(|spec| spec.drains_requests)
         && is_reachable
         && observed.since_release < REQUEST_DRAIN
-        && observed.sockets.as_ref().is_none_or(|sockets| has_requests(assigned, sockets, observed.since_release));
+        && (observed.sockets.is_none() || observed.requests.is_awaited);
     ((!is_drained || is_answering) && !is_unhealthy(observed)).then_some(Traffic::Draining)
 }
 

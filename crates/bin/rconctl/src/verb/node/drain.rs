@@ -15,7 +15,7 @@ use crate::{
     report::{Outcome, Report},
     verb::service::{
         client,
-        wait::{Frame, Poller, Screen, interruptible, problems},
+        wait::{Frame, Poller, Screen, interruptible, problems, unfinished},
     },
 };
 
@@ -78,6 +78,9 @@ async fn look(agent: &Agent, node: &str, drained: &mut Slots) -> Result<Progress
         return Ok(Progress { frame: frame(text, problems(&newest)), done: None });
     }
     notes.extend(newest.iter().filter_map(warning));
+    let ended = client::tasks(agent, v1::ListTasksRequest { nodes: vec![node.to_owned()], ..Default::default() }).await?;
+    let last_of_slots = ended.chunk_by(|a, b| a.name == b.name).filter_map(<[_]>::first);
+    notes.extend(unfinished::warning(last_of_slots.filter(|view| drained.contains_key(&view.name))));
     Ok(Progress { frame: frame(format!("no task runs on {shown}"), Vec::new()), done: Some(notes) })
 }
 
