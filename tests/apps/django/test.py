@@ -7,6 +7,7 @@ import os
 
 from harness.application import Application
 from harness.browser import Browser
+from harness.client import Operation
 from harness.lab import eventually
 
 
@@ -19,32 +20,32 @@ class Test(Application):
     breakage_log = "No module named 'magic'"
     also_drained = ["worker"]
 
-    def start(self):
-        self.committed = []
-        self.interrupted = set()
+    def start(self) -> list[Operation]:
+        self.committed: list[str] = []
+        self.interrupted: set[str] = set()
         self.browser = Browser(self)
         return [self.write, self.export]
 
-    def check(self, release):
+    def check(self, release: str) -> None:
         self.upload(release)
         self.check_commits()
         self.check_worker()
 
-    def after_power_failure(self):
+    def after_power_failure(self) -> None:
         self.interrupted = self.exports("started")
 
-    def write(self):
+    def write(self) -> None:
         content = os.urandom(20_000)
         self.request("/api/documents", content)
         self.committed.append(hashlib.sha256(content).hexdigest())
 
-    def export(self):
+    def export(self) -> str:
         return str(json.loads(self.request("/api/exports", b""))["id"])
 
-    def exports(self, state):
+    def exports(self, state: str) -> set[str]:
         return {key for key, found in json.loads(self.request("/api/exports")).items() if found == state}
 
-    def upload(self, release):
+    def upload(self, release: str) -> None:
         file = self.lab.scratch / "scan.bin"
         file.write_bytes(os.urandom(5_000_000))
         digest = hashlib.sha256(file.read_bytes()).hexdigest()
@@ -55,13 +56,13 @@ class Test(Application):
         self.browser.see(f"Stored {digest}")
         self.committed.append(digest)
 
-    def check_commits(self):
+    def check_commits(self) -> None:
         committed = set(self.committed)
         stored = collections.Counter(json.loads(self.request("/api/documents"))["digests"])
         assert committed <= stored.keys(), f"{len(committed - stored.keys())} of {len(committed)} commits are lost"
         assert max(stored.values()) == 1, "a POST was delivered twice"
 
-    def check_worker(self):
+    def check_worker(self) -> None:
         """Celery acknowledges a task before it runs it, so one whose worker was killed stays `started`."""
         pending = (self.exports("started") - self.interrupted) | {self.export()}
         eventually(f"the exports {pending} are done", lambda: pending <= self.exports("done"))

@@ -3,7 +3,10 @@
 import http.client
 import json
 import subprocess
+from pathlib import Path
+from typing import Any
 
+from .application import Application
 from .lab import eventually
 
 PORT = 9515
@@ -12,7 +15,7 @@ ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 
 
 class Browser:
-    def __init__(self, application):
+    def __init__(self, application: Application) -> None:
         lab = application.lab
         self.origin, self.session = f"https://{application.host}", ""
         directories = [f"{name}={lab.scratch}" for name in ["HOME", "TMPDIR", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"]]
@@ -24,38 +27,39 @@ class Browser:
         self.session = "/session/" + self.call("/session", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
         lab.cleanup.callback(self.call, "", method="DELETE")
 
-    def open(self, path):
+    def open(self, path: str) -> None:
         self.call("/url", {"url": self.origin + path})
 
-    def evaluate(self, expression):
+    def evaluate(self, expression: str) -> Any:
         return self.call("/execute/sync", {"script": f"return {expression}", "args": []})
 
-    def fill(self, selector, text):
+    def fill(self, selector: str, text: str) -> None:
         """Sets a field at once: scripts that move the focus would divert typed keys."""
         self.find(selector)
         field = f"Object.assign(document.querySelector({json.dumps(selector)}), {{value: {json.dumps(text)}}})"
         self.evaluate(f"{field}.dispatchEvent(new Event('input'))")
 
-    def attach(self, selector, path):
+    def attach(self, selector: str, path: Path) -> None:
         self.call(f"{self.find(selector)}/value", {"text": str(path)})
 
-    def click(self, selector):
+    def click(self, selector: str) -> None:
         self.call(f"{self.find(selector)}/click", {})
 
-    def see(self, text):
+    def see(self, text: str) -> None:
         """Waits until the page shows `text`. It never loads the page again."""
 
-        def is_shown():
+        def is_shown() -> bool:
             shown = self.evaluate("document.body.innerText")
             assert text in shown, shown[:1000]
             return True
 
         eventually(f"the page shows {text!r}", is_shown)
 
-    def find(self, selector):
-        return "/element/" + self.call("/element", {"using": "css selector", "value": selector})[ELEMENT]
+    def find(self, selector: str) -> str:
+        found = self.call("/element", {"using": "css selector", "value": selector})
+        return f"/element/{found[ELEMENT]}"
 
-    def call(self, path, body=None, method="POST"):
+    def call(self, path: str, body: object = None, method: str = "POST") -> Any:
         connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=120)
         connection.request(method, self.session + path, None if body is None else json.dumps(body))
         response = connection.getresponse()

@@ -2,24 +2,28 @@
 
 import threading
 import time
+from collections.abc import Callable
 
 from .lab import eventually
 
 INTERVAL_S = 0.2
 MAX_OPERATIONS = 10_000
 
+Operation = Callable[[], object]
+# The start time of an operation that has ended, and its error.
+Outcome = tuple[float, str | None]
+
 
 class Client:
-    def __init__(self, operation):
+    def __init__(self, operation: Operation) -> None:
         self.name = operation.__name__
         self.operation = operation
-        # One (start time, error or None) for each operation that has ended.
-        self.outcomes = []
+        self.outcomes: list[Outcome] = []
         self.reported = 0
         self.stopped = threading.Event()
         threading.Thread(target=self.repeat, daemon=True).start()
 
-    def repeat(self):
+    def repeat(self) -> None:
         while len(self.outcomes) < MAX_OPERATIONS and not self.stopped.wait(INTERVAL_S):
             began = time.monotonic()
             try:
@@ -28,21 +32,21 @@ class Client:
             except Exception as error:
                 self.outcomes.append((began, f"{time.strftime('%T')} {self.name}, after {time.monotonic() - began:.1f} s: {error!r}"))
 
-    def failures_until(self, moment):
+    def failures_until(self, moment: float) -> tuple[list[str], float]:
         """Waits until an operation that began after `moment` has succeeded.
 
         Returns the failures since the last call, and the seconds from the first of them to the success after the last.
         """
 
-        def up_to_a_success():
+        def up_to_a_success() -> list[Outcome]:
             outcomes = self.outcomes[self.reported :]
             began, error = outcomes[-1]
             assert error is None, error
-            return began > moment and outcomes
+            return outcomes if began > moment else []
 
         outcomes = eventually(f"the client {self.name} succeeds", up_to_a_success)
         self.reported += len(outcomes)
         failed = [index for index, (_, error) in enumerate(outcomes) if error]
         outage_s = outcomes[failed[-1] + 1][0] - outcomes[failed[0]][0] if failed else 0
         print(f"{self.name}: {len(failed)} of {len(outcomes)} failed, for {outage_s:.0f} s")
-        return [outcomes[index][1] for index in failed], outage_s
+        return [error for _, error in outcomes if error], outage_s

@@ -8,7 +8,10 @@ import shlex
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
+from typing import Any, TypeVar
 
 CLONE_NEWNET = 0x40000000  # linux/sched.h
 COMMAND_DEADLINE_S = 400
@@ -16,32 +19,35 @@ CONDITION_DEADLINE_S = 150
 MANAGER = "h1"
 WORKERS = ["h2", "h3"]
 
+T = TypeVar("T")
 
-def eventually(what, condition):
+
+def eventually(what: str, condition: Callable[[], T]) -> T:
     """Returns the first true result of `condition`. An exception counts as false."""
     deadline = time.monotonic() + CONDITION_DEADLINE_S
     while True:
         try:
-            if last := condition():
-                return last
+            if result := condition():
+                return result
+            last: object = result
         except Exception as error:
             last = error
         assert time.monotonic() < deadline, f"timed out waiting until {what}: {last!r}"
         time.sleep(0.3)
 
 
-def readable(output):
+def readable(output: str) -> str:
     """Terminal output without escape sequences, and with each redrawn line once."""
     return "\n".join(dict.fromkeys(re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", output).splitlines()))
 
 
 class Lab:
-    def __init__(self, programs, name, cleanup):
+    def __init__(self, programs: Path, name: str | None, cleanup: ExitStack) -> None:
         """Opens the lab `name`, or makes one that `cleanup` removes."""
         self.cleanup = cleanup
         self.scratch = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="rcon-app-", ignore_cleanup_errors=True)))
         outside = f"/proc/{os.getpid()}/fd/{os.open('/proc/self/ns/net', os.O_RDONLY)}"
-        self.prefix = ["nsenter", f"--net={outside}", programs / "xtask", "lab", "--lab", name or f"app-{os.getpid()}"]
+        self.prefix = ["nsenter", f"--net={outside}", str(programs / "xtask"), "lab", "--lab", name or f"app-{os.getpid()}"]
         if not name:
             cleanup.callback(self.call, "down")
             self.call("up", "--hosts", "3")
@@ -53,7 +59,7 @@ class Lab:
         for variable in [variable for variable in os.environ if variable.lower().endswith("_proxy")]:
             del os.environ[variable]
 
-    def call(self, *words, status=0):
+    def call(self, *words: str | Path, status: int | None = 0) -> str:
         """Runs a lab command, which must exit with `status` unless that is None, and returns its output."""
         command = ["timeout", str(COMMAND_DEADLINE_S), *self.prefix, *words]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, errors="replace")
@@ -61,32 +67,32 @@ class Lab:
         assert status in (None, done.returncode), f"`{line}` exited with {done.returncode}:\n{readable(done.stdout)}\n{done.stderr}"
         return done.stdout.strip()
 
-    def rconctl(self, *words, host=MANAGER):
+    def rconctl(self, *words: str | Path, host: str = MANAGER) -> str:
         return self.call("exec", host, "--", "rconctl", *words)
 
-    def show(self, *words, status=0):
+    def show(self, *words: str | Path, status: int | None = 0) -> str:
         """Runs rconctl at a terminal, and prints and returns all that a user would see."""
         line = shlex.join(["rconctl", *map(str, words)])
         print("$", line)
-        terminal = ["script", "--quiet", "--return", "--command", f"stty cols 250 rows 50; exec {line}", self.scratch / "typescript"]
+        terminal = ["script", "--quiet", "--return", "--command", f"stty cols 250 rows 50; exec {line}", f"{self.scratch}/typescript"]
         output = readable(self.call("exec", MANAGER, "--", *terminal, status=status))
         print(output)
         return output
 
-    def rows(self, *words):
+    def rows(self, *words: str | Path) -> list[dict[str, str]]:
         return [json.loads(line) for line in self.rconctl(*words, "--format", "json").splitlines()]
 
-    def spawn(self, *words, **options):
+    def spawn(self, *words: str | Path, **options: Any) -> subprocess.Popen[str]:
         """Starts a program on the fabric. It ends with the lab at the latest."""
         return subprocess.Popen([*self.prefix, "exec", "fabric", "--", *words], text=True, **options)
 
-    def shut_down(self, host):
+    def shut_down(self, host: str) -> None:
         """Stops a host in order, as its init system would."""
         script = 'pid=$(cat "$0/lock"); kill -s PWR $pid; while grep -qs "^State:.[^Z]" /proc/$pid/status; do sleep 0.1; done'
         self.call("exec", host, "--", "bash", "-ec", script, self.hosts[host]["data_dir"])
         self.call("off", host)
 
-    def boot(self, *hosts):
+    def boot(self, *hosts: str) -> None:
         for host in hosts:
             self.call("on", host)
         # A lab host has a new MAC address after each boot.

@@ -2,23 +2,25 @@
 
 import subprocess
 import time
+from collections.abc import Callable
 
+from .application import Application
 from .client import Client
-from .lab import MANAGER, WORKERS, eventually
+from .lab import MANAGER, WORKERS, Lab, eventually
 
 STACK = "app"
 STEPS = ["update", "broken-update", "rollback", "drain", "reboot", "power-failure"]
 
 
 class Scenario:
-    def __init__(self, lab, application):
+    def __init__(self, lab: Lab, application: Application) -> None:
         self.lab, self.application = lab, application
-        self.clients = []
-        self.failures = []
+        self.clients: list[Client] = []
+        self.failures: list[str] = []
         # The release of each deploy; None for the broken one.
-        self.releases = []
+        self.releases: list[str | None] = []
 
-    def run(self, steps):
+    def run(self, steps: list[str]) -> None:
         """Failed requests are collected, so that one run shows those of all steps."""
         try:
             self.form_cluster()
@@ -38,7 +40,7 @@ class Scenario:
             for client in self.clients:
                 client.stopped.set()
 
-    def form_cluster(self):
+    def form_cluster(self) -> None:
         """Makes a cluster with the settings of `swarm provision`, and gives it what a public CA and a registry would."""
         lab, application = self.lab, self.application
         lab.rconctl("swarm", "init", "--advertise-addr", application.address)
@@ -56,29 +58,29 @@ class Scenario:
             changes = [f"--change={line}" for line in (image / "instructions").read_text().splitlines()]
             lab.rconctl("image", "import", *changes, image / "root.tar", recipe.stem)
 
-    def deploy(self):
+    def deploy(self) -> None:
         self.deploy_release("release 1")
         options = self.lab.rconctl("network", "inspect", "--format", "{{json .Options}}", f"{STACK}_default")
         assert '"encrypted"' in options and '"false"' not in options, f"the stack's network is not encrypted: {options}"
         self.clients = [Client(operation) for operation in self.application.start()]
 
-    def update(self):
+    def update(self) -> None:
         self.application.edit(*self.application.update)
         self.deploy_release("release 2")
 
-    def broken_update(self):
+    def broken_update(self) -> None:
         self.application.edit(*self.application.breakage)
         self.deploy_release(None)
 
-    def rollback(self):
+    def rollback(self) -> None:
         self.lab.show("stack", "rollback", STACK)
         self.releases.pop()
 
-    def drain(self):
+    def drain(self) -> None:
         for service in [self.application.service, *self.application.also_drained]:
             self.drain_node(self.node_of(service))
 
-    def drain_node(self, node):
+    def drain_node(self, node: str) -> None:
         self.lab.show("node", "update", "--availability", "drain", "--wait", node)
         assert all(task["Node"] != node for task in self.running("stack", STACK)), f"tasks still run on {node}"
         self.lab.show("node", "update", "--availability", "active", node)
@@ -86,31 +88,31 @@ class Scenario:
         # Both replicas may be on one node now, whose reboot nothing could hide.
         self.lab.show("service", "rebalance", f"{STACK}_{self.application.service}")
 
-    def reboot(self):
+    def reboot(self) -> None:
         self.restart([self.node_of(self.application.service)], self.lab.shut_down)
 
-    def power_failure(self):
+    def power_failure(self) -> None:
         self.restart([MANAGER, *WORKERS], lambda host: self.lab.call("off", host))
         # Tasks start in any order, and a running one may still be waiting for its database.
         eventually("the application answers", lambda: self.application.request("/"))
         self.application.after_power_failure()
 
-    def check(self, step):
+    def check(self, step: str) -> None:
         ended = time.monotonic()
         for client in self.clients:
             failures, outage_s = client.failures_until(ended)
             if outage_s > self.application.outages.get(step, 0):
                 self.failures += [f"{step}: {failure}" for failure in failures]
-        self.application.check(self.releases[-1] or self.releases[-2])
+        self.application.check(next(filter(None, reversed(self.releases))))
 
-    def deploy_release(self, release):
-        command = ["stack", "deploy", "--build", "-c", self.application.source / "compose.yaml", STACK]
+    def deploy_release(self, release: str | None) -> None:
+        command = ["stack", "deploy", "--build", "-c", str(self.application.source / "compose.yaml"), STACK]
         output = self.lab.show(*command, status=0 if release else 1)
         expected = f"https://{self.application.host}: serving" if release else self.application.breakage_log
         assert expected in output, f"the deploy did not print {expected!r}"
         self.releases.append(release)
 
-    def restart(self, hosts, stop):
+    def restart(self, hosts: list[str], stop: Callable[[str], object]) -> None:
         print("restarting", *hosts)
         lost = {task["ID"] for task in self.running("stack", STACK) if task["Node"] in hosts}
         for host in hosts:
@@ -119,15 +121,15 @@ class Scenario:
         eventually("the lost tasks have ended", lambda: lost.isdisjoint(task["ID"] for task in self.running("stack", STACK)))
         self.wait_for_replicas()
 
-    def running(self, kind, name):
+    def running(self, kind: str, name: str) -> list[dict[str, str]]:
         return [task for task in self.lab.rows(kind, "ps", name) if task["CurrentState"].startswith("Running")]
 
-    def node_of(self, service):
+    def node_of(self, service: str) -> str:
         """A node with a task of the service: a worker if there is one, since the clients connect to the manager."""
         return max(task["Node"] for task in self.running("service", f"{STACK}_{service}"))
 
-    def wait_for_replicas(self):
-        def all_run():
+    def wait_for_replicas(self) -> None:
+        def all_run() -> bool:
             for service in self.lab.rows("stack", "services", STACK):
                 running, desired = service["Replicas"].split()[0].split("/")
                 assert "job" in service["Mode"] or running == desired, service

@@ -2,10 +2,12 @@
 
 import json
 import uuid
+from pathlib import Path
 from subprocess import PIPE
 from urllib.request import urlopen
 
 from harness.application import REQUEST_DEADLINE_S, Application
+from harness.client import Operation
 
 
 class Test(Application):
@@ -15,28 +17,29 @@ class Test(Application):
     breakage = ("server.js", "const release", 'require("dotenv").config();\nconst release')
     breakage_log = "Cannot find module 'dotenv'"
 
-    def start(self):
-        command = ["node", self.directory / "client.js", self.host, self.address, self.certificate]
+    def start(self) -> list[Operation]:
+        command: list[str | Path] = ["node", self.directory / "client.js", self.host, self.address, self.certificate]
         self.client = self.lab.spawn("env", f"NODE_PATH={self.cache}/node/node_modules", *command, stdin=PIPE, stdout=PIPE)
         return [self.message, self.page, self.export, self.export_by_mesh]
 
-    def check(self, release):
+    def check(self, release: str) -> None:
         served = {self.socket_release, *(self.request("/") for _ in range(4))}
         assert served == {release}, served
 
-    def message(self):
+    def message(self) -> None:
+        assert self.client.stdout
         text = uuid.uuid4().hex
         print(text, file=self.client.stdin, flush=True)
         outcome = json.loads(self.client.stdout.readline())
         assert not outcome["errors"] and outcome["answer"].endswith(text), outcome
         self.socket_release = outcome["answer"].split(":")[0]
 
-    def page(self):
+    def page(self) -> None:
         self.request("/")
 
-    def export(self):
+    def export(self) -> None:
         self.request("/export", b"all")
 
-    def export_by_mesh(self):
+    def export_by_mesh(self) -> None:
         with urlopen(f"http://{self.address}:3000/export", b"all", REQUEST_DEADLINE_S) as response:
             assert response.read().startswith(b"release")

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from harness.application import Application
 from harness.browser import Browser
+from harness.client import Operation
 from harness.lab import eventually
 
 
@@ -18,15 +19,15 @@ class Test(Application):
     # PHP-FPM writes to the volume, so it stops first and stays on its node. nginx only reads it, and starts first.
     outages = {"update": 15, "drain": 60, "reboot": 60, "power-failure": 120}
 
-    def start(self):
-        self.uploads = []
+    def start(self) -> list[Operation]:
+        self.uploads: list[str] = []
         self.browser = Browser(self)
         # MariaDB has no health check, so the deploy cannot know when it has initialised its volume.
         eventually("the installer has its database", lambda: self.request("/wp-admin/install.php"))
         self.install(password=uuid.uuid4().hex)
         return [self.front_page]
 
-    def check(self, release):
+    def check(self, release: str) -> None:
         self.browser.open("/")
         self.browser.see(release)
         self.upload()
@@ -35,10 +36,10 @@ class Test(Application):
         served = [self.request(urlsplit(item["source_url"]).path) for item in media]
         assert sorted(served) == sorted(self.uploads), (served, self.uploads)
 
-    def front_page(self):
+    def front_page(self) -> None:
         assert "Hello world!" in self.request("/")
 
-    def install(self, password):
+    def install(self, password: str) -> None:
         browser = self.browser
         browser.open("/")
         for field, text in {"#weblog_title": "Blog", "#user_login": "editor", "#admin_email": "editor@blog.test", "#pass1": password}.items():
@@ -51,7 +52,7 @@ class Test(Application):
         browser.click("#wp-submit")
         browser.see("Dashboard")
 
-    def upload(self):
+    def upload(self) -> None:
         name = uuid.uuid4().hex
         file = self.lab.scratch / f"{name}.txt"
         file.write_text(name)

@@ -6,7 +6,7 @@ from .models import Export
 
 
 @shared_task
-def run_export(key):
+def run_export(key: int) -> None:
     Export.objects.filter(pk=key).update(state="started")
     time.sleep(3)
     Export.objects.filter(pk=key).update(state="done")

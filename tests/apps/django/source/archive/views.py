@@ -1,7 +1,7 @@
 import hashlib
 import time
 
-from django.http import JsonResponse
+from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.shortcuts import render
 from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
@@ -10,24 +10,24 @@ from .models import Document, Export
 from .tasks import run_export
 
 
-def store(content):
+def store(content: bytes) -> Document:
     return Document.objects.create(digest=hashlib.sha256(content).hexdigest(), content=content)
 
 
-def index(request):
+def index(request: HttpRequest) -> HttpResponse:
     stored = store(request.FILES["file"].read()) if request.method == "POST" else None
     return render(request, "index.html", {"stored": stored, "count": Document.objects.count()})
 
 
 @csrf_exempt
-def documents(request):
+def documents(request: HttpRequest) -> JsonResponse:
     if request.method == "POST":
         return JsonResponse({"id": store(request.body).pk})
     return JsonResponse({"digests": list(Document.objects.values_list("digest", flat=True))})
 
 
 @csrf_exempt
-def exports(request):
+def exports(request: HttpRequest) -> JsonResponse:
     if request.method == "POST":
         # A slow request, which needs the database and the broker at its end.
         time.sleep(2)
