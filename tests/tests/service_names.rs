@@ -105,3 +105,15 @@ fn published_services_without_a_network_do_not_find_each_other() {
         assert!(output.contains("127.0.0.11") && !output.contains("Name:"), "{name}: {output}");
     }
 }
+
+#[test]
+fn a_task_finds_itself_among_its_peers_before_it_listens() {
+    let Some(cluster) = cluster_with_client() else { return };
+    let h1 = cluster.rconctl("h1");
+    let flags = "--network backend -p 8080:80 --update-order start-first --update-monitor 0s --update-deadline 1m --stop-signal KILL";
+    h1.line(&format!("service create -q --name web {flags} {IMAGE} httpd -f -h /www")).unwrap();
+    let own = "ip -4 -o address | grep -o \"10.77.0.[0-9]*\" | head -n 1";
+    let peer = format!("sh -c 'until nslookup -type=a tasks.web. | grep -w $({own}); do sleep 0.2; done; exec httpd -f -h /www'");
+    h1.run(&["service", "update", "-q", "--args", &peer, "web"]).unwrap();
+    assert_eq!(h1.update_state("web").unwrap(), "completed");
+}

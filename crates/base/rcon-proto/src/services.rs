@@ -103,6 +103,12 @@ impl v1::Task {
         self.state() == TaskState::Running && !self.is_meant_to_stop() && !self.is_withdrawn_by_node()
     }
 
+    /// Whether it would get traffic if it listened.
+    #[must_use]
+    pub fn awaits_port(&self) -> bool {
+        self.state() == TaskState::Starting && !self.is_meant_to_stop() && self.status.as_ref().is_some_and(|status| status.awaits_port)
+    }
+
     fn is_withdrawn_by_node(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.withdrawn)
     }
@@ -148,6 +154,9 @@ impl v1::Task {
         match reported.state() {
             _ if !self.is_active() => false,
             TaskState::Ready => self.state() < TaskState::Ready && self.desired_state() == TaskState::Ready,
+            TaskState::Starting if !reported.awaits_port || self.is_meant_to_stop() => false,
+            TaskState::Starting if self.awaits_port() => self.status.as_ref().is_some_and(|status| status.error != reported.error),
+            TaskState::Starting => self.state() < TaskState::Starting,
             TaskState::Running if self.state() < TaskState::Running || reported.local_restarts > restarts => true,
             TaskState::Running => {
                 let has_other_ports = reported.listening.is_some() && reported.listening.as_ref() != self.listening();

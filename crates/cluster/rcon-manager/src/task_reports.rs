@@ -44,6 +44,7 @@ impl TaskReports {
                 text.truncate(text.floor_char_boundary(MAX_STATUS_TEXT));
             }
             status.withdrawn &= state.feature_level() >= TRAFFIC_LEVEL;
+            status.awaits_port &= state.feature_level() >= LISTENING_LEVEL;
             status.listening.take_if(|_| state.feature_level() < LISTENING_LEVEL);
             if status.encoded_len() > STATUS_BYTES {
                 continue;

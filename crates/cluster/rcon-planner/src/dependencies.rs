@@ -99,7 +99,10 @@ fn unmet(state: &State, dependency: &v1::ServiceDependency) -> Option<&'static s
 fn has_started(spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
     let health = spec.task.as_ref().and_then(|task| task.container.as_ref()?.health.as_ref());
     let is_probed = health.is_some_and(|health| !health.disabled);
-    task.running_ms != 0 || matches!(task.state(), TaskState::Complete | TaskState::Failed) || (is_probed && task.assigned_ms != 0)
+    task.running_ms != 0
+        || task.awaits_port()
+        || matches!(task.state(), TaskState::Complete | TaskState::Failed)
+        || (is_probed && task.assigned_ms != 0)
 }
 
 fn current_tasks<'a>(state: &'a State, id: ServiceId, service: &'a v1::Service) -> impl Iterator<Item = &'a v1::Task> {

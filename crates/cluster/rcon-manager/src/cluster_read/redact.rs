@@ -158,6 +158,7 @@ fn task_status(status: &mut v1::TaskStatus) {
         never_started: _,
         withdrawn: _,
         listening: _,
+        awaits_port: _,
     } = status;
     error.clear();
     hint.clear();

@@ -55,7 +55,7 @@ impl SlotPlanner<'_> {
 #[derive(Debug, Clone, Copy, Default)]
 struct Start {
     is_update: bool,
-    /// No task serves meanwhile. A long wait then saves no request, and blocks a task that looks up `tasks.NAME` before it listens.
+    /// No task serves meanwhile. A long wait then saves no request, and blocks a task that its peers must reach by its VIP before it listens.
     is_outage: bool,
     replaces_serving_task: bool,
     deadline_ms: Option<u64>,

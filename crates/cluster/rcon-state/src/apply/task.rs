@@ -153,8 +153,10 @@ impl Transition {
         }
         let (before, after) = (old.unwrap_or_default(), TaskCounts::of(&task));
         let is_recounted = before.of_ports() != after.of_ports();
-        if is_recounted {
+        if is_recounted || task.state() == TaskState::Starting {
             self.update_endpoints(ids.task, &task);
+        }
+        if is_recounted {
             self.settle_claims(&task);
         }
         if before != after && self.state.mesh_service(ids.service).is_some_and(|service| is_recounted || !service.mesh_routes.is_empty()) {
@@ -173,12 +175,13 @@ impl Transition {
     fn update_endpoints(&mut self, id: TaskId, task: &v1::Task) {
         let networks = self.state.template_of(task).map(|template| template.network_ids.clone()).unwrap_or_default();
         let Some(node) = task.node() else { return };
+        let (serving, awaits_port) = (task.is_serving(), task.awaits_port());
         for network in networks.iter().filter_map(|network| NetworkId::from_slice(network).ok()) {
             let ids = EndpointIds { endpoint: endpoint_id(id, network), network, node };
             match self.state.endpoint(ids.endpoint).filter(|endpoint| endpoint.task_id == task.id) {
                 Some(_) if !task.is_active() => self.drop_endpoint(ids),
-                Some(endpoint) if endpoint.serving != task.is_serving() => {
-                    let endpoint = v1::Endpoint { version: self.index, serving: task.is_serving(), ..endpoint.clone() };
+                Some(endpoint) if (endpoint.serving, endpoint.awaits_port) != (serving, awaits_port) => {
+                    let endpoint = v1::Endpoint { version: self.index, serving, awaits_port, ..endpoint.clone() };
                     self.state.endpoints.insert(ids.endpoint, Arc::new(endpoint));
                     self.endpoint_changed(ids);
                 }

@@ -157,3 +157,18 @@ fn an_automatic_port_is_none_of_the_clusters() {
     world.run([create(1, spec("dns", |_, ports| ports.extend([udp, port(0, 53)])))]);
     assert_eq!(world.service(1).ports.iter().map(|port| port.published).collect::<Vec<_>>(), [30_002, 30_000]);
 }
+
+#[test]
+fn an_endpoint_awaits_a_port_until_its_task_runs_or_is_stopped() {
+    let status = Some(v1::TaskStatus { state: TaskState::Starting.into(), awaits_port: true, ..Default::default() });
+    let awaiting = Op::ReportTask(v1::TaskReport { task_id: id(10), node_id: id(2), status });
+    let flags = |world: &World| world.state.endpoints().next().map(|(_, endpoint)| (endpoint.awaits_port, endpoint.serving));
+    for (next, serves) in [(report(10, 2, TaskState::Running), true), (desire(10, TaskState::Shutdown), false)] {
+        let mut world = world();
+        world.run([create(1, on_network(NETWORK, "www"))]);
+        world.run([world.new_task(10, 1), assign(10, 2), awaiting.clone()]);
+        assert_eq!(flags(&world), Some((true, false)));
+        world.run([next, awaiting.clone()]);
+        assert_eq!(flags(&world), Some((false, serves)));
+    }
+}

@@ -12,6 +12,8 @@
 //!
 //! A task is also found by its `--hostname`, which is the alias of its endpoint. A name with several holders leaves out the VIPs without
 //! backends, unless nothing else is left.
+//!
+//! A task that only awaits a port has the names of a backend, since it may look for its peers and itself before it listens.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -90,9 +92,10 @@ impl<'set> ServiceNames<'set> {
         let all_names = prefixed("all.tasks");
         // These names exist even without a task, so that queries for them are not forwarded.
         hosts.live.push(DnsHost { names: [&backend_names[..], &all_names].concat(), addresses: Vec::new() });
-        let backends = self.backends(tasks);
+        let serving = self.backends(tasks, |task| task.serving);
+        let backends = self.backends(tasks, |task| task.serving || task.awaits_port);
         if !vips.is_empty() {
-            let group = match tasks.iter().find(|task| backends.contains(&task.id)) {
+            let group = match tasks.iter().find(|task| serving.contains(&task.id)) {
                 Some(backend) if self.is_on_live_node(backend) => &mut hosts.live,
                 Some(_) => &mut hosts.down,
                 None => &mut hosts.idle,
@@ -126,10 +129,10 @@ impl<'set> ServiceNames<'set> {
         }
     }
 
-    /// The endpoints that get traffic. Those on down nodes count only if there is no other: the fault may be in the control plane.
-    fn backends<'task>(&self, tasks: &[&'task v1::Endpoint]) -> BTreeSet<&'task Bytes> {
+    /// The endpoints that are ready. Those on down nodes count only if there is no other: the fault may be in the control plane.
+    fn backends<'task>(&self, tasks: &[&'task v1::Endpoint], is_ready: fn(&v1::Endpoint) -> bool) -> BTreeSet<&'task Bytes> {
         let has_container = |task: &v1::Endpoint| Some(&task.node_id) != self.own_node || self.held.contains(&task.id);
-        let serving = || tasks.iter().copied().filter(|task| task.serving && has_container(task));
+        let serving = || tasks.iter().copied().filter(|task| is_ready(task) && has_container(task));
         let any_live = serving().any(|task| self.is_on_live_node(task));
         serving().filter(|task| !any_live || self.is_on_live_node(task)).map(|task| &task.id).collect()
     }

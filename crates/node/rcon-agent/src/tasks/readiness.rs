@@ -7,7 +7,10 @@ use rcon_proto::{
     v1::{self, TaskState, TaskStatus},
 };
 
-use super::inputs::{Assigned, Observed};
+use super::{
+    inputs::{Assigned, Observed},
+    status::one_line,
+};
 use crate::limits::TASK_LISTEN;
 
 /// The ports of a task whose container runs and has passed its health check, if it has one.
@@ -49,10 +52,14 @@ impl<'a> Readiness<'a> {
             return true;
         }
         let wait = wait.filter(|_| !observed.sockets.as_ref().is_some_and(|sockets| sockets.is_placeholder));
-        let has_health_check = observed.container.as_ref().is_some_and(|container| container.health.is_some());
-        let lacks_all = self.found.missing.len() == self.awaited.len() && !has_health_check;
-        let lacks_port = lacks_all || wait.is_some_and(|wait| wait.ports.iter().any(is_missing));
+        let lacks_port = self.lacks_first_port() || wait.is_some_and(|wait| wait.ports.iter().any(is_missing));
         lacks_port && observed.since_start < wait.map_or(TASK_LISTEN, |wait| Duration::from_millis(wait.timeout_ms))
+    }
+
+    /// Whether it listens on none of its routed and published ports, and no health check stands in for them.
+    fn lacks_first_port(&self) -> bool {
+        let has_health_check = self.observed.container.as_ref().is_some_and(|container| container.health.is_some());
+        !self.awaited.is_empty() && self.found.missing.len() == self.awaited.len() && !has_health_check
     }
 
     /// Whether the sockets of a running task have to be read again.
@@ -63,9 +70,16 @@ impl<'a> Readiness<'a> {
     /// The status while [`Self::is_starting`]. An ordinary start is over before it has a message.
     pub fn starting(mut self, mut status: TaskStatus) -> TaskStatus {
         status.set_state(TaskState::Starting);
-        if self.observed.since_start >= TASK_LISTEN && self.observed.sockets.is_some() {
+        if self.observed.sockets.is_none() {
+            return status;
+        }
+        let is_slow = self.observed.since_start >= TASK_LISTEN;
+        // It enters DNS when it would count as running without the leader's wait.
+        status.awaits_port = is_slow || !self.lacks_first_port();
+        if is_slow {
             self.found.truncate();
-            status.error = format!("waiting for the task to listen on {}; {}", port_list(&self.found.missing), self.found.describe());
+            status.error =
+                one_line(&format!("waiting for the task to listen on {}; {}", port_list(&self.found.missing), self.found.describe()));
         }
         status
     }

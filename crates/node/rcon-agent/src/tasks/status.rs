@@ -101,7 +101,7 @@ fn host_port(port: &PublishedPort) -> v1::ServicePort {
     }
 }
 
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     let fits = |(at, character): &(usize, char)| at + character.len_utf8() <= STATUS_TEXT_BYTES;
     text.char_indices().take_while(fits).map(|(_, character)| if character.is_control() { ' ' } else { character }).collect()
 }

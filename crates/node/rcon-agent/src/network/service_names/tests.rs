@@ -151,3 +151,11 @@ fn a_vip_without_backends_leaves_a_shared_name_to_a_container() {
     let vip = hosts.iter().find(|host| host.addresses == [IpAddr::from([10, 0, 0, VIP])]).unwrap();
     assert_eq!(vip.names, ["web"]);
 }
+
+#[test]
+fn a_task_that_only_awaits_a_port_is_found_by_its_peers() {
+    let tasks = [v1::Endpoint { awaits_port: true, ..task(11, 1, OWN, false) }, task(13, 1, LIVE, true), task(14, 2, LIVE, false)];
+    for name in ["web", "tasks.web", "tasks.www", "_80._tcp.web", "1.web"] {
+        assert_eq!(lookup(&assignments(false), &tasks, name), Some(vec![11, 13]), "{name}");
+    }
+}

@@ -137,6 +137,15 @@ fn a_task_has_the_leaders_time_to_listen_and_never_runs_without_a_required_port(
 }
 
 #[test]
+fn a_task_that_only_awaits_a_port_is_logged_once() {
+    let new = |age_s| routed(assigned(Some(RUNNING)), &[80], age_s).sockets(81, 0);
+    let is_logged = |case: Case| case.task.needs(&case.step().status.unwrap());
+    assert!(!is_logged(new(2)) && is_logged(new(3)));
+    assert!(is_logged(new(0).health(HealthStatus::Healthy)) && !is_logged(new(9).health(HealthStatus::Starting)));
+    assert!(!is_logged(new(9).with(|case| case.task.status = new(3).step().status)));
+}
+
+#[test]
 fn a_missing_port_is_a_warning_until_the_task_listens_or_the_route_is_removed() {
     let case = routed(serving(Some(RUNNING)), &[], 9_999).sockets(81, 0);
     let Step { status, action } = case.step();
