@@ -132,7 +132,7 @@ fn an_update_that_leaves_a_replica_pending_fails_and_names_commands_that_start_i
     let cluster = cluster_with_image(1);
     let h1 = cluster.rconctl("h1");
     let limits = "--replicas 2 --replicas-max-per-node 1 -p published=8081,target=80,mode=host --update-monitor 0";
-    h1.run(&create(&format!("-d --name web {limits}"), GREETER)).unwrap();
+    h1.run(&create(&format!("-d --name web {limits}"), &format!("httpd; {GREETER}"))).unwrap();
     h1.wait_for_tasks("web", 1);
     let needs = "--reserve-memory 9000g --reserve-cpu 9000 --generic-resource gpu=1 --constraint node.labels.disk==ssd --update-monitor 0";
     h1.run(&create(&format!("-d --name large {needs}"), GREETER)).unwrap();

@@ -83,7 +83,7 @@ fn a_task_that_could_not_start_leaves_its_slot_free_even_if_the_image_filled_its
     let h1 = cluster.rconctl("h1");
     h1.line("node update --availability pause h2").unwrap();
     h1.line(&format!("run -d -p 8080:80 {IMAGE} sleep 1000")).unwrap();
-    create(h1, "db", "--mount src=programs,dst=/bin -p published=8080,target=80,mode=host");
+    create(h1, "db", "--mount src=programs,dst=/bin -p published=8080,target=80,mode=host --update-deadline 6s");
     h1.wait_for_task_error("db", "8080");
     h1.line("node update --availability drain h1").unwrap();
     h1.line("node update --availability active h2").unwrap();

@@ -103,7 +103,7 @@ fn a_second_deploy_restarts_nothing_and_an_update_keeps_rcons_own_fields() {
     assert_eq!(docker.sh("docker service ls -q; docker secret ls -q; docker config ls -q; docker network ls -qf name=shop").unwrap(), "");
 
     let own = "--stop-drain 1s --reschedule-after 1m --update-deadline 2m --shm-size 1m --mount type=tmpfs,dst=/scratch -p 127.0.0.1:81:80";
-    rconctl.line(&format!("service create -d --no-resolve-image --name own {own} busybox sleep 1000")).unwrap();
+    rconctl.line(&format!("service create -d --no-resolve-image --name own {own} busybox httpd -f")).unwrap();
     rconctl.line("service create -d --no-resolve-image --name nightly --mode replicated-job --schedule '0 3 29 2 *' busybox true").unwrap();
     let tasks = rconctl.wait_for_tasks("own", 1);
     for name in ["own", "nightly"] {

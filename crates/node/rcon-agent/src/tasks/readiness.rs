@@ -51,7 +51,6 @@ impl<'a> Readiness<'a> {
         if wait.is_some_and(|wait| !wait.required_ports.is_empty() && wait.required_ports.iter().all(is_missing)) {
             return true;
         }
-        let wait = wait.filter(|_| !observed.sockets.as_ref().is_some_and(|sockets| sockets.is_placeholder));
         let lacks_port = self.lacks_first_port() || wait.is_some_and(|wait| wait.ports.iter().any(is_missing));
         lacks_port && observed.since_start < wait.map_or(TASK_LISTEN, |wait| Duration::from_millis(wait.timeout_ms))
     }

@@ -19,8 +19,6 @@ pub struct Sockets {
     pub listening: BTreeSet<u16>,
     /// Those of them that only have a loopback address.
     pub loopback: BTreeSet<u16>,
-    /// Whether the only process is `sleep`, which will never listen.
-    pub is_placeholder: bool,
     /// Open connections to those ports. Outgoing ones are left out: a pool of them to a database would never drain.
     pub clients: usize,
     /// Their details, unless the kernel has no `tcp_diag`.
@@ -49,8 +47,7 @@ impl Sockets {
     /// The sockets without the clients, which takes far less time.
     pub fn listeners_of_process(pid: u32) -> Self {
         let listeners = rcon_net::tcp_listeners(format!("/proc/{pid}/ns/net").as_ref());
-        let sockets = listeners.map_or_else(|_| Self::of_tables(pid), |listeners| Self::of_listeners(&listeners));
-        Self { is_placeholder: is_placeholder(pid), ..sockets }
+        listeners.map_or_else(|_| Self::of_tables(pid), |listeners| Self::of_listeners(&listeners))
     }
 
     fn of_listeners(listeners: &[SocketAddr]) -> Self {
@@ -74,11 +71,6 @@ fn default_gateway(routes: &str) -> Option<Ipv4Addr> {
         let mut addresses = line.split_whitespace().skip(1).map_while(|column| u32::from_str_radix(column, 16).ok());
         (addresses.next()? == 0).then_some(Ipv4Addr::from(addresses.next()?.to_ne_bytes()))
     })
-}
-
-fn is_placeholder(pid: u32) -> bool {
-    let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}"));
-    read("comm").is_ok_and(|name| name == "sleep\n") && read(&format!("task/{pid}/children")).is_ok_and(|children| children.is_empty())
 }
 
 fn local_port_and_state(line: &str) -> Option<(u16, &str)> {

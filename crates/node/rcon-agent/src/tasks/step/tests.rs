@@ -132,7 +132,6 @@ fn a_task_has_the_leaders_time_to_listen_and_never_runs_without_a_required_port(
     assert_eq!(new(&[80], 0).sockets(80, 0).next(), (Some(TaskState::Running), Action::Wait));
     assert!(runs(new(&[], 30).health(HealthStatus::Healthy)) && !runs(new(&[], 0).health(HealthStatus::Healthy)));
     assert!(!runs(new(&[], 0).sockets(80, 0).with(|case| case.observed.sockets.as_mut().unwrap().loopback = [80].into())));
-    assert!(runs(new(&[], 3).with(|case| case.observed.sockets.as_mut().unwrap().is_placeholder = true)));
     assert!(!runs(new(&[80], 9).with(|case| case.task.set_desired_state(TaskState::Shutdown))));
 }
 

@@ -26,7 +26,7 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
 
 fn mesh(site: &Site, [h1, h2]: &[Engine; 2], effort: Effort) -> anyhow::Result<Row> {
     h1.run(site, "network create --driver overlay --attachable --opt encrypted sealed")?;
-    let (_, task) = start_task(site, [h1, h2], "published", "--network sealed -p 5201:5201")?;
+    let (_, task) = start_task(site, [h1, h2], "published", "--network sealed -p 5201:5201 --update-deadline 6s")?;
     let neighbour = h1.container(site, "neighbour", "--network sealed")?;
     let outsider = Endpoint { host: "h3", namespace: "/proc/1/ns/net".into(), address: String::new() };
     let entry = Endpoint { address: h1.address(site)?, ..task.clone() };
