@@ -2,11 +2,11 @@
 //!
 //! A slow start and a port on which nothing will ever listen look the same on the node. The service's other tasks tell them apart.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rcon_proto::{
     listening::{LISTENING_LEVEL, MAX_LISTED_PORTS},
-    v1::{self, ServiceChange, TaskCause},
+    v1::{self, ServiceChange, TaskCause, TaskState},
 };
 
 use super::slot::SlotPlanner;
@@ -19,6 +19,8 @@ const NEW_PORTS_MS: u64 = 120_000;
 const KNOWN_PORTS_MS: u64 = 300_000;
 /// The wait for the other ports of a task that has required ones. A new version may have given one up.
 const FURTHER_PORTS_MS: u64 = 60_000;
+/// A task that has run for less than this may still open a port.
+const SETTLED_MS: u64 = 120_000;
 /// How many tasks outside the slot are looked at, so that the cost of a new task does not grow with its service.
 const EXAMINED_TASKS: usize = 32;
 
@@ -31,7 +33,9 @@ impl SlotPlanner<'_> {
             return None;
         }
         let tasks = context.state.tasks_of_service(context.id).take(EXAMINED_TASKS).chain(self.tasks.iter().copied());
-        let reports: Vec<_> = tasks.filter_map(|(_, task)| Some((task.listening()?, task.template_id == context.template.id))).collect();
+        let tasks: BTreeMap<_, _> = tasks.filter(|(_, task)| task.state() == TaskState::Running).collect();
+        let reports: Vec<_> =
+            tasks.values().filter_map(|task| Some((task.listening()?, task.template_id == context.template.id))).collect();
         let serves = |task: &v1::Task| {
             let has_ports = context.state.template_of(task).is_some_and(|template| !template.awaited_ports().is_empty());
             task.is_serving() && has_ports && task.listening().is_none_or(|report| report.missing.is_empty())
@@ -44,10 +48,18 @@ impl SlotPlanner<'_> {
         let start = Start {
             is_outage: is_one_batch && !self.is_clear_to_start(None),
             is_update: cause == TaskCause::Update && context.service.change() == ServiceChange::Update,
+            is_restart: matches!(cause, TaskCause::Restart | TaskCause::Eviction),
+            others_are_young: !tasks
+                .values()
+                .any(|task| self.is_settled(task) && task.listening().is_some_and(|report| !report.missing.is_empty())),
             replaces_serving_task: self.tasks.iter().any(|(_, task)| serves(task)),
             deadline_ms: context.rollout.deadline_ms,
         };
         decide(context.template, typical_report(&reports, &awaited), start)
+    }
+
+    fn is_settled(&self, task: &v1::Task) -> bool {
+        self.context.clock.now_ms >= task.running_ms.saturating_add(SETTLED_MS)
     }
 }
 
@@ -55,6 +67,9 @@ impl SlotPlanner<'_> {
 #[derive(Debug, Clone, Copy, Default)]
 struct Start {
     is_update: bool,
+    is_restart: bool,
+    /// Those that lack a port may only be slow.
+    others_are_young: bool,
     /// No task serves meanwhile. A long wait then saves no request, and blocks a task that its peers must reach by its VIP before it listens.
     is_outage: bool,
     replaces_serving_task: bool,
@@ -70,15 +85,17 @@ fn typical_report<'a>(reports: &[(&'a v1::ListeningPorts, bool)], awaited: &BTre
 
 /// `other` is the report of another task. Only an update has required ports: it has a deadline, and tasks that it can keep.
 fn decide(template: &v1::Template, other: Option<&v1::ListeningPorts>, start: Start) -> Option<v1::ListenWait> {
-    let Start { is_update, is_outage, replaces_serving_task, deadline_ms } = start;
+    let Start { is_update, is_restart, others_are_young, is_outage, replaces_serving_task, deadline_ms } = start;
     let mut expected = template.awaited_ports();
+    let other = other.filter(|other| !others_are_young || other.ports.iter().any(|port| expected.contains(port)));
     expected.retain(|port| other.is_none_or(|other| !other.missing.contains(port)));
     let known: BTreeSet<u32> = other.iter().flat_map(|other| &other.ports).copied().filter(|port| expected.contains(port)).collect();
     // A full list stands for further ports too.
     if expected.is_empty() || (known.is_empty() && other.is_some_and(|other| other.missing.len() == MAX_LISTED_PORTS)) {
         return None;
     }
-    let routed = &template.routed_ports() & &expected;
+    // After a crash or a reboot, one route to a closed port must not keep the others down.
+    let routed = &template.routed_ports() & if is_restart { &known } else { &expected };
     let (timeout_ms, required) = match (known.is_empty(), is_update) {
         _ if is_outage => (UNKNOWN_PORTS_MS, BTreeSet::new()),
         (true, _) if replaces_serving_task => (NEW_PORTS_MS, BTreeSet::new()),
@@ -131,7 +148,7 @@ mod tests {
     #[test]
     fn an_update_during_which_no_task_serves_waits_like_a_first_start() {
         let other = v1::ListeningPorts { ports: vec![80], ..Default::default() };
-        let start = Start { is_update: true, is_outage: true, replaces_serving_task: true, deadline_ms: None };
+        let start = Start { is_update: true, is_outage: true, replaces_serving_task: true, ..Start::default() };
         assert_eq!(decide(&template(), Some(&other), start), decide(&template(), None, Start::default()));
     }
 
@@ -139,5 +156,18 @@ mod tests {
     fn a_first_start_waits_for_at_most_half_of_the_deadline() {
         let timeout_ms = |deadline_ms| decide(&template(), None, Start { deadline_ms, ..Start::default() }).unwrap().timeout_ms;
         assert_eq!([None, Some(600_000), Some(8_000)].map(timeout_ms), [UNKNOWN_PORTS_MS, UNKNOWN_PORTS_MS, 4_000]);
+    }
+
+    #[test]
+    fn a_young_task_without_a_listener_does_not_shorten_the_wait() {
+        let slow = v1::ListeningPorts { missing: vec![80, 90], ..Default::default() };
+        let wait = decide(&template(), Some(&slow), Start { others_are_young: true, ..Start::default() });
+        assert_eq!(wait, decide(&template(), None, Start::default()));
+    }
+
+    #[test]
+    fn any_port_suffices_for_a_restart_while_none_is_known() {
+        let wait = decide(&template(), None, Start { is_restart: true, ..Start::default() }).unwrap();
+        assert_eq!((wait.timeout_ms, wait.ports), (UNKNOWN_PORTS_MS, vec![]));
     }
 }
