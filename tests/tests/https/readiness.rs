@@ -1,4 +1,4 @@
-//! A task with a route counts as running only when it listens.
+//! A task counts as running only when it listens.
 
 use anyhow::ensure;
 use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
@@ -36,4 +36,25 @@ fn an_update_waits_until_the_new_task_listens_and_keeps_the_old_one_if_it_never_
     assert!(failure.contains("it has to listen on port 80"), "{failure}");
     assert_eq!(running(), second);
     page().unwrap();
+}
+
+#[test]
+fn a_published_port_whose_listener_closes_is_a_problem_until_it_returns() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    let server = "sh -c 'httpd -f & until [ -e /close ]; do sleep 0.1; done; kill $!; while [ -e /close ]; do sleep 0.1; done; httpd -f'";
+    h1.line(&format!("service create -d --no-resolve-image --name web -p 8080:80 {IMAGE} {server}")).unwrap();
+    assert_eq!(h1.wait_for_tasks("web", 1)[0].error, "");
+    for (command, warns) in [("touch", true), ("rm", false)] {
+        h1.line(&format!("service exec web.1 {command} /close")).unwrap();
+        eventually("the service's state follows its listener", || {
+            let warnings = h1.finish(&["service", "ls"])?.stderr;
+            ensure!(warnings.contains("does not listen on port 80") == warns, "{warnings}");
+            Ok(())
+        });
+    }
 }

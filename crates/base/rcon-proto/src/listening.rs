@@ -8,6 +8,8 @@ use crate::v1;
 pub const LISTENING_LEVEL: u32 = 7;
 /// The most ports in a list of [`v1::ListeningPorts`] or [`v1::ListenWait`].
 pub const MAX_LISTED_PORTS: usize = 64;
+/// From here on, a port may have been chosen by the kernel: the default of `net.ipv4.ip_local_port_range`.
+pub const FIRST_EPHEMERAL_PORT: u32 = 32_768;
 
 impl v1::Template {
     /// The tasks' ports that routes lead to.

@@ -130,6 +130,10 @@ pub const MAX_RESTART_DELAY: Duration = Duration::from_millis(rcon_proto::servic
 pub const TASK_LISTEN: Duration = Duration::from_secs(3);
 /// The longest pause between two looks at a running task that does not listen on all of its ports.
 pub const MISSING_PORT_POLL: Duration = Duration::from_secs(5);
+/// The shortest and the longest pause between two looks at the listeners of any other running task.
+pub const LISTENER_POLL: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+/// For this long after a task's start, a change of its ephemeral ports is reported. An FTP server changes them all the time.
+pub const EPHEMERAL_PORT_REPORTS: Duration = Duration::from_secs(60);
 /// How long a node waits for the managers to withdraw a task that it stops on its own account. The leader waits up to 2 s for other nodes.
 pub const WITHDRAWAL: Duration = Duration::from_secs(3);
 /// The least `--stop-drain` for a stop that is requested on the node, since the task's networks may go with it.

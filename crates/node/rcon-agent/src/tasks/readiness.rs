@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use rcon_proto::{
-    listening::port_list,
+    listening::{FIRST_EPHEMERAL_PORT, port_list},
     v1::{self, TaskState, TaskStatus},
 };
 
@@ -11,7 +11,7 @@ use super::{
     inputs::{Assigned, Observed},
     status::one_line,
 };
-use crate::limits::TASK_LISTEN;
+use crate::limits::{EPHEMERAL_PORT_REPORTS, LISTENER_POLL, MISSING_PORT_POLL, SOCKET_POLL, TASK_LISTEN};
 
 /// The ports of a task whose container runs and has passed its health check, if it has one.
 pub struct Readiness<'a> {
@@ -61,9 +61,15 @@ impl<'a> Readiness<'a> {
         !self.awaited.is_empty() && self.found.missing.len() == self.awaited.len() && !has_health_check
     }
 
-    /// Whether the sockets of a running task have to be read again.
-    pub fn is_incomplete(&self) -> bool {
-        self.observed.can_report_ports && !self.found.missing.is_empty()
+    /// The pause until the sockets of a running task are read again, if they matter.
+    pub fn next_read(&self) -> Option<Duration> {
+        let age = self.observed.since_start;
+        let pause = if self.found.missing.is_empty() {
+            (age / 2).clamp(LISTENER_POLL.0, LISTENER_POLL.1)
+        } else {
+            (age / 32).clamp(SOCKET_POLL.1, MISSING_PORT_POLL)
+        };
+        (self.observed.can_report_ports && !self.awaited.is_empty()).then_some(pause)
     }
 
     /// The status while [`Self::is_starting`]. An ordinary start is over before it has a message.
@@ -89,7 +95,10 @@ impl<'a> Readiness<'a> {
             return status;
         }
         self.found.truncate();
-        let found = self.found;
+        let found = match self.assigned.task.listening() {
+            Some(logged) if self.observed.since_start >= EPHEMERAL_PORT_REPORTS && is_equivalent(logged, &self.found) => logged.clone(),
+            _ => self.found,
+        };
         if !found.missing.is_empty() {
             status.error = format!("the task does not listen on {}; {}", port_list(&found.missing), found.describe());
             status.hint = String::from(if found.missing.iter().any(|port| found.loopback.contains(port)) {
@@ -102,4 +111,11 @@ impl<'a> Readiness<'a> {
         status.listening = (!self.awaited.is_empty() || self.assigned.task.listening().is_some()).then_some(found);
         status
     }
+}
+
+/// Whether two reports differ at most in ephemeral ports beside others.
+fn is_equivalent(one: &v1::ListeningPorts, other: &v1::ListeningPorts) -> bool {
+    let fixed = |ports: &[u32]| -> Vec<u32> { ports.iter().copied().filter(|port| *port < FIRST_EPHEMERAL_PORT).collect() };
+    let key = |report: &v1::ListeningPorts| (report.ports.is_empty(), fixed(&report.ports), fixed(&report.loopback));
+    one.missing == other.missing && key(one) == key(other)
 }

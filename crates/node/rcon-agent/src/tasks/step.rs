@@ -16,7 +16,7 @@ use super::{
     status, traffic,
 };
 use crate::{
-    limits::{MISSING_PORT_POLL, SLOT_POLL, SOCKET_POLL, WITHDRAWAL},
+    limits::{SLOT_POLL, SOCKET_POLL, WITHDRAWAL},
     operations::{TaskContainer, TaskRun},
     session::withdrawals::Traffic,
 };
@@ -122,8 +122,7 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
             if readiness.is_starting() {
                 return Step { status: Some(readiness.starting(status)), action: read_sockets(observed.since_start) };
             }
-            let pause = (observed.since_start / 32).clamp(SOCKET_POLL.1, MISSING_PORT_POLL);
-            let action = if readiness.is_incomplete() { Action::ReadSockets { pid, pause } } else { Action::Wait };
+            let action = readiness.next_read().map_or(Action::Wait, |pause| Action::ReadSockets { pid, pause });
             return Step { status: Some(readiness.running(status)), action };
         }
         Some(Traffic::Draining) => read_sockets(observed.since_release),

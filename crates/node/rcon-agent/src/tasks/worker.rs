@@ -39,6 +39,7 @@ pub struct Worker {
     footprint: Option<Arc<Footprint>>,
     /// The ports that were awaited when the sockets were read.
     awaited_ports: BTreeSet<u32>,
+    sockets_read: Instant,
     start_noticed: Option<Instant>,
     withdrawal_noticed: Option<Instant>,
     release_noticed: Option<Instant>,
@@ -59,6 +60,7 @@ impl Worker {
             observed,
             footprint: None,
             awaited_ports: BTreeSet::new(),
+            sockets_read: Instant::now(),
             start_noticed,
             withdrawal_noticed: None,
             release_noticed,
@@ -182,10 +184,15 @@ impl Worker {
             }
             Action::ReadSockets { pid, pause } => {
                 if self.observed.sockets.is_some() {
-                    timeout(pause, self.changed()).await.unwrap_or(());
+                    let is_changed = timeout(pause.saturating_sub(self.sockets_read.elapsed()), self.changed()).await.is_ok();
+                    // A stop or an exit does not wait for a read. A drain needs a fresh one for each decision.
+                    if is_changed && self.release_noticed.is_none() {
+                        return Ok(());
+                    }
                 }
                 let read = if self.release_noticed.is_some() { Sockets::of_process } else { Sockets::listeners_of_process };
                 self.observed.sockets = Some(rcon_spawn::blocking(move || read(pid)).await.unwrap_or_default());
+                self.sockets_read = Instant::now();
             }
             Action::Stop => self.stop().await?,
             Action::StopUnrecorded => {

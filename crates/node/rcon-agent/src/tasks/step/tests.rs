@@ -5,7 +5,7 @@ use rcon_proto::v1;
 
 use super::*;
 use crate::{
-    limits::{LOCAL_RESTART_AFTER, TASK_LISTEN},
+    limits::{LISTENER_POLL, LOCAL_RESTART_AFTER, MISSING_PORT_POLL, TASK_LISTEN},
     tasks::Sockets,
 };
 
@@ -129,7 +129,7 @@ fn a_task_has_the_leaders_time_to_listen_and_never_runs_without_a_required_port(
     assert_eq!(new(&[], 1).step().status.unwrap().error, "");
     assert_eq!(new(&[], 29).step().status.unwrap().error, "waiting for the task to listen on port 80; it listens on port 81");
     assert!(!runs(new(&[], 29)) && runs(new(&[], 30)) && !runs(new(&[80], 9_999)));
-    assert_eq!(new(&[80], 0).sockets(80, 0).next(), (Some(TaskState::Running), Action::Wait));
+    assert_eq!(new(&[80], 0).sockets(80, 0).next(), (Some(TaskState::Running), Action::ReadSockets { pid: 7, pause: LISTENER_POLL.0 }));
     assert!(runs(new(&[], 30).health(HealthStatus::Healthy)) && !runs(new(&[], 0).health(HealthStatus::Healthy)));
     assert!(!runs(new(&[], 0).sockets(80, 0).with(|case| case.observed.sockets.as_mut().unwrap().loopback = [80].into())));
     assert!(!runs(new(&[80], 9).with(|case| case.task.set_desired_state(TaskState::Shutdown))));
@@ -154,10 +154,19 @@ fn a_missing_port_is_a_warning_until_the_task_listens_or_the_route_is_removed() 
     for unchanged in [stored.clone(), stored.clone().with(|case| case.observed.sockets = None)] {
         assert!(!unchanged.task.needs(&unchanged.step().status.unwrap()));
     }
-    for solved in [stored.clone().sockets(80, 0), stored.with(|case| case.routes.clear())] {
+    let watch = Action::ReadSockets { pid: 7, pause: LISTENER_POLL.1 };
+    for (solved, action) in [(stored.clone().sockets(80, 0), watch), (stored.with(|case| case.routes.clear()), Action::Wait)] {
         let status = solved.step().status.unwrap();
-        assert!(status.error.is_empty() && solved.task.needs(&status) && solved.next().1 == Action::Wait);
+        assert!(status.error.is_empty() && solved.task.needs(&status) && solved.next().1 == action);
     }
+}
+
+#[test]
+fn a_listener_that_closes_is_reported_and_a_new_ephemeral_port_is_not() {
+    let case = routed(serving(Some(RUNNING)), &[], 9_999).sockets(80, 0).with(|case| case.task.status = case.step().status);
+    let is_reported = |case: Case| case.task.needs(&case.step().status.unwrap());
+    assert!(!is_reported(case.clone()) && is_reported(case.clone().sockets(40_000, 0)));
+    assert!(!is_reported(case.with(|case| case.observed.sockets.as_mut().unwrap().listening = [80, 40_000].into())));
 }
 
 #[test]
