@@ -58,3 +58,31 @@ fn a_published_port_whose_listener_closes_is_a_problem_until_it_returns() {
         });
     }
 }
+
+#[test]
+fn an_internal_task_gets_no_traffic_until_it_listens_like_its_siblings() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = Cluster::one_manager(1);
+    cluster.import_image("h1");
+    let h1 = cluster.rconctl("h1");
+    h1.line("network create -d overlay --attachable backend").unwrap();
+    let flags = "--replicas 2 --network backend --update-monitor 2s --rollback-monitor 0s --stop-signal KILL -e GATE=/www";
+    let server = "sh -c 'until [ -e $GATE ]; do sleep 0.1; done; exec httpd -f -h /www'";
+    h1.line(&format!("service create -q --no-resolve-image --name app {flags} {IMAGE} {server}")).unwrap();
+    h1.line(&format!("run -d --name client --network backend {IMAGE} sleep 1000")).unwrap();
+    let old = h1.wait_for_tasks("app", 2);
+
+    h1.line("service update -d --update-monitor 0s --env-add GATE=/open app").unwrap();
+    h1.wait_for_task_error("app", "waiting for the task to listen on port 80 like the service's other tasks, for up to 60 s");
+    let running = h1.running_tasks("app").unwrap();
+    assert!(running.len() == 1 && old.contains(&running[0]), "{running:?}");
+    h1.line("exec client sh -ec 'for request in $(seq 20); do wget -qO- http://app/; done'").unwrap();
+    h1.line("service rollback -q app").unwrap();
+
+    // A version without the port is only delayed.
+    let flags = "--update-monitor 0s --update-deadline 12s --update-order start-first --update-parallelism 2";
+    h1.line(&format!("service update -q {flags} --env-add GATE=/never app")).unwrap();
+    assert!(h1.wait_for_tasks("app", 2).iter().all(|task| task.error.is_empty()));
+}

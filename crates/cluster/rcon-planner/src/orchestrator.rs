@@ -8,6 +8,7 @@ mod census;
 mod context;
 mod handover;
 mod held;
+mod inherited_ports;
 mod job;
 mod listen_wait;
 mod progress;

@@ -9,7 +9,10 @@ use rcon_proto::{
     v1::{self, ServiceChange, TaskCause, TaskState},
 };
 
-use super::slot::SlotPlanner;
+use super::{
+    inherited_ports::{self, Sibling},
+    slot::SlotPlanner,
+};
 
 /// The wait for ports on which no task is known to listen.
 const UNKNOWN_PORTS_MS: u64 = 30_000;
@@ -29,7 +32,8 @@ impl SlotPlanner<'_> {
     pub fn listen_wait(&self, cause: TaskCause) -> Option<v1::ListenWait> {
         let context = self.context;
         let awaited = context.template.awaited_ports();
-        if awaited.is_empty() || context.spec.mode().is_job() || context.state.feature_level() < LISTENING_LEVEL {
+        let is_unreachable = awaited.is_empty() && context.template.network_ids.is_empty();
+        if is_unreachable || context.spec.mode().is_job() || context.state.feature_level() < LISTENING_LEVEL {
             return None;
         }
         let tasks = context.state.tasks_of_service(context.id).take(EXAMINED_TASKS).chain(self.tasks.iter().copied());
@@ -45,8 +49,14 @@ impl SlotPlanner<'_> {
             Some(replicas) => replicas <= parallelism,
             None => context.state.slots_of_service(context.id).take(EXAMINED_TASKS).count() as u64 <= parallelism,
         };
+        let serving = tasks.values().filter(|task| task.is_serving() && !context.is_down(task)).count();
+        let is_outage = is_one_batch && !self.is_clear_to_start(None) && (cause == TaskCause::Update || serving <= 1);
+        if awaited.is_empty() {
+            let siblings = tasks.values().filter_map(|task| self.sibling(task)).collect();
+            return inherited_ports::decide(siblings, context.rollout.deadline_ms).filter(|_| serving > 0 && !is_outage);
+        }
         let start = Start {
-            is_outage: is_one_batch && !self.is_clear_to_start(None),
+            is_outage,
             is_update: cause == TaskCause::Update && context.service.change() == ServiceChange::Update,
             is_restart: matches!(cause, TaskCause::Restart | TaskCause::Eviction),
             others_are_young: !tasks
@@ -56,6 +66,13 @@ impl SlotPlanner<'_> {
             deadline_ms: context.rollout.deadline_ms,
         };
         decide(context.template, typical_report(&reports, &awaited), start)
+    }
+
+    /// None if its node does not report ports.
+    fn sibling<'task>(&self, task: &'task v1::Task) -> Option<Sibling<'task>> {
+        let level = self.context.state.node(task.node()?)?.description.as_ref()?.feature_level;
+        let ports = task.listening().map_or(&[][..], |report| &report.ports);
+        (level >= LISTENING_LEVEL).then(|| Sibling { ports, is_current: self.context.is_current(task), is_settled: self.is_settled(task) })
     }
 
     fn is_settled(&self, task: &v1::Task) -> bool {
@@ -109,6 +126,7 @@ fn decide(template: &v1::Template, other: Option<&v1::ListeningPorts>, start: St
         timeout_ms: timeout_ms.min(deadline_ms.unwrap_or(u64::MAX) / 2),
         ports: known.union(&routed).copied().take(MAX_LISTED_PORTS).collect(),
         required_ports: required.into_iter().take(MAX_LISTED_PORTS).collect(),
+        inherited_ports: Vec::new(),
     })
 }
 

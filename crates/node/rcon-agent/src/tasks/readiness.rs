@@ -11,7 +11,7 @@ use super::{
     inputs::{Assigned, Observed},
     status::one_line,
 };
-use crate::limits::{EPHEMERAL_PORT_REPORTS, LISTENER_POLL, MISSING_PORT_POLL, SOCKET_POLL, TASK_LISTEN};
+use crate::limits::{CHANGED_PORT_LISTEN, EPHEMERAL_PORT_REPORTS, LISTENER_POLL, MISSING_PORT_POLL, SOCKET_POLL, TASK_LISTEN};
 
 /// The ports of a task whose container runs and has passed its health check, if it has one.
 pub struct Readiness<'a> {
@@ -39,8 +39,11 @@ impl<'a> Readiness<'a> {
     /// Whether the task does not count as running yet.
     pub fn is_starting(&self) -> bool {
         let (task, observed) = (&self.assigned.task, self.observed);
-        if task.state() >= TaskState::Running || self.found.missing.is_empty() {
+        if task.state() >= TaskState::Running {
             return false;
+        }
+        if self.found.missing.is_empty() {
+            return self.inherited_wait().is_some_and(|(_, limit)| observed.since_start < limit);
         }
         // The ports go into the first report, which saves a second write.
         if observed.can_report_ports && observed.sockets.is_none() {
@@ -55,6 +58,24 @@ impl<'a> Readiness<'a> {
         lacks_port && observed.since_start < wait.map_or(TASK_LISTEN, |wait| Duration::from_millis(wait.timeout_ms))
     }
 
+    /// The ports of the service's other tasks that this one lacks, and how long after its start they are given up.
+    fn inherited_wait(&self) -> Option<(Vec<u32>, Duration)> {
+        let wait = self.assigned.task.origin.as_ref()?.listen_wait.as_ref()?;
+        let (inherited, found) = (&wait.inherited_ports, &self.found.ports);
+        let lacking: Vec<u32> = inherited.iter().copied().filter(|port| !found.contains(port)).collect();
+        // A random port, as of a debugger or JMX, does not replace a fixed one.
+        let count = |ports: &[u32], ephemeral: bool| ports.iter().filter(|port| (**port >= FIRST_EPHEMERAL_PORT) == ephemeral).count();
+        let has_changed = [false, true].into_iter().all(|ephemeral| count(found, ephemeral) >= count(inherited, ephemeral));
+        let limit = Duration::from_millis(wait.timeout_ms);
+        (!lacking.is_empty()).then_some((lacking, if has_changed { limit.min(CHANGED_PORT_LISTEN) } else { limit }))
+    }
+
+    /// Whether its ports are reported: it has awaited ones, or its successors may inherit some. Those of a job do not.
+    fn is_watched(&self) -> bool {
+        let is_job = self.assigned.task.desired_state() == TaskState::Complete;
+        !self.awaited.is_empty() || (!self.assigned.template.network_ids.is_empty() && !is_job)
+    }
+
     /// Whether it listens on none of its routed and published ports, and no health check stands in for them.
     fn lacks_first_port(&self) -> bool {
         let has_health_check = self.observed.container.as_ref().is_some_and(|container| container.health.is_some());
@@ -65,11 +86,11 @@ impl<'a> Readiness<'a> {
     pub fn next_read(&self) -> Option<Duration> {
         let age = self.observed.since_start;
         let pause = if self.found.missing.is_empty() {
-            (age / 2).clamp(LISTENER_POLL.0, LISTENER_POLL.1)
+            (age / if self.found.ports.is_empty() { 8 } else { 2 }).clamp(LISTENER_POLL.0, LISTENER_POLL.1)
         } else {
             (age / 32).clamp(SOCKET_POLL.1, MISSING_PORT_POLL)
         };
-        (self.observed.can_report_ports && !self.awaited.is_empty()).then_some(pause)
+        (self.observed.can_report_ports && self.is_watched()).then_some(pause)
     }
 
     /// The status while [`Self::is_starting`]. An ordinary start is over before it has a message.
@@ -82,16 +103,20 @@ impl<'a> Readiness<'a> {
         // It enters DNS when it would count as running without the leader's wait.
         status.awaits_port = is_slow || !self.lacks_first_port();
         if is_slow {
+            let inherited = self.inherited_wait();
             self.found.truncate();
-            status.error =
-                one_line(&format!("waiting for the task to listen on {}; {}", port_list(&self.found.missing), self.found.describe()));
+            let awaited = inherited.map_or_else(
+                || port_list(&self.found.missing),
+                |(ports, limit)| format!("{} like the service's other tasks, for up to {} s", port_list(&ports), limit.as_secs()),
+            );
+            status.error = one_line(&format!("waiting for the task to listen on {awaited}; {}", self.found.describe()));
         }
         status
     }
 
     /// The status afterwards. A missing port is a warning.
     pub fn running(mut self, mut status: TaskStatus) -> TaskStatus {
-        if !self.observed.can_report_ports || (self.observed.sockets.is_none() && !self.awaited.is_empty()) {
+        if !self.observed.can_report_ports || (self.observed.sockets.is_none() && self.is_watched()) {
             return status;
         }
         self.found.truncate();
@@ -108,7 +133,8 @@ impl<'a> Readiness<'a> {
             });
         }
         // After the last route is removed, a report without missing ports clears the warning.
-        status.listening = (!self.awaited.is_empty() || self.assigned.task.listening().is_some()).then_some(found);
+        status.listening =
+            (!self.awaited.is_empty() || !found.ports.is_empty() || self.assigned.task.listening().is_some()).then_some(found);
         status
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs,
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
 use rcon_net::TcpConnection;
@@ -59,9 +59,9 @@ impl Sockets {
 
     fn parse(table: &str) -> Self {
         let sockets: Vec<(u16, &str)> = table.lines().filter_map(local_port_and_state).collect();
-        let listening: BTreeSet<u16> = sockets.iter().filter(|(_, state)| *state == LISTEN).map(|(port, _)| *port).collect();
-        let clients = sockets.iter().filter(|(port, state)| OPEN.contains(state) && listening.contains(port)).count();
-        Self { listening, clients, ..Self::default() }
+        let own = Self::of_listeners(&table.lines().filter_map(listener).collect::<Vec<_>>());
+        let clients = sockets.iter().filter(|(port, state)| OPEN.contains(state) && own.listening.contains(port)).count();
+        Self { clients, ..own }
     }
 }
 
@@ -71,6 +71,15 @@ fn default_gateway(routes: &str) -> Option<Ipv4Addr> {
         let mut addresses = line.split_whitespace().skip(1).map_while(|column| u32::from_str_radix(column, 16).ok());
         (addresses.next()? == 0).then_some(Ipv4Addr::from(addresses.next()?.to_ne_bytes()))
     })
+}
+
+/// An address consists of one or four 32-bit words in the host's byte order.
+fn listener(line: &str) -> Option<SocketAddr> {
+    let (port, _) = local_port_and_state(line).filter(|(_, state)| *state == LISTEN)?;
+    let (digits, _) = line.split_whitespace().nth(1)?.split_once(':')?;
+    let words = (0..4).map_while(|word| u32::from_str_radix(digits.get(word * 8..word * 8 + 8)?, 16).ok());
+    let address: IpAddr = rcon_proto::convert::ip("address", &words.flat_map(u32::to_ne_bytes).collect::<Vec<u8>>()).ok()??;
+    Some(SocketAddr::new(address.to_canonical(), port))
 }
 
 fn local_port_and_state(line: &str) -> Option<(u16, &str)> {
@@ -88,6 +97,8 @@ mod tests {
         let listeners = ["0.0.0.0:80", "[::1]:80", "127.0.0.1:81", "127.0.0.11:53"].map(|address| address.parse().unwrap());
         let sockets = Sockets::of_listeners(&listeners);
         assert_eq!((sockets.listening, sockets.loopback), ([80, 81].into(), [81].into()));
+        let sockets = Sockets::parse("0: 0B00007F:0035 0:0 0A\n1: 00000000000000000000000001000000:0051 0:0 0A");
+        assert_eq!((sockets.listening, sockets.loopback), ([81].into(), [81].into()));
     }
 
     #[test]

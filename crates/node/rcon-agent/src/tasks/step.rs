@@ -132,8 +132,10 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
     };
     if !withdraws {
         // A task that is stopped while it starts has never been ready.
-        let was_starting =
-            assigned.is_released() && assigned.task.state() < TaskState::Running && !assigned.template.awaited_ports().is_empty();
+        let has_wait = assigned.task.origin.as_ref().is_some_and(|origin| origin.listen_wait.is_some());
+        let was_starting = assigned.is_released()
+            && assigned.task.state() < TaskState::Running
+            && (has_wait || !assigned.template.awaited_ports().is_empty());
         let status = if was_starting { TaskStatus { state: TaskState::Starting.into(), ..status } } else { status };
         return Step { status: Some(status), action };
     }

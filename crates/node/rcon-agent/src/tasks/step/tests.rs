@@ -114,7 +114,8 @@ fn without_a_health_check_a_task_is_starting_until_it_listens_or_its_time_is_ove
 
 /// With a route to port 80, for which the leader allows 30 s.
 fn routed(case: Case, required_ports: &[u32], age_s: u64) -> Case {
-    let listen_wait = Some(v1::ListenWait { timeout_ms: 30_000, ports: vec![80], required_ports: required_ports.to_vec() });
+    let listen_wait =
+        Some(v1::ListenWait { timeout_ms: 30_000, ports: vec![80], required_ports: required_ports.to_vec(), ..Default::default() });
     case.with(|case| {
         case.routes = vec![v1::Route { port: 80, ..Default::default() }];
         case.task.origin = Some(v1::TaskOrigin { listen_wait, ..Default::default() });
@@ -142,6 +143,28 @@ fn a_task_that_only_awaits_a_port_is_logged_once() {
     assert!(!is_logged(new(2)) && is_logged(new(3)));
     assert!(is_logged(new(0).health(HealthStatus::Healthy)) && !is_logged(new(9).health(HealthStatus::Starting)));
     assert!(!is_logged(new(9).with(|case| case.task.status = new(3).step().status)));
+}
+
+#[test]
+fn an_internal_task_awaits_inherited_ports_for_a_limited_time() {
+    let status = |inherited: &[u32], port, age_s| {
+        let listen_wait = Some(v1::ListenWait { timeout_ms: 60_000, inherited_ports: inherited.to_vec(), ..Default::default() });
+        let case = on_overlay(routed(assigned(Some(RUNNING)), &[], age_s)).sockets(port, 0).with(|case| case.routes.clear());
+        case.with(|case| case.task.origin.as_mut().unwrap().listen_wait = listen_wait).step().status.unwrap()
+    };
+    for (inherited, port, limit_s) in [(&[80][..], 40_000, 60), (&[80, 90], 90, 60), (&[80], 81, 10), (&[40_000], 40_001, 10)] {
+        let (before, after) = (status(inherited, port, limit_s - 1), status(inherited, port, limit_s));
+        assert!(status(inherited, port, 0).awaits_port && before.error.contains(&format!("up to {limit_s} s")), "{before:?}");
+        assert_eq!((before.state(), after.state(), after.error.as_str()), (TaskState::Starting, TaskState::Running, ""));
+    }
+    assert_eq!(status(&[80], 80, 0).listening.unwrap().ports, [80]);
+}
+
+#[test]
+fn an_internal_task_without_listeners_runs_at_once_and_reports_nothing_more() {
+    let case = on_overlay(assigned(Some(RUNNING))).with(|case| case.observed.can_report_ports = true);
+    assert_eq!(case.next().0, Some(TaskState::Running));
+    assert_eq!(case.clone().with(|case| case.observed.sockets = Some(Sockets::default())).step(), case.step());
 }
 
 #[test]
