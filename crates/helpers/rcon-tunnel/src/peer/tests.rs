@@ -92,3 +92,16 @@ fn a_switch_forgets_the_path_mtu_and_repeats_an_outstanding_handshake_at_once() 
     assert_eq!(ours.path_limit(), None, "roaming from a relay to a direct path is a switch, too");
     assert_eq!(peer(3, 2).0.succeeding(&ours).endpoint(), ours.endpoint(), "a key rotation keeps the endpoint");
 }
+
+#[test]
+fn a_peer_that_never_receives_a_response_is_not_connected() {
+    let (ours, limiter) = peer(2, 1);
+    let mut cookie = [0; CONTROL_MESSAGE];
+    // Twice around the ring of sessions.
+    for _ in 0..2 * ours.receiving.len() {
+        let initiation = peer(1, 2).0.initiate();
+        let packet = limiter.verify_packet(None, &initiation.0[0], &mut cookie).unwrap_or_else(|_| panic!("refused"));
+        ours.receive_handshake(packet).unwrap();
+        assert_eq!((ours.status().connected, ours.status().last_handshake_unix_ms), (false, 0));
+    }
+}

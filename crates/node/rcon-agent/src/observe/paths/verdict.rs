@@ -53,7 +53,11 @@ pub fn paths(set: &v1::Assignments, facts: &Facts) -> v1::HostPaths {
         (path.node_id, path.hostname) = (id.clone(), peer.hostname.clone());
         if peer.state() == v1::NodeState::Ready {
             if has_tunnel && path.kind() == Kind::None {
-                let missing = MissingPath { networks: shared.encrypted.into_iter().collect(), mesh: shared.mesh, ..judge.cause(peer) };
+                let missing = MissingPath {
+                    networks: shared.encrypted.into_iter().collect(),
+                    mesh: shared.mesh,
+                    ..judge.cause(peer, chosen.get(id).copied())
+                };
                 report.missing.push(missing.between(name, &peer.hostname));
             }
             if judge.has_nat_towards(peer) || path.kind() == Kind::Relay {
@@ -118,10 +122,10 @@ impl Judge<'_> {
     fn tunnel_path(&self, peer: &v1::Peer, chosen: Option<&v1::PeerPath>) -> v1::PeerPath {
         let session = self.facts.sessions.get(&peer.node_id);
         if let Some(chosen) = chosen {
-            // A path that is only being tried carries nothing yet.
-            return match session.is_some() || chosen.rtt_us.is_some() {
+            // A path that is only being tried carries nothing yet, and its probes do not pass through WireGuard.
+            return match session.is_some() {
                 true => chosen.clone(),
-                false => v1::PeerPath { kind: Kind::None.into(), ..chosen.clone() },
+                false => v1::PeerPath { kind: Kind::None.into(), rtt_us: None, ..chosen.clone() },
             };
         }
         // A session outlives its peer by minutes, and a loopback endpoint is useless without `rcond peer-paths`.
@@ -150,7 +154,7 @@ impl Judge<'_> {
     }
 
     /// Why there is no tunnel to a peer.
-    fn cause(&self, peer: &v1::Peer) -> MissingPath {
+    fn cause(&self, peer: &v1::Peer, chosen: Option<&v1::PeerPath>) -> MissingPath {
         if !is_managed(self.own, peer) {
             return self.unmanaged_cause(peer);
         }
@@ -158,6 +162,11 @@ impl Judge<'_> {
         if let Some(error) = &self.facts.helper_error {
             let reason = format!("`rcond peer-paths` does not work on node {own}: {error}");
             return MissingPath::new(Cause::HelperFailed, reason, format!("run `rconctl doctor` on {own}, and see the log of its rcond"));
+        }
+        if chosen.is_some_and(|path| path.rtt_us.is_some()) {
+            let port = self.set.cluster.as_ref().map_or(0, |cluster| cluster.encrypted_port);
+            let hint = format!("allow UDP port {port} on both nodes, also on the loopback interface, where relayed packets arrive");
+            return MissingPath::new(Cause::NoHandshake, "they answer probes, but have no WireGuard session", hint);
         }
         without_relay(self.set, self.facts).unwrap_or_else(|| {
             let other = &peer.hostname;
@@ -249,6 +258,13 @@ mod tests {
         ] {
             assert_eq!(outcome(set, &facts), ("none".to_owned(), vec![cause]));
         }
+    }
+
+    #[test]
+    fn answered_probes_without_a_session_are_no_path() {
+        let mut facts = Facts { sessions: BTreeMap::new(), ..facts(Kind::Relay, "udp") };
+        facts.helpers.peers[0].rtt_us = Some(400);
+        assert_eq!(outcome(&assignments(true), &facts), ("none".to_owned(), vec![Cause::NoHandshake]));
     }
 
     #[test]
