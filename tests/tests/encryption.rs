@@ -1,10 +1,10 @@
 //! How overlays come to be encrypted, and the warnings of those that are not.
 
-use std::fs;
+use std::{fs, net::UdpSocket, thread};
 
 use anyhow::ensure;
 use rcon_lab::{Finished, Nat};
-use rcon_tests::{Cluster, IMAGE, eventually, machine_can};
+use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can};
 
 use crate::nat::cluster_behind;
 
@@ -32,6 +32,27 @@ fn has_cleartext(cluster: &Cluster, traffic: impl FnOnce()) -> bool {
     let lookout = cluster.lab.look_out().unwrap();
     traffic();
     lookout.stop().unwrap().named.keys().any(|address| matches!(address.octets(), [10, 0, 0, 1..=255]))
+}
+
+/// Creates the plain overlay `backend`, with a web server `on-HOST` on each of the hosts.
+pub fn start_plain_servers(cluster: &Cluster, hosts: [&str; 2]) {
+    cluster.rconctl("h1").line("network create -d overlay --attachable --subnet 10.0.0.0/24 backend").unwrap();
+    for host in hosts {
+        cluster.import_image(host);
+        cluster.rconctl(host).line(&format!("run -d --name on-{host} --network backend {IMAGE} httpd -f -h /www")).unwrap();
+    }
+    assert!(has_cleartext(cluster, || drop(eventually("the page is read", || read_page(cluster, hosts)))));
+}
+
+/// One request between two of those servers' containers.
+fn read_page(cluster: &Cluster, [from, to]: [&str; 2]) -> anyhow::Result<String> {
+    cluster.rconctl(from).line(&format!("exec on-{from} timeout 10 wget -qO- http://on-{to}"))
+}
+
+/// The first request must succeed, and be encrypted.
+#[track_caller]
+pub fn assert_served_encrypted(cluster: &Cluster, hosts: [&str; 2]) {
+    assert!(!has_cleartext(cluster, || assert_eq!(read_page(cluster, hosts).unwrap(), "a page")));
 }
 
 /// A manager and a worker whose overlays use addresses of the documentation range, which count as public.
@@ -134,4 +155,55 @@ fn encryption_in_place_fails_while_a_node_is_down_and_keeps_open_connections() {
 
     cluster.lab.kill("h2", None).unwrap();
     h1.line("network encrypt backend").expect("a node that has confirmed is not asked again");
+}
+
+#[test]
+fn encryption_in_place_fails_while_a_firewall_blocks_wireguard_and_succeeds_through_a_relay() {
+    if !machine_can() {
+        return;
+    }
+    let (cluster, hosts) = (Cluster::one_manager(2), ["h1", "h2"]);
+    let firewall = |script| cluster.lab.run("h2", &["nft", script]).unwrap().success().unwrap();
+    firewall("add table inet blocked; add chain inet blocked input { type filter hook input priority -10; }");
+    firewall("add rule inet blocked input udp dport 51820 drop");
+    start_plain_servers(&cluster, hosts);
+    let h1 = cluster.rconctl("h1");
+    let error = h1.fail(&["network", "encrypt", "backend"]).unwrap();
+    assert!(["do not reach each other", "h1 and h2", "51820"].iter().all(|text| error.contains(text)), "{error}");
+    for host in hosts {
+        let top = cluster.rconctl(host).line("network top --no-stream").unwrap();
+        assert!(top.contains("no path between nodes h1 and h2") && !top.contains(" ago") && !top.contains("relay h1"), "{top}");
+    }
+
+    firewall("insert rule inet blocked input iifname lo accept");
+    h1.line("network encrypt backend").unwrap();
+    assert_served_encrypted(&cluster, hosts);
+}
+
+#[test]
+fn encryption_in_place_continues_when_the_leader_is_lost() {
+    if !machine_can() {
+        return;
+    }
+    let (cluster, hosts) = (Cluster::up(3), ["h2", "h3"]);
+    start_plain_servers(&cluster, hosts);
+    let h2 = cluster.rconctl("h2");
+    if h2.leader().unwrap() != "h1" {
+        h2.line("node transfer-leader h1").unwrap();
+    }
+    // h3 cannot confirm while its WireGuard port is taken.
+    let h3 = cluster.lab.status().unwrap().hosts.into_iter().find(|host| host.name == "h3").unwrap();
+    let port = inside(&h3.netns.unwrap(), || UdpSocket::bind("0.0.0.0:51820")).unwrap();
+    thread::scope(|scope| {
+        let command = scope.spawn(|| h2.line("network encrypt backend"));
+        eventually("the change is committed", || {
+            ensure!(is_encrypted(&cluster, "backend"));
+            Ok(())
+        });
+        cluster.lab.kill("h1", None).unwrap();
+        assert!(!command.is_finished(), "{:?}", command.join());
+        drop(port);
+        command.join().unwrap().unwrap();
+    });
+    assert_served_encrypted(&cluster, hosts);
 }
