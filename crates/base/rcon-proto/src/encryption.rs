@@ -66,13 +66,6 @@ pub fn exposed_networks(set: &v1::Assignments) -> Vec<v1::Trouble> {
     exposed.take(MAX_EXPOSED).collect()
 }
 
-/// Whether the encryption of a network waits for the node with these assignments.
-#[must_use]
-pub fn awaits_confirmation(set: &v1::Assignments) -> bool {
-    let mut pending = set.networks.iter().filter_map(|assignment| assignment.network.as_ref()?.pending_encryption.as_ref());
-    set.node.as_ref().is_some_and(|own| pending.any(|pending| pending.node_ids.contains(&own.id)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -466,6 +466,7 @@ fn open_network(options: &AgentOptions, ledger: &Arc<Ledger>, events: &Arc<Event
         desired: Default::default(),
         policies: PolicyCache::new(policies::support()),
         stored_policies: Default::default(),
+        stored_encryptions: Default::default(),
         lingering: Lingering::default(),
         mended: 0,
     };

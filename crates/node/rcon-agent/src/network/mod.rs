@@ -24,6 +24,7 @@ pub mod requests;
 mod service_names;
 mod shared_names;
 mod silent_peers;
+pub mod stored_encryptions;
 pub mod stored_policy;
 #[cfg(test)]
 mod test_worlds;

@@ -18,7 +18,7 @@ use std::{
 
 use rcon_net::{Capabilities, HostNet, Problem, Report, tunnel_tables};
 use rcon_netplan::{EncryptedBackend, HostNetwork, MESH_NETWORK, Policies};
-use rcon_proto::{cluster_ports::ClusterPort, encryption::awaits_confirmation, v1::Assignments};
+use rcon_proto::{cluster_ports::ClusterPort, v1::Assignments};
 use rcon_types::{EndpointId, Failure, FailureKind, NetworkId, Revision};
 use tokio::{
     sync::{Notify, watch},
@@ -43,6 +43,7 @@ use crate::{
         policies::{Enforced, PolicyCache, have_same_lists},
         ports::{Ports, kept_from_mesh},
         relays::PathsControl,
+        stored_encryptions::StoredEncryptions,
     },
     session::ledger::{Ledger, only_tasks_differ},
 };
@@ -189,6 +190,8 @@ pub struct Reconciler {
     pub policies: PolicyCache,
     /// The network policy that a restart would compute from the stored assignments.
     pub stored_policies: Policies,
+    /// The pending encryptions in the stored assignments.
+    pub stored_encryptions: StoredEncryptions,
     /// Networks that were left a moment ago.
     pub lingering: Lingering,
     /// What the hands had mended by themselves when they were last told something.
@@ -420,6 +423,7 @@ impl Reconciler {
         if let Some(storing) = storing {
             if storing.await.unwrap_or(false) {
                 self.stored_policies = wanted.policies.clone();
+                self.stored_encryptions = StoredEncryptions::of(set);
             } else {
                 (applied, whole) = (false, false);
             }
@@ -433,7 +437,7 @@ impl Reconciler {
     /// Starts to store the assignments if a list has changed, or a network was encrypted. Their revision counts as applied only after
     /// that: a restart must not bring back cleartext, or what an earlier list allowed.
     fn store_policies(&self, set: &Assignments, policies: &Policies) -> Option<JoinHandle<bool>> {
-        (policies.containers != self.stored_policies.containers || awaits_confirmation(set))
+        (policies.containers != self.stored_policies.containers || self.stored_encryptions.is_behind(set))
             .then(|| rcon_spawn::task(Arc::clone(&self.ledger).store_now()))
     }
 
