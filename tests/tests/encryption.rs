@@ -4,7 +4,7 @@ use std::{fs, net::UdpSocket, thread};
 
 use anyhow::ensure;
 use rcon_lab::{Finished, Nat};
-use rcon_tests::{Cluster, IMAGE, eventually, inside, machine_can};
+use rcon_tests::{Client, Cluster, Docker, IMAGE, eventually, inside, machine_can};
 
 use crate::nat::cluster_behind;
 
@@ -206,4 +206,18 @@ fn encryption_in_place_continues_when_the_leader_is_lost() {
         command.join().unwrap().unwrap();
     });
     assert_served_encrypted(&cluster, hosts);
+}
+
+#[test]
+fn a_redeploy_by_dockers_cli_warns_that_the_network_stays_plain() {
+    let Some(cli) = machine_can().then(|| Client::DebianCli.find_or_skip()).flatten() else { return };
+    let cluster = cluster_on_public_addresses();
+    let docker = Docker::rcon(&cluster.lab, "h1").with_cli(&cli);
+    for network in ["", r#"driver_opts: {encrypted: "true"}"#] {
+        let services = format!("{{web: {{image: {IMAGE}, deploy: {{replicas: 0}}}}}}");
+        let file = format!(r#"{{version: "3.8", services: {services}, networks: {{default: {{{network}}}}}}}"#);
+        let output = docker.sh(&format!("echo '{file}' | docker stack deploy --resolve-image never -c - app 2>&1")).unwrap();
+        assert!(network.is_empty() || output.contains("`rconctl network encrypt app_default`"), "{output}");
+    }
+    assert!(!is_encrypted(&cluster, "app_default"));
 }
