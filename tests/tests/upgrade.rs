@@ -1,6 +1,7 @@
 //! A cluster whose managers are of two versions while it is upgraded, one host after the other.
 
 mod helpers;
+mod level_7;
 
 use anyhow::ensure;
 use rcon_lab::Workload;
