@@ -2,8 +2,8 @@
 
 use rcon_proto::{
     convert::id_bytes,
+    levels::feature_level,
     v1::{self, Availability, op::Op},
-    volumes::VOLUMES_LEVEL,
 };
 use rcon_types::NodeId;
 
@@ -126,7 +126,7 @@ impl World {
 
     pub fn upgrade(&mut self) {
         self.note(|| "upgrade".to_owned());
-        self.log.apply(vec![Op::PutCluster(v1::Cluster { feature_level: VOLUMES_LEVEL, ..self.log.state.cluster().unwrap().clone() })]);
+        self.log.apply(vec![Op::PutCluster(v1::Cluster { feature_level: feature_level(), ..self.log.state.cluster().unwrap().clone() })]);
     }
 
     fn crash_containers(&mut self, number: u16, count: usize) {

@@ -17,7 +17,10 @@ use rcon_agent::{
     tasks::{Action, Assigned, Assignment, Footprint, Observed, Occupant, Sockets, Started, never_started, of_failure, step},
 };
 use rcon_engine::{Exit, Health, HealthStatus};
-use rcon_proto::v1::{self, TaskState};
+use rcon_proto::{
+    listening::LISTENING_LEVEL,
+    v1::{self, TaskState},
+};
 use rcon_state::State;
 use rcon_types::{Failure, FailureKind};
 
@@ -144,6 +147,9 @@ impl Worker {
         if self.is_waiting_for_stop {
             return None;
         }
+        if let Some(state) = around.managers {
+            self.observed.can_report_ports = state.feature_level() >= LISTENING_LEVEL;
+        }
         let has_exited = matches!(self.observed.container, Some(TaskContainer { run: TaskRun::Exited { .. }, .. }));
         let elapsed = Duration::from_millis(around.now_ms - self.since_ms);
         (self.observed.since_start, self.observed.since_exit) = (elapsed, elapsed);
@@ -174,8 +180,10 @@ impl Worker {
             }
             Action::ReadSockets { .. } => {
                 let listens = self.observed.since_start >= Duration::from_secs(1);
+                // Listeners are read again for as long as the task runs.
+                let is_news = self.observed.sockets.as_ref().is_none_or(|known| known.listening.is_empty() == listens);
                 self.observed.sockets = Some(Sockets { listening: listens.then_some(80).into_iter().collect(), ..Sockets::default() });
-                return listens;
+                return is_news;
             }
             Action::Stop => {
                 let may_be_slow = self.template.task.as_ref().unwrap().container.as_ref().unwrap().stop_timeout_s.is_some();

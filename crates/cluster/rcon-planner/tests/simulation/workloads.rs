@@ -93,8 +93,9 @@ fn competing() -> Vec<(Spec, u64)> {
         (web(6).on_small_network().spread("node.labels.zone").after("cache", DependencyCondition::Started), 11),
         (web(3).named("api").start_first().one_per_node().constraint("node.labels.zone!=none").with_secret(), 4),
         (web(6).named("cache").memory(NODE_MEMORY / 2).stops_slowly(), 8),
-        (web(2).named("proxy").start_first().host_port(80), 4),
+        (web(2).named("proxy").start_first().host_port(8080), 4),
         (web(2).named("store").mount(PER_REPLICA, false).start_first(), 3),
+        (web(1).named("site").routed(), 2),
         (global().named("agent").host_port(81), 0),
         (job(3).named("batch").with(|spec| spec.max_concurrent = Some(PARALLELISM)), 4),
         (global_job().named("sweep").with(|spec| spec.schedule = "* * * * *".into()), 0),
@@ -125,6 +126,12 @@ impl Spec {
     fn mount(self, volume: &str, read_only: bool) -> Self {
         let source = Some(v1::mount::Source::Volume(v1::VolumeMount { name: volume.into(), ..Default::default() }));
         self.container(|container| container.mounts.push(v1::Mount { target: format!("/{}", container.mounts.len()), source, read_only }))
+    }
+
+    /// With the order that a manager chooses for one routed replica.
+    fn routed(self) -> Self {
+        let route = v1::Route { host: "site.test".into(), path: "/".into(), port: 80, ..Default::default() };
+        self.with(|spec| spec.routes.push(route)).start_first().update(|update| update.automatic_order = true)
     }
 
     fn stops_slowly(self) -> Self {

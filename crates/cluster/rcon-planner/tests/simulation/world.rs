@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rcon_planner::volumes::inventory_update;
 use rcon_proto::{
+    levels::feature_level,
     v1::{self, NodeState, op::Op},
     volumes::VOLUMES_LEVEL,
 };
@@ -50,7 +51,7 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, scenario: Scenario, bug: Option<Bug>) -> Self {
         let has_pins = scenario == Scenario::Upgrade || bug == Some(Bug::HasOnlyPins);
-        let (mut log, mut random) = (Log::at_level(VOLUMES_LEVEL - u32::from(has_pins)), Random(seed));
+        let (mut log, mut random) = (Log::at_level(if has_pins { VOLUMES_LEVEL - 1 } else { feature_level() }), Random(seed));
         let history = v1::Cluster { task_history_limit: Some(random.pick(&[0, 2, 5])), ..log.state.cluster().unwrap().clone() };
         log.apply(vec![Op::PutCluster(history)]);
         // A corrupted plan is not what the planner takes to be applied.
@@ -138,7 +139,7 @@ impl World {
         let memory_factor = if self.bug == Some(Bug::OverstatesCapacity) { 2 } else { 1 };
         self.log.add_node(node);
         self.log.describe_node(node, |description| {
-            (description.hostname, description.feature_level) = (format!("h{number}"), VOLUMES_LEVEL);
+            (description.hostname, description.feature_level) = (format!("h{number}"), feature_level());
             description.resources.as_mut().unwrap().memory_bytes *= memory_factor;
         });
         let host = self.host(number);
