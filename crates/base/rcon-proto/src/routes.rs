@@ -15,6 +15,10 @@ pub const INGRESS_PORTS: [u16; 2] = [80, 443];
 pub const MAX_PROBLEM_BYTES: usize = 1024;
 /// The most routes whose faults a node reports.
 pub const MAX_ROUTE_FAULTS: usize = 128;
+/// The most routes that a node reports as connected.
+pub const MAX_CONNECTED_ROUTES: usize = 4096;
+/// The feature level from which nodes report them.
+pub const CONNECTED_ROUTES_LEVEL: u32 = 7;
 /// The most routes of a service.
 pub const MAX_SERVICE_ROUTES: usize = 100;
 /// The service label that stands for routes in Docker's formats. It is never stored as a label.
@@ -32,6 +36,13 @@ pub fn label(routes: &[v1::Route]) -> String {
 #[must_use]
 pub fn ingress_port(port: &v1::ServicePort) -> Option<u16> {
     INGRESS_PORTS.into_iter().find(|own| port.published == u32::from(*own) && port.protocol == "tcp")
+}
+
+/// Identifies a route in a node's description: its 32-bit FNV-1a hash. Nodes of different releases compare it, so it must never change.
+#[must_use]
+pub fn fingerprint(host: &str, path: &str, service: &str) -> u32 {
+    let bytes = [host, path, " ", service].into_iter().flat_map(str::bytes);
+    bytes.fold(0x811c_9dc5, |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
 impl v1::Route {

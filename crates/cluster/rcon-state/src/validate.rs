@@ -88,6 +88,10 @@ pub(crate) fn description(description: &v1::NodeDescription) -> Result<(), Refus
     if faults.len() > most_faults || faults.iter().any(|fault| fault.host.len() + fault.path.len() > most) {
         return Err(Refusal::invalid(format!("a node reports at most {most_faults} faults of routes, each in at most {most} bytes")));
     }
+    let most_connected = rcon_proto::routes::MAX_CONNECTED_ROUTES;
+    if description.connected_routes.len() > most_connected {
+        return Err(Refusal::invalid(format!("a node reports at most {most_connected} connected routes")));
+    }
     if !description.wireguard_public_key.is_empty() {
         bytes("wireguard_public_key", &description.wireguard_public_key, 32)?;
     }

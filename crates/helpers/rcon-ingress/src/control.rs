@@ -165,6 +165,9 @@ pub struct RouteStatus {
     /// Set while none of its backends serves, or some refuse connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<Fault>,
+    /// Whether one of its backends is known to accept connections. Absent while it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connected: Option<bool>,
 }
 
 /// Why a backend does not serve.

@@ -86,7 +86,8 @@ impl Table {
     pub(crate) fn statuses(&self) -> Vec<RouteStatus> {
         let status = |route: &Arc<Route>| {
             let (host, path, service) = (route.spec.host.clone(), route.spec.path.clone(), route.spec.service.clone());
-            RouteStatus { host, path, service, fault: route.backends.fault(Instant::now()), ..route.metrics.status() }
+            let (fault, connected) = (route.backends.fault(Instant::now()), route.backends.connected());
+            RouteStatus { host, path, service, fault, connected, ..route.metrics.status() }
         };
         self.source.routes.iter().filter_map(|spec| self.same_route(spec)).map(status).collect()
     }

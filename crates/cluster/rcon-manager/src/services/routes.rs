@@ -27,12 +27,14 @@ pub(crate) fn list(state: &State) -> Vec<v1::RouteView> {
     let mut services: BTreeMap<ServiceId, (Backends<'_>, ClosedPorts<'_>)> = BTreeMap::new();
     let views = state.routes().map(|(id, route)| {
         let (backends, closed) = services.entry(id).or_insert_with(|| (Backends::of(state, id), ClosedPorts::of(state, id)));
+        let awaited_nodes = proxies.awaited(route, backends.service);
         let found = [
             of_cluster.clone(),
             backends.problem().map(|problem| (severity(backends.serving == 0), problem)),
             of_proxies.clone(),
             closed.problem(route, backends.service, backends.serving),
             proxies.fault(route, backends.service),
+            (!awaited_nodes.is_empty()).then(|| (v1::RouteState::Pending, Problem::default())),
         ];
         // The first of the worst, as causes come before their consequences.
         let worst = found.into_iter().flatten().min_by_key(|(route_state, _)| Reverse(*route_state));
@@ -45,6 +47,7 @@ pub(crate) fn list(state: &State) -> Vec<v1::RouteView> {
             state: route_state.into(),
             problem,
             hint,
+            awaited_nodes,
             ..Default::default()
         }
     });

@@ -61,12 +61,19 @@ impl Backends {
         faults.contains(&Fault::Refused).then_some(Fault::PartlyRefused)
     }
 
-    /// A backend that has not been tried, unless another is known to accept connections.
-    pub(super) fn untried(&self) -> Option<&Arc<Pool>> {
-        if self.pools.iter().any(|pool| pool.health.locked().accepts()) {
-            return None;
-        }
-        self.pools.iter().find(|pool| !pool.health.locked().needs_probe())
+    /// Whether a backend is known to accept connections; `None` without backends.
+    pub(crate) fn connected(&self) -> Option<bool> {
+        (!self.pools.is_empty()).then(|| self.pools.iter().any(|pool| pool.health.locked().accepts()))
+    }
+
+    /// The backends to try while none is known to accept connections: the first, and after a failure all others.
+    pub(super) fn untried(&self) -> impl Iterator<Item = &Arc<Pool>> {
+        let count = match self.connected() {
+            Some(false) if self.pools.iter().any(|pool| pool.health.locked().needs_probe()) => self.pools.len(),
+            Some(false) => 1,
+            _ => 0,
+        };
+        self.pools.iter().filter(|pool| !pool.health.locked().needs_probe()).take(count)
     }
 
     pub(crate) fn are_all_failing(&self, now: Instant) -> bool {

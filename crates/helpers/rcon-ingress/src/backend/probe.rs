@@ -29,10 +29,10 @@ pub(crate) async fn probe_backends(table: &ArcSwap<Table>, pause: Duration) {
     }
 }
 
-/// The backends whose last connection failed, and one more of each route that is not known to work.
+/// The backends whose last connection failed, and untried ones of each route that is not known to work.
 fn due(table: &Table) -> Vec<Arc<Pool>> {
     let failed = table.pools().filter(|pool| pool.health.locked().needs_probe());
-    failed.chain(table.routes().filter_map(|route| route.backends.untried())).cloned().collect()
+    failed.chain(table.routes().flat_map(|route| route.backends.untried())).cloned().collect()
 }
 
 async fn probe(pool: Arc<Pool>) {
@@ -57,10 +57,11 @@ mod tests {
         let fault = || table.routes().next().unwrap().backends.fault(Instant::now() + limits::CONNECT_RETRY);
         assert_eq!((ports(), fault()), (vec![1], None));
         due(&table)[0].health.locked().connect_failed(io::ErrorKind::ConnectionRefused, Instant::now());
-        assert_eq!(ports(), [1, 2]);
+        assert_eq!((ports(), table.statuses()[0].connected), (vec![1, 2, 3], Some(false)));
         due(&table)[1].health.locked().connected();
         assert_eq!((ports(), fault()), (vec![1], Some(Fault::PartlyRefused)));
         due(&table)[0].health.locked().connected();
         assert_eq!((ports().len(), fault()), (0, None));
+        assert_eq!(table.statuses()[0].connected, Some(true));
     }
 }

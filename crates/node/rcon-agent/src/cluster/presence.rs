@@ -123,6 +123,7 @@ impl Presence {
                 // And these by `ingress`.
                 now.says.ingress_problem.clone_from(&known.ingress_problem);
                 now.says.route_faults.clone_from(&known.route_faults);
+                now.says.connected_routes.clone_from(&known.connected_routes);
                 *known != now.says && {
                     *known = now.says;
                     true

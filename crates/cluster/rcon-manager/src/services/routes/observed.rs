@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rcon_proto::v1::{self, RouteFaultKind, RouteProtocol, RouteState};
+use rcon_proto::{
+    routes::{CONNECTED_ROUTES_LEVEL, MAX_CONNECTED_ROUTES, fingerprint},
+    v1::{self, RouteFaultKind, RouteProtocol, RouteState},
+};
 use rcon_state::State;
 use rcon_types::{ServiceId, list::abridged};
 
@@ -14,6 +17,7 @@ const NAMED: usize = 3;
 /// What the proxies of the ingress nodes that are up report.
 pub(super) struct Proxies<'a> {
     nodes: Vec<&'a v1::NodeDescription>,
+    cluster_level: u32,
     /// By host and path, each with the name of its node.
     faults: BTreeMap<(&'a str, &'a str), Vec<(&'a str, RouteFaultKind)>>,
 }
@@ -28,11 +32,24 @@ impl<'a> Proxies<'a> {
                 faults.entry((fault.host.as_str(), fault.path.as_str())).or_default().push((node.hostname.as_str(), fault.kind()));
             }
         }
-        Self { nodes, faults }
+        Self { nodes, cluster_level: state.feature_level(), faults }
     }
 
     pub(super) fn all_have_problems(&self) -> bool {
         self.nodes.iter().all(|node| node.ingress_problem.is_some())
+    }
+
+    /// The first nodes that have yet to report a connection to a task of the route, or a problem. Older ones never do.
+    pub(super) fn awaited(&self, route: &v1::Route, service: &str) -> Vec<String> {
+        let wanted = fingerprint(&route.host, &route.path, service);
+        let awaited = self.nodes.iter().filter(|node| {
+            node.feature_level.min(self.cluster_level) >= CONNECTED_ROUTES_LEVEL
+                && node.ingress_problem.is_none()
+                && node.connected_routes.len() < MAX_CONNECTED_ROUTES
+                && node.connected_routes.binary_search(&wanted).is_err()
+                && !node.route_faults.iter().any(|fault| fault.host == route.host && fault.path == route.path)
+        });
+        awaited.take(NAMED).map(|node| node.hostname.clone()).collect()
     }
 
     /// A proxy without requests may miss a fault, so one report of the tasks' behaviour stands for all nodes.

@@ -240,7 +240,7 @@ fn a_route_that_would_never_get_a_certificate_is_warned_of() {
 fn a_route_has_the_state_of_its_worst_problem_until_the_cause_ends() {
     use v1::{RouteFaultKind as Kind, RouteState::*};
     let mut fixture = Fixture::new();
-    let [node, _] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
+    let [node, other] = [2, 3].map(|number| fixture.add_node(number, Role::Worker));
     let web = fixture.create_service(plain("web", &["a.org:3000"]));
     let tasks = [1, 2].map(|slot| fixture.run_task(web, slot, node));
     let listens = |task: TaskId, port: u32| {
@@ -249,9 +249,20 @@ fn a_route_has_the_state_of_its_worst_problem_until_the_cause_ends() {
         let status = Some(v1::TaskStatus { state: v1::TaskState::Running.into(), listening, ..Default::default() });
         Op::ReportTask(v1::TaskReport { task_id: convert::id_bytes(task), node_id: convert::id_bytes(node), status })
     };
+    let connected = |number: u8| v1::NodeDescription {
+        connected_routes: vec![rcon_proto::routes::fingerprint("a.org", "/", "web")],
+        ..description(number)
+    };
+    let first = fixture.state.nodes().find(|(_, node)| node.description.as_ref().unwrap().hostname == "h1").unwrap().0;
+    let older = v1::NodeDescription { feature_level: 6, ..description(3) };
+    for (id, described) in [(first, connected(1)), (node, connected(2)), (other, older)] {
+        let view = list(&fixture.state).remove(0);
+        assert!(view.state() == Pending && view.problem.is_empty() && view.awaited_nodes.contains(&described.hostname), "{view:?}");
+        fixture.apply(vec![Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(id), description: Some(described) })]);
+    }
     let sees = |kind: Option<Kind>| {
         let fault = kind.map(|kind| v1::RouteFault { host: "a.org".into(), path: "/".into(), kind: kind.into() });
-        let description = Some(v1::NodeDescription { route_faults: fault.into_iter().collect(), ..description(2) });
+        let description = Some(v1::NodeDescription { route_faults: fault.into_iter().collect(), ..connected(2) });
         Op::DescribeNode(v1::DescribeNode { node_id: convert::id_bytes(node), description })
     };
     for (op, state, text) in [

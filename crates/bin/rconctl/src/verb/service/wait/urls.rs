@@ -21,6 +21,8 @@ use crate::{
 
 /// How long a certificate that is being ordered is waited for.
 const CERTIFICATE_WAIT: Duration = Duration::from_secs(30);
+/// How long proxies get to connect to a task or to report that they cannot, which takes up to 10 s if packets are dropped.
+const PROXY_WAIT: Duration = Duration::from_secs(15);
 /// How long a problem may outlast the change that ends it. Nodes read their proxies' faults every 2 s.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
@@ -58,7 +60,7 @@ async fn settled(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet:
             if !wait || routes.iter().all(|view| started.elapsed() >= patience(view)) {
                 return Ok(routes);
             }
-            if let Some(view) = routes.iter().find(|view| announces && route_state(view) == RouteState::Pending) {
+            if let Some(view) = routes.iter().find(|view| announces && awaits_certificate(view)) {
                 print(&format!("{}: waiting for its certificate\n", url(view)))?;
                 announces = false;
             }
@@ -69,10 +71,16 @@ async fn settled(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet:
 
 fn patience(view: &v1::RouteView) -> Duration {
     match route_state(view) {
-        RouteState::Pending => CERTIFICATE_WAIT,
+        _ if awaits_certificate(view) => CERTIFICATE_WAIT,
+        RouteState::Pending | RouteState::Degraded if !view.awaited_nodes.is_empty() => PROXY_WAIT,
         RouteState::Degraded | RouteState::Failing if view.serving_tasks > 0 => REPORT_DELAY,
         _ => Duration::ZERO,
     }
+}
+
+fn awaits_certificate(view: &v1::RouteView) -> bool {
+    let has_none = view.certificate_expires_ms == 0 && view.route.as_ref().is_some_and(|route| route.tls() == v1::RouteTls::Auto);
+    route_state(view) == RouteState::Pending && (has_none || view.awaited_nodes.is_empty())
 }
 
 fn is_of(view: &v1::RouteView, service: &v1::ServiceView) -> bool {
@@ -86,8 +94,11 @@ async fn state_word(agent: &Agent, service: &v1::ServiceView, routes: &[v1::Rout
 }
 
 fn warning(view: &v1::RouteView, service_state: &str) -> String {
-    let (problem, hint) = if view.problem.is_empty() {
+    let unconnected = format!("no task has been reached from {} yet", view.awaited_nodes.join(", "));
+    let (problem, hint) = if awaits_certificate(view) {
         ("its certificate is still being ordered", "`rconctl route ls` shows the outcome")
+    } else if view.problem.is_empty() {
+        (unconnected.as_str(), "check that rcond runs there; `rconctl route ls` shows the outcome")
     } else {
         (view.problem.as_str(), view.hint.as_str())
     };
