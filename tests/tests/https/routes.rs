@@ -137,7 +137,7 @@ fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
     let flags = format!("--name web --constraint node.hostname==h2 --update-monitor 0 --route {}", route("a.test", 80));
     let script = format!("while :; do {SERVER} & echo $! >/pid; wait; until rm /again 2>/dev/null; do sleep 0.1; done; done");
     let created = h1.line(&format!("service create --no-resolve-image {flags} {IMAGE} sh -c '{script}'")).unwrap();
-    assert!(created.ends_with("http://a.test: serving"), "{created}");
+    assert!(created.ends_with("verify: Service web converged\nhttp://a.test: serving"), "{created}");
     shows("serving", "running", "");
 
     // Only a proxy notices a listener that has closed, and it needs no request to notice the repair.
@@ -159,6 +159,8 @@ fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
         let said = finished.stderr;
         assert!(finished.status.success() && said.contains("warning: web (failing)") && said.contains(&remedy), "{said}");
     }
+    let scaled = h1.line("service scale web=1").unwrap();
+    assert!(scaled.ends_with("verify: Service web is failing\nhttp://a.test: failing") && !scaled.contains("converged"), "{scaled}");
     h1.line(&remedy).unwrap();
     shows("serving", "running", "");
 

@@ -13,7 +13,7 @@ mod rm;
 mod rollback;
 mod scale;
 mod spec;
-mod state;
+pub mod state;
 pub mod target;
 mod update;
 pub mod wait;

@@ -12,7 +12,7 @@ mod ps;
 mod rm;
 mod rollback;
 mod services;
-mod wait;
+pub mod wait;
 
 use clap::Subcommand;
 use rcon_compose::STACK_LABEL;

@@ -1,27 +1,19 @@
 //! The end of a deploy or a rollback: waits for the services, and says where the stack answers.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    process::ExitCode,
-};
+use std::net::{IpAddr, SocketAddr};
 
 use rcon_proto::{convert, v1};
 
 use super::label_filter;
 use crate::{
     connect::{Agent, answer},
-    output::{line, warnings},
+    output::line,
     report::{Outcome, Report},
-    verb::service::{
-        client,
-        wait::{WaitFlags, interruptible, urls},
-    },
+    verb::service::{client, state, wait::WaitFlags},
 };
 
 /// The most ports of one service that are listed.
 const LISTED_PORTS: usize = 8;
-/// The exit code of a wait that Ctrl-C has ended.
-const INTERRUPTED: u8 = 130;
 
 /// How a command waits.
 #[derive(Clone, Copy)]
@@ -35,38 +27,44 @@ pub struct Waiting {
 /// Waits for `unsettled`, and then lists the published ports and routes of the whole stack. Only the wait decides the exit code.
 pub async fn until_served(agent: &Agent, stack: &str, unsettled: Vec<v1::ServiceView>, waiting: Waiting) -> Outcome {
     let Waiting { quiet, ends_at_crash_loop } = waiting;
-    let flags = WaitFlags::waiting(quiet).ending_at_crash_loop(ends_at_crash_loop).without_urls();
-    let code = Box::pin(flags.until_converged(agent, unsettled)).await?;
-    if code == ExitCode::from(INTERRUPTED) {
-        return Ok(code);
-    }
-    let listing = async {
-        if let Err(report) = list(agent, stack, code == ExitCode::SUCCESS, quiet).await {
-            warnings(&[format!("could not list the stack's addresses: {}; `rconctl route ls` shows its routes", report.summary())]);
-        }
-        Ok(code)
-    };
-    interruptible("Use `rconctl route ls` to check the routes.", Box::pin(listing)).await
+    let flags = WaitFlags::waiting(quiet).ending_at_crash_loop(ends_at_crash_loop);
+    Box::pin(flags.until_served(agent, &unsettled, Some(stack))).await
 }
 
-async fn list(agent: &Agent, stack: &str, has_converged: bool, quiet: bool) -> Result<(), Report> {
-    let services = client::list(agent, vec![label_filter(stack)]).await?;
-    if !quiet && services.iter().flat_map(|view| &view.service).any(|service| !service.ports.is_empty()) {
-        let node = answer(agent.control().inspect_node(v1::NodeReference { node: "self".to_owned() })).await?.node;
-        let manager = node.and_then(|node| node.description?.control_address.parse::<SocketAddr>().ok()).map(|address| address.ip());
-        for text in services.iter().flat_map(|view| port_lines(view, manager)) {
+/// The services of a stack.
+pub async fn services(agent: &Agent, stack: &str) -> Result<Vec<v1::ServiceView>, Report> {
+    client::list(agent, vec![label_filter(stack)]).await
+}
+
+/// Prints the published ports of services, each with its problem.
+pub async fn list_ports(agent: &Agent, services: &[v1::ServiceView]) -> Result<(), Report> {
+    let publishing: Vec<_> = services.iter().filter(|view| view.service.iter().any(|service| !service.ports.is_empty())).collect();
+    if publishing.is_empty() {
+        return Ok(());
+    }
+    let node = answer(agent.control().inspect_node(v1::NodeReference { node: "self".to_owned() })).await?.node;
+    let manager = node.and_then(|node| node.description?.control_address.parse::<SocketAddr>().ok()).map(|address| address.ip());
+    for view in publishing {
+        let request = v1::ListTasksRequest { services: vec![client::id(view)], ..Default::default() };
+        let tasks = if view.suspect_tasks > 0 { client::tasks(agent, request).await? } else { Vec::new() };
+        for text in port_lines(view, &state::closed_ports(&tasks), manager) {
             line(text)?;
         }
     }
-    Box::pin(urls::report(agent, &services, has_converged, quiet)).await
+    Ok(())
 }
 
-fn port_lines(view: &v1::ServiceView, manager: Option<IpAddr>) -> Vec<String> {
-    let name = client::name(view);
+/// `closed` has a port once for each task that does not listen on it.
+fn port_lines(view: &v1::ServiceView, closed: &[u32], manager: Option<IpAddr>) -> Vec<String> {
+    let (name, running) = (client::name(view), view.running_tasks);
     let ports = view.service.as_ref().map_or(&[][..], |service| &service.ports);
-    let problem = if view.running_tasks == 0 { ", which has no running task" } else { "" };
+    let problem = |port: &v1::ServicePort| match closed.iter().filter(|&&target| target == port.target && port.protocol == "tcp").count() {
+        _ if running == 0 => ", which has no running task".to_owned(),
+        0 => String::new(),
+        count => format!(", but port {} is closed in {count} of {running} tasks", port.target),
+    };
     let mut lines: Vec<String> =
-        ports.iter().take(LISTED_PORTS).map(|port| format!("{}: published by {name}{problem}", address(port, manager))).collect();
+        ports.iter().take(LISTED_PORTS).map(|port| format!("{}: published by {name}{}", address(port, manager), problem(port))).collect();
     if ports.len() > LISTED_PORTS {
         lines.push(format!("`rconctl service inspect --pretty {name}` lists all its {} ports", ports.len()));
     }
@@ -94,6 +92,14 @@ fn address(port: &v1::ServicePort, manager: Option<IpAddr>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_published_port_that_is_closed_says_so() {
+        let ports = [80, 81].map(|target| v1::ServicePort { protocol: "tcp".to_owned(), target, ..Default::default() }).to_vec();
+        let view = v1::ServiceView { service: Some(v1::Service { ports, ..Default::default() }), running_tasks: 3, ..Default::default() };
+        let lines = port_lines(&view, &[81, 81], None);
+        assert!(!lines[0].contains("closed") && lines[1].ends_with("port 81 is closed in 2 of 3 tasks"), "{lines:?}");
+    }
 
     #[test]
     fn a_published_port_is_shown_as_a_client_would_reach_it() {

@@ -6,7 +6,7 @@ use rcon_compat::{service::words, text::printable};
 use rcon_proto::v1;
 
 use super::convergence::Verdict;
-use crate::verb::service::client;
+use crate::verb::service::{client, state};
 
 /// The most tasks that get a line each, as in Docker.
 const MAX_TASK_LINES: u64 = 20;
@@ -72,6 +72,7 @@ impl Frame {
             }
             Verdict::Verifying(None) => add("verify", "Waiting to verify that tasks are stable...".to_owned()),
             Verdict::Converged if spec.mode().is_job() => add("verify", format!("Job {} complete", spec.name)),
+            Verdict::Converged if awaits_state(view, tasks) => {}
             Verdict::Converged => add("verify", format!("Service {} converged", spec.name)),
             Verdict::Converging | Verdict::Degraded(_) | Verdict::Failed(_) => {}
         }
@@ -80,6 +81,12 @@ impl Frame {
             problems.extend(slots(tasks).filter_map(restarted_after_success));
         }
         Self { lines, problems }
+    }
+
+    /// The last line for a service that [`awaits_state`].
+    pub(super) fn of_state(name: &str, word: &str) -> Self {
+        let text = if word == "running" { format!("Service {name} converged") } else { format!("Service {name} is {word}") };
+        Self { lines: vec![("verify".to_owned(), printable(&text))], problems: Vec::new() }
     }
 
     /// The frames of services as one. If there are several, each line begins with its service's name.
@@ -92,6 +99,11 @@ impl Frame {
         }
         joined
     }
+}
+
+/// Whether running tasks do not suffice to call a service converged, because it has a route or a closed port.
+pub(super) fn awaits_state(view: &v1::ServiceView, tasks: &[v1::TaskView]) -> bool {
+    view.desired_tasks > 0 && !client::spec(view).mode().is_job() && (state::has_routes(view) || !state::closed_ports(tasks).is_empty())
 }
 
 /// For each slot whose newest task is not running or complete, the latest error of the current specification.

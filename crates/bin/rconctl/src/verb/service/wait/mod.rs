@@ -10,7 +10,7 @@ mod last_lines;
 mod paths;
 mod poller;
 mod screen;
-pub mod urls;
+mod urls;
 
 use std::{
     process::ExitCode,
@@ -24,12 +24,15 @@ pub use poller::Poller;
 use rcon_proto::v1;
 pub use screen::Screen;
 
-use super::client;
+use super::{client, state};
 use crate::{
     connect::Agent,
     output::warnings,
     report::{Outcome, Report},
-    verb::policy::wait::{changes_only_policy, until_enforced},
+    verb::{
+        policy::wait::{changes_only_policy, until_enforced},
+        stack::wait as stack_wait,
+    },
 };
 
 /// The most slots of a service that each poll examines for errors.
@@ -51,15 +54,13 @@ pub struct WaitFlags {
     #[arg(short, long)]
     quiet: bool,
     #[arg(skip)]
-    omits_urls: bool,
-    #[arg(skip)]
     ends_at_crash_loop: bool,
 }
 
 impl WaitFlags {
     /// The flags of a verb that waits.
     pub const fn waiting(quiet: bool) -> Self {
-        Self { detach: false, quiet, omits_urls: false, ends_at_crash_loop: false }
+        Self { detach: false, quiet, ends_at_crash_loop: false }
     }
 
     /// Whether a service that keeps crashing is a failure. Otherwise it is waited for without a limit.
@@ -67,26 +68,57 @@ impl WaitFlags {
         Self { ends_at_crash_loop, ..self }
     }
 
-    /// For a verb that reports the URLs itself.
-    pub const fn without_urls(self) -> Self {
-        Self { omits_urls: true, ..self }
-    }
-
     /// Waits for services as the managers returned them after a change, unless the flags say not to.
     pub async fn until_converged(&self, agent: &Agent, changed: Vec<v1::ServiceView>) -> Outcome {
         if self.detach || changed.is_empty() {
             return Ok(ExitCode::SUCCESS);
         }
+        self.until_served(agent, &changed, None).await
+    }
+
+    /// Waits for `changed`, and lists their routes, or the ports and routes of all services of their `stack`. Failures are printed last.
+    pub async fn until_served(&self, agent: &Agent, changed: &[v1::ServiceView], stack: Option<&str>) -> Outcome {
         let names: Vec<&str> = changed.iter().map(client::name).collect();
-        let notice = format!("Use `rconctl service ps {}` to check progress.", names.join(" "));
+        let command = if names.is_empty() { "route ls".to_owned() } else { format!("service ps {}", names.join(" ")) };
         let wait = async {
-            let code = Box::pin(watch(agent, &changed, Screen::new(self.quiet), self.ends_at_crash_loop)).await?;
-            if !self.omits_urls {
-                Box::pin(urls::report(agent, &changed, code == ExitCode::SUCCESS, self.quiet)).await?;
+            let services = Box::pin(watch(agent, changed, Screen::new(self.quiet), self.ends_at_crash_loop)).await?;
+            let listed = Box::pin(self.list(agent, changed, &services, stack)).await;
+            if let Err(report) = listed {
+                warnings(&[format!("could not list the addresses: {}; `rconctl route ls` shows the routes", report.summary())]);
             }
-            Ok(code)
+            Ok(Box::pin(report_failures(agent, changed, services)).await)
         };
-        interruptible(&notice, wait).await
+        interruptible(&format!("Use `rconctl {command}` to check progress."), wait).await
+    }
+
+    /// Prints the states that the progress has left open, and the addresses.
+    async fn list(&self, agent: &Agent, changed: &[v1::ServiceView], services: &[Watched], stack: Option<&str>) -> Result<(), Report> {
+        let all = match stack {
+            Some(name) => stack_wait::services(agent, name).await?,
+            None => changed.to_vec(),
+        };
+        let has_failed = services.iter().any(|service| matches!(service.verdict, Verdict::Failed(_)));
+        let routes = urls::read(agent, &all, !has_failed, self.quiet).await;
+        let mut frames = vec![Frame::default(); services.len()];
+        for ((service, view), frame) in services.iter().zip(changed).zip(&mut frames) {
+            if service.awaits_state && !self.quiet {
+                let serves = !service.lacks_port && urls::not_serving(view, &routes).is_empty();
+                let is_unchecked = routes.is_empty() && state::has_routes(view);
+                let word = if is_unchecked {
+                    None
+                } else if serves {
+                    Some("running")
+                } else {
+                    urls::state_word(agent, view, &routes).await
+                };
+                *frame = Frame::of_state(&service.name, word.unwrap_or("in an unknown state"));
+            }
+        }
+        Screen::new(self.quiet).show(Frame::join(services.iter().map(|service| service.name.as_str()).zip(&frames)))?;
+        if stack.is_some() && !self.quiet {
+            stack_wait::list_ports(agent, &all).await?;
+        }
+        urls::report(agent, &all, &routes, self.quiet).await
     }
 }
 
@@ -110,11 +142,14 @@ struct Watched {
     verdict: Verdict,
     frame: Frame,
     warnings: Vec<String>,
+    /// Its tasks have converged, and its last line depends on its routes and ports.
+    awaits_state: bool,
+    lacks_port: bool,
     /// The log of a task that keeps crashing; `None` until one has been read.
     crash_log: Option<Vec<frame::Problem>>,
 }
 
-async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, ends_at_crash_loop: bool) -> Outcome {
+async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, ends_at_crash_loop: bool) -> Result<Vec<Watched>, Report> {
     Box::pin(until_enforced(agent, changed)).await?;
     let new = |view| Watched {
         id: client::id(view),
@@ -123,6 +158,8 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, e
         verdict: Verdict::Converging,
         frame: Frame::default(),
         warnings: Vec::new(),
+        awaits_state: false,
+        lacks_port: false,
         crash_log: None,
     };
     let mut services: Vec<Watched> = changed.iter().map(new).collect();
@@ -142,6 +179,8 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, e
                 service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
                 service.frame = Frame::of_service(&view, &tasks, &service.verdict);
                 service.warnings = frame::task_warnings(&tasks);
+                service.awaits_state = service.verdict == Verdict::Converged && frame::awaits_state(&view, &tasks);
+                service.lacks_port = !state::closed_ports(&tasks).is_empty();
                 if let Some(task) =
                     last_lines::repeated_crash(&tasks).filter(|_| service.crash_log.is_none() && !service.verdict.is_final())
                 {
@@ -162,22 +201,27 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, e
     let running =
         services.iter().zip(changed).filter(|(service, view)| !matches!(service.verdict, Verdict::Failed(_)) && !changes_only_policy(view));
     warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect())).await);
-    let mut code = ExitCode::SUCCESS;
-    for (service, view) in services.into_iter().zip(changed) {
+    for service in &services {
         warnings(&service.warnings);
-        match service.verdict {
-            Verdict::Failed(failure) => {
-                Report::from(failure).print();
-                if let Some(log) = Box::pin(last_lines::of_failure(agent, view)).await {
-                    eprintln!("{log}");
-                }
-                code = ExitCode::FAILURE;
-            }
-            Verdict::Degraded(warning) => warnings(&[warning]),
-            _ => {}
+        if let Verdict::Degraded(warning) = &service.verdict {
+            warnings(std::slice::from_ref(warning));
         }
     }
-    Ok(code)
+    Ok(services)
+}
+
+async fn report_failures(agent: &Agent, changed: &[v1::ServiceView], services: Vec<Watched>) -> ExitCode {
+    let mut code = ExitCode::SUCCESS;
+    for (service, view) in services.into_iter().zip(changed) {
+        if let Verdict::Failed(failure) = service.verdict {
+            Report::from(failure).print();
+            if let Some(log) = Box::pin(last_lines::of_failure(agent, view)).await {
+                eprintln!("{log}");
+            }
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
 }
 
 /// A service and the newest task of its slots. Where that replaces another and is not running, it is followed by its predecessors.

@@ -26,30 +26,35 @@ const PROXY_WAIT: Duration = Duration::from_secs(15);
 /// How long a problem may outlast the change that ends it. Nodes read their proxies' faults every 2 s.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
-/// Prints the routes of `services` with their states, unless `quiet`, and warns of their problems. With `wait`, they first get time to settle.
-pub async fn report(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet: bool) -> Result<(), Report> {
+/// The routes of `services`. With `wait`, they first get time to settle.
+pub async fn read(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet: bool) -> Vec<v1::RouteView> {
     if !services.iter().any(state::has_routes) {
-        return Ok(());
+        return Vec::new();
     }
-    let routes = match settled(agent, services, wait, quiet).await {
-        Ok(routes) => routes,
-        Err(report) => {
-            warnings(&[format!("the routes were not checked: {}; see `rconctl route ls`", report.summary())]);
-            return Ok(());
-        }
-    };
+    settled(agent, services, wait, quiet).await.unwrap_or_else(|report| {
+        warnings(&[format!("the routes were not checked: {}; see `rconctl route ls`", report.summary())]);
+        Vec::new()
+    })
+}
+
+/// Prints routes with their states, unless `quiet`, and warns of their problems.
+pub async fn report(agent: &Agent, services: &[v1::ServiceView], routes: &[v1::RouteView], quiet: bool) -> Result<(), Report> {
     for view in routes.iter().filter(|_| !quiet) {
         print(&format!("{}: {}\n", url(view), route_word(view)))?;
     }
     for service in services {
-        let own: Vec<&v1::RouteView> =
-            routes.iter().filter(|view| route_state(view) != RouteState::Serving && is_of(view, service)).collect();
+        let own = not_serving(service, routes);
         if !own.is_empty() {
-            let word = Box::pin(state_word(agent, service, &routes)).await.unwrap_or("unknown");
+            let word = Box::pin(state_word(agent, service, routes)).await.unwrap_or("unknown");
             warnings(&own.into_iter().map(|view| warning(view, word)).collect::<Vec<_>>());
         }
     }
     Ok(())
+}
+
+/// The routes of a service that are pending or have a problem.
+pub fn not_serving<'a>(service: &v1::ServiceView, routes: &'a [v1::RouteView]) -> Vec<&'a v1::RouteView> {
+    routes.iter().filter(|view| route_state(view) != RouteState::Serving && is_of(view, service)).collect()
 }
 
 async fn settled(agent: &Agent, services: &[v1::ServiceView], wait: bool, quiet: bool) -> Result<Vec<v1::RouteView>, Report> {
@@ -87,7 +92,8 @@ fn is_of(view: &v1::RouteView, service: &v1::ServiceView) -> bool {
     service.service.as_ref().is_some_and(|service| service.id == view.service_id)
 }
 
-async fn state_word(agent: &Agent, service: &v1::ServiceView, routes: &[v1::RouteView]) -> Option<&'static str> {
+/// The state that `service ls` shows now.
+pub async fn state_word(agent: &Agent, service: &v1::ServiceView, routes: &[v1::RouteView]) -> Option<&'static str> {
     let current = [client::inspect(agent, &client::id(service)).await.ok()?];
     let states = state::read(agent, &current, routes).await.ok()?;
     states.first().map(|state| state.word)
