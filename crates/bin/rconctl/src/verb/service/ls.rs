@@ -4,7 +4,7 @@ use clap::Args as ClapArgs;
 use rcon_compat::{service::service_row, text::printable};
 use rcon_proto::v1;
 
-use super::{client, state};
+use super::{client, state, wait::paths};
 use crate::{
     connect::Agent,
     output::{Column, ListFormat, list, warnings},
@@ -65,5 +65,8 @@ pub async fn show(agent: &Agent, format: &ListFormat, services: &[v1::ServiceVie
     }
     let code = list(format, &COLUMNS, &rows)?;
     warnings(&problems);
+    if is_table {
+        warnings(&Box::pin(paths::warnings(agent, services.iter().map(client::id).collect(), false)).await);
+    }
     Ok(code)
 }

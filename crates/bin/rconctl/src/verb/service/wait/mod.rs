@@ -7,7 +7,7 @@ mod crash_loop;
 mod dependencies;
 mod frame;
 mod last_lines;
-mod paths;
+pub mod paths;
 mod poller;
 mod screen;
 mod urls;
@@ -200,7 +200,7 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, e
     }
     let running =
         services.iter().zip(changed).filter(|(service, view)| !matches!(service.verdict, Verdict::Failed(_)) && !changes_only_policy(view));
-    warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect())).await);
+    warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect(), true)).await);
     for service in &services {
         warnings(&service.warnings);
         if let Verdict::Degraded(warning) = &service.verdict {
