@@ -171,3 +171,33 @@ fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
     assert!(added.stdout.contains("http://b.test: degraded"), "{}", added.stdout);
     assert!(added.stderr.contains("no task can be reached from h1"), "{}", added.stderr);
 }
+
+#[test]
+fn a_failed_deploy_ends_with_its_failure_which_a_rollback_or_the_good_file_clears() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_of(vec![HostOptions::default()]);
+    let (h1, file) = (cluster.rconctl("h1"), cluster.lab.directory().join("compose.yaml"));
+    let deploy = |script: &str| {
+        let deploy = json!({
+            "update_config": {"monitor": "100ms", "failure_action": "rollback"},
+            "rollback_config": {"monitor": "100ms"},
+            "x-rcon": {"routes": [{"host": "a.test", "port": 80, "tls": "none"}]},
+        });
+        let web = json!({"image": IMAGE, "command": ["sh", "-c", script], "deploy": deploy});
+        std::fs::write(&file, json!({"services": {"web": web}}).to_string()).unwrap();
+        let line = format!("rconctl stack deploy --detach=false --resolve-image never -c {} shop 2>&1", file.display());
+        cluster.lab.run("h1", &["sh", "-c", &line]).unwrap()
+    };
+    let state = || h1.line("service ls --format {{.State}}").unwrap();
+    deploy(SERVER).success().unwrap();
+    for rolls_back in [true, false] {
+        let failed = deploy("echo no such table; exit 3");
+        let end = failed.stdout.split_once("http://a.test: serving").map_or("", |(_, end)| end);
+        assert!(!failed.status.success() && end.contains("failed and was rolled back"), "{}", failed.stdout);
+        assert_eq!(state(), "rolled back");
+        let said = if rolls_back { h1.line("stack rollback shop").unwrap() } else { deploy(SERVER).success().unwrap() };
+        assert_eq!(state(), "running", "{said}");
+    }
+}

@@ -95,7 +95,7 @@ struct Options {
     keep_previous_spec: bool,
 }
 
-/// Makes the specification that `next` returns the current one. Where it returns none, the service is left alone.
+/// Makes the specification that `next` returns the current one. Where it returns none, the specification stays.
 async fn change(
     shared: &Shared,
     reference: &str,
@@ -107,7 +107,10 @@ async fn change(
         let (id, service) = state.service_by_reference(reference)?;
         let spec = next(state, service)?;
         let login = login_op(state, id, spec.as_ref().or(service.spec.as_ref()), login.as_ref());
-        let Some(spec) = spec else { return Ok(login.map(|login| Change::new(vec![login]))) };
+        let Some(spec) = spec else {
+            let ops: Vec<Op> = login.into_iter().chain(super::rolled_back::dismiss(service)).collect();
+            return Ok((!ops.is_empty()).then(|| Change::new(ops)));
+        };
         let relies_on = secret_keys(&spec);
         let update = v1::UpdateService {
             service_id: service.id.clone(),

@@ -6,6 +6,7 @@ mod enforcement;
 mod older_clients;
 mod policy_warnings;
 mod preview;
+mod rolled_back;
 pub(crate) mod routes;
 mod spec;
 mod stacks;
@@ -72,7 +73,12 @@ impl ServicesHandler for ServicesApi {
 
     async fn rollback_stack(&self, request: Request<v1::RollbackStackRequest>) -> Result<Response<v1::RollbackStackResponse>, Status> {
         let at = self.gate.admit(&table::ROLL_BACK_STACK, &request).await?;
-        reply(stacks::roll_back(&at.shared, &request.into_inner()).await)
+        let request = request.into_inner();
+        let mut response = stacks::roll_back(&at.shared, &request).await.map_err(refused)?;
+        if !request.dry_run {
+            response.warnings.extend(rolled_back::dismiss_in_stack(&at.shared, &request.stack).await);
+        }
+        Ok(Response::new(response))
     }
 
     async fn remove(&self, request: Request<v1::ServiceReference>) -> Result<Response<v1::RemoveServiceResponse>, Status> {

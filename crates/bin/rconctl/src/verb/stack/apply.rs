@@ -88,7 +88,9 @@ async fn put_service(agent: &Agent, step: &ServiceStep, logins: &Logins) -> Resu
     };
     let (id, is_changed) = (client::id(current), step.validated.changed);
     line(if is_changed { format!("Updating service {name} (id: {id})") } else { format!("Service {name} is up to date") })?;
-    let view = if is_changed || login.is_some() {
+    // The managers then stop showing the failure.
+    let was_rolled_back = current.service.as_ref().is_some_and(|service| service.change() == v1::ServiceChange::AutomaticRollback);
+    let view = if is_changed || was_rolled_back || login.is_some() {
         let keep_previous_spec = step.follows_port_release;
         let request = v1::UpdateServiceRequest {
             service: id,
