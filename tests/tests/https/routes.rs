@@ -201,3 +201,28 @@ fn a_failed_deploy_ends_with_its_failure_which_a_rollback_or_the_good_file_clear
         assert_eq!(state(), "running", "{said}");
     }
 }
+
+#[test]
+fn a_route_without_tls_is_degraded_while_its_public_name_has_no_record() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster_of(vec![HostOptions::default()]);
+    let (h1, directory) = (cluster.rconctl("h1"), cluster.lab.directory());
+    // The host resolves from a file alone, and so sends no query.
+    for (name, text) in [("nsswitch.conf", "hosts: files\n"), ("hosts", ""), ("resolv.conf", "nameserver 10.99.0.11\n")] {
+        let file = directory.join(format!("etc-{name}"));
+        std::fs::write(&file, text).unwrap();
+        cluster.lab.run("h1", &["mount", "--bind", file.to_str().unwrap(), &format!("/etc/{name}")]).unwrap().success().unwrap();
+    }
+    let flags = format!("--name web --update-monitor 0 --route {} --route {}", route("a.example.org", 80), route("b.lan", 80));
+    let created = h1.line(&format!("service create --no-resolve-image {flags} {IMAGE} {SERVER}")).unwrap();
+    assert!(created.ends_with("web is degraded\nhttp://a.example.org: degraded\nhttp://b.lan: serving"), "{created}");
+    assert!(listed(&cluster).unwrap().contains("no DNS record for a.example.org"));
+    std::fs::write(directory.join("etc-hosts"), "10.99.0.11 a.example.org\n").unwrap();
+    eventually("the record is found", || {
+        let state = h1.line("service ls --format {{.State}}")?;
+        ensure!(state == "running", "{state}");
+        Ok(())
+    });
+}

@@ -21,6 +21,7 @@ use crate::{
     liveness::core::Liveness,
     peer_client::PeerClient,
     replica::Replica,
+    services::routes::dns::Records,
     sessions::Sessions,
     task_reports::TaskReports,
     throttle::Throttle,
@@ -50,6 +51,8 @@ pub struct Shared {
     pub peers: PeerClient,
     /// Joins that failed.
     pub join_failures: Mutex<FailureLimiter>,
+    /// Which hosts of routes have no DNS record.
+    pub(crate) dns_records: Records,
 }
 
 impl Shared {
@@ -68,6 +71,7 @@ impl Shared {
             liveness: Mutex::new(None),
             liveness_changed: tokio::sync::Notify::new(),
             join_failures: Mutex::new(FailureLimiter::default()),
+            dns_records: Records::default(),
         }
     }
 }

@@ -122,9 +122,12 @@ impl ServicesHandler for ServicesApi {
     async fn list_routes(&self, request: Request<v1::ListRoutesRequest>) -> Result<Response<Self::ListRoutesStream>, Status> {
         let at = self.gate.admit(&table::LIST_ROUTES, &request).await?;
         let state = at.shared.replica.read().await.map_err(refused)?;
-        batches::respond(
-            views::off_runtime(move || v1::ListRoutesResponse { routes: Views::of(&state, rcon_clock::now_ms()).routes() }).await,
-        )
+        let mut listed =
+            views::off_runtime(move || v1::ListRoutesResponse { routes: Views::of(&state, rcon_clock::now_ms()).routes() }).await;
+        if let Ok(listed) = &mut listed {
+            at.shared.dns_records.check(&mut listed.routes).await;
+        }
+        batches::respond(listed)
     }
 
     async fn volume_moved(&self, request: Request<v1::VolumeMovedRequest>) -> Result<Response<v1::VolumeMovedResponse>, Status> {

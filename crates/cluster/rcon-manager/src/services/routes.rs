@@ -1,5 +1,6 @@
-//! Routes as users see them, each with what keeps it from working. Pure.
+//! Routes as users see them, each with what keeps it from working. Pure, except for [`dns`].
 
+pub(crate) mod dns;
 mod observed;
 #[cfg(test)]
 mod tests;
