@@ -16,7 +16,7 @@ use super::{
     status, traffic,
 };
 use crate::{
-    limits::{SLOT_POLL, SOCKET_POLL, WITHDRAWAL},
+    limits::{QUIET_POLL, SLOT_POLL, SOCKET_POLL, WITHDRAWAL},
     operations::{TaskContainer, TaskRun},
     session::withdrawals::Traffic,
 };
@@ -125,6 +125,7 @@ fn running(assigned: &Assigned, container: &TaskContainer, pid: u32, observed: &
             let action = readiness.next_read().map_or(Action::Wait, |pause| Action::ReadSockets { pid, pause });
             return Step { status: Some(readiness.running(status)), action };
         }
+        Some(Traffic::Draining) if observed.requests.awaits_quiet => Action::ReadSockets { pid, pause: QUIET_POLL },
         Some(Traffic::Draining) => read_sockets(observed.since_release),
         None if assigned.is_released() || status::unhealthy(container).is_some() => Action::Stop,
         // Whoever has requested a withdrawal stops the container.
@@ -155,6 +156,7 @@ struct Ended<'a> {
 fn exited(assigned: &Assigned, container: &TaskContainer, ended: Ended<'_>, observed: &Observed) -> (TaskStatus, Action) {
     let is_unwanted = assigned.task.is_meant_to_stop();
     let status = status::exited(container, ended.exit, is_unwanted && ended.stopped, &assigned.template.service_name);
+    let status = observed.requests.with_warning(status);
     let by_user = ended.stopped && status::unhealthy(container).is_none();
     if is_unwanted || by_user || observed.started != Started::ThisBoot {
         return (status, Action::Wait);

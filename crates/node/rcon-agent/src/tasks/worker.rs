@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::{
     executor::Executor,
+    in_flight::Requests,
     inputs::{Assigned, Assignment, Observed},
     markers::Started,
     request::container_request,
@@ -107,6 +108,9 @@ impl Worker {
         }
         observed.since_withdrawal = held_for(&mut self.withdrawal_noticed, is_running && traffic::is_withdrawing(observed));
         let is_released = running.is_some_and(|assigned| traffic::is_closed(assigned, observed));
+        if is_running && !is_released {
+            observed.requests = Requests::NONE;
+        }
         if is_released && self.release_noticed.is_none() {
             info!("draining and stopping the task");
             observed.sockets = None;
@@ -193,6 +197,9 @@ impl Worker {
                 let read = if self.release_noticed.is_some() { Sockets::of_process } else { Sockets::listeners_of_process };
                 self.observed.sockets = Some(rcon_spawn::blocking(move || read(pid)).await.unwrap_or_default());
                 self.sockets_read = Instant::now();
+                if let Some((assigned, sockets)) = self.release_noticed.and_then(|_| self.assigned()).zip(self.observed.sockets.as_ref()) {
+                    self.observed.requests.observe(&assigned, sockets, self.observed.since_release);
+                }
             }
             Action::Stop => self.stop().await?,
             Action::StopUnrecorded => {
