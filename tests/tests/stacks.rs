@@ -291,3 +291,24 @@ fn a_rollback_restores_configs_and_pruned_services_and_runs_no_completed_job_aga
     site.run("stack rollback --detach shop");
     site.wait_for_page("second");
 }
+
+#[test]
+fn a_rollback_after_a_failed_migration_does_not_run_the_earlier_one() {
+    let file = "
+services:
+  migrate: {image: $IMAGE, command: 'true', restart: no}
+  web: {image: $IMAGE, scale: 0, depends_on: {migrate: {condition: service_completed_successfully}}}
+";
+    let Some(site) = Site::new(file) else { return };
+    site.deploy("--detach=false");
+    site.write("compose.yaml", &file.replace("'true'", "'false'"));
+    site.refused("--detach=false");
+    site.run("stack rollback shop");
+    site.write("compose.yaml", file);
+    let again = site.cluster.rconctl("h1").finish(&Vec::from_iter(site.deploy_line("--detach=false").split(' '))).unwrap();
+    assert_eq!(again.stdout.matches("is up to date").count(), 2);
+    assert!(again.status.success() && again.stderr.contains("has not run since a rollback"), "{again:?}");
+    assert_eq!(site.tasks("migrate").len(), 2);
+    site.run("service update --force shop_migrate");
+    assert_eq!(site.tasks("migrate").len(), 3);
+}

@@ -6,7 +6,7 @@ mod tests;
 use rcon_proto::{
     convert,
     services::{DEFAULT_MONITOR_MS, STACK_ROLLBACK_LEVEL},
-    v1::{self, ServiceChange, TaskState, UpdateState, op::Op},
+    v1::{self, RestartCondition, ServiceChange, TaskCause, TaskState, UpdateState, op::Op},
 };
 use rcon_state::{RollbackStep, State};
 use rcon_types::{Failure, FailureKind, ServiceId};
@@ -37,7 +37,7 @@ pub(super) async fn begin_deploy(shared: &Shared, deploy: &v1::StackDeploy) -> R
 pub(super) async fn roll_back(shared: &Shared, request: &v1::RollbackStackRequest) -> Result<v1::RollbackStackResponse, Failure> {
     let mut response = v1::RollbackStackResponse::default();
     let decide = |state: &State| {
-        let (op, planned) = plan_rollback(state, &request.stack, rcon_clock::now_ms())?;
+        let (op, planned) = plan_rollback(state, request, rcon_clock::now_ms())?;
         response = planned;
         Ok(op.filter(|_| !request.dry_run).map(|op| Change::new(vec![op])))
     };
@@ -98,7 +98,12 @@ fn scope_warning(saved: &v1::SavedStack, steps: &[RollbackStep<'_>]) -> Option<S
 }
 
 /// There is no operation if the stack is as it was saved.
-fn plan_rollback(state: &State, stack: &str, now_ms: u64) -> Result<(Option<Op>, v1::RollbackStackResponse), Failure> {
+fn plan_rollback(
+    state: &State,
+    request: &v1::RollbackStackRequest,
+    now_ms: u64,
+) -> Result<(Option<Op>, v1::RollbackStackResponse), Failure> {
+    let stack = request.stack.as_str();
     require_level(state, STACK_ROLLBACK_LEVEL, "roll back a stack")?;
     let saved = state.saved_stack(stack).filter(|saved| !saved.services.is_empty()).ok_or_else(|| nothing_saved(state, stack))?;
     let steps = state.stack_rollback(saved);
@@ -106,11 +111,20 @@ fn plan_rollback(state: &State, stack: &str, now_ms: u64) -> Result<(Option<Op>,
     let mut restore = v1::RestoreStack { stack: stack.to_owned(), version: saved.version, services: Vec::new() };
     response.warnings.extend(scope_warning(saved, &steps));
     for step in &steps {
+        if let Some(risk) = job_risk(state, step) {
+            if !request.force {
+                let hint = "nothing was changed; add --force to accept that, or use `rconctl service rollback SERVICE` for single services";
+                return Err(Failure::new(FailureKind::FailedPrecondition, risk)
+                    .during(format!("stack `{stack}` was not rolled back"))
+                    .hint(hint));
+            }
+            response.warnings.push(risk);
+        }
         step.target.iter().try_for_each(|spec| cluster_ports::check_service(state, spec))?;
         let new_id: ServiceId = random::id().map_err(RandomError::failure)?;
         let (service_id, spec_version) =
             step.current.map_or_else(|| (convert::id_bytes(new_id), 0), |old| (old.id.clone(), old.spec_version));
-        let status = status_after(state, step, now_ms, &mut response.warnings);
+        let status = status_after(state, saved, step, now_ms, &mut response.warnings);
         restore.services.push(v1::SetServiceStatus { service_id, spec_version, status });
         let names = match (step.current, &step.target) {
             (_, None) => &mut response.removed,
@@ -130,20 +144,50 @@ fn plan_rollback(state: &State, stack: &str, now_ms: u64) -> Result<(Option<Op>,
     Ok(((!steps.is_empty()).then_some(op), response))
 }
 
-/// A job that has completed keeps its status: an earlier migration must not run on a later schema unasked.
-fn status_after(state: &State, step: &RollbackStep<'_>, now_ms: u64, warnings: &mut Vec<String>) -> Option<v1::ServiceStatus> {
+/// Why a step may harm what a migration works on. A job that is only retrying after a failure may be stopped.
+fn job_risk(state: &State, step: &RollbackStep<'_>) -> Option<String> {
+    let (name, old) = (step.name, step.current?.spec.as_ref()?);
+    if step.target.as_ref().is_some_and(|spec| spec.has_same_work(old.task.as_ref(), old.endpoint.as_ref())) {
+        return None;
+    }
+    let id = state.service_by_name(name)?;
+    let tasks = || state.tasks_of_service(id).map(|(_, task)| task);
+    if old.mode().is_job() {
+        let is_retry = |task: &v1::Task| task.origin.as_ref().is_some_and(|origin| origin.cause() == TaskCause::Restart);
+        let is_running = tasks().any(|task| task.state() == TaskState::Running && !task.is_meant_to_stop() && !is_retry(task));
+        return (runs_once(old) && is_running).then(|| format!("the rollback interrupts job `{name}`, which is still running"));
+    }
+    // Stacks that were written for Docker often have such a service in place of a job.
+    let may_finish = step.target.as_ref()?.task.as_ref()?.restart?.condition() != RestartCondition::Any;
+    (may_finish && tasks().any(|task| task.state() == TaskState::Complete) && !tasks().any(v1::Task::is_serving))
+        .then(|| format!("the rollback runs the one-off service `{name}` again, with its earlier specification"))
+}
+
+/// A job gets its specification back without a run: an earlier migration must not run on a later schema unasked.
+fn status_after(
+    state: &State,
+    saved: &v1::SavedStack,
+    step: &RollbackStep<'_>,
+    now_ms: u64,
+    warnings: &mut Vec<String>,
+) -> Option<v1::ServiceStatus> {
     let (spec, name) = (step.target.as_ref()?, step.name);
     let change = if step.current.is_some() { ServiceChange::Rollback } else { ServiceChange::Create };
     let status = rcon_planner::status_after(step.current, spec, change, now_ms);
     if !runs_once(spec) || step.current.is_some_and(|old| old.status.as_ref() == Some(&status)) {
         return Some(status);
     }
-    if let Some(old) = step.current.filter(|old| old.spec.as_ref().is_some_and(runs_once) && rcon_planner::view(state, old).converged) {
-        warnings.push(format!("job `{name}` has completed and does not run again; `rconctl service update --force {name}` runs it"));
+    let old = step.current.filter(|old| old.spec.as_ref().is_some_and(runs_once));
+    let was_skipped = old.and_then(|old| old.status.as_ref()?.job).is_some_and(|job| job.finished_ms != 0);
+    if was_skipped && saved.deploy_ms == 0 {
+        warnings.push(format!("job `{name}` runs again, because it had not completed before the rollback that is undone"));
+        return Some(status);
+    }
+    warnings.push(format!("job `{name}` is restored, but does not run; `rconctl service update --force {name}` runs it"));
+    if let Some(old) = old.filter(|old| rcon_planner::view(state, old).converged) {
         return old.status.clone();
     }
-    warnings.push(format!("job `{name}` runs again with its earlier specification, in place of any run in progress"));
-    Some(status)
+    Some(v1::ServiceStatus { job: status.job.map(|job| v1::JobStatus { finished_ms: now_ms, ..job }), ..status })
 }
 
 fn runs_once(spec: &v1::ServiceSpec) -> bool {

@@ -31,6 +31,9 @@ pub struct Args {
     /// Show which services would change, but change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Roll back even if that interrupts a job, repeats a one-off service, or reverts an image that was set after the deploy
+    #[arg(long)]
+    force: bool,
     /// Return at once instead of waiting for the services to converge
     #[arg(short, long)]
     detach: bool,
@@ -50,7 +53,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         }
         _ => report,
     };
-    let request = v1::RollbackStackRequest { stack: stack.clone(), dry_run: args.dry_run };
+    let request = v1::RollbackStackRequest { stack: stack.clone(), dry_run: args.dry_run, force: args.force };
     let answer = Box::pin(agent.services().rollback_stack(request)).await;
     let done = answer.map_err(|status| in_doubt(older_daemon::explain(status, "stack rollback")))?.into_inner();
     line(describe(&args, &done))?;
@@ -59,7 +62,9 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return Ok(ExitCode::SUCCESS);
     }
     let mut unsettled = client::list(agent, vec![label_filter(stack)]).await.map_err(in_doubt)?;
-    unsettled.retain(|view| !view.converged || done.updated.iter().chain(&done.created).any(|name| name == client::name(view)));
+    let is_changed = |view: &v1::ServiceView| done.updated.iter().chain(&done.created).any(|name| name == client::name(view));
+    // A job that does not run must not be reported as complete.
+    unsettled.retain(|view| !view.converged || (is_changed(view) && !client::spec(view).mode().is_job()));
     Box::pin(until_served(agent, stack, unsettled, Waiting { quiet: args.quiet, ends_at_crash_loop: true })).await
 }
 
@@ -74,7 +79,8 @@ pub async fn save(agent: &Agent, stack: &str, plan: &Plan) -> Result<(), Report>
 
 /// Names this verb after a failed deploy, if it would change something.
 pub async fn suggest(agent: &Agent, stack: &str) {
-    let plan = client::call(agent.services().rollback_stack(v1::RollbackStackRequest { stack: stack.to_owned(), dry_run: true })).await;
+    let request = v1::RollbackStackRequest { stack: stack.to_owned(), dry_run: true, force: true };
+    let plan = client::call(agent.services().rollback_stack(request)).await;
     if plan.is_ok_and(|plan| !(plan.removed.is_empty() && plan.updated.is_empty() && plan.created.is_empty())) {
         eprintln!("`rconctl stack rollback {stack}` returns all services to the previous deploy.");
     }

@@ -6,7 +6,7 @@ use rcon_proto::{
     v1::{self, ServiceChange, UpdateState, op::Op},
 };
 use rcon_state::State;
-use rcon_types::FailureKind;
+use rcon_types::{FailureKind, Role};
 
 use super::{has_failed, plan_rollback, plan_save};
 use crate::fixture::{Fixture, service_spec};
@@ -73,10 +73,21 @@ fn deployed(wanted: &[v1::ServiceSpec]) -> Fixture {
     fixture
 }
 
+fn request(stack: &str) -> v1::RollbackStackRequest {
+    v1::RollbackStackRequest { stack: stack.to_owned(), ..Default::default() }
+}
+
+#[track_caller]
+fn assert_needs_force(fixture: &Fixture, risk: &str) {
+    assert!(plan_rollback(&fixture.state, &request("shop"), 1).unwrap_err().causes.concat().contains(risk));
+    let (op, forced) = plan_rollback(&fixture.state, &v1::RollbackStackRequest { force: true, ..request("shop") }, 1).unwrap();
+    assert!(op.is_some() && forced.warnings.concat().contains(risk), "{forced:?}");
+}
+
 /// On a state that was read from its snapshot.
 fn roll_back(fixture: &mut Fixture) -> Vec<v1::ServiceSpec> {
     fixture.state = State::from_snapshot(fixture.state.snapshot()).unwrap();
-    let (op, _) = plan_rollback(&fixture.state, "shop", 1).unwrap();
+    let (op, _) = plan_rollback(&fixture.state, &request("shop"), 1).unwrap();
     fixture.apply(op.into_iter().collect());
     assert!(fixture.state.has_consistent_indexes());
     specs(fixture)
@@ -138,7 +149,7 @@ fn a_stack_that_has_rolled_back_by_itself_is_left_alone() {
     let mut fixture = deployed(&[spec("a", "1")]);
     deploy(&mut fixture, &[spec("a", "2")]);
     change(&mut fixture, spec("a", "1"), ServiceChange::AutomaticRollback, UpdateState::RollbackCompleted);
-    assert_eq!(plan_rollback(&fixture.state, "shop", 1).unwrap().0, None);
+    assert_eq!(plan_rollback(&fixture.state, &request("shop"), 1).unwrap().0, None);
 }
 
 #[test]
@@ -157,7 +168,7 @@ fn a_rollback_swaps_ports_and_routes_back_unless_another_service_has_taken_them(
 
     deploy(&mut fixture, &[on("a", 83)]);
     fixture.add_service("other", &[], Some(82));
-    assert!(plan_rollback(&fixture.state, "shop", 1).unwrap_err().causes.concat().contains("in use by service `other`"));
+    assert!(plan_rollback(&fixture.state, &request("shop"), 1).unwrap_err().causes.concat().contains("in use by service `other`"));
 }
 
 #[test]
@@ -190,7 +201,7 @@ fn a_pruned_service_returns_with_its_login_its_own_old_secret_and_the_current_ex
 #[test]
 fn a_first_deploy_has_no_rollback_and_an_older_cluster_saves_nothing() {
     let mut fixture = deployed(&[spec("a", "1")]);
-    let kinds = ["shop", "other"].map(|stack| plan_rollback(&fixture.state, stack, 1).unwrap_err().kind);
+    let kinds = ["shop", "other"].map(|stack| plan_rollback(&fixture.state, &request(stack), 1).unwrap_err().kind);
     assert_eq!(kinds, [FailureKind::FailedPrecondition, FailureKind::NotFound]);
 
     let mut snapshot = Fixture::new().state.snapshot();
@@ -198,5 +209,43 @@ fn a_first_deploy_has_no_rollback_and_an_older_cluster_saves_nothing() {
     fixture.state = State::from_snapshot(snapshot).unwrap();
     deploy(&mut fixture, &[spec("a", "1")]);
     assert_eq!(fixture.state.saved_stack("shop"), None);
-    assert!(plan_rollback(&fixture.state, "shop", 1).unwrap_err().message.contains("feature level 6"));
+    assert!(plan_rollback(&fixture.state, &request("shop"), 1).unwrap_err().message.contains("feature level 6"));
+}
+
+#[test]
+fn a_rollback_neither_interrupts_a_job_nor_runs_an_earlier_one() {
+    let job = |name, image| v1::ServiceSpec { mode: v1::ServiceMode::ReplicatedJob.into(), replicas: Some(1), ..spec(name, image) };
+    let due = |fixture: &Fixture, name| rcon_planner::view(&fixture.state, &service(fixture, name)).desired_tasks;
+    let first = [job("migrate", "1"), job("pruned", "1")];
+    let mut fixture = deployed(&first);
+    deploy(&mut fixture, &[job("migrate", "2")]);
+    let v1::Service { id: service_id, spec_version, .. } = service(&fixture, "migrate");
+    let status = Some(rcon_planner::status_after(None, &job("migrate", "2"), ServiceChange::Update, 1));
+    fixture.apply(vec![Op::SetServiceStatus(v1::SetServiceStatus { service_id, spec_version, status })]);
+    let node = fixture.add_node(2, Role::Worker);
+    let task = fixture.run_task(fixture.state.service_by_name("migrate").unwrap(), 1, node);
+    assert_needs_force(&fixture, "interrupts job `migrate`");
+
+    fixture.report_task(task, v1::TaskState::Failed);
+    assert_eq!(roll_back(&mut fixture), first);
+    assert_eq!([due(&fixture, "migrate"), due(&fixture, "pruned")], [0, 0]);
+    assert_eq!(roll_back(&mut fixture), [job("migrate", "2")]);
+    assert_eq!(due(&fixture, "migrate"), 1);
+}
+
+#[test]
+fn a_rollback_repeats_a_one_off_service_only_by_force() {
+    let [first, second] = ["1", "2"].map(|image| {
+        let mut spec = v1::ServiceSpec { replicas: Some(1), ..spec("migrate", image) };
+        spec.task.as_mut().unwrap().restart.get_or_insert_default().condition = v1::RestartCondition::None.into();
+        [spec]
+    });
+    let mut fixture = deployed(&first);
+    let node = fixture.add_node(2, Role::Worker);
+    let task = fixture.run_task(fixture.state.service_by_name("migrate").unwrap(), 1, node);
+    fixture.report_task(task, v1::TaskState::Complete);
+    deploy(&mut fixture, &second);
+    assert_needs_force(&fixture, "one-off service `migrate`");
+    fixture.run_task(fixture.state.service_by_name("migrate").unwrap(), 1, node);
+    assert_eq!(roll_back(&mut fixture), first);
 }
