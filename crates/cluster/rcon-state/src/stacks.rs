@@ -38,7 +38,7 @@ impl State {
         members.map(|(id, service)| (service_name(service), (id, service))).collect()
     }
 
-    /// The steps from a stack's services to the saved ones, removals first.
+    /// The steps from a stack's services to the saved ones, removals first. A service that no saved deploy has added stays.
     #[must_use]
     pub fn stack_rollback<'a>(&'a self, saved: &'a v1::SavedStack) -> Vec<RollbackStep<'a>> {
         let mut members = self.services_of_stack(&saved.name);
@@ -51,6 +51,7 @@ impl State {
                 steps.push(RollbackStep { name: &spec.name, current, target: Some(target), login });
             }
         }
+        members.retain(|name, _| saved.deployed.iter().any(|deployed| deployed == name));
         let removals =
             members.into_iter().map(|(name, (_, service))| RollbackStep { name, current: Some(service), target: None, login: None });
         removals.chain(steps).collect()
@@ -96,5 +97,5 @@ pub(crate) fn stack_of(service: &v1::Service) -> Option<&str> {
 /// The stack's rollback takes such a one over, so that its end counts as a success.
 fn is_rolling_back_automatically(service: &v1::Service) -> bool {
     let state = service.status.as_ref().and_then(|status| status.update.as_ref()).map(v1::UpdateStatus::state);
-    service.change() == v1::ServiceChange::AutomaticRollback && state != Some(v1::UpdateState::RollbackCompleted)
+    service.change() == v1::ServiceChange::AutomaticRollback && state.is_some_and(|state| state != v1::UpdateState::RollbackCompleted)
 }

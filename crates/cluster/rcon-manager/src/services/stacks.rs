@@ -97,6 +97,29 @@ fn scope_warning(saved: &v1::SavedStack, steps: &[RollbackStep<'_>]) -> Option<S
         .then(|| format!("this also undoes what was changed after the last `rconctl stack deploy`, in {names}"))
 }
 
+/// Names the services that the rollback leaves alone, because nothing is saved of them.
+fn unknown_warning(state: &State, saved: &v1::SavedStack) -> Option<String> {
+    let mut unknown = state.services_of_stack(&saved.name);
+    for name in saved.services.iter().flat_map(|service| &service.spec).map(|spec| &spec.name).chain(&saved.deployed) {
+        unknown.remove(name.as_str());
+    }
+    let names = rcon_types::list::abridged(&Vec::from_iter(unknown.into_keys()), NAMED_SERVICES);
+    (!names.is_empty()).then(|| format!("services that no saved deploy has added keep running: {names}; `rconctl service rm` removes them"))
+}
+
+/// Why a step goes back further than the user may think. Docker's CLI and older clients deploy without saving.
+fn image_risk(saved: &v1::SavedStack, step: &RollbackStep<'_>) -> Option<String> {
+    let image = |spec: &Option<v1::ServiceSpec>| Some(spec.as_ref()?.task.as_ref()?.container.as_ref()?.image.clone());
+    let (name, service, target) = (step.name, step.current?, image(&step.target)?);
+    let current = image(&service.spec)?;
+    // After failed deploys, the previous specification may be one of theirs.
+    let skips_image =
+        !saved.skips_deploy && image(&service.previous_spec).is_some_and(|previous| previous != target && previous != current);
+    (current != target && (skips_image || !saved.deployed.iter().any(|deployed| deployed == name))).then(|| {
+        format!("the image of service `{name}` was changed after the last saved deploy, and the rollback returns it to `{target}`")
+    })
+}
+
 /// There is no operation if the stack is as it was saved.
 fn plan_rollback(
     state: &State,
@@ -110,8 +133,9 @@ fn plan_rollback(
     let mut response = v1::RollbackStackResponse { saved_ms: saved.saved_ms, ..Default::default() };
     let mut restore = v1::RestoreStack { stack: stack.to_owned(), version: saved.version, services: Vec::new() };
     response.warnings.extend(scope_warning(saved, &steps));
+    response.warnings.extend(unknown_warning(state, saved));
     for step in &steps {
-        if let Some(risk) = job_risk(state, step) {
+        if let Some(risk) = job_risk(state, step).or_else(|| image_risk(saved, step)) {
             if !request.force {
                 let hint = "nothing was changed; add --force to accept that, or use `rconctl service rollback SERVICE` for single services";
                 return Err(Failure::new(FailureKind::FailedPrecondition, risk)

@@ -29,7 +29,10 @@ impl Transition {
         }
         let has_failed = |service: &v1::Service| keeps_rollback_target(service, None) && !self.has_proven_itself(service);
         let saved = old.filter(|_| save.keep_services).cloned().unwrap_or_else(|| self.capture_stack(&deploy.stack, has_failed));
+        let earlier = saved.deployed.iter().filter(|name| !deploy.changed.contains(name) && self.state.service_by_name(name).is_some());
+        let deployed = earlier.chain(&deploy.changed).cloned().collect();
         self.write_stack(v1::SavedStack {
+            deployed,
             version: self.index,
             changed: deploy.changed.clone(),
             pruned: deploy.pruned.clone(),
@@ -51,7 +54,8 @@ impl Transition {
         if !is_as_read || steps.len() != restore.services.len() {
             return Err(modified_concurrently(&restore.stack).into());
         }
-        let replaced = self.capture_stack(&restore.stack, |_| false);
+        let deployed = steps.iter().filter(|step| step.target.is_some()).map(|step| step.name.to_owned()).collect();
+        let replaced = v1::SavedStack { deployed, ..self.capture_stack(&restore.stack, |_| false) };
         for service in steps.iter().filter_map(|step| step.current) {
             self.release_ports_and_routes(service)?;
         }
@@ -69,6 +73,7 @@ impl Transition {
         let (saved, name) = (Arc::make_mut(saved), service_name(service));
         let is_pruned = saved.pruned.iter().any(|other| other == name);
         saved.changed.retain(|other| other != name);
+        saved.deployed.retain(|other| other != name);
         saved.pruned.retain(|other| other != name);
         if !is_pruned {
             self.forget_empty_stack(stack);

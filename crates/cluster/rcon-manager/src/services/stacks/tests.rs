@@ -249,3 +249,29 @@ fn a_rollback_repeats_a_one_off_service_only_by_force() {
     fixture.run_task(fixture.state.service_by_name("migrate").unwrap(), 1, node);
     assert_eq!(roll_back(&mut fixture), first);
 }
+
+#[test]
+fn a_rollback_removes_only_what_saved_deploys_have_added() {
+    let mut fixture = deployed(&[spec("a", "1")]);
+    let broken = v1::ServiceSpec { replicas: Some(1), ..spec("new", "broken") };
+    for image in ["2", "3"] {
+        deploy(&mut fixture, &[spec("a", image), broken.clone()]);
+    }
+    store(&mut fixture, spec("other", "1"));
+    let latest = specs(&fixture);
+    assert!(plan_rollback(&fixture.state, &request("shop"), 1).unwrap().1.warnings.concat().contains("keep running: other;"));
+    for _ in 0..2 {
+        assert_eq!(roll_back(&mut fixture), [spec("a", "1"), spec("other", "1")]);
+        assert_eq!(roll_back(&mut fixture), latest);
+    }
+}
+
+#[test]
+fn a_rollback_reverts_an_image_from_after_the_deploy_only_by_force() {
+    for name in ["db", "web"] {
+        let mut fixture = deployed(&[spec("db", "1"), spec("web", "1")]);
+        deploy(&mut fixture, &[spec("db", "1"), spec("web", "2")]);
+        store(&mut fixture, spec(name, "3"));
+        assert_needs_force(&fixture, &format!("the image of service `{name}`"));
+    }
+}
