@@ -35,7 +35,7 @@ pub use dirty::Dirty;
 pub use error::{ApplyError, SnapshotError, rejected_failure};
 pub use key::{ObjectKey, TokenId, TxnId};
 pub use mesh::{MeshBackend, MeshFilter};
-pub use stacks::RollbackStep;
+pub use stacks::{RollbackStep, SKIPPABLE_DEPLOY_MS};
 pub use state::State;
 pub use volumes::Inventory;
 pub use workloads::{Slot, TaskCounts};

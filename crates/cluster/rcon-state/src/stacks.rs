@@ -7,6 +7,9 @@ use rcon_types::ServiceId;
 
 use crate::{State, workloads::service_name};
 
+/// Failed deploys and updates that have stayed for this long are in use, so a rollback does not skip them.
+pub const SKIPPABLE_DEPLOY_MS: u64 = 24 * 3_600_000;
+
 /// What the rollback of a stack does to one service.
 #[derive(Debug)]
 pub struct RollbackStep<'a> {

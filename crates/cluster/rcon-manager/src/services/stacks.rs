@@ -8,7 +8,7 @@ use rcon_proto::{
     services::{DEFAULT_MONITOR_MS, STACK_ROLLBACK_LEVEL},
     v1::{self, RestartCondition, ServiceChange, TaskCause, TaskState, UpdateState, op::Op},
 };
-use rcon_state::{RollbackStep, State};
+use rcon_state::{RollbackStep, SKIPPABLE_DEPLOY_MS, State};
 use rcon_types::{Failure, FailureKind, ServiceId};
 
 use super::{Preview, changes::with_warnings, cluster_ports};
@@ -20,8 +20,6 @@ use crate::{
     shared::Shared,
 };
 
-/// A failed deploy that has stayed for this long is in use, so a rollback does not skip it.
-const SKIPPABLE_MS: u64 = 24 * 3_600_000;
 /// The most services that one warning names.
 const NAMED_SERVICES: usize = 8;
 
@@ -56,7 +54,7 @@ fn plan_save(state: &State, deploy: &v1::StackDeploy, now_ms: u64) -> Option<Op>
     (has_effect && state.feature_level() >= STACK_ROLLBACK_LEVEL).then_some(Op::SaveStack(save))
 }
 
-/// Whether the latest deploy is recent, and was interrupted or has left a service that does not work.
+/// Whether what is saved is recent, and the latest deploy was interrupted or has left a service that does not work.
 fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
     let has_failed_for = |name: &String| {
         let stored = state.service_by_name(name).and_then(|id| Some((id, state.service(id)?)));
@@ -75,7 +73,7 @@ fn has_failed(state: &State, saved: &v1::SavedStack, now_ms: u64) -> bool {
         // A first deploy has no better predecessor.
         is_unproven && !saved.services.is_empty() && !works(state, id, service, now_ms)
     };
-    now_ms < saved.deploy_ms.saturating_add(SKIPPABLE_MS) && (!saved.pruned.is_empty() || saved.changed.iter().any(has_failed_for))
+    now_ms < saved.saved_ms.saturating_add(SKIPPABLE_DEPLOY_MS) && (!saved.pruned.is_empty() || saved.changed.iter().any(has_failed_for))
 }
 
 /// A service in a crash loop has converged between its crashes, so after a failure its tasks must have run for a while.

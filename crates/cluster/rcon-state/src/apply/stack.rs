@@ -7,7 +7,7 @@ use rcon_types::ServiceId;
 
 use super::{Halt, Transition, login::image_of, service::keeps_rollback_target};
 use crate::{
-    RollbackStep,
+    RollbackStep, SKIPPABLE_DEPLOY_MS,
     error::Refusal,
     stacks::{specs, stack_of},
     validate,
@@ -27,7 +27,11 @@ impl Transition {
             self.forget_empty_stack(&deploy.stack);
             return Ok(());
         }
-        let has_failed = |service: &v1::Service| keeps_rollback_target(service, None) && !self.has_proven_itself(service);
+        let has_failed = |service: &v1::Service| {
+            let is_recent = self.time_ms < service.updated_ms.saturating_add(SKIPPABLE_DEPLOY_MS);
+            let is_replaced = deploy.changed.iter().any(|name| name == service_name(service));
+            is_recent && is_replaced && keeps_rollback_target(service, None) && !self.has_proven_itself(service)
+        };
         let saved = old.filter(|_| save.keep_services).cloned().unwrap_or_else(|| self.capture_stack(&deploy.stack, has_failed));
         let earlier = saved.deployed.iter().filter(|name| !deploy.changed.contains(name) && self.state.service_by_name(name).is_some());
         let deployed = earlier.chain(&deploy.changed).cloned().collect();

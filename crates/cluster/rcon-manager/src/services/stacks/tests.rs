@@ -142,6 +142,8 @@ fn a_deploy_counts_as_failed_only_while_it_is_recent_and_has_not_recovered() {
     assert!(!failed(&fixture, 1));
     deploy(&mut fixture, &[spec("a", "2"), v1::ServiceSpec { replicas: Some(1), ..spec("new", "broken") }]);
     assert!(failed(&fixture, 1) && !failed(&fixture, u64::MAX));
+    let renewed = v1::SavedStack { saved_ms: 1, ..fixture.state.saved_stack("shop").unwrap().clone() };
+    assert!(!has_failed(&fixture.state, &renewed, renewed.deploy_ms));
 }
 
 #[test]
@@ -273,5 +275,18 @@ fn a_rollback_reverts_an_image_from_after_the_deploy_only_by_force() {
         deploy(&mut fixture, &[spec("db", "1"), spec("web", "2")]);
         store(&mut fixture, spec(name, "3"));
         assert_needs_force(&fixture, &format!("the image of service `{name}`"));
+    }
+}
+
+#[test]
+fn a_paused_update_is_saved_if_it_is_old_or_the_deploy_leaves_it_alone() {
+    for (age_ms, image) in [(0, "2"), (rcon_state::SKIPPABLE_DEPLOY_MS, "3")] {
+        let mut fixture = deployed(&[spec("db", "1")]);
+        change(&mut fixture, spec("db", "2"), ServiceChange::Update, UpdateState::Paused);
+        let mut snapshot = fixture.state.snapshot();
+        snapshot.services[0].updated_ms -= age_ms;
+        fixture.state = State::from_snapshot(snapshot).unwrap();
+        deploy(&mut fixture, &[spec("db", image), spec("web", "1")]);
+        assert_eq!(fixture.state.saved_stack("shop").unwrap().services[0].spec, Some(spec("db", "2")));
     }
 }
