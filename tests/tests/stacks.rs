@@ -67,6 +67,22 @@ impl Site {
         self.cluster.rconctl("h1").fail(&self.deploy_line(flags).split_whitespace().collect::<Vec<_>>()).unwrap()
     }
 
+    /// The error of a deploy during which `command` runs, between the plan and the first write. A credential helper is asked at that time.
+    #[track_caller]
+    fn refused_after(&self, command: &str) -> String {
+        let directory = self.directory.display();
+        self.write("config.json", r#"{"credsStore": "test"}"#);
+        // The first call is for the lookup of the image.
+        let helper = format!("cat >/dev/null; mkdir {directory}/asked || {command} >&2; echo credentials not found in native keychain");
+        self.write("helper", &format!("#!/bin/sh\n{helper}; exit 1"));
+        let deploy = self.deploy_line("--with-registry-auth");
+        let script =
+            format!("cd {directory} && install helper docker-credential-test && DOCKER_CONFIG=$PWD PATH=$PWD:$PATH rconctl {deploy}");
+        let finished = self.cluster.lab.run("h1", &["sh", "-c", &script]).unwrap();
+        assert_eq!(finished.status.code(), Some(1), "{finished:?}");
+        finished.stderr
+    }
+
     fn tasks(&self, service: &str) -> Vec<Task> {
         self.cluster.rconctl("h1").tasks(&format!("shop_{service}")).unwrap()
     }
@@ -311,4 +327,18 @@ services:
     assert_eq!(site.tasks("migrate").len(), 2);
     site.run("service update --force shop_migrate");
     assert_eq!(site.tasks("migrate").len(), 3);
+}
+
+#[test]
+fn a_deploy_that_fails_before_it_changes_a_service_keeps_the_rollback_target() {
+    let file = |network| format!("services: {{app: {{image: $IMAGE, scale: 0, networks: [{network}]}}}}\nnetworks: {{{network}: }}");
+    let Some(site) = Site::new(&file("first")) else { return };
+    site.deploy("");
+    site.write("compose.yaml", &file("second"));
+    site.deploy("");
+    let plan = site.run("stack rollback --dry-run shop");
+    site.write("compose.yaml", &file("third"));
+    let refusal = site.refused_after("rconctl network create -d overlay shop_third");
+    assert!(refusal.contains("shop_third"), "{refusal}");
+    assert_eq!(site.run("stack rollback --dry-run shop"), plan);
 }

@@ -76,7 +76,13 @@ mod tests {
     #[test]
     fn a_removal_admits_the_planners_operations_beside_it_but_not_a_users_creation() {
         let (stop, task) = (Op::SetDesiredState(v1::SetDesiredState::default()), Op::CreateTask(v1::Task::default()));
+        let save = |changed| {
+            let deploy = Some(v1::StackDeploy { changed, pruned: vec!["old".to_owned()], ..Default::default() });
+            Op::SaveStack(v1::SaveStack { deploy, ..Default::default() })
+        };
         for (ops, expected) in [
+            (vec![save(Vec::new())], Purpose::Recovery),
+            (vec![save(vec!["web".to_owned()])], Purpose::Growth),
             (vec![Op::RemoveService(Default::default())], Purpose::Recovery),
             (vec![task.clone(), stop.clone()], Purpose::Recovery),
             (vec![task, Op::ReportTask(v1::TaskReport::default())], Purpose::Maintenance),
