@@ -342,3 +342,15 @@ fn a_deploy_that_fails_before_it_changes_a_service_keeps_the_rollback_target() {
     assert!(refusal.contains("shop_third"), "{refusal}");
     assert_eq!(site.run("stack rollback --dry-run shop"), plan);
 }
+
+#[test]
+fn a_deploy_fails_and_changes_nothing_if_a_prune_removes_its_new_image() {
+    let Some(site) = Site::new("services: {app: {image: $IMAGE, scale: 0}}") else { return };
+    let image = || site.run("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} shop_app");
+    site.deploy("");
+    let before = image();
+    site.cluster.import_image("h1");
+    let refusal = site.refused_after("rconctl image prune -af");
+    assert!(refusal.contains("any more; nothing was changed"), "{refusal}");
+    assert_eq!(image(), before);
+}

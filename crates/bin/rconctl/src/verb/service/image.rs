@@ -62,19 +62,41 @@ impl Image {
 
     /// Copies it to the managers if no registry has it. Call this before a service is written with it, and not in a dry run.
     ///
-    /// A failure is printed as a warning: the service can run from the copies that exist, and the managers keep trying.
-    pub async fn replicate(&self, agent: &Agent) {
-        if !self.is_local_build || !self.reference.contains('@') {
-            return;
+    /// It fails if the image is gone. Too few copies are a warning: the service can run from those that exist, and the managers keep trying.
+    pub async fn replicate(&self, agent: &Agent) -> Result<(), Report> {
+        if !self.is_pinned_build() {
+            return Ok(());
         }
         let warning = match answer(agent.images().replicate(v1::PinnedImage { image: self.reference.clone() })).await {
             Ok(replicated) => replicated.warning,
-            Err(report) if report.kind() == FailureKind::Unimplemented => return,
+            Err(report) if report.kind() == FailureKind::Unimplemented => return Ok(()),
             Err(report) => format!("image {} was not copied to the managers: {}", self.reference, report.summary()),
         };
         if !warning.is_empty() {
+            self.require_copy(agent, "nothing was changed").await?;
             warnings(&[printable(&warning)]);
         }
+        Ok(())
+    }
+
+    /// Fails if it is a build that no node has any more. Prunes spare it only once a service is written with it.
+    pub async fn require_copy(&self, agent: &Agent, consequence: &str) -> Result<(), Report> {
+        if !self.is_pinned_build() {
+            return Ok(());
+        }
+        match Box::pin(answer(agent.images().keep_copy(v1::PinnedImage { image: self.reference.clone() }))).await {
+            Err(report) if report.kind() == FailureKind::NotFound => {
+                let message = format!("no node has image `{}` any more; {consequence}", printable(&self.reference));
+                let hint = "a prune has removed it, or its node is down; build or load it again, and repeat the command";
+                Err(Failure::new(FailureKind::FailedPrecondition, message).hint(hint).into())
+            }
+            // After any other failure, another node may still have it.
+            _ => Ok(()),
+        }
+    }
+
+    fn is_pinned_build(&self) -> bool {
+        self.is_local_build && self.reference.contains('@')
     }
 
     /// Makes it the image of a service.
@@ -91,7 +113,7 @@ impl ImageFlags {
     pub async fn resolve(&self, agent: &Agent, image: &str) -> Result<Image, Report> {
         let found = self.look_up(agent, image).await?;
         warnings(found.warning.as_slice());
-        found.replicate(agent).await;
+        found.replicate(agent).await?;
         Ok(found)
     }
 
@@ -111,7 +133,7 @@ impl ImageFlags {
             return Err(failure.into());
         }
         warnings(found.warning.as_slice());
-        found.replicate(agent).await;
+        found.replicate(agent).await?;
         Ok(found)
     }
 

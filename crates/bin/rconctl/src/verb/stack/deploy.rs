@@ -16,7 +16,7 @@ use super::{
     apply,
     builds::{BuildFlags, Builds},
     files::{FileFlags, ThisMachine, report},
-    images::{ImageOptions, pin_built, replicate},
+    images::{ImageOptions, pin_built, replicate, require_copies},
     label_filter, rollback, stack_name,
     wait::{Waiting, until_served},
 };
@@ -90,7 +90,7 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         return print(&format!("{}{plan}", builds.describe()));
     }
 
-    Box::pin(replicate(agent, &images)).await;
+    Box::pin(replicate(agent, &images)).await?;
     let again = |report: Report| match report.kind() {
         FailureKind::Unavailable | FailureKind::DeadlineExceeded | FailureKind::Conflict => {
             report.with_hint("the stack may be partly deployed; run the same command again to finish it".to_owned())
@@ -98,8 +98,10 @@ pub async fn run(args: Args, agent: &Agent) -> Outcome {
         _ => report,
     };
     Box::pin(apply::run(agent, &take_preparation(&mut plan), &logins)).await.map_err(again)?;
+    Box::pin(require_copies(agent, &images, "no service was changed")).await?;
     Box::pin(rollback::save(agent, &args.stack, &plan)).await.map_err(again)?;
     let unsettled = Box::pin(apply::run(agent, &plan, &logins)).await.map_err(again)?;
+    Box::pin(require_copies(agent, &images, "the stack is deployed, but cannot start tasks of that image")).await?;
     let waits = args.detach.map_or_else(|| stdout().is_terminal(), |detach| !detach);
     if args.detach != Some(true) {
         // An earlier deploy may have stored lists that are still not enforced.

@@ -106,11 +106,23 @@ impl ImageOptions {
 }
 
 /// Copies those of the images that no registry has to the managers, each once.
-pub async fn replicate(agent: &Agent, images: &[Image]) {
-    let distinct: BTreeMap<&str, &Image> = images.iter().map(|image| (image.reference.as_str(), image)).collect();
-    for image in distinct.into_values() {
-        image.replicate(agent).await;
+pub async fn replicate(agent: &Agent, images: &[Image]) -> Result<(), Report> {
+    for image in distinct(images) {
+        image.replicate(agent).await?;
     }
+    Ok(())
+}
+
+/// Fails if one of those has been removed since.
+pub async fn require_copies(agent: &Agent, images: &[Image], consequence: &str) -> Result<(), Report> {
+    for image in distinct(images) {
+        image.require_copy(agent, consequence).await?;
+    }
+    Ok(())
+}
+
+fn distinct(images: &[Image]) -> Vec<&Image> {
+    images.iter().map(|image| (image.reference.as_str(), image)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 /// Gives a service the result of its build. Until there is one, as in a dry run, it keeps the image that it has.
