@@ -73,6 +73,15 @@ fn a_service_keeps_its_image_when_the_registry_loses_the_tag_or_fails() {
     proxy.intercept(|_, _| Some(response(400, &[], b"")));
     assert_image_is_kept(&cluster, "h1", &tag);
 
+    // A later build is deployed without the registry.
+    let pulled = image(&cluster);
+    proxy.intercept(|_, _| None);
+    h1.run(&["pull", &pulled]).unwrap();
+    proxy.intercept(|_, _| Some(response(400, &[], b"")));
+    import_as(&tag);
+    h1.line(&stack(&cluster, &tag)).unwrap();
+    assert_ne!(image(&cluster), pulled);
+
     // A build that was never pushed outlives the registry's older image, and its denial.
     proxy.intercept(|_, _| None);
     import_as(&tag);

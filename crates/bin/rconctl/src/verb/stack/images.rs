@@ -19,6 +19,9 @@ use crate::{
     verb::service::image::{Image, ImageFlags},
 };
 
+/// From this feature level on, no manager resolves a tag to a copy that is older than the service's image.
+const COMPARES_IMAGES_LEVEL: u32 = 7;
+
 /// How images are found, by this command and by the nodes.
 #[derive(Debug, Args)]
 pub struct ImageOptions {
@@ -72,7 +75,7 @@ impl ImageOptions {
                     diagnostics.errors.insert(service.position_of_field(v1::ServiceField::Image).refusal(refusal.failure()));
                     continue;
                 }
-                (Some(Ok(found)), Some(current)) if !replaces(agent, flags, found, &current).await? => {
+                (Some(Ok(found)), Some(current)) if !replaces(agent, flags, cluster, found, &current).await? => {
                     if let Some(reason) = &found.kept_reason {
                         notes.insert(kept::not_replaced(&service.spec.name, reason));
                     } else if found.warning.is_some() {
@@ -143,16 +146,16 @@ fn current_image(cluster: &Cluster, service: &Service) -> Option<Image> {
 }
 
 /// Whether what was found for a tag replaces the image that a service has under that tag.
-async fn replaces(agent: &Agent, flags: &ImageFlags, found: &Image, current: &Image) -> Result<bool, Report> {
+async fn replaces(agent: &Agent, flags: &ImageFlags, cluster: &Cluster, found: &Image, current: &Image) -> Result<bool, Report> {
     if !found.reference.contains('@') || (found.reference == current.reference && found.platforms.is_empty()) {
         return Ok(false);
     }
-    if found.lookup == v1::TagLookup::Settled {
-        return Ok(true);
+    if found.may_be_outdated(&current.reference) {
+        return Ok(false);
     }
-    // A node's copy may be older than what the registry gave the service. A loaded build replaces only another loaded one.
-    let is_candidate = found.is_local_build && found.reference != current.reference;
-    Ok(is_candidate && flags.look_up(agent, &current.reference).await?.is_local_build)
+    // An older manager has not compared their ages, so without the registry a loaded build replaces only another loaded one.
+    let is_confirmed = found.lookup == v1::TagLookup::Settled || cluster.feature_level >= COMPARES_IMAGES_LEVEL;
+    Ok(is_confirmed || flags.look_up(agent, &current.reference).await?.is_local_build)
 }
 
 /// A `platform` in the file wins over those that the image has.
