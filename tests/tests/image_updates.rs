@@ -157,4 +157,47 @@ fn dockers_cli_deploys_a_rebuilt_image_or_says_that_it_keeps_the_old_one() {
     docker(&format!("rmi {IMAGE}"));
     assert_says(&docker(&deploy), "keeps the image that it has");
     assert_eq!(image(&cluster), second);
+
+    docker(&format!("{deploy} --resolve-image never"));
+    assert_eq!(image(&cluster), second);
+    docker(&format!("service update -d --no-resolve-image --image {IMAGE} shop_app"));
+    assert!(!image(&cluster).contains('@'));
+}
+
+#[test]
+fn dockers_cli_replaces_an_unpushed_build_by_an_older_image_only_if_the_user_names_its_digest() {
+    let Some(cli) = (machine_can() && Registry::is_installed()).then(|| Client::CurrentCli.find_or_skip()).flatten() else { return };
+    let cluster = Cluster::one_manager(1);
+    let registry = Registry::start(&cluster.lab, "h1", "127.0.0.1:5000", Security::None);
+    let proxy = Troublemaker::before(&cluster.lab, "h1", &registry.address, "127.0.0.1");
+    let (h1, tag) = (cluster.rconctl("h1"), format!("{}/app:stable", proxy.address));
+    let client = Docker::rcon(&cluster.lab, "h1").with_cli(&cli);
+    let docker = |line: &str| client.sh(&format!("docker {line} 2>&1")).unwrap();
+    let (deploy, update) = (stack(&cluster, &tag), |image: &str| format!("service update -d --image {image} shop_app"));
+    let build = || {
+        cluster.import_image("h1");
+        h1.run(&["tag", IMAGE, &tag]).unwrap();
+        h1.run(&["rmi", IMAGE]).unwrap();
+        h1.run(&["image", "inspect", "--format", "{{.Id}}", &tag]).unwrap()
+    };
+    build();
+    h1.run(&["push", &tag]).unwrap();
+    docker(&deploy);
+    let pushed = image(&cluster);
+    h1.line(&update(&build())).unwrap();
+    let unpushed = image(&cluster);
+    for line in [&deploy, &update(&tag)] {
+        assert_says(&docker(line), "is older than the service's build");
+        assert_eq!(image(&cluster), unpushed);
+    }
+    docker(&update(&pushed));
+    assert_eq!(image(&cluster), pushed);
+    h1.run(&["push", &tag]).unwrap();
+    docker(&deploy);
+    assert_ne!(image(&cluster), pushed);
+
+    // Tasks may have a login that the client lacks.
+    proxy.intercept(|request, _| request.contains("/manifests/").then(|| response(403, &[], b"")));
+    docker(&update(&tag));
+    assert_eq!(image(&cluster), tag);
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rcon_agent::Operations;
 
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, images::lookups::Lookups};
 
 /// What the clients of a socket may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +21,7 @@ pub struct Api {
     pub(crate) operations: Operations,
     pub(crate) cluster: Cluster,
     pub(crate) access: Access,
+    pub(crate) lookups: Lookups,
 }
 
 impl Api {
@@ -30,6 +31,6 @@ impl Api {
     pub fn new(mut operations: Operations, control_socket: &Path, access: Access) -> Self {
         // `containers::find` resolves a client's reference, once for each request.
         operations.containers = operations.containers.addressed_by_id();
-        Self { cluster: Cluster::new(control_socket, access, operations.system.clone()), operations, access }
+        Self { cluster: Cluster::new(control_socket, access, operations.system.clone()), operations, access, lookups: Lookups::default() }
     }
 }

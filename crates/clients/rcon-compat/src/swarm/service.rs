@@ -29,8 +29,19 @@ pub struct Converted {
 
 impl ServiceSpec {
     /// The image of its tasks.
-    pub fn image_mut(&mut self) -> Option<&mut String> {
-        self.task_template.container_spec.as_mut().map(|container| &mut container.image)
+    #[must_use]
+    pub fn image(&self) -> Option<&str> {
+        self.task_template.container_spec.as_ref().map(|container| container.image.as_str())
+    }
+
+    /// Replaces the image. The platforms came with the one that was sent, so they return to those of `current`.
+    pub fn replace_image(&mut self, image: &str, current: &v1::ServiceSpec) {
+        if let Some(container) = &mut self.task_template.container_spec {
+            image.clone_into(&mut container.image);
+        }
+        if let Some(placement) = &mut self.task_template.placement {
+            placement.platforms = Self::shown(current).task_template.placement.map(|old| old.platforms).unwrap_or_default();
+        }
     }
 
     /// The specification of a new service. `networks` are the cluster's.

@@ -2,6 +2,7 @@
 
 mod archive;
 mod local;
+pub(crate) mod lookups;
 mod registry;
 mod transfer;
 

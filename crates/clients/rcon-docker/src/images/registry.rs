@@ -1,5 +1,7 @@
 //! Questions to registries: logins, searches and manifests.
 
+use std::time::Instant;
+
 use axum::{
     body::Body,
     extract::{Path, State},
@@ -10,7 +12,7 @@ use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
 use serde_json::json;
 
-use super::{Call, credentials, parse_name};
+use super::{Call, credentials, lookups::Lookup, parse_name};
 use crate::{
     Api,
     http::{ApiError, ApiResult, error_message, json, read_json},
@@ -28,8 +30,10 @@ pub async fn log_in(State(api): State<Api>, body: Body) -> ApiResult {
 pub async fn distribution(State(api): State<Api>, Path(path): Path<String>, headers: HeaderMap) -> ApiResult {
     let name = path.strip_suffix("/json").ok_or_else(|| ApiError::not_found("page not found"))?;
     let name = parse_name(name)?.to_string();
-    let found = Box::pin(api.operations.images.distribution(&name, credentials(&headers))).await.map_err(registry_error)?;
-    Ok(json(&docker::distribution(&found)))
+    let found = Box::pin(api.operations.images.distribution(&name, credentials(&headers))).await;
+    let is_denied = found.as_ref().is_err_and(|failure| failure.kind == FailureKind::PermissionDenied);
+    api.lookups.record(Lookup { image: name, is_denied, answered: Instant::now() });
+    Ok(json(&docker::distribution(&found.map_err(registry_error)?)))
 }
 
 pub(super) async fn search(call: &Call) -> ApiResult {

@@ -1,6 +1,6 @@
 //! The image in an update of a service. Docker's clients get digests only from registries, and send the bare tag if that fails.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
 use rcon_compat::{image::kept, swarm::ServiceSpec};
@@ -8,7 +8,16 @@ use rcon_proto::v1;
 use rcon_types::registry::ImageParts;
 use tokio::time::timeout;
 
-use crate::{Api, images::credentials, limits::TAG_LOOKUP};
+use crate::{
+    Api,
+    images::{credentials, lookups::Lookup},
+    limits::TAG_LOOKUP,
+};
+
+/// The lookup from which the client has got the image in `sent`. Without one, the user has asked for exactly that image.
+pub fn take_lookup(api: &Api, sent: &ServiceSpec) -> Option<Lookup> {
+    api.lookups.take(sent.image()?, Instant::now())
+}
 
 pub struct ImageUpdate<'a> {
     pub api: &'a Api,
@@ -17,27 +26,44 @@ pub struct ImageUpdate<'a> {
 }
 
 impl ImageUpdate<'_> {
-    /// Gives `sent` a digest if it would unpin the service while no registry has the tag: each node would then run its own copy, however
-    /// old. Returns warnings if it did so.
-    pub async fn keep_pinned(&self, sent: &mut ServiceSpec) -> Option<Vec<String>> {
-        let (image, current) = (sent.image_mut()?, image_of(self.current)?);
+    /// Corrects the result of the client's lookup if it could move the service to an older image: a bare tag, of which each node would run
+    /// its own copy, or a registry's digest that is older than the service's build. Returns warnings if it has decided on the image.
+    pub async fn keep_pinned(&self, sent: &mut ServiceSpec, lookup: Option<Lookup>) -> Option<Vec<String>> {
+        let (lookup, image, current) = (lookup?, sent.image()?, image_of(self.current)?);
         let (new, old) = (ImageParts::of(image), ImageParts::of(current));
-        if new.digest.is_some() || old.digest.is_none() || !new.has_tag_of(&old) {
+        if new.digest == old.digest || old.digest.is_none() || !new.has_tag_of(&old) {
             return None;
+        }
+        if new.digest.is_some() {
+            let mut found = self.resolve(&lookup.image, TAG_LOOKUP).await.filter(|found| found.registry_error.is_none())?;
+            if found.kept_reason.is_none() && !found.is_local_build {
+                return Some(Vec::from_iter(found.unused_build));
+            }
+            let hidden = || format!("`{}` is a build of this cluster, and not Docker Hub's image of that name", lookup.image);
+            found.kept_reason.get_or_insert_with(hidden);
+            return Some(self.use_cluster_image(sent, found).await);
         }
         let found = self.resolve(image, TAG_LOOKUP).await.unwrap_or_else(|| v1::ResolveImageResponse {
             registry_error: Some(format!("the lookup of `{image}` timed out")),
             ..Default::default()
         });
         let is_from_registry = found.registry_error.is_none() && !found.is_local_build;
-        if found.kept_reason.is_none() && (is_from_registry || found.lookup() == v1::TagLookup::Denied) {
+        // The service's stored login may have the access that this client lacks.
+        let needs_login = lookup.is_denied && !found.reference.contains('@');
+        if found.kept_reason.is_none() && (is_from_registry || needs_login) {
             return None;
         }
+        Some(self.use_cluster_image(sent, found).await)
+    }
+
+    /// Gives `sent` the copy that was found, or else the service's image. Returns warnings.
+    async fn use_cluster_image(&self, sent: &mut ServiceSpec, found: v1::ResolveImageResponse) -> Vec<String> {
+        let current = image_of(self.current).unwrap_or_default();
         let mut warnings = Vec::from_iter(found.unused_build);
-        if ImageParts::of(&found.reference).digest.is_none_or(|digest| Some(digest) == old.digest) {
+        if ImageParts::of(&found.reference).digest.is_none_or(|digest| Some(digest) == ImageParts::of(current).digest) {
             warnings.extend(found.kept_reason.or(found.registry_error).map(|reason| kept::not_replaced(&self.current.name, &reason)));
-            current.clone_into(image);
-            return Some(warnings);
+            sent.replace_image(current, self.current);
+            return warnings;
         }
         warnings.push(format!("service {} is pinned to the cluster's copy `{}`", self.current.name, found.reference));
         if found.is_local_build {
@@ -45,8 +71,8 @@ impl ImageUpdate<'_> {
             let warning = copied.map_or_else(|failure| format!("the image was not copied to the managers: {failure}"), |done| done.warning);
             warnings.extend(Some(warning).filter(|warning| !warning.is_empty()));
         }
-        *image = found.reference;
-        Some(warnings)
+        sent.replace_image(&found.reference, self.current);
+        warnings
     }
 
     /// The warning for an update with an unchanged image, if it is forced, or this node has a build from after the last update.

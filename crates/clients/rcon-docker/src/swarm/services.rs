@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::{
     errors::{refused, require_create, require_version, rpc_error, version},
-    image::ImageUpdate,
+    image::{ImageUpdate, take_lookup},
 };
 use crate::{
     Api,
@@ -51,6 +51,7 @@ pub async fn create(
     JsonBody(sent): JsonBody<ServiceSpec>,
 ) -> ApiResult {
     require_create(&segment)?;
+    take_lookup(&api, &sent);
     let name = sent.name.clone();
     let Converted { spec, mut warnings } = sent.create(&api.cluster.networks().await?)?;
     let request = v1::CreateServiceRequest { login: login(&headers, &spec), spec: Some(spec) };
@@ -77,6 +78,7 @@ pub async fn update(
     (api_version, query, headers): (ApiVersion, Query, HeaderMap),
     JsonBody(mut sent): JsonBody<ServiceSpec>,
 ) -> ApiResult {
+    let lookup = take_lookup(&api, &sent);
     let based_on = version(&query, "service")?;
     let service = find(&api, &id).await?.0.service.unwrap_or_default();
     let (id, current) = (id_text::<ServiceKind>(&service.id), service.spec.unwrap_or_default());
@@ -98,7 +100,7 @@ pub async fn update(
         Some(other) => return Err(ApiError::bad_request(format!("unrecognized rollback option {other}"))),
     }
     let image = ImageUpdate { api: &api, headers: &headers, current: &current };
-    let pin_warnings = Box::pin(image.keep_pinned(&mut sent)).await;
+    let pin_warnings = Box::pin(image.keep_pinned(&mut sent, lookup)).await;
     let Converted { spec, mut warnings } = sent.update(&current, &api.cluster.networks().await?, api_version.0)?;
     if spec.name != current.name {
         return Err(rpc_error(StatusCode::NOT_IMPLEMENTED, "Unimplemented", "renaming services is not supported"));
