@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use rcon_proto::v1::{self, TaskState};
+use rcon_proto::{
+    services::DEFAULT_UPDATE_DEADLINE_MS,
+    v1::{self, TaskState},
+};
 use rcon_types::{Failure, FailureKind};
 
 use super::{convergence::Verdict, dependencies::awaits_dependencies, frame::problems};
@@ -31,6 +34,12 @@ pub fn verdict(view: &v1::ServiceView, tasks: &[v1::TaskView], stalled_for: Dura
     Some(Verdict::Failed(failure))
 }
 
+/// The verdict on a job in a script's deploy. It may be retrying until something outside the stack is ready, so it has as long as an update.
+pub fn job_verdict(view: &v1::ServiceView, tasks: &[v1::TaskView], stalled_for: Duration) -> Option<Verdict> {
+    let is_overdue = stalled_for >= Duration::from_millis(DEFAULT_UPDATE_DEADLINE_MS);
+    verdict(view, tasks, stalled_for).filter(|_| is_overdue && client::spec(view).mode().is_job())
+}
+
 /// The newest task of each slot, if it has the current specification.
 fn current(tasks: &[v1::TaskView]) -> impl Iterator<Item = &v1::Task> {
     tasks.chunk_by(|a, b| a.name == b.name).filter(|slot| slot[0].current).flat_map(|slot| &slot[0].task)
@@ -47,6 +56,18 @@ fn is_between_attempts(task: &v1::Task) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn in_a_script_only_a_job_ends_the_wait_and_only_after_the_update_deadline() {
+        use v1::ServiceMode::{Replicated, ReplicatedJob};
+        let task = Some(v1::Task { origin: Some(v1::TaskOrigin { crashes: 9, ..Default::default() }), ..Default::default() });
+        let tasks = [v1::TaskView { task, current: true, ..Default::default() }];
+        for (mode, seconds, ends) in [(ReplicatedJob, 600, true), (ReplicatedJob, 599, false), (Replicated, 600, false)] {
+            let spec = Some(v1::ServiceSpec { mode: mode.into(), ..Default::default() });
+            let view = v1::ServiceView { service: Some(v1::Service { spec, ..Default::default() }), ..Default::default() };
+            assert_eq!(job_verdict(&view, &tasks, Duration::from_secs(seconds)).is_some(), ends, "{mode:?}, {seconds} s");
+        }
+    }
 
     #[test]
     fn a_crash_loop_ends_the_wait_after_a_minute_but_not_during_an_attempt() {
