@@ -81,7 +81,7 @@ impl WaitFlags {
         let names: Vec<&str> = changed.iter().map(client::name).collect();
         let command = if names.is_empty() { "route ls".to_owned() } else { format!("service ps {}", names.join(" ")) };
         let wait = async {
-            let services = Box::pin(watch(agent, changed, Screen::new(self.quiet), self.ends_at_crash_loop)).await?;
+            let services = Box::pin(watch(agent, changed, Screen::new(self.quiet), self.ends_at_crash_loop, stack.is_some())).await?;
             let listed = Box::pin(self.list(agent, changed, &services, stack)).await;
             if let Err(report) = listed {
                 warnings(&[format!("could not list the addresses: {}; `rconctl route ls` shows the routes", report.summary())]);
@@ -149,7 +149,13 @@ struct Watched {
     crash_log: Option<Vec<frame::Problem>>,
 }
 
-async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, ends_at_crash_loop: bool) -> Result<Vec<Watched>, Report> {
+async fn watch(
+    agent: &Agent,
+    changed: &[v1::ServiceView],
+    mut screen: Screen,
+    ends_at_crash_loop: bool,
+    ends_at_failing_job: bool,
+) -> Result<Vec<Watched>, Report> {
     Box::pin(until_enforced(agent, changed)).await?;
     let new = |view| Watched {
         id: client::id(view),
@@ -175,6 +181,8 @@ async fn watch(agent: &Agent, changed: &[v1::ServiceView], mut screen: Screen, e
                     last_progress = Instant::now();
                 } else if ends_at_crash_loop && !verdict.is_final() {
                     verdict = crash_loop::verdict(&view, &tasks, last_progress.elapsed()).unwrap_or(verdict);
+                } else if ends_at_failing_job && !verdict.is_final() {
+                    verdict = crash_loop::job_verdict(&view, &tasks, last_progress.elapsed()).unwrap_or(verdict);
                 }
                 service.verdict = dependencies::blocked(&view, &tasks, &failed).unwrap_or(verdict);
                 service.frame = Frame::of_service(&view, &tasks, &service.verdict);
