@@ -140,7 +140,8 @@ fn is_well(task: &v1::Task) -> bool {
 }
 
 fn problem(view: &v1::TaskView) -> Option<Problem> {
-    let status = view.task.as_ref()?.status.as_ref().filter(|status| view.current && !status.error.is_empty())?;
+    let task = view.task.as_ref().filter(|task| !task.has_unfinished_requests())?;
+    let status = task.status.as_ref().filter(|status| view.current && !status.error.is_empty())?;
     Some(Problem { task: printable(&view.name), error: printable(&status.error), hint: printable(&status.hint) })
 }
 

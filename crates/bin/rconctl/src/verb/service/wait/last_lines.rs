@@ -47,7 +47,7 @@ fn failed_task(tasks: &[v1::TaskView], changed_ms: u64) -> Option<&v1::TaskView>
     let candidates = tasks.chunk_by(|a, b| a.name == b.name).flat_map(|slot| slot.iter().enumerate()).filter_map(|(position, view)| {
         let task = view.task.as_ref().filter(|task| position == 0 || task.created_ms >= changed_ms)?;
         let has_error = !task.status.as_ref()?.error.is_empty() && !matches!(task.state(), TaskState::Running | TaskState::Complete);
-        (has_error && has_started(task)).then_some(((task.state().is_finished(), task.created_ms), view))
+        (has_error && has_started(task) && !task.has_unfinished_requests()).then_some(((task.state().is_finished(), task.created_ms), view))
     });
     candidates.max_by_key(|(rank, _)| *rank).map(|(_, view)| view)
 }

@@ -10,6 +10,7 @@ mod last_lines;
 pub mod paths;
 mod poller;
 mod screen;
+pub mod unfinished;
 mod urls;
 
 use std::{
@@ -209,6 +210,9 @@ async fn watch(
     let running =
         services.iter().zip(changed).filter(|(service, view)| !matches!(service.verdict, Verdict::Failed(_)) && !changes_only_policy(view));
     warnings(&Box::pin(paths::warnings(agent, running.map(|(service, _)| service.id.clone()).collect(), true)).await);
+    if !changed.is_empty() {
+        warnings(&Box::pin(unfinished::of_change(agent, changed)).await);
+    }
     for service in &services {
         warnings(&service.warnings);
         if let Verdict::Degraded(warning) = &service.verdict {
