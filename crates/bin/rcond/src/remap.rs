@@ -83,8 +83,9 @@ fn own(file: &PathBuf) -> anyhow::Result<HostIds> {
     let Some(ids) = HostIds::free(&text, LEAST, COUNT) else { bail!("`{}` has no {COUNT} ids left", file.display()) };
     let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
     let text = format!("{text}{end}{OWN}:{}:{}\n", ids.first, ids.count);
-    // A symbolic link stays one.
-    let file = &fs::canonicalize(file).unwrap_or_else(|_| file.clone());
+    // A symbolic link stays one. A missing target is not created: it may be on a file system that is not mounted yet.
+    let dangling = || format!("could not follow the symbolic link `{}`: create its target, or remove the link", file.display());
+    let file = &if file.is_symlink() { fs::canonicalize(file).with_context(dangling)? } else { file.clone() };
     let old = fs::metadata(file).ok();
     let written = Replace::file(file).temporary(file.with_extension("rcond")).write_with(&mut |new| {
         fchown(&*new, old.as_ref().map(MetadataExt::uid), old.as_ref().map(MetadataExt::gid))?;
@@ -131,6 +132,18 @@ mod tests {
         ids_in(etc.path(), "default").unwrap();
         assert!(link.is_symlink());
         assert_eq!(fs::read_to_string(&target).unwrap(), "rconremap:100000:65536\n");
+    }
+
+    #[test]
+    fn a_dangling_symbolic_link_is_refused_and_kept() {
+        for name in ["subuid", "subgid"] {
+            let etc = tempfile::tempdir().unwrap();
+            let link = etc.path().join(name);
+            std::os::unix::fs::symlink("missing", &link).unwrap();
+            let error = ids_in(etc.path(), "default").unwrap_err().to_string();
+            assert!(error.contains(&format!("{name}`: create its target")), "{error}");
+            assert!(link.is_symlink() && !link.exists());
+        }
     }
 
     #[test]
