@@ -192,3 +192,31 @@ fn a_successor_that_hangs_is_ended_before_the_next_attempt() {
     shell(&cluster, &format!("test -d /proc/{old}; rm {lock}")).unwrap();
     process(&cluster, "peer-relay", Some(old));
 }
+
+#[test]
+#[ignore = "waits a minute; `./dev test --all` runs it"]
+fn stopped_helpers_are_shown_by_the_doctor_and_replaced_and_the_others_are_kept() {
+    if !machine_can() {
+        return;
+    }
+    let cluster = cluster(HostOptions::default());
+    let on_h2 = || cluster.lab.run("h2", &["pgrep", "--full", "^rcond (dns|tunnel|peer-paths)"]).unwrap().stdout;
+    let (before, others) = (ROLES.map(|role| (role, process(&cluster, role, None))), on_h2());
+    for (_, pid) in before {
+        shell(&cluster, &format!("kill -STOP {pid}")).unwrap();
+    }
+    let doctor = || anyhow::Ok(cluster.rconctl("h1").finish(&["doctor"])?.stdout);
+    eventually_within(Duration::from_secs(60), "the doctor names each process", || {
+        let report = doctor()?;
+        ensure!(before.iter().all(|(role, pid)| report.contains(&format!("`rcond {role}` (process {pid}) runs, but"))), "{report}");
+        Ok(())
+    });
+    for (role, old) in before {
+        eventually_within(Duration::from_secs(60), role, || shell(&cluster, &format!("test ! -d /proc/{old}")));
+        process(&cluster, role, Some(old));
+    }
+    expect_service(&cluster);
+    let report = doctor().unwrap();
+    assert!(report.contains("answers") && !report.contains("does not respond"), "{report}");
+    assert_eq!(on_h2(), others);
+}

@@ -285,6 +285,7 @@ impl Wiring {
             rcon_spawn::task(reconciler.run(stop.clone())),
             until(stop, follow_cluster(self.options.side.cluster_events(), self.events.clone())),
             until(stop, tidy(engine.clone(), self.networking.clone())),
+            until(stop, self.networking.helpers.clone().watch()),
             until(stop, relay),
             until(stop, ingress),
             until(stop, recall),

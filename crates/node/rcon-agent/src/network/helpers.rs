@@ -6,10 +6,11 @@
 //! One that runs another program than the agent is from before an upgrade. It gets a successor, which takes its sockets over. If that
 //! fails, the old one goes on, and the handover is retried with backoff.
 
+mod watchdog;
+
 use std::{
     fs::{self, OpenOptions},
-    io::{self, Read},
-    net::Shutdown,
+    io,
     os::unix::{fs::MetadataExt, process::CommandExt},
     path::{Path, PathBuf},
     process::{Command, ExitStatus, Stdio},
@@ -17,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use rcon_helper::{control, handover, predecessor};
+use rcon_helper::{handover, predecessor};
 use rcon_netplan::{dns::SNAPSHOT_FILE, names::OVERLAY_NAMESPACE};
 use rcon_types::{Backoff, Failure, FailureKind, MutexExt};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open};
@@ -29,6 +30,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
+use self::watchdog::Watchdog;
 use crate::limits;
 
 /// The running program, also after an upgrade has replaced its file.
@@ -80,17 +82,22 @@ impl Supervisor {
         }
     }
 
-    /// A warning for each outdated process that still runs because its successor failed, and for a relay that hangs.
+    /// Probes all helpers for hangs. Never returns.
+    pub async fn watch(self: Arc<Self>) {
+        futures::future::join_all(self.all().map(Helper::watch)).await;
+    }
+
+    /// A warning for each process that hangs, and for each outdated one that still runs because its successor failed.
     pub async fn warnings(&self) -> Vec<Failure> {
-        let mut failures = Vec::from_iter(self.relay.unanswered_probe(control::DEADLINE));
-        for helper in [&self.tunnel, &self.dns, &self.relay, &self.ingress, &self.peer_relay, &self.peer_paths] {
-            if let Some(failed) = helper.failed_handover()
-                && helper.process().await == Some(failed.process)
-            {
-                failures.push(failed.failure);
-            }
+        let mut failures = Vec::new();
+        for helper in self.all() {
+            failures.extend(helper.warnings().await);
         }
         failures
+    }
+
+    fn all(&self) -> [&Helper; 6] {
+        [&self.tunnel, &self.dns, &self.relay, &self.ingress, &self.peer_relay, &self.peer_paths]
     }
 }
 
@@ -107,19 +114,7 @@ pub struct Helper {
     starting: Mutex<bool>,
     handover: std::sync::Mutex<Option<FailedHandover>>,
     problem: watch::Sender<Option<Failure>>,
-    probe: std::sync::Mutex<Option<Probe>>,
-}
-
-/// A connection without a request, which a process that works closes.
-struct Probe {
-    stream: std::os::unix::net::UnixStream,
-    sent_at: Instant,
-}
-
-impl Probe {
-    fn is_open(&self) -> bool {
-        (&self.stream).read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-    }
+    watchdog: Watchdog,
 }
 
 #[derive(Clone)]
@@ -135,8 +130,8 @@ impl Helper {
     /// A helper that serves `socket`; nothing is started yet.
     #[must_use]
     pub fn new(role: &'static str, arguments: Vec<String>, socket: PathBuf, run_dir: &Path) -> Self {
-        let (anchors, starting, handover, problem, probe) = Default::default();
-        Self { role, arguments, anchors, socket, log: run_dir.join(format!("{role}.log")), starting, handover, problem, probe }
+        let (anchors, starting, handover, problem, watchdog) = Default::default();
+        Self { role, arguments, anchors, socket, log: run_dir.join(format!("{role}.log")), starting, handover, problem, watchdog }
     }
 
     /// Where it is spoken to.
@@ -148,23 +143,6 @@ impl Helper {
     /// Whether it runs.
     pub async fn answers(&self) -> bool {
         self.running().await.is_some()
-    }
-
-    /// Like [`Helper::answers`], for a process that gets no regular requests. If it hangs, [`Supervisor::warnings`] says so later.
-    pub async fn probe(&self) -> bool {
-        if self.probe.locked().as_ref().is_some_and(Probe::is_open) {
-            return true;
-        }
-        let Some(stream) = self.running().await else { return false };
-        let stream = stream.into_std().ok().filter(|stream| stream.shutdown(Shutdown::Write).is_ok());
-        *self.probe.locked() = stream.map(|stream| Probe { stream, sent_at: Instant::now() });
-        true
-    }
-
-    fn unanswered_probe(&self, deadline: Duration) -> Option<Failure> {
-        self.probe.locked().as_ref().filter(|probe| probe.sent_at.elapsed() >= deadline && probe.is_open())?;
-        let failure = Failure::new(FailureKind::Unavailable, format!("`rcond {}` runs, but does not respond", self.role));
-        Some(failure.hint("end that process with SIGKILL; rcond then starts a new one"))
     }
 
     /// A connection to the process that runs, whatever its version. Starts none.
@@ -229,6 +207,25 @@ impl Helper {
                 None => time::sleep(LOOK).await,
             }
         }
+    }
+
+    pub(super) async fn watch(&self) {
+        loop {
+            time::sleep(watchdog::INTERVAL).await;
+            if let Some(stream) = self.running().await {
+                self.watchdog.probe(self.role, process_of(&stream).unwrap_or_default(), stream, watchdog::INTERVAL).await;
+            }
+        }
+    }
+
+    pub(super) async fn warnings(&self) -> Vec<Failure> {
+        let mut failures = Vec::from_iter(self.watchdog.warning());
+        if let Some(failed) = self.failed_handover()
+            && self.process().await == Some(failed.process)
+        {
+            failures.push(failed.failure);
+        }
+        failures
     }
 
     /// The number of the process that answers.
@@ -363,21 +360,6 @@ fn is_as_wanted(stream: &UnixStream, arguments: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn a_relay_is_reported_while_it_does_not_serve_its_socket() {
-        let run = tempfile::tempdir().unwrap();
-        let relay = Supervisor::new(run.path(), run.path(), true, false).relay;
-        assert!(!relay.probe().await);
-        let mut requests = rcon_helper::Requests::<()>::new(control::bind(relay.socket()).unwrap(), relay.socket()).unwrap();
-        assert!(relay.probe().await);
-        assert_eq!(relay.unanswered_probe(Duration::MAX), None);
-        assert!(relay.unanswered_probe(Duration::ZERO).is_some());
-        let began = Instant::now();
-        while relay.unanswered_probe(Duration::ZERO).is_some() {
-            assert!(began.elapsed() < control::DEADLINE && time::timeout(TRY, requests.next()).await.is_err());
-        }
-    }
 
     #[test]
     fn a_tunnel_is_outdated_when_the_disk_reserve_is_created_after_its_start() {

@@ -171,7 +171,7 @@ impl Ports {
             *held = Some(wanted);
             return Ok(());
         }
-        if known && !self.relay.is_retry_due() && self.relay.probe().await {
+        if known && !self.relay.is_retry_due() && self.relay.answers().await {
             return Ok(());
         }
         match self.tell(&mut held, wanted).await?.first() {
