@@ -7,9 +7,10 @@ use rcon_netplan::{EncryptedBackend, names::OVERLAY_NAMESPACE};
 use rcon_peer_paths::control::{self, Backend, Tables};
 use rcon_proto::v1::Assignments;
 use rcon_types::Failure;
+use tokio::net::UnixStream;
 
 use super::{Access, RelayHelpers, tables};
-use crate::network::helpers::process_of;
+use crate::network::helpers::{Helper, process_of};
 
 /// What the reconcile loop knows of `rcond peer-paths`.
 pub struct PathsControl {
@@ -56,18 +57,12 @@ impl PathsControl {
         // Tables without credentials would end the relay connections that have outlived the previous daemon.
         let has_relays = async { self.helpers.paths_status().await.is_some_and(|status| !status.peers.is_empty()) };
         if access != Access::Unknown || !has_relays.await {
-            let mut stream = helper.connect().await?;
-            let sent = process_of(&stream).map(|pid| (tables.clone(), pid));
-            let is_new = sent.is_none() || sent != before;
-            if is_new && let Err(failure) = control::set_tables(&mut stream, tables.clone()).await {
-                if helper.answers().await {
-                    return Err(failure);
-                }
-                // It has ended, as it does when its broker is confined to another WireGuard backend.
-                control::set_tables(&mut helper.connect().await?, tables).await?;
-            } else {
-                self.sent = sent;
+            let stream = helper.connect().await?;
+            let mut pid = process_of(&stream);
+            if before.is_none_or(|(sent, to)| sent != tables || Some(to) != pid) {
+                pid = send(helper, stream, &tables, helper.connect()).await?;
             }
+            self.sent = pid.map(|pid| (tables, pid));
         }
         self.running = Some(access);
         Ok(())
@@ -81,5 +76,71 @@ impl PathsControl {
             () = self.helpers.paths.outdated() => {}
             _ = access.wait_for(|access| access != used) => {}
         }
+    }
+}
+
+/// Returns the pid of the process that has taken the tables. `restart` is awaited only if the first process ends over them, as it does when
+/// its broker is confined to another WireGuard backend.
+async fn send(
+    helper: &Helper,
+    mut stream: UnixStream,
+    tables: &Tables,
+    restart: impl Future<Output = Result<UnixStream, Failure>>,
+) -> Result<Option<i32>, Failure> {
+    if let Err(failure) = control::set_tables(&mut stream, tables.clone()).await {
+        if helper.answers().await {
+            return Err(failure);
+        }
+        stream = restart.await?;
+        control::set_tables(&mut stream, tables.clone()).await?;
+    }
+    Ok(process_of(&stream))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, time::Duration};
+
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::network::helpers::Supervisor;
+
+    #[tokio::test]
+    async fn tables_go_to_a_new_process_only_if_the_old_one_ends_over_them() {
+        let run = tempfile::tempdir().unwrap();
+        let (helper, starts) = (Supervisor::new(run.path(), run.path(), true, false).peer_paths, Cell::new(0));
+        let start = async || {
+            starts.set(starts.get() + 1);
+            let options = rcon_peer_paths::Options { socket: helper.socket().to_owned() };
+            tokio::task::spawn_local(rcon_peer_paths::run(options, std::future::pending()));
+            while !helper.answers().await {
+                sleep(Duration::from_millis(5)).await;
+            }
+            Ok::<_, Failure>(helper.running().await.unwrap())
+        };
+        let daemon = async {
+            start().await.unwrap();
+            let backends =
+                [Backend::Userspace { socket: run.path().join("tunnel.sock") }, Backend::Kernel { namespace: run.path().join("netns") }];
+            for (backend, expected_starts) in backends.into_iter().zip([1, 2]) {
+                let tables = Tables {
+                    node: rcon_types::NodeId::from_bytes([1; 16]),
+                    vtep: [10, 0, 0, 1].into(),
+                    behind_nat: false,
+                    private_key_file: run.path().join("missing.key"),
+                    wireguard_port: 0,
+                    backend,
+                    peers: Vec::new(),
+                    relays: Vec::new(),
+                    credentials: None,
+                };
+                // Only a process that accepts the backend gets as far as the key.
+                let refusal = send(&helper, helper.running().await.unwrap(), &tables, start()).await.unwrap_err().to_string();
+                assert!(refusal.contains("private key") && !refusal.contains("backend"), "{refusal}");
+                assert_eq!(starts.get(), expected_starts);
+            }
+        };
+        timeout(Duration::from_secs(60), tokio::task::LocalSet::new().run_until(daemon)).await.unwrap();
     }
 }
