@@ -16,6 +16,12 @@ use crate::record::ContainerState;
 pub(crate) const VOLUME_SUBPATH: &str = "volume-subpath";
 /// The `action` of [`EngineError::State`] for joining a container's namespaces.
 pub(crate) const SHARE_NAMESPACES: &str = "share the namespaces of";
+const SET_ASIDE: &str = "`rconctl doctor` shows how to recover or delete a container that is set aside";
+
+/// Whether `rconctl rm` accepts all these users. Backups, and containers that are set aside or being created, have a description instead.
+fn are_names(users: &[String]) -> bool {
+    users.iter().all(|user| rcon_types::ContainerName::parse_long(user).is_ok())
+}
 
 /// A failed operation on containers.
 #[derive(Debug, Error)]
@@ -355,11 +361,8 @@ impl EngineError {
             Self::Paused(container) => format!("resume it with `rconctl unpause {container}`"),
             Self::UnknownVolume(_) => "`rconctl volume ls` lists the volumes of this host".into(),
             Self::VolumeDiffers { .. } => "choose another name, or remove that volume first".into(),
-            Self::VolumeInUse { users, .. } | Self::Image(ImageError::InUse { users, .. })
-                if users.iter().any(|user| user.ends_with(crate::unrecorded::NO_RECORD)) =>
-            {
-                "`rconctl doctor` shows how to recover or delete a container that is set aside".into()
-            }
+            Self::Image(ImageError::InUse { users, .. }) if !are_names(users) => SET_ASIDE.into(),
+            Self::VolumeInUse { users, .. } if !are_names(users) => format!("wait for any backup or creation to end; {SET_ASIDE}"),
             Self::VolumeInUse { users, .. } => format!("remove the containers first: `rconctl rm {}`", users.join(" ")),
             Self::VolumeUsedSince(_) => "try again while no container uses it".into(),
             Self::VolumeHasFiles(_) => "give the name of a new volume".into(),
@@ -401,6 +404,14 @@ impl From<EngineError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_users_with_a_name_are_suggested_for_removal() {
+        let hint = |user: &str| EngineError::VolumeInUse { volume: "data".into(), users: vec![user.into()] }.hint().unwrap();
+        assert_eq!(hint("web.1.x7"), "remove the containers first: `rconctl rm web.1.x7`");
+        assert!(hint(&"n".repeat(255)).starts_with("remove"));
+        assert!(hint("a backup or a container that is being created").starts_with("wait"));
+    }
 
     #[test]
     fn the_path_in_a_suggested_command_is_one_word() {

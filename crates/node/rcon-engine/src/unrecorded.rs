@@ -20,9 +20,6 @@ use crate::{
     summary::Summary,
 };
 
-/// Ends the name of a container without a record in errors about what it uses.
-pub(crate) const NO_RECORD: &str = " (set aside without a record)";
-
 /// What had no record when the engine was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Unrecorded {
@@ -116,7 +113,7 @@ impl Unrecorded {
     /// How errors name a container; none if it is not set aside.
     pub(crate) fn label(&self, id: ContainerId) -> Option<String> {
         let name = self.containers.get(&id)?.as_ref().map_or_else(|| id.short(), |summary| summary.name.to_string());
-        Some(name + NO_RECORD)
+        Some(name + " (set aside without a record)")
     }
 }
 
