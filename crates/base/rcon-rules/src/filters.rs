@@ -26,13 +26,13 @@ impl Filters {
     /// When a text has no `=`, a key is unknown, or there are more than [`MAX_FILTERS`].
     pub fn parse(texts: &[String], keys: &[&str]) -> Result<Self, Failure> {
         if texts.len() > MAX_FILTERS {
-            let message = format!("--filter: {} filters are more than the limit of {MAX_FILTERS}", texts.len());
-            return Err(invalid(message).hint("select by a label, or split the command"));
+            let message = format!("{} filters are more than the limit of {MAX_FILTERS}", texts.len());
+            return Err(invalid(message).in_field("--filter").hint("select by a label, or split the command"));
         }
         let pair = |text: &String| match filter::split(text) {
             Some((key, value)) if keys.contains(&key.as_str()) => Ok((key, value.to_owned())),
-            Some((key, _)) => Err(invalid(format!("--filter: unknown filter `{key}`; valid filters: {}", keys.join(", ")))),
-            None => Err(invalid(format!("--filter: `{text}` is not KEY=VALUE"))),
+            Some((key, _)) => Err(invalid(format!("unknown filter `{key}`; valid filters: {}", keys.join(", "))).in_field("--filter")),
+            None => Err(invalid(format!("`{text}` is not KEY=VALUE")).in_field("--filter")),
         };
         // A script's empty variable is no filter, as in Docker.
         texts.iter().filter(|text| !text.is_empty()).map(pair).collect::<Result<_, _>>().map(Self)
@@ -43,7 +43,9 @@ impl Filters {
     /// # Errors
     /// When a value is not a pattern.
     pub fn patterns(&self, key: &str, compile: fn(&str) -> Result<Pattern, PatternError>) -> Result<Vec<Pattern>, Failure> {
-        self.values(key).map(|value| compile(value).map_err(|error| invalid(format!("--filter {key}: {error}")))).collect()
+        self.values(key)
+            .map(|value| compile(value).map_err(|error| invalid(format!("--filter {key}: {error}")).field("--filter")))
+            .collect()
     }
 
     /// The values of a key, in the order given.
@@ -74,7 +76,7 @@ impl Filters {
     /// Naming the first other value.
     pub fn require(&self, key: &str, allowed: &[&str]) -> Result<(), Failure> {
         match self.values(key).find(|value| !allowed.contains(value)) {
-            Some(value) => Err(invalid(format!("--filter: {key}={value}: valid values: {}", allowed.join(", ")))),
+            Some(value) => Err(invalid(format!("{key}={value}: valid values: {}", allowed.join(", "))).in_field("--filter")),
             None => Ok(()),
         }
     }
@@ -97,7 +99,8 @@ impl Filters {
     /// # Errors
     /// When a value is not a time.
     pub fn until_ms(&self, now_ms: u64) -> Result<Vec<u64>, Failure> {
-        self.values("until").map(|text| when::parse("--filter until", text, now_ms, |_| UtcOffset::UTC)).collect()
+        let parse = |text| when::parse("--filter until", text, now_ms, |_| UtcOffset::UTC).map_err(|failure| failure.field("--filter"));
+        self.values("until").map(parse).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads failures that arrive as text only. No other module may recognise a failure by its words.
 //!
 //! They come from older peers, and from two formats that are fixed: the rejections in the replicated state, and the OCI runtime's log.
-//! The Docker API also replaces the first words of two messages, and decides nothing by them.
+//! The Docker API also replaces the first words of one message, and decides nothing by them.
 
 use super::Reason;
 
@@ -57,12 +57,6 @@ pub fn registry_error(warning: &str) -> &str {
 #[must_use]
 pub fn missing_image_detail(cause: &str) -> &str {
     cause.strip_prefix("not found: ").unwrap_or(cause)
-}
-
-/// What follows the flag in the refusal of a filter, if that names the flag.
-#[must_use]
-pub fn filter_detail(message: &str) -> Option<&str> {
-    message.strip_prefix("--filter")
 }
 
 /// The flag that a message starts with, if any, and the rest.

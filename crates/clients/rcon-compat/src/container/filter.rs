@@ -49,7 +49,7 @@ impl Filter {
     pub fn parse(texts: &[String], now_ms: u64) -> Result<Self, Failure> {
         let filters = Filters::parse(texts, KEYS)?;
         if let Some(value) = filters.values("exited").find(|value| value.parse::<i32>().is_err()) {
-            return Err(invalid(format!("--filter: exited: `{value}` is not an exit code")));
+            return Err(invalid(format!("exited: `{value}` is not an exit code")).in_field("--filter"));
         }
         filters.require("status", &["created", "restarting", "running", "removing", "paused", "exited", "dead"])?;
         filters.require("health", &["starting", "healthy", "unhealthy", "none"])?;
@@ -78,7 +78,7 @@ impl Filter {
                 found
                     .first()
                     .map(|other| other.created_ms)
-                    .ok_or_else(|| invalid(format!("--filter: {key}: there is no container `{name}`")))
+                    .ok_or_else(|| invalid(format!("{key}: there is no container `{name}`")).in_field("--filter"))
             };
             self.filters.values(key).map(created_of).collect()
         };
@@ -127,7 +127,7 @@ fn port_ranges(filters: &Filters, key: &str) -> Result<Vec<Ports>, Failure> {
     let range = |value: &str| {
         let ports = ContainerPort::from_expose_flag(value).unwrap_or_default();
         let range = ports.first().zip(ports.last()).map(|(first, last)| (first.port..=last.port, first.protocol));
-        range.ok_or_else(|| invalid(format!("--filter {key}: `{value}` is not PORT[-PORT][/PROTOCOL]")))
+        range.ok_or_else(|| invalid(format!("--filter {key}: `{value}` is not PORT[-PORT][/PROTOCOL]")).field("--filter"))
     };
     filters.values(key).map(range).collect()
 }

@@ -39,7 +39,10 @@ impl Shown {
                 image.references.iter().any(|reference| reference == name || *reference == format!("{name}:latest"))
                     || (asked.len() >= 4 && id.starts_with(asked))
             };
-            all.iter().find(is_it).map(|image| image.created_ms).ok_or_else(|| invalid(format!("--filter: there is no image `{name}`")))
+            all.iter()
+                .find(is_it)
+                .map(|image| image.created_ms)
+                .ok_or_else(|| invalid(format!("there is no image `{name}`")).in_field("--filter"))
         };
         let before = self.filters.values("before").map(made).collect::<Result<Vec<_>, _>>()?;
         let since = self.filters.values("since").map(made).collect::<Result<Vec<_>, _>>()?;

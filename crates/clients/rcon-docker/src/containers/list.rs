@@ -6,7 +6,7 @@ use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
 use rcon_clock::now_ms;
 use rcon_compat::container::api::{self as documents, Size, Summary};
 use rcon_proto::v1;
-use rcon_types::{Failure, failure::untyped};
+use rcon_types::Failure;
 use serde_json::{Value, json};
 
 use super::lookup::Container;
@@ -82,7 +82,7 @@ fn summaries(listed: &Listed, version: ApiVersion) -> Vec<Summary<'_>> {
 
 /// The messages name a flag of the command line.
 fn filter_error(failure: Failure) -> ApiError {
-    let Some(detail) = untyped::filter_detail(&failure.message) else { return failure.into() };
+    let Some(detail) = failure.field.as_deref().and_then(|flag| failure.message.strip_prefix(flag)) else { return failure.into() };
     Failure { message: format!("invalid filter{detail}"), ..failure }.into()
 }
 
@@ -116,8 +116,12 @@ mod tests {
 
     #[test]
     fn the_flag_is_reworded_and_the_value_of_a_filter_is_not() {
+        let refusal = |text: &str| filter_error(rcon_compat::container::Filter::parse(&[text.to_owned()], 0).err().unwrap()).message;
+        assert_eq!(refusal("--filter"), "invalid filter: `--filter` is not KEY=VALUE");
+        for text in ["colour=red", "exited=x", "status=x", "until=x", "name=(", "publish=x"] {
+            assert!(refusal(text).starts_with("invalid filter"), "{text}");
+        }
         let reworded = |message| filter_error(Failure::new(rcon_types::FailureKind::InvalidArgument, message)).message;
-        assert_eq!(reworded("--filter: `--filter` is not KEY=VALUE"), "invalid filter: `--filter` is not KEY=VALUE");
         assert_eq!(reworded("invalid filter 'is-task=[--filter]'"), "invalid filter 'is-task=[--filter]'");
     }
 }

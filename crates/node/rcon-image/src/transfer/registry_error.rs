@@ -127,6 +127,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_docker_api_gets_the_words_of_the_registry_back() {
+        let cause = RegistryError::Missing("not found: x".to_owned()).to_string();
+        assert_eq!(rcon_types::failure::untyped::missing_image_detail(&cause), "not found: x");
+    }
+
+    #[test]
     fn status_and_body_decide_the_kind_and_the_message() {
         for (status, body, expected) in [
             (401, r#"{"errors": [{"code": "UNAUTHORIZED", "message": "log in", "detail": null}]}"#, "access is denied: log in"),
