@@ -44,6 +44,7 @@ mod intruders;
 mod joining;
 mod keys;
 mod layout;
+mod lint;
 mod lists;
 mod live_restore;
 mod locking;
