@@ -251,7 +251,7 @@ fn at_a_terminal_a_deploy_ends_with_the_urls_or_with_the_log_of_the_failed_task(
 
     let job = "  job: {image: $IMAGE, command: sh -c 'echo no such table; exit 3', restart: no, deploy: {mode: replicated-job}}\n  db:";
     site.write("compose.yaml", &file.replace("  db:", job));
-    assert_eq!(deploy(&["no such table", "http://shop.lan: serving", "`rconctl stack rollback shop`"]), Some(1));
+    assert_eq!(deploy(&["http://shop.lan: serving", "no such table", "`rconctl stack rollback shop`"]), Some(1));
 }
 
 #[test]
