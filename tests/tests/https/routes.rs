@@ -140,10 +140,10 @@ fn a_route_that_does_not_serve_is_a_problem_everywhere_until_its_cause_ends() {
     assert!(created.ends_with("verify: Service web converged\nhttp://a.test: serving"), "{created}");
     shows("serving", "running", "");
 
-    // Only a proxy notices a listener that has closed, and it needs no request to notice the repair.
+    // The proxy and the task's node both notice a listener that has closed, and need no request to notice the repair.
     h1.line("service exec web sh -c 'kill $(cat /pid)'").unwrap();
     wait_for_status(&cluster, "h1", "a.test", "502");
-    shows("failing", "failing", "refuse connections on port 80");
+    shows("failing", "failing", "accepts no connections on port 80");
     h1.line("service exec web touch /again").unwrap();
     shows("serving", "running", "");
 
