@@ -11,7 +11,7 @@ fn an_update_waits_until_the_new_task_listens_and_keeps_the_old_one_if_it_never_
     let cluster = Cluster::one_manager(1);
     cluster.import_image("h1");
     let h1 = cluster.rconctl("h1");
-    let flags = "--route host=a.test,port=80,tls=none --update-monitor 0s --stop-signal KILL -e GATE=/www";
+    let flags = "--route host=a.test,port=80,tls=none --update-monitor 0s --stop-drain 0s --stop-signal KILL -e GATE=/www";
     let server = "sh -c 'httpd -p 81; until [ -e $GATE ]; do sleep 0.1; done; exec httpd -f -h /www'";
     h1.line(&format!("service create -d --no-resolve-image --name web {flags} {IMAGE} {server}")).unwrap();
     let running = || h1.wait_for_tasks("web", 1).remove(0).id;
@@ -36,6 +36,9 @@ fn an_update_waits_until_the_new_task_listens_and_keeps_the_old_one_if_it_never_
     assert!(failure.contains("it has to listen on port 80"), "{failure}");
     assert_eq!(running(), second);
     page().unwrap();
+
+    let failure = h1.fail(&["service", "update", "--force", "--update-order", "stop-first", "web"]).unwrap();
+    assert!(failure.contains("it has to listen on port 80"), "{failure}");
 }
 
 #[test]

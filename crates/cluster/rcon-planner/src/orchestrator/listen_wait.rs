@@ -44,19 +44,12 @@ impl SlotPlanner<'_> {
             let has_ports = context.state.template_of(task).is_some_and(|template| !template.awaited_ports().is_empty());
             task.is_serving() && has_ports && task.listening().is_none_or(|report| report.missing.is_empty())
         };
-        let parallelism = context.rollout.parallelism;
-        let is_one_batch = match context.spec.replicas {
-            Some(replicas) => replicas <= parallelism,
-            None => context.state.slots_of_service(context.id).take(EXAMINED_TASKS).count() as u64 <= parallelism,
-        };
-        let serving = tasks.values().filter(|task| task.is_serving() && !context.is_down(task)).count();
-        let is_outage = is_one_batch && !self.is_clear_to_start(None) && (cause == TaskCause::Update || serving <= 1);
         if awaited.is_empty() {
             let siblings = tasks.values().filter_map(|task| self.sibling(task)).collect();
-            return inherited_ports::decide(siblings, context.rollout.deadline_ms).filter(|_| serving > 0 && !is_outage);
+            return inherited_ports::decide(siblings, context.rollout.deadline_ms);
         }
         let start = Start {
-            is_outage,
+            is_outage: !tasks.values().any(|task| task.is_serving() && !context.is_down(task)),
             is_update: cause == TaskCause::Update && context.service.change() == ServiceChange::Update,
             is_restart: matches!(cause, TaskCause::Restart | TaskCause::Eviction),
             others_are_young: !tasks
@@ -87,7 +80,7 @@ struct Start {
     is_restart: bool,
     /// Those that lack a port may only be slow.
     others_are_young: bool,
-    /// No task serves meanwhile. A long wait then saves no request, and blocks a task that its peers must reach by its VIP before it listens.
+    /// No task serves.
     is_outage: bool,
     replaces_serving_task: bool,
     deadline_ms: Option<u64>,
@@ -103,6 +96,10 @@ fn typical_report<'a>(reports: &[(&'a v1::ListeningPorts, bool)], awaited: &BTre
 /// `other` is the report of another task. Only an update has required ports: it has a deadline, and tasks that it can keep.
 fn decide(template: &v1::Template, other: Option<&v1::ListeningPorts>, start: Start) -> Option<v1::ListenWait> {
     let Start { is_update, is_restart, others_are_young, is_outage, replaces_serving_task, deadline_ms } = start;
+    // The mesh is the only way to a UDP port, and its service may never listen on TCP.
+    if is_restart && is_outage && template.endpoint.iter().flat_map(|endpoint| &endpoint.ports).any(|port| port.protocol != "tcp") {
+        return None;
+    }
     let mut expected = template.awaited_ports();
     let other = other.filter(|other| !others_are_young || other.ports.iter().any(|port| expected.contains(port)));
     expected.retain(|port| other.is_none_or(|other| !other.missing.contains(port)));
@@ -114,7 +111,6 @@ fn decide(template: &v1::Template, other: Option<&v1::ListeningPorts>, start: St
     // After a crash or a reboot, one route to a closed port must not keep the others down.
     let routed = &template.routed_ports() & if is_restart { &known } else { &expected };
     let (timeout_ms, required) = match (known.is_empty(), is_update) {
-        _ if is_outage => (UNKNOWN_PORTS_MS, BTreeSet::new()),
         (true, _) if replaces_serving_task => (NEW_PORTS_MS, BTreeSet::new()),
         (true, _) => (UNKNOWN_PORTS_MS, BTreeSet::new()),
         (false, false) => (KNOWN_PORTS_MS, BTreeSet::new()),
@@ -164,10 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn an_update_during_which_no_task_serves_waits_like_a_first_start() {
-        let other = v1::ListeningPorts { ports: vec![80], ..Default::default() };
-        let start = Start { is_update: true, is_outage: true, replaces_serving_task: true, ..Start::default() };
-        assert_eq!(decide(&template(), Some(&other), start), decide(&template(), None, Start::default()));
+    fn a_restart_does_not_keep_the_last_udp_port_down() {
+        let mut template = template();
+        template.endpoint.as_mut().unwrap().ports.push(v1::ServicePort { protocol: "udp".to_owned(), target: 90, ..Default::default() });
+        let waits = |is_outage| decide(&template, None, Start { is_restart: true, is_outage, ..Start::default() }).is_some();
+        assert_eq!([true, false].map(waits), [false, true]);
     }
 
     #[test]

@@ -139,6 +139,14 @@ fn a_vip_leads_to_serving_tasks_whose_node_is_not_down() {
 }
 
 #[test]
+fn a_task_that_awaits_a_port_is_behind_the_vip_only_while_none_serves() {
+    let mut cluster = Cluster::new().task(11, OWN, TaskState::Starting, TaskState::Running);
+    cluster.set.networks[0].endpoints.last_mut().unwrap().awaits_port = true;
+    assert_eq!(cluster.vip_backends(), ["10.0.0.11"]);
+    assert_eq!(cluster.serving(12, 2).vip_backends(), ["10.0.0.12"]);
+}
+
+#[test]
 fn the_last_backends_stay_although_their_node_is_down() {
     let cluster = Cluster::new().task(11, OWN, TaskState::Assigned, TaskState::Running).serving(12, 2).down(2);
     assert_eq!(cluster.vip_backends(), ["10.0.0.12"]);

@@ -12,10 +12,11 @@ use rcon_types::{EndpointId, NetworkId, NodeId};
 
 use super::Desired;
 
-/// A serving endpoint.
+/// An endpoint that serves, or only awaits a port.
 struct Candidate<'a> {
     addresses: &'a [IpAddr],
     is_down: bool,
+    awaits_port: bool,
 }
 
 /// Adds the VIPs of each network that has a local container, unless they are there.
@@ -42,7 +43,7 @@ pub(super) fn add(out: &mut Desired, set: &v1::Assignments) {
     out.network.vips.extend(networks.into_iter().map(|(id, pools)| (id, Arc::new(pools))));
 }
 
-/// The serving endpoints by network and service.
+/// The candidates by network and service.
 fn candidates<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> BTreeMap<(NetworkId, &'a [u8]), Vec<Candidate<'a>>> {
     let down = set.peers.iter().filter(|peer| peer.state() == v1::NodeState::Down);
     let down: BTreeSet<NodeId> = down.filter_map(|peer| NodeId::from_slice(&peer.node_id).ok()).collect();
@@ -52,7 +53,7 @@ fn candidates<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> BTreeMap<(
         let Some((id, network)) = id.filter(|id| !host.vips.contains_key(id)).and_then(|id| host.networks.get_key_value(&id)) else {
             continue;
         };
-        for endpoint in assignment.endpoints.iter().filter(|endpoint| endpoint.serving) {
+        for endpoint in assignment.endpoints.iter().filter(|endpoint| endpoint.serving || endpoint.awaits_port) {
             found.entry((*id, &endpoint.service_id[..])).or_default().extend(candidate(endpoint, network, &down));
         }
     }
@@ -62,16 +63,23 @@ fn candidates<'a>(set: &'a v1::Assignments, host: &'a HostNetwork) -> BTreeMap<(
 /// `None` for a local endpoint that no container holds, and for one on a node that is not known yet.
 fn candidate<'a>(endpoint: &v1::Endpoint, network: &'a OverlayNetwork, down: &BTreeSet<NodeId>) -> Option<Candidate<'a>> {
     let id = EndpointId::from_slice(&endpoint.id).ok()?;
+    let awaits_port = endpoint.awaits_port;
     match network.local.get(&id) {
-        Some(local) => Some(Candidate { addresses: &local.addresses, is_down: false }),
-        None => network.remote.get(&id).map(|remote| Candidate { addresses: &remote.addresses, is_down: down.contains(&remote.node) }),
+        Some(local) => Some(Candidate { addresses: &local.addresses, is_down: false, awaits_port }),
+        None => network.remote.get(&id).map(|remote| Candidate {
+            addresses: &remote.addresses,
+            is_down: down.contains(&remote.node),
+            awaits_port,
+        }),
     }
 }
 
 /// Endpoints on nodes that are down count only if there are no others: such a node may only have lost its manager.
+/// So do those that await a port: members of a quorum reach each other on one port before they open the next.
 fn backends(vip: IpAddr, candidates: &[Candidate<'_>]) -> Vec<Backend> {
-    let all_down = candidates.iter().all(|candidate| candidate.is_down);
-    let addresses = candidates.iter().filter(|candidate| all_down || !candidate.is_down).flat_map(|candidate| candidate.addresses);
+    let rank = |candidate: &Candidate<'_>| (candidate.awaits_port, candidate.is_down);
+    let best = candidates.iter().map(rank).min();
+    let addresses = candidates.iter().filter(|candidate| Some(rank(candidate)) == best).flat_map(|candidate| candidate.addresses);
     let distinct: BTreeSet<IpAddr> = addresses.copied().filter(|address| address.is_ipv4() == vip.is_ipv4()).collect();
     distinct.into_iter().map(Backend::from).collect()
 }
