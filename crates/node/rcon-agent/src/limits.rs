@@ -128,7 +128,7 @@ pub const MAX_RESTART_DELAY: Duration = Duration::from_millis(rcon_proto::servic
 /// How long a task without a health check may take to listen on one of its service's ports before it gets traffic all the same, unless the
 /// leader has set another time. After it, the status says what the task waits for.
 pub const TASK_LISTEN: Duration = Duration::from_secs(3);
-/// How long a task awaits the ports of its service's other tasks if it listens on as many different ones.
+/// How long a task awaits the ports of its service's other tasks if it listens on as many different ones, or has passed a health check.
 pub const CHANGED_PORT_LISTEN: Duration = Duration::from_secs(10);
 /// The longest pause between two looks at a running task that does not listen on all of its ports.
 pub const MISSING_PORT_POLL: Duration = Duration::from_secs(5);

@@ -67,7 +67,8 @@ impl<'a> Readiness<'a> {
         let count = |ports: &[u32], ephemeral: bool| ports.iter().filter(|port| (**port >= FIRST_EPHEMERAL_PORT) == ephemeral).count();
         let has_changed = [false, true].into_iter().all(|ephemeral| count(found, ephemeral) >= count(inherited, ephemeral));
         let limit = Duration::from_millis(wait.timeout_ms);
-        (!lacking.is_empty()).then_some((lacking, if has_changed { limit.min(CHANGED_PORT_LISTEN) } else { limit }))
+        (!lacking.is_empty())
+            .then_some((lacking, if has_changed || self.has_health_check() { limit.min(CHANGED_PORT_LISTEN) } else { limit }))
     }
 
     /// Whether its ports are reported: it has awaited ones, or its successors may inherit some. Those of a job do not.
@@ -78,8 +79,11 @@ impl<'a> Readiness<'a> {
 
     /// Whether it listens on none of its routed and published ports, and no health check stands in for them.
     fn lacks_first_port(&self) -> bool {
-        let has_health_check = self.observed.container.as_ref().is_some_and(|container| container.health.is_some());
-        !self.awaited.is_empty() && self.found.missing.len() == self.awaited.len() && !has_health_check
+        !self.awaited.is_empty() && self.found.missing.len() == self.awaited.len() && !self.has_health_check()
+    }
+
+    fn has_health_check(&self) -> bool {
+        self.observed.container.as_ref().is_some_and(|container| container.health.is_some())
     }
 
     /// The pause until the sockets of a running task are read again, if they matter.

@@ -161,6 +161,17 @@ fn an_internal_task_awaits_inherited_ports_for_a_limited_time() {
 }
 
 #[test]
+fn a_healthy_standby_awaits_inherited_ports_only_briefly() {
+    let state = |age_s| {
+        let mut case = on_overlay(routed(assigned(Some(RUNNING)), &[], age_s)).sockets(40_000, 0).health(HealthStatus::Healthy);
+        case.routes.clear();
+        case.task.origin.as_mut().unwrap().listen_wait.as_mut().unwrap().inherited_ports = vec![80];
+        case.next().0.unwrap()
+    };
+    assert_eq!([9, 10].map(state), [TaskState::Starting, TaskState::Running]);
+}
+
+#[test]
 fn an_internal_task_without_listeners_runs_at_once_and_reports_nothing_more() {
     let case = on_overlay(assigned(Some(RUNNING))).with(|case| case.observed.can_report_ports = true);
     assert_eq!(case.next().0, Some(TaskState::Running));
