@@ -213,3 +213,10 @@ fn routes_come_from_their_key_and_from_the_label_and_a_later_file_replaces_them_
     assert_eq!(rcon_proto::routes::label(&spec.routes), "c.org:82 a.org:90 host=b.lan,port=81,tls=none a.org/api:91");
     assert!(!spec.labels.contains_key("rcon.routes") && files.diagnostics().warnings.is_empty());
 }
+
+#[test]
+fn a_no_break_space_in_a_command_is_kept_with_a_warning() {
+    let files = web("command: celery\u{a0}worker, entrypoint: tini\u{a0}-g");
+    assert_eq!(files.container().command, ["celery\u{a0}worker"]);
+    assert_eq!(files.diagnostics().warnings.len(), 2);
+}

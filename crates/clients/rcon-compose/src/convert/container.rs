@@ -54,6 +54,12 @@ fn image(service: Field<'_>) -> String {
 }
 
 fn command(service: Field<'_>) -> Vec<String> {
+    for field in ["entrypoint", "command"].map(|key| service.get(key)) {
+        if field.strings().iter().any(|word| word.contains('\u{a0}')) {
+            field
+                .warn("a no-break space (U+00A0) does not separate arguments", "if it was copied from a web page, replace it with a space");
+        }
+    }
     let command = service.get("command").strings();
     if command.is_empty() && service.peek("entrypoint").is_none() {
         service.get("command").ignore("an empty command clears the image's only together with `entrypoint`");
