@@ -160,6 +160,18 @@ fn dockers_cli_deploys_a_rebuilt_image_or_says_that_it_keeps_the_old_one() {
 
     docker(&format!("{deploy} --resolve-image never"));
     assert_eq!(image(&cluster), second);
+    assert_says(&docker(&format!("service update -d --image {IMAGE} shop_app")), "keeps the image that it has");
+    assert_eq!(image(&cluster), second);
+
+    // Any other client gets the bare tag that it sends.
+    let mut service = client.request("GET", "/services/shop_app", &serde_json::Value::Null).unwrap().json();
+    service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = IMAGE.into();
+    client.request("POST", &format!("/services/shop_app/update?version={}", service["Version"]["Index"]), &service["Spec"]).unwrap();
+    assert!(!image(&cluster).contains('@'));
+
+    cluster.import_image("h1");
+    cluster.rconctl("h1").line(&deploy).unwrap();
+    assert_says(&image(&cluster), "@sha256:");
     docker(&format!("service update -d --no-resolve-image --image {IMAGE} shop_app"));
     assert!(!image(&cluster).contains('@'));
 }
@@ -198,6 +210,10 @@ fn dockers_cli_replaces_an_unpushed_build_by_an_older_image_only_if_the_user_nam
 
     // Tasks may have a login that the client lacks.
     proxy.intercept(|request, _| request.contains("/manifests/").then(|| response(403, &[], b"")));
-    docker(&update(&tag));
-    assert_eq!(image(&cluster), tag);
+    let pinned = image(&cluster);
+    for line in [&deploy, &update(&tag)] {
+        docker(&update(&pinned));
+        docker(line);
+        assert_eq!(image(&cluster), tag);
+    }
 }

@@ -58,3 +58,5 @@ pub const TAG_LOOKUP: Duration = Duration::from_secs(45);
 pub const LOOKUP_LIFETIME: Duration = Duration::from_secs(10);
 /// The most such lookups that are remembered.
 pub const REMEMBERED_LOOKUPS: usize = 256;
+/// As [`TAG_LOOKUP`], for a tag that the user may not want looked up.
+pub const UNPIN_LOOKUP: Duration = Duration::from_secs(10);

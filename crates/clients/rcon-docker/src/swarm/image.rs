@@ -11,10 +11,10 @@ use tokio::time::timeout;
 use crate::{
     Api,
     images::{credentials, lookups::Lookup},
-    limits::TAG_LOOKUP,
+    limits::{TAG_LOOKUP, UNPIN_LOOKUP},
 };
 
-/// The lookup from which the client has got the image in `sent`. Without one, the user has asked for exactly that image.
+/// The lookup from which the client has got the image in `sent`.
 pub fn take_lookup(api: &Api, sent: &ServiceSpec) -> Option<Lookup> {
     api.lookups.take(sent.image()?, Instant::now())
 }
@@ -29,11 +29,15 @@ impl ImageUpdate<'_> {
     /// Corrects the result of the client's lookup if it could move the service to an older image: a bare tag, of which each node would run
     /// its own copy, or a registry's digest that is older than the service's build. Returns warnings if it has decided on the image.
     pub async fn keep_pinned(&self, sent: &mut ServiceSpec, lookup: Option<Lookup>) -> Option<Vec<String>> {
-        let (lookup, image, current) = (lookup?, sent.image()?, image_of(self.current)?);
+        let (image, current) = (sent.image()?, image_of(self.current)?);
         let (new, old) = (ImageParts::of(image), ImageParts::of(current));
         if new.digest == old.digest || old.digest.is_none() || !new.has_tag_of(&old) {
             return None;
         }
+        let Some(lookup) = lookup else {
+            let is_ambiguous = new.digest.is_none() && omits_lookups(self.headers.get("user-agent")?.to_str().ok()?);
+            return if is_ambiguous { self.check_unpinning(sent).await } else { None };
+        };
         if new.digest.is_some() {
             let mut found = self.resolve(&lookup.image, TAG_LOOKUP).await.filter(|found| found.registry_error.is_none())?;
             if found.kept_reason.is_none() && !found.is_local_build {
@@ -54,6 +58,18 @@ impl ImageUpdate<'_> {
             return None;
         }
         Some(self.use_cluster_image(sent, found).await)
+    }
+
+    /// The user may have asked for the bare tag, so it stands unless the tag is gone or may mean an older image. Returns warnings.
+    async fn check_unpinning(&self, sent: &mut ServiceSpec) -> Option<Vec<String>> {
+        let tag = sent.image()?.to_owned();
+        Some(match self.resolve(&tag, UNPIN_LOOKUP).await {
+            Some(found) if found.kept_reason.is_some() => self.use_cluster_image(sent, found).await,
+            Some(found) if found.lookup() == v1::TagLookup::Settled => Vec::from_iter(kept::not_asked(&tag, Some(&found))),
+            _ => {
+                vec![format!("the service is no longer pinned to a digest; a node that cannot pull `{tag}` runs its own copy, however old")]
+            }
+        })
     }
 
     /// Gives `sent` the copy that was found, or else the service's image. Returns warnings.
@@ -95,6 +111,23 @@ impl ImageUpdate<'_> {
     }
 }
 
+/// `service update --image` of Docker's CLI 29.5 looks no tag up, so its request is the same with and without `--no-resolve-image`.
+fn omits_lookups(user_agent: &str) -> bool {
+    let major = user_agent.strip_prefix("Docker-Client/").and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+    major.is_some_and(|major| major >= 29)
+}
+
 fn image_of(spec: &v1::ServiceSpec) -> Option<&str> {
     Some(&spec.task.as_ref()?.container.as_ref()?.image)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_cli_from_version_29_on_omits_lookups() {
+        let agents = ["Docker-Client/29.5.2 (linux)", "Docker-Client/28.2.2 (linux)", "docker-sdk-python/7.1.0"];
+        assert_eq!(agents.map(omits_lookups), [true, false, false]);
+    }
 }
