@@ -139,8 +139,9 @@ impl CgroupTree {
         let freezer = self.v1.iter().map(|path| path.join("freezer.state")).find(|path| path.exists());
         if let Some(file) = freezer {
             let wanted = if frozen { "FROZEN" } else { "THAWED" };
-            write(&file, wanted)?;
             return wait::until(&format!("`{}` is {wanted}", file.display()), deadline, || {
+                // One write misses a process that is just entering vfork(2), which then waits for its frozen child for ever.
+                write(&file, wanted)?;
                 Ok((read(&file)?.trim() == wanted).then_some(()))
             });
         }

@@ -96,6 +96,19 @@ fn a_host_can_be_frozen_amid_its_writes() {
     assert!(length() + 2 >= before, "{} of {before} bytes are left", length());
 }
 
+#[test]
+fn a_host_can_be_frozen_while_it_starts_processes() {
+    if !machine_can() {
+        return;
+    }
+    let host = Host::up();
+    host.shell("(while :; do /bin/true; done) > /dev/null 2>&1 &");
+    for _ in 0..100 {
+        host.0.lab.freeze("h1").unwrap();
+        host.0.lab.thaw("h1").unwrap();
+    }
+}
+
 /// Exclusive, as a `sync` of another test would reach this disk too.
 #[test]
 fn a_write_back_disk_loses_its_page_cache_at_each_power_off() {
