@@ -18,7 +18,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-rules", &["rcon-types", "rcon-proto"]),
     ("rcon-compat", &["rcon-types", "rcon-proto", "rcon-rules"]),
     ("rcon-compose", &["rcon-types", "rcon-proto", "rcon-compat"]),
-    ("rcon-build", &["rcon-types", "rcon-proto", "rcon-rules"]),
+    ("rcon-build", &["rcon-types", "rcon-expand", "rcon-proto", "rcon-rules", "rcon-oci"]),
     ("rcon-rpc", &["rcon-types", "rcon-proto", "rcon-identity"]),
     ("rcon-state", &["rcon-types", "rcon-proto"]),
     ("rcon-planner", &["rcon-types", "rcon-proto", "rcon-rules", "rcon-state"]),
@@ -45,7 +45,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-rpc",
         ],
     ),
-    ("rcon-image", &["rcon-types", "rcon-spawn", "rcon-clock", "rcon-disk"]),
+    ("rcon-image", &["rcon-types", "rcon-expand", "rcon-spawn", "rcon-clock", "rcon-disk", "rcon-oci"]),
+    ("rcon-expand", &["rcon-types"]),
     ("rcon-oci", &["rcon-types"]),
     ("rcon-cdi", &["rcon-types", "rcon-oci"]),
     ("rcon-request", &["rcon-types", "rcon-proto", "rcon-rules", "rcon-oci"]),
@@ -81,6 +82,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rcon-ingress", &["rcon-types", "rcon-identity", "rcon-helper"]),
     ("rcon-aead", &[]),
     ("rcon-version", &[]),
+    ("rcon-build-files", &["rcon-types", "rcon-disk", "rcon-rules", "rcon-build", "rcon-oci", "rcon-image"]),
     (
         "rcon-agent",
         &[
@@ -90,6 +92,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rcon-disk",
             "rcon-proto",
             "rcon-build",
+            "rcon-build-files",
             "rcon-compat",
             "rcon-request",
             "rcon-rpc",
@@ -152,8 +155,8 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["reqwest"], &["rcon-image", "rcon-acme"]),
     (&["instant-acme"], &["rcon-acme"]),
     (&["zstd"], &["rcon-image"]),
-    // The caller's side of `rconctl cp` is packed and unpacked as the caller.
-    (&["tar"], &["rcon-image", "rconctl"]),
+    // The caller's side of `rconctl cp` is packed and unpacked as the caller. The lab reads images without the code under test.
+    (&["tar"], &["rcon-image", "rconctl", "rcon-lab"]),
     // One package has the image format and the runtime format; the shim's second role reads what rcon-oci wrote.
     (&["oci-spec"], &["rcon-oci", "rcon-image", "rcon-shim"]),
     (&["libcontainer"], &["rcon-shim"]),
@@ -165,7 +168,6 @@ const ALONE: &[(&[&str], &[&str])] = &[
     (&["clap"], &["rcond", "rconctl", "xtask"]),
     (&["tracing-subscriber"], &["rcond"]),
     (&["granit-parser"], &["rcon-compose"]),
-    (&["parse-dockerfile"], &["rcon-build"]),
     (&["serde-saphyr"], &["rcon-cdi"]),
     (&["indicatif"], &["rconctl"]),
     // Its users are compiled again after every commit.
@@ -184,6 +186,7 @@ const PURE: &[&str] = &[
     "rcon-planner",
     "rcon-oci",
     "rcon-cdi",
+    "rcon-expand",
     "rcon-request",
     "rcon-netplan",
     "rcon-packet",

@@ -47,6 +47,20 @@ fn host(directory: &std::path::Path) -> Cluster {
 }
 
 #[test]
+fn a_built_image_has_the_owners_that_its_steps_gave() {
+    if !machine_can() {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = host(directory.path());
+    let (h1, context) = (cluster.rconctl("h1"), directory.path().join("context"));
+    fs::create_dir(&context).unwrap();
+    fs::write(context.join("Dockerfile"), format!("FROM {IMAGE}\nRUN touch /a /b && chown 33:34 /b")).unwrap();
+    h1.run(&["build", "-t", "app", context.to_str().unwrap()]).unwrap();
+    assert_eq!(h1.run(&["run", "--rm", "--network", "none", "app", "stat", "-c", "%u:%g", "/a", "/b"]).unwrap(), "0:0\n33:34");
+}
+
+#[test]
 fn a_containers_root_is_nobody_on_the_host_and_owners_are_those_it_knows() {
     if !machine_can() {
         return;

@@ -198,6 +198,9 @@ fn apparmor_confines_db(shell: &dyn Fn(&str) -> String) {
     assert_eq!(profile("--security-opt apparmor=unconfined"), "unconfined");
     shell("printf rcon-default > /sys/kernel/security/apparmor/.remove");
     assert_eq!(profile("--security-opt no-new-privileges"), "rcon-default (enforce)", "a profile that was unloaded is loaded again");
+    let built =
+        shell(&format!("cd $(mktemp -d); printf 'FROM {IMAGE}\nRUN cat /proc/self/attr/current' > Dockerfile; rconctl build . 2>&1"));
+    assert!(built.contains("rcon-default (enforce)"), "{built}");
 }
 
 /// What `wg` says of the encrypted networks of a host: our own process is asked on h1, the kernel on h2.

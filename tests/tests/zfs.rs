@@ -92,6 +92,14 @@ fn a_container_on_zfs_is_a_clone_of_its_image_and_outlives_an_export_of_the_pool
 }
 
 #[test]
+fn an_image_is_built_on_a_zfs_that_cannot_be_an_upper_directory_of_overlayfs() {
+    let Some(host) = Host::start() else { return };
+    let steps = "RUN rm -r /www /bin/vi && mkdir /www\nCOPY page /www/\nRUN ls /www /bin/vi > /seen || true";
+    host.shell(&format!("mkdir app; touch app/page; echo 'FROM {IMAGE}\n{steps}' > app/Dockerfile; rconctl build -t app app")).unwrap();
+    assert_eq!(host.shell("rconctl run --rm --network none app sh -c 'cat /seen; ls /www'").unwrap(), "/www:\npage\npage");
+}
+
+#[test]
 fn a_container_on_zfs_writes_no_more_than_its_quota() {
     let Some(host) = Host::start() else { return };
     let h1 = host.0.rconctl("h1");

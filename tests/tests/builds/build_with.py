@@ -15,6 +15,7 @@ parser = argparse.ArgumentParser()
 parser.add_argument("client")
 parser.add_argument("image")
 parser.add_argument("--target")
+parser.add_argument("--platform")
 for flag in ["--build-arg", "--label", "--add-host"]:
     parser.add_argument(flag, action="append", default=[])
 given = parser.parse_args()
@@ -24,7 +25,9 @@ hosts = dict(pair.split(":", 1) for pair in given.add_host)
 
 if given.client == "sdk":
     client = docker.from_env()
-    image, _ = client.images.build(path=".", tag=given.image, target=given.target, buildargs=arguments, labels=labels, extra_hosts=hosts)
+    image, _ = client.images.build(
+        path=".", tag=given.image, target=given.target, platform=given.platform, buildargs=arguments, labels=labels, extra_hosts=hosts
+    )
     assert image.id == client.images.get(given.image).id
 elif given.client == "testcontainers":
     from testcontainers.core.image import DockerImage
@@ -34,5 +37,8 @@ else:
     build = {"context": ".", "args": arguments, "labels": labels, "extra_hosts": given.add_host}
     if given.target:
         build["target"] = given.target
-    project = json.dumps({"version": "3.9", "services": {"app": {"image": given.image, "build": build}}})
+    service = {"image": given.image, "build": build}
+    if given.platform:
+        service["platform"] = given.platform
+    project = json.dumps({"version": "3.9", "services": {"app": service}})
     subprocess.run([given.client, "-p", "test", "-f", "-", "build"], input=project, text=True, check=True)

@@ -1,15 +1,13 @@
 //! Builds through `POST /build` with Docker's clients, and the comparison of their results with a real Engine's.
 
 use rcon_lab::{
-    Daemon, DockerEngine, HostOptions,
-    dockerfiles::{Case, ImageBuilder, cases},
+    DockerEngine,
+    dockerfiles::{Case, ImageBuilder, Outcome, cases},
 };
 use rcon_tests::{Client, Cluster, DOCKER_SOCKET, Docker};
 
-use super::Buildah;
-
-/// Its section on builds names the cases that differ.
-const MANUAL: &str = include_str!("../../../docs/docker-differences.md");
+/// Flags that need BuildKit's session in Docker's clients.
+const SESSION_FLAGS: [&str; 3] = ["--secret", "--ssh", "--build-context"];
 const HELPER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/builds/build_with.py");
 
 /// A command that builds the working directory. The image's name and flags of `docker build` follow it.
@@ -28,7 +26,7 @@ fn helper(client: &str) -> Option<String> {
 
 #[test]
 fn dockers_clients_build_an_image_and_report_a_failed_step() {
-    let Some(host) = Buildah::Debian.host(&[]) else { return };
+    let Some(host) = super::host(&[]) else { return };
     let cluster = Cluster::hosts_with(vec![host]);
     cluster.import_image("h1");
     let docker = Docker::rcon(&cluster.lab, "h1");
@@ -50,33 +48,36 @@ fn dockers_clients_build_an_image_and_report_a_failed_step() {
 }
 
 #[test]
-#[ignore = "builds thirty Dockerfiles with a real Engine and with four clients of ours; `./dev test --all` runs it"]
-fn thirty_dockerfiles_give_the_images_of_a_real_engine_or_the_manual_names_the_difference() {
-    let Some(ours) = Buildah::Current.host(&[]) else { return };
-    let cluster = Cluster::hosts_with(vec![ours, HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }]);
-    let Some(engine) = DockerEngine::start_with_networks(&cluster.lab, "h2").unwrap() else {
-        return eprintln!("SKIPPED: Docker Engine is not installed");
-    };
-    let docker = ImageBuilder::new(&cluster.lab, "h2", engine.client()).unwrap();
-    let rcon = ImageBuilder::new(&cluster.lab, "h1", "rconctl").unwrap();
+#[ignore = "builds sixty Dockerfiles with BuildKit and with four clients of ours; `./dev test --all` runs it"]
+fn sixty_dockerfiles_give_buildkits_images_with_every_client() {
+    let Some(cluster) = super::beside_bare_host() else { return };
+    let engine = DockerEngine::start_with_networks(&cluster.lab, "h2").unwrap();
+    let Some(buildkit) = super::buildkit(&cluster.lab, engine.as_ref()) else { return };
+    let [rcon, buildkit] = [ImageBuilder::rcon(&cluster.lab, "h1").unwrap(), buildkit].map(|builder| builder.with_toolchains().unwrap());
     let commands: Vec<String> = [Client::CurrentCli, Client::CurrentCompose, Client::Python].into_iter().filter_map(command).collect();
     let mut wrong = Vec::new();
-    for case in &cases() {
-        let Case { name, flags, .. } = case;
-        let reference = docker.build_reference(case).and_then(|()| docker.take(case)).unwrap();
-        let image = rcon.build(case).and_then(|()| rcon.take(case)).unwrap();
-        if (image != reference) != MANUAL.contains(&format!("\n| `{name}` |")) {
-            wrong.push(format!("{name} must be in the manual exactly if it differs: {:#?}", image.differences(&reference)));
+    let mut compare = |what: &str, image: &Outcome, reference: &Outcome| {
+        let differences = image.differences(reference);
+        if !differences.is_empty() {
+            println!("{what}:\n  {}", differences.join("\n  "));
+            wrong.push(what.to_owned());
         }
-        // Docker's clients have no secrets without BuildKit.
-        for command in commands.iter().filter(|_| !flags.contains("--secret")) {
-            let script = format!("DOCKER_HOST=unix://{DOCKER_SOCKET} {command} {name} {flags}");
-            let other = rcon.build_with(case, &script).and_then(|()| rcon.take(case)).unwrap();
-            let differences = other.differences(&image);
-            if !differences.is_empty() {
-                wrong.push(format!("`{script}` differs from rconctl: {differences:#?}"));
-            }
+    };
+    for case in &cases().unwrap() {
+        let Case { name, flags, .. } = case;
+        let context = rcon.write_context(case).unwrap();
+        let [image, reference] = [&rcon, &buildkit].map(|builder| builder.build(&context, flags).unwrap());
+        assert!(matches!(reference, Outcome::Built(_)), "{name}: {reference:?}");
+        compare(name, &image, &reference);
+        if SESSION_FLAGS.iter().any(|flag| flags.contains(flag)) {
+            continue;
+        }
+        for (number, command) in commands.iter().enumerate() {
+            let tag = format!("{name}:client{number}");
+            let script = format!("DOCKER_HOST=unix://{DOCKER_SOCKET} {command} {tag} {flags}");
+            let other = rcon.shell(&context, &script).unwrap().success().and_then(|_| rcon.describe(&tag));
+            compare(&script, &other.map_or_else(|error| Outcome::Failed(error.to_string()), Outcome::Built), &image);
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "these differ: {wrong:#?}");
 }

@@ -2,8 +2,6 @@
 
 use rcon_tests::{Cluster, Docker};
 
-use super::Buildah;
-
 const PROJECT: &str = r#"
 mkdir -p app/src && echo kept >app/src/kept && echo hidden >app/.env && echo .env >app/.dockerignore
 printf 'FROM busybox\nARG WHO=nobody\nCOPY . /app\nCMD ["find", "/app", "-type", "f"]\nENV WHO=$WHO\n' >app/Dockerfile
@@ -11,7 +9,7 @@ printf 'FROM busybox\nARG WHO=nobody\nCOPY . /app\nCMD ["find", "/app", "-type",
 
 #[test]
 fn a_build_takes_a_directory_an_archive_or_a_dockerfile_and_prints_its_result_alone_on_standard_output() {
-    let Some(host) = Buildah::Debian.host(&[]) else { return };
+    let Some(host) = super::host(&[]) else { return };
     let cluster = Cluster::hosts_with(vec![host]);
     cluster.import_image("h1");
     let finish =

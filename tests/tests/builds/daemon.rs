@@ -6,8 +6,6 @@ use anyhow::ensure;
 use rcon_tests::{Cluster, Docker, IMAGE, eventually};
 use serde_json::Value;
 
-use super::Buildah;
-
 const SECRET: &str = "correct-horse-battery";
 
 /// A context directory, and the host h1 with the base image.
@@ -58,10 +56,9 @@ impl Site {
     /// Everything of a build that is neither an image nor cached.
     fn remains(&self) -> anyhow::Result<String> {
         self.sh(r#"
-            ls -A $DATA/build/work $DATA/build/storage/overlay-containers | grep -v '^/\|^$' || true
-            ls $DATA/build/damaged 2>/dev/null || true
+            ls -A $DATA/build/work
             ls /run/rcond/netns | grep -E '^[0-9a-f]{64}$' || true
-            grep -hE '^(buildah|rcond-builder|sleep)' /proc/[0-9]*/comm 2>/dev/null || true
+            grep -hE '^(rcon-shim|sleep)' /proc/[0-9]*/comm 2>/dev/null || true
             grep -h $DATA/build /proc/[0-9]*/mountinfo 2>/dev/null || true
             rconctl images --quiet failed"#)
     }
@@ -81,17 +78,9 @@ impl Site {
 }
 
 #[test]
-fn a_rebuild_with_debians_buildah_changes_exactly_when_its_inputs_do() {
-    rebuild(Buildah::Debian);
-}
-
-#[test]
-fn a_rebuild_with_a_current_buildah_changes_exactly_when_its_inputs_do() {
-    rebuild(Buildah::Current);
-}
-
-fn rebuild(buildah: Buildah) {
-    let Some(host) = buildah.host(&[]) else { return };
+fn a_rebuild_changes_exactly_when_its_inputs_do() {
+    // The setting is accepted, and has no effect.
+    let Some(host) = super::host(&["--builder=/absent"]) else { return };
     let site = Site::new(Cluster::hosts_with(vec![host]));
     site.steps(
         "HEALTHCHECK CMD true\nARG V=1\nENV VERSION=$V\n\
@@ -113,7 +102,7 @@ fn rebuild(buildah: Buildah) {
     assert_ne!(site.build(flags), first);
     assert_eq!(blobs(), before + 3);
 
-    // Buildah's own cache keys miss both of these changes.
+    // A mounted file, and an argument that only `ENV` uses.
     site.write("mounted", "b\n");
     site.build(flags);
     assert_eq!(shown(), format!("1 b {} second", SECRET.len()));
@@ -127,7 +116,7 @@ fn rebuild(buildah: Buildah) {
     let config = &site.cluster.rconctl("h1").object(&["image", "inspect", "app"]).unwrap()["Config"];
     assert!(config["Healthcheck"]["Test"][1] == "true" && config["Labels"]["auth"] == "$V" && config["User"] == "1", "{config}");
 
-    // They also miss a variable in a destination directory, and the owner of one.
+    // A variable in a destination directory, and the owner of one.
     for (version, owner) in [(1, 1), (2, 1), (2, 2)] {
         site.steps(&format!("ARG V\nCOPY page /in/$V/\nCOPY --chown={owner} page /owned/"));
         site.build(&format!("--build-arg V={version}"));
@@ -165,7 +154,7 @@ fn rebuild(buildah: Buildah) {
 
 #[test]
 fn a_build_whose_client_or_daemon_is_killed_leaves_only_its_cache() {
-    let Some(host) = Buildah::Debian.host(&[]) else { return };
+    let Some(host) = super::host(&[]) else { return };
     let site = Site::new(Cluster::hosts_with(vec![host]));
     let lab = &site.cluster.lab;
     site.write("page", "cached");
@@ -195,7 +184,7 @@ fn a_build_whose_client_or_daemon_is_killed_leaves_only_its_cache() {
             lab.kill("h1", Some("rconctl")).unwrap();
         } else {
             lab.kill("h1", None).unwrap();
-            eventually("the build ends without its daemon", || site.sh("! grep -sE '^(sleep|rcond-builder)' /proc/[0-9]*/comm | grep ."));
+            eventually("the build ends without its daemon", || site.sh("! grep -sE '^(sleep|rcon-shim)' /proc/[0-9]*/comm | grep ."));
             lab.start("h1").unwrap();
         }
         assert!(!client.wait().unwrap().success());
@@ -210,27 +199,27 @@ fn a_build_whose_client_or_daemon_is_killed_leaves_only_its_cache() {
 
 #[test]
 fn builds_keep_to_their_limits_and_reach_their_network() {
-    let Some(host) = Buildah::Debian.host(&["--build-context-limit=8m", "--build-cache-limit=10m"]) else { return };
+    let Some(host) = super::host(&["--build-context-limit=8m", "--build-cache-limit=10m"]) else { return };
     let site = Site::new(Cluster::hosts_with(vec![host]));
     site.steps("COPY data /data");
     site.sh("head -c 9M /dev/zero > data").unwrap();
     let refusal = site.fail("");
     assert!(refusal.contains("larger than the limit of 8MiB") && refusal.contains("build_context_limit"), "{refusal}");
 
-    // The second layer does not fit beside the first.
+    // The second layer does not fit beside the first, nor does the context.
     for filler in ['a', 'b'] {
         site.write("data", &filler.to_string().repeat(6 << 20));
         site.build("");
     }
     eventually("the older layer is pruned", || {
         let sizes: Vec<u64> = site.cache()?.iter().filter_map(|record| record["Size"].as_u64()).collect();
-        ensure!(sizes.len() == 2 && sizes[1] > 6 << 20, "{sizes:?}");
+        ensure!(sizes.len() == 1 && sizes[0] > 6 << 20, "{sizes:?}");
         Ok(())
     });
     assert!(site.sh("rconctl build . 2>&1").unwrap().contains("Using cache"));
     assert!(site.sh("rconctl system df").unwrap().contains("Build Cache"));
     assert!(site.sh("rconctl system prune --force").unwrap().contains("Deleted build cache"));
-    assert_eq!(site.sh("ls $DATA/build").unwrap(), "work");
+    assert_eq!(site.sh("find $DATA/build -mindepth 2").unwrap(), "");
 
     site.sh(&format!("rm data; rconctl network create back; rconctl run -d --name db --network back {IMAGE} sleep 1000")).unwrap();
     site.steps("RUN ping -c 1 db && grep '192.0.2.7.*mirror' /etc/hosts");

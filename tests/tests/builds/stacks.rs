@@ -4,8 +4,6 @@ use std::{fs, time::Duration};
 
 use rcon_tests::{Cluster, Laptop};
 
-use super::Buildah;
-
 /// A deploy with two builds, on a starved machine.
 const DEADLINE: Duration = Duration::from_secs(200);
 const DEPLOY: &str = "RCON_HOST=ssh://gateway TOKEN=hunter2 rconctl stack deploy --build-node h2 --detach=false -c compose.yaml shop";
@@ -37,7 +35,7 @@ secrets:
 
 #[test]
 fn a_deploy_builds_before_it_writes_pins_the_results_and_changes_only_what_was_rebuilt() {
-    let Some(host) = Buildah::Debian.host(&[]) else { return };
+    let Some(host) = super::host(&[]) else { return };
     let cluster = Cluster::hosts_with(vec![host; 2]);
     cluster.init();
     cluster.join("h2", "worker");

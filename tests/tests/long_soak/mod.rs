@@ -8,7 +8,6 @@ mod usage;
 mod workload;
 
 use std::{
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -108,9 +107,6 @@ fn an_hour_of_work_under_faults_leaks_no_memory_descriptors_mounts_rules_or_disk
         return;
     }
     let Some(docker) = Client::DebianCli.find_or_skip() else { return };
-    if !Path::new("/usr/bin/buildah").is_file() {
-        return eprintln!("SKIPPED: Buildah is not installed; `./dev test` does that");
-    }
     let seconds = std::env::var("RCON_LONG_SOAK_S").map_or(DEFAULT_SECONDS, |text| text.parse().expect("RCON_LONG_SOAK_S is a number"));
     let (duration, seed) = (Duration::from_secs(seconds), seed());
     println!("seed {seed} (RCON_SEED)");

@@ -55,7 +55,7 @@ pub struct Flags {
     /// OCI runtime to use instead of the built-in one
     #[arg(long)]
     runtime: Option<PathBuf>,
-    /// Buildah program that builds images
+    /// Ignored: rcond builds images itself
     #[arg(long, value_name = "PROGRAM")]
     builder: Option<PathBuf>,
     /// Largest context of a build, uncompressed, such as 4g
@@ -204,8 +204,10 @@ pub struct Config {
     pub registries: RegistrySettings,
     /// When old images of tasks are removed.
     pub image_collection: ImageCollection,
-    /// The builder and its limits.
+    /// The limits of builds.
     pub builds: BuildSettings,
+    /// Whether the setting `builder`, which has no effect, is given.
+    pub names_builder: bool,
     /// Where ports are published for which no address is asked; none: at all addresses.
     pub publish_address: Option<IpAddr>,
     /// The MTU of bridge networks that set none; `None` follows the host's default route.
@@ -261,8 +263,8 @@ impl Config {
                 insecure: file.insecure_registries,
                 certificates: file.registry_certificates.unwrap_or_else(|| "/etc/docker/certs.d".into()),
             },
+            names_builder: flags.builder.is_some() || file.builder.is_some(),
             builds: BuildSettings {
-                program: flags.builder.clone().or(file.builder).unwrap_or(builds.program),
                 context_bytes: flags.build_context_limit.or(file.build_context_limit).map_or(builds.context_bytes, |size| size.0),
                 cache_bytes: flags.build_cache_limit.or(file.build_cache_limit).map_or(builds.cache_bytes, |size| size.0),
             },
@@ -292,9 +294,6 @@ impl Config {
             if !path.is_absolute() {
                 bail!("{name} `{}` is not an absolute path", path.display());
             }
-        }
-        if self.builds.program.is_relative() && self.builds.program.components().count() != 1 {
-            bail!("builder `{}` is neither an absolute path nor the name of a program", self.builds.program.display());
         }
         self.registries.check().map_err(anyhow::Error::msg)?;
         let ImageCollection { high_percent, low_percent, .. } = self.image_collection;
@@ -423,7 +422,6 @@ mod tests {
         for (file, flags) in [
             ("data_dri = \"/a\"", &[][..]),
             ("data_dir = \"a\"", &[]),
-            ("builder = \"bin/buildah\"", &[]),
             ("build_cache_limit = \"much\"", &[]),
             ("registry_mirrors = [\"mirror.lan\"]", &[]),
             ("", &["--heartbeat-ms", "0"]),

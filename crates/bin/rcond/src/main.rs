@@ -9,7 +9,6 @@
 //! - `rcond peer-relay …` forwards encrypted packets between nodes that have no direct path;
 //! - `rcond ingress …` is the HTTP and HTTPS proxy for routes;
 //! - `rcond unpack …` writes an image's layer to disk in a sandbox;
-//! - `rcond builder …` runs Buildah for one build, and cleans up after it;
 //! - `rcond clear …` takes an agent's networks out of the kernel, for packages that are removed;
 //! - `rcond doctor …` looks whether the host is fit for an agent;
 //! - `rcond manual` prints the agent's manual page, for packages; `rcond manual settings` and `metrics` print pages of the manual.
@@ -41,8 +40,7 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let _program = arguments.next();
     let role = arguments.next().and_then(|role| role.into_string().ok());
-    if let Some(role @ ("tunnel" | "dns" | "relay" | "peer-paths" | "paths-broker" | "peer-relay" | "ingress" | "unpack" | "builder")) =
-        role.as_deref()
+    if let Some(role @ ("tunnel" | "dns" | "relay" | "peer-paths" | "paths-broker" | "peer-relay" | "ingress" | "unpack")) = role.as_deref()
     {
         // Started as /proc/self/exe, it would be `exe` to `top`, `ss` and the doctor. It works under that name, too.
         let _ = std::fs::write("/proc/self/comm", format!("rcond-{role}"));
@@ -56,7 +54,6 @@ fn main() -> ExitCode {
         Some("peer-relay") => roles::peer_relay(arguments.collect()),
         Some("ingress") => roles::ingress(arguments.collect()),
         Some("unpack") => roles::unpack(arguments.collect()),
-        Some("builder") => roles::builder(&arguments.collect::<Vec<_>>()),
         Some("clear") => roles::clear(arguments.collect()),
         Some("doctor") => roles::doctor(arguments.collect()),
         Some("manual") => roles::manual(arguments.collect()),

@@ -175,11 +175,6 @@ pub fn unpack(arguments: Vec<OsString>) -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// The first process of a build's sandbox.
-pub fn builder(arguments: &[OsString]) -> ExitCode {
-    ExitCode::from(rcon_agent::operations::builder_main(arguments))
-}
-
 /// `rcond clear`: for the end of a package.
 #[derive(Debug, Parser)]
 #[command(name = "rcond clear", version = rcon_version::VERSION, about = "Remove the networks of a stopped rcond from this host's kernel")]

@@ -13,7 +13,7 @@ pub fn document(record: &v1::BuildCacheRecord) -> Value {
         "Type": record.kind,
         "Description": record.description,
         "InUse": record.in_use,
-        "Shared": false,
+        "Shared": record.is_shared,
         "Size": record.size_bytes,
         "CreatedAt": time_text(record.created_ms),
         "LastUsedAt": time_text(record.last_used_ms),

@@ -1,6 +1,6 @@
 //! The image build of a service.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use rcon_proto::{Bytes, v1};
 
@@ -25,6 +25,12 @@ pub struct Build {
     pub context: PathBuf,
     /// Where the instructions are.
     pub dockerfile: Dockerfile,
+    /// The additional contexts that are directories, by name; absolute.
+    pub directories: BTreeMap<String, PathBuf>,
+    /// The additional contexts that other builds of the stack make, with the names of their images.
+    pub built_contexts: BTreeMap<String, String>,
+    /// By id, the socket of an SSH agent or a private key; `None` for the user's agent.
+    pub ssh: BTreeMap<String, Option<PathBuf>>,
     /// Without the Dockerfile, the secrets and the logins.
     pub(crate) head: v1::BuildHead,
     pub(crate) secrets: Vec<BuildSecret>,
@@ -48,7 +54,23 @@ pub(crate) struct BuildSecret {
     pub source: Source,
 }
 
+/// Whether a context is named by a URL or a Git address, and not by a path.
+#[must_use]
+pub fn is_remote_context(source: &str) -> bool {
+    source.contains("://") || source.starts_with("git@")
+}
+
 impl Build {
+    /// Whether both read the same directories and SSH keys.
+    #[must_use]
+    pub fn has_inputs_of(&self, other: &Self) -> bool {
+        (&self.context, &self.directories, &self.ssh) == (&other.context, &other.directories, &other.ssh)
+    }
+
+    fn needs(&self, other: &Self) -> bool {
+        self.built_contexts.values().any(|image| *image == other.image)
+    }
+
     /// The settings of the build with its secrets, each of at most `secret_limit_bytes`. The caller adds the Dockerfile and the logins.
     pub fn head(&self, host: &dyn Host, secret_limit_bytes: usize, diagnostics: &mut Diagnostics) -> v1::BuildHead {
         let mut head = self.head.clone();
@@ -68,10 +90,34 @@ impl Build {
 
 impl Stack {
     /// The builds of its services. A service's dependencies come first, so that its Dockerfile can start from their images.
+    /// So do the services that are its additional contexts.
     #[must_use]
     pub fn builds(&self) -> Vec<&Build> {
         let mut services: Vec<_> = self.services.iter().collect();
         services.sort_by_key(|service| service.level);
-        services.into_iter().filter_map(|service| service.build.as_ref()).collect()
+        let builds: Vec<&Build> = services.into_iter().filter_map(|service| service.build.as_ref()).collect();
+        let (mut ordered, mut path, mut is_visited) = (Vec::new(), Vec::<&Build>::new(), vec![false; builds.len()]);
+        // Depth first: a build is added when none that it needs is left.
+        while ordered.len() < builds.len() {
+            match (0..builds.len()).find(|&index| !is_visited[index] && path.last().is_none_or(|last| last.needs(builds[index]))) {
+                Some(index) => {
+                    is_visited[index] = true;
+                    path.push(builds[index]);
+                }
+                None => ordered.extend(path.pop()),
+            }
+        }
+        ordered
+    }
+
+    /// Refuses builds that need each other's images.
+    pub(crate) fn check_build_order(&self, diagnostics: &mut Diagnostics) {
+        let builds = self.builds();
+        for (index, build) in builds.iter().enumerate() {
+            if let Some(later) = builds[index..].iter().find(|later| build.needs(later)) {
+                let message = format!("the additional contexts form a cycle through image `{}`", later.image);
+                diagnostics.errors.insert(build.position.problem(message, "remove one of the `service:` contexts"));
+            }
+        }
     }
 }

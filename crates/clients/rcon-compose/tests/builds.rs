@@ -106,11 +106,33 @@ fn the_context_of_an_included_file_is_relative_to_that_file() {
 }
 
 #[test]
+fn additional_contexts_and_ssh_are_lists_or_mappings_and_a_service_context_is_built_first() {
+    for keys in [
+        "ssh: [default, git=keys/git], additional_contexts: [lib=../lib, 'os=docker-image://alpine', 'base=service:z']",
+        "ssh: {default: null, git: keys/git}, additional_contexts: {lib: ../lib, os: 'docker-image://alpine', base: 'service:z'}",
+    ] {
+        let files = compose(format!("services: {{a: {{build: {{context: a, {keys}}}}}, b: {{build: b}}, z: {{build: z}}}}"));
+        let (stack, mut found) = convert(&files, "shop", Building::WithoutImage);
+        assert_eq!(stack.builds().iter().map(|build| &build.image).collect::<Vec<_>>(), ["shop_z", "shop_a", "shop_b"]);
+        let build = stack.builds()[1];
+        assert_eq!(build.directories, pairs(&[("lib", "/lib")]));
+        assert_eq!(build.ssh, BTreeMap::from([("default".into(), None), ("git".into(), Some("/app/keys/git".into()))]));
+        assert_eq!(
+            build.head(&files, 0, &mut found).contexts,
+            pairs(&[("base", "docker-image://shop_z"), ("os", "docker-image://alpine")])
+        );
+        assert!(found.errors.is_empty() && found.warnings.is_empty(), "{found:#?}");
+    }
+}
+
+#[test]
 fn what_cannot_be_built_is_refused_only_if_the_service_is_built() {
     for (build, part) in [
         ("'https://example.org/web.git'", "cannot be a URL"),
-        ("{ssh: [default]}", "build.ssh: it is not supported"),
-        ("{additional_contexts: {lib: ../lib}}", "build.additional_contexts: it is not supported"),
+        ("{ssh: {default: [a]}}", "a name with one value"),
+        ("{additional_contexts: [lib]}", "has no source"),
+        ("{additional_contexts: {lib: 'service:db'}}", "no service `db`"),
+        ("{additional_contexts: {lib: 'service:web'}}", "form a cycle"),
         ("{dockerfile: a, dockerfile_inline: b}", "remove one of them"),
         ("{no_cache: perhaps}", "true or false"),
         ("{ulimits: {nofile: many}}", "whole number"),

@@ -1,6 +1,11 @@
 //! `POST /build` as Docker's classic builder answers it, and the build cache.
 
-use std::{collections::BTreeMap, future::ready};
+mod errors;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    future::ready,
+};
 
 use axum::{
     Router,
@@ -9,27 +14,30 @@ use axum::{
     routing::post,
 };
 use futures::{StreamExt, stream};
-use rcon_agent::operations::Images;
+use rcon_agent::operations::{BuildFailure, Images, Source};
 use rcon_clock::now_ms;
 use rcon_compat::{
     filters::Filters,
-    image::api::{AuthConfig, PullProgress, error_line},
+    image::api::{AuthConfig, PullProgress},
 };
 use rcon_proto::v1::{self, build_update::Update};
-use rcon_types::{Failure, go_json};
+use rcon_types::go_json;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{
     Api,
-    http::{ApiError, ApiResult, Query, error_message, json, json_lines, upload},
+    http::{ApiError, ApiResult, Query, json, json_lines, upload},
     limits,
 };
 
 /// The refusal of everything that only BuildKit has.
-pub const NO_BUILDKIT: &str = "rcon builds with Buildah and has no BuildKit: set DOCKER_BUILDKIT=0, or give buildx a builder of its own \
+pub const NO_BUILDKIT: &str = "rcon builds images itself and has no BuildKit: set DOCKER_BUILDKIT=0, or give buildx a builder of its own \
     with `docker buildx create --name rcon --driver-opt default-load=true` and BUILDX_BUILDER=rcon";
+
+/// How much of the end of a quiet build's output is sent if the build fails.
+const QUIET_TAIL_BYTES: usize = 64 << 10;
 
 pub fn routes() -> Router<Api> {
     Router::new().route("/build", post(build)).route("/build/prune", post(prune))
@@ -43,10 +51,15 @@ async fn build(State(api): State<Api>, query: Query, request: Request) -> ApiRes
     let started = async {
         let head = v1::BuildHead { credentials: AuthConfig::by_host(logins), ..head(&query)? };
         let updates = match query.get("remote") {
-            Some(url) => api.operations.builds.start(head, &mut api.operations.images.download(archive_url(url)?).await?).await,
-            None => api.operations.builds.start(head, &mut context).await,
+            Some(url) => {
+                api.operations
+                    .builds
+                    .start_with_causes(head, Source::Archive(&mut api.operations.images.download(archive_url(url)?).await?))
+                    .await
+            }
+            None => api.operations.builds.start_with_causes(head, Source::Archive(&mut context)).await,
         };
-        Ok::<_, ApiError>(updates?)
+        updates.map_err(errors::refusal)
     };
     let started = Box::pin(started).await;
     // A client that is still sending would report a broken pipe instead of the answer.
@@ -141,29 +154,39 @@ fn document<T: DeserializeOwned + Default>(query: &Query, name: &str) -> ApiResu
 struct Lines {
     /// Only the image's id is sent, unless the build fails.
     is_quiet: bool,
+    /// The end of a quiet build's output.
+    held: VecDeque<u8>,
     /// The start of a UTF-8 sequence whose end is in the next piece of output.
     partial: Vec<u8>,
     pull: PullProgress,
 }
 
 impl Lines {
-    fn of(&mut self, update: Result<v1::BuildUpdate, Failure>) -> Vec<Value> {
+    fn of(&mut self, update: Result<v1::BuildUpdate, BuildFailure>) -> Vec<Value> {
         let text = |text: String| json!({ "stream": text });
         match update.map(|message| message.update) {
-            Err(failure) => vec![error_line(&error_message(&failure))],
+            Err(failure) => {
+                let held = Some(String::from_utf8_lossy(self.held.make_contiguous()).into_owned()).filter(|held| !held.is_empty());
+                held.map(text).into_iter().chain(errors::lines(failure)).collect()
+            }
             Ok(Some(Update::Done(done))) if self.is_quiet => vec![text(format!("{}\n", done.id))],
             Ok(Some(Update::Done(done))) => {
                 let short: String = done.id.trim_start_matches("sha256:").chars().take(12).collect();
                 let tagged = done.references.iter().map(|name| text(format!("Successfully tagged {name}\n")));
                 [json!({"aux": {"ID": done.id}}), text(format!("Successfully built {short}\n"))].into_iter().chain(tagged).collect()
             }
-            Ok(None) => Vec::new(),
+            Ok(Some(Update::Output(bytes))) if self.is_quiet => {
+                self.held.extend(bytes);
+                self.held.drain(..self.held.len().saturating_sub(QUIET_TAIL_BYTES));
+                Vec::new()
+            }
             Ok(Some(_)) if self.is_quiet => Vec::new(),
             Ok(Some(Update::Output(bytes))) => vec![text(self.decode(&bytes))],
             Ok(Some(Update::Warning(warning))) => vec![text(format!("[Warning] {warning}\n"))],
             // The line that names the repository needs its name, which the step `FROM` shows anyway.
             Ok(Some(Update::Pull(v1::TransferUpdate { update: Some(v1::transfer_update::Update::Note(_)) }))) => Vec::new(),
             Ok(Some(Update::Pull(update))) => Images::parse_name("base").map(|name| self.pull.lines(&name, update)).unwrap_or_default(),
+            Ok(_) => Vec::new(),
         }
     }
 

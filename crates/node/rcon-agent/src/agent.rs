@@ -120,7 +120,7 @@ pub struct AgentOptions {
     pub access_log: bool,
     /// When old images of tasks are removed.
     pub image_collection: ImageCollection,
-    /// The builder and its limits.
+    /// The limits of builds.
     pub builds: BuildSettings,
     /// The host's labels and generic resources.
     pub attributes: Attributes,
@@ -313,7 +313,13 @@ impl Wiring {
         let control = Control::new(self.membership.clone(), options.side.clone());
         let cluster_volumes = ClusterVolumes::new(self.peers.clone(), control.clone());
         let images = Images::new(engine.clone(), options.transfers.clone(), events.clone(), self.membership.clone(), self.copies.clone());
-        let parts = BuildParts { engine: engine.clone(), images: images.clone(), networking: networking.clone(), events: events.clone() };
+        let parts = BuildParts {
+            engine: engine.clone(),
+            images: images.clone(),
+            transfers: options.transfers.clone(),
+            networking: networking.clone(),
+            events: events.clone(),
+        };
         Operations {
             containers: Containers::new(
                 engine.clone(),

@@ -1,81 +1,16 @@
-//! The build cache: what Buildah's storage holds, and what goes when it is pruned.
-//!
-//! The storage's two index files are read directly. `buildah images` counts a layer once for each image that has it.
+//! The rules of the build cache: which records a prune removes, and which directory a cache mount gets.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+mod directories;
+
+use std::cmp::Reverse;
 
 use rcon_proto::v1;
-use serde::Deserialize;
 
-/// The id of the record for the directories of `RUN --mount=type=cache`.
-pub const CACHE_MOUNTS: &str = "cache-mounts";
+pub use self::directories::{Directory, DirectoryKind, DirectoryRequest, DirectoryTable, Grant};
+pub use crate::syntax::Sharing;
 
-/// An entry of `overlay-images/images.json`: the result of a step, or a base image.
-#[derive(Debug, Clone, Deserialize)]
-pub struct StoredImage {
-    /// The digest of its configuration, in hexadecimal.
-    pub id: String,
-    /// Its top layer.
-    #[serde(default)]
-    pub layer: String,
-}
-
-/// An entry of `overlay-layers/layers.json`.
-#[derive(Debug, Clone, Deserialize)]
-pub struct StoredLayer {
-    id: String,
-    #[serde(default)]
-    parent: String,
-    #[serde(default, rename = "diff-size")]
-    bytes: i64,
-}
-
-/// The bytes of each image. A layer counts for the first image that has it, and the index lists images as they were added.
-#[must_use]
-pub fn sizes(images: &[StoredImage], layers: &[StoredLayer]) -> Vec<u64> {
-    let mut uncounted: BTreeMap<&str, &StoredLayer> = layers.iter().map(|layer| (layer.id.as_str(), layer)).collect();
-    let size = |image: &StoredImage| {
-        let (mut bytes, mut next) = (0, uncounted.remove(image.layer.as_str()));
-        while let Some(layer) = next {
-            bytes += u64::try_from(layer.bytes).unwrap_or(0);
-            next = uncounted.remove(layer.parent.as_str());
-        }
-        bytes
-    };
-    images.iter().map(size).collect()
-}
-
-/// Makes each record that counts a layer as recently used as the images above that layer: removing it before them would free nothing.
-/// `records` has one entry for each of `images`.
-pub fn inherit_use(images: &[StoredImage], layers: &[StoredLayer], records: &mut [v1::BuildCacheRecord]) {
-    let parents: BTreeMap<&str, &str> = layers.iter().map(|layer| (layer.id.as_str(), layer.parent.as_str())).collect();
-    let mut used_ms: BTreeMap<&str, u64> = BTreeMap::new();
-    for (image, record) in images.iter().zip(records.iter()) {
-        let mut layer = image.layer.as_str();
-        while let Some(&parent) = parents.get(layer)
-            && used_ms.get(layer).is_none_or(|ms| *ms < record.last_used_ms)
-        {
-            used_ms.insert(layer, record.last_used_ms);
-            layer = parent;
-        }
-    }
-    for (image, record) in images.iter().zip(records.iter_mut()).filter(|(_, record)| record.size_bytes > 0) {
-        record.last_used_ms = used_ms.get(image.layer.as_str()).copied().unwrap_or(record.last_used_ms);
-    }
-}
-
-/// The last instruction in the history of an image's configuration.
-#[must_use]
-pub fn last_instruction(configuration: &[u8]) -> String {
-    let document: serde_json::Value = serde_json::from_slice(configuration).unwrap_or_default();
-    let text = document["history"].as_array().and_then(|steps| steps.last()?["created_by"].as_str()).unwrap_or_default();
-    // `|2 A=1 B=2 /bin/sh -c make` has the values of build arguments.
-    let command = text.split_once("/bin/sh -c ").map_or(text, |parts| parts.1).trim_start_matches("#(nop) ");
-    crate::cache_key::remove(command).trim().chars().take(200).collect()
-}
+/// The number of records that the cache is reduced to after a build. Empty steps would never reach the limit on its size.
+pub const RECORDS: usize = 10_000;
 
 /// The size of all records.
 #[must_use]
@@ -101,15 +36,15 @@ pub fn to_remove(records: &[v1::BuildCacheRecord], request: &v1::PruneBuildCache
     ids
 }
 
-/// What a prune has done, from the records before and after it.
+/// The ids to remove so that at most `keep_bytes` and [`RECORDS`] records are left.
 #[must_use]
-pub fn difference(before: &[v1::BuildCacheRecord], after: &[v1::BuildCacheRecord]) -> v1::PruneBuildCacheResponse {
-    let left: BTreeSet<&String> = after.iter().map(|record| &record.id).collect();
-    v1::PruneBuildCacheResponse {
-        deleted: before.iter().map(|record| &record.id).filter(|id| !left.contains(id)).cloned().collect(),
-        reclaimed_bytes: total_bytes(before).saturating_sub(total_bytes(after)),
-        is_in_use: false,
+pub fn over_limit(records: &[v1::BuildCacheRecord], keep_bytes: u64) -> Vec<String> {
+    let for_size = to_remove(records, &v1::PruneBuildCacheRequest { keep_bytes, until_ms: 0 });
+    let excess = records.len().saturating_sub(RECORDS);
+    if for_size.len() >= excess {
+        return for_size;
     }
+    to_remove(records, &v1::PruneBuildCacheRequest::default()).into_iter().take(excess).collect()
 }
 
 #[cfg(test)]
@@ -117,27 +52,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_layer_counts_once() {
-        let layers = r#"[{"id": "a", "diff-size": 100}, {"id": "b", "parent": "a", "diff-size": 10},
-            {"id": "c", "parent": "b", "diff-size": 1}, {"id": "container", "parent": "c", "diff-size": -1}]"#;
-        let images = r#"[{"id": "base", "layer": "b"}, {"id": "env", "layer": "b"}, {"id": "copy", "layer": "c"}, {"id": "empty"}]"#;
-        let (images, layers): (Vec<StoredImage>, Vec<StoredLayer>) =
-            (serde_json::from_str(images).unwrap(), serde_json::from_str(layers).unwrap());
-        assert_eq!(sizes(&images, &layers), [110, 0, 1, 0]);
-    }
-
-    #[test]
-    fn a_step_goes_after_the_later_steps_that_hold_its_layer() {
-        let layers = r#"[{"id": "a", "diff-size": 100}, {"id": "b", "parent": "a", "diff-size": 10}, {"id": "c", "diff-size": 1}]"#;
-        let images = r#"[{"id": "first", "layer": "a"}, {"id": "other", "layer": "c"}, {"id": "second", "layer": "b"}]"#;
-        let (images, layers): (Vec<StoredImage>, Vec<StoredLayer>) =
-            (serde_json::from_str(images).unwrap(), serde_json::from_str(layers).unwrap());
-        let mut records = Vec::new();
-        for ((image, size_bytes), last_used_ms) in images.iter().zip(sizes(&images, &layers)).zip(1..) {
-            records.push(v1::BuildCacheRecord { id: image.id.clone(), size_bytes, last_used_ms, ..Default::default() });
-        }
-        inherit_use(&images, &layers, &mut records);
-        assert_eq!(to_remove(&records, &v1::PruneBuildCacheRequest { keep_bytes: 50, until_ms: 0 }), ["other", "second", "first"]);
+    fn the_stricter_of_the_two_limits_applies() {
+        let record = |n: usize| v1::BuildCacheRecord { id: n.to_string(), size_bytes: 1, last_used_ms: n as u64, ..Default::default() };
+        let records: Vec<_> = (0..RECORDS + 2).map(record).collect();
+        assert_eq!(over_limit(&records, u64::MAX), ["0", "1"]);
+        assert_eq!(over_limit(&records, RECORDS as u64 - 1), ["0", "1", "2"]);
+        assert!(over_limit(&records[2..], RECORDS as u64).is_empty());
     }
 
     #[test]

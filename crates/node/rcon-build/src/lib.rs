@@ -1,27 +1,36 @@
-//! The decisions of an image build: which images a Dockerfile needs, how Buildah is called, and what its output means.
+//! The decisions of an image build: [`syntax`] reads a Dockerfile, and the [`Planner`] turns it into a [`graph`] of steps with cache keys.
 //!
-//! Pure: text and messages in, text and messages out. `rcon-agent` runs the program.
+//! Pure: text and messages in, text and messages out. `rcon-agent` runs the steps.
 
 pub mod cache;
-mod cache_key;
-pub mod command;
-pub mod configuration;
-mod expand;
+mod configuration;
+pub mod expand;
+mod failure;
+pub mod graph;
 pub mod limits;
-mod output;
-mod plan;
+mod planner;
 mod platform;
+pub mod progress;
 mod request;
-pub mod steps;
-mod version;
+pub mod syntax;
+pub mod transfer;
 
-pub use output::Output;
-pub use plan::{BaseImage, Plan};
+pub use failure::{BuildFailure, Cause};
+pub use planner::{NeededImage, Planned, Planner};
 pub use platform::emulator;
 use rcon_types::{Failure, FailureKind};
 pub use request::{check, is_ignored};
-pub use version::Version;
+
+/// The command that does what rcon does not.
+const BUILDX: &str = "docker buildx build";
 
 fn invalid(message: impl Into<String>) -> Failure {
     Failure::new(FailureKind::InvalidArgument, message)
+}
+
+/// The start of a user's text, for a message.
+fn excerpt(text: &str) -> String {
+    const CHARACTERS: usize = 200;
+    let (start, rest) = text.split_at(text.char_indices().nth(CHARACTERS).map_or(text.len(), |(end, _)| end));
+    format!("{}{}", rcon_types::text::escape_controls(start), if rest.is_empty() { "" } else { "…" })
 }

@@ -24,5 +24,11 @@ pub const ARGUMENT_BYTES: usize = 120 << 10;
 /// The most stages of a Dockerfile, and the most base images.
 pub const STAGES: usize = 256;
 
-/// The most `ARG` variables of a Dockerfile.
+/// The most `ARG` variables of a stage, and before the first stage.
 pub const VARIABLES: usize = 1000;
+
+/// The most additional contexts of one build.
+pub const NAMED_CONTEXTS: usize = 64;
+
+/// The most text that planning may read and produce in total: expanded words, and the variables that each stage and step inherits.
+pub const PLAN_BYTES: usize = 64 << 20;

@@ -9,9 +9,11 @@ use rcon_types::{ByteSize, Failure};
 use crate::{
     invalid,
     limits::{ARGUMENT_BYTES, DOCKERFILE_BYTES, SECRET_BYTES, SECRETS, TAGS},
+    planner::NamedContexts,
+    platform,
 };
 
-/// Checks a request against the limits, and refuses what Buildah cannot be told.
+/// Checks a request against the limits.
 ///
 /// # Errors
 /// The first part that is malformed or too large. No message has the value of a secret or a build argument.
@@ -27,6 +29,8 @@ pub fn check(head: &v1::BuildHead) -> Result<(), Failure> {
         return Err(invalid(format!("build argument `{}` has `=` in its name, or a NUL byte", name.escape_debug())));
     }
     check_pairs("label", &head.labels)?;
+    platform::check_single(&head.platform)?;
+    NamedContexts::parse(&head.contexts)?;
     if head.secrets.len() > SECRETS {
         return Err(invalid(format!("a build may have at most {SECRETS} secrets")));
     }

@@ -50,6 +50,19 @@ pub(crate) fn remove(directories: &[PathBuf]) -> io::Result<()> {
     directories.iter().try_for_each(|dir| remove_tree(dir))
 }
 
+/// Removes cgroups whose processes are exiting. Blocks.
+#[allow(clippy::disallowed_methods, reason = "version 1 has no event for an empty cgroup")]
+pub(crate) fn remove_when_empty(directories: &[PathBuf], timeout: Duration) -> io::Result<()> {
+    const RETRY: Duration = Duration::from_millis(10);
+    let deadline = Instant::now() + timeout;
+    loop {
+        match remove(directories) {
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => thread::sleep(RETRY),
+            outcome => return outcome,
+        }
+    }
+}
+
 /// The file that freezes a cgroup, with its words for frozen and not: version 1 has a hierarchy for that, version 2 a file in each cgroup.
 fn freezer(directories: &[PathBuf]) -> Option<(PathBuf, [&'static str; 2])> {
     let file = |name: &str| directories.iter().map(|dir| dir.join(name)).find(|file| file.exists());

@@ -159,6 +159,12 @@ pub enum EngineError {
         /// 126 or 127, as `docker exec` exits.
         exit_code: i32,
     },
+    /// A step of a build could not be run.
+    #[error("could not run the step: {reason}")]
+    Step {
+        /// What the runtime or the kernel reported.
+        reason: String,
+    },
     /// The container's shim did not answer as it should.
     #[error("the shim of container `{container}` failed: {reason}")]
     Shim {
@@ -240,6 +246,11 @@ impl EngineError {
         move |source| Self::Io { action, path, source }
     }
 
+    /// The same for an action on a step of a build that concerns no file.
+    pub(crate) fn step(action: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |error| Self::Step { reason: format!("failed to {action}: {error}") }
+    }
+
     /// Whether the disk (or the quota) was full.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
@@ -307,6 +318,7 @@ impl EngineError {
             | Self::NoLog(_)
             | Self::State { .. }
             | Self::Start { .. }
+            | Self::Step { .. }
             | Self::Exec { .. } => FailureKind::FailedPrecondition,
             Self::Unknown(_) | Self::UnknownVolume(_) | Self::UnknownDriver(_) | Self::NoFile(_) => FailureKind::NotFound,
             Self::Users { .. }

@@ -11,6 +11,14 @@ use std::{
 
 use crate::request::NetworkFiles;
 
+/// The texts of `/etc/hosts` and `/etc/resolv.conf` on this host.
+pub(crate) fn network_texts(network: &NetworkFiles) -> (String, String) {
+    // A host without these files has no name servers, and no names.
+    let of_host = |path: &str| read(path.as_ref()).unwrap_or_default();
+    let names = if network.of_host { of_host("/etc/hosts") } else { String::new() };
+    (hosts(network, &names), resolv_conf(network, &of_host("/etc/resolv.conf")))
+}
+
 /// The text of `/etc/hosts`: loopback as Docker has it, or all that the host has where the container is in its network; then the names.
 pub(crate) fn hosts(files: &NetworkFiles, of_host: &str) -> String {
     let mut loopback = String::from("127.0.0.1\tlocalhost\n");

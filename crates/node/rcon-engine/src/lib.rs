@@ -25,6 +25,7 @@ mod health;
 mod host;
 mod idmapped;
 mod late_limits;
+mod layer_mounts;
 mod layout;
 mod limits;
 mod lock;
@@ -42,7 +43,6 @@ mod quota;
 mod record;
 mod recovery;
 mod removals;
-mod remove_tree;
 mod request;
 mod restart;
 mod root;
@@ -53,6 +53,7 @@ mod shim;
 mod signal;
 mod snapshots;
 mod socket_mount;
+mod step;
 mod store;
 mod stream;
 mod summary;
@@ -61,17 +62,20 @@ mod usage;
 mod volume;
 mod zfs;
 
+use rcon_image::remove_tree;
+
 pub use archive::{ArchiveInput, ArchiveOutput};
 pub use cdi::CdiDirs;
 pub use diff::{ChangeKind, FileChange};
 pub use engine::{
-    ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, OciRuntime, PrunedVolumes,
-    ReadFiles, WaitCondition, directory_bytes, remove_directory,
+    ArchiveStream, CommitRequest, DiskUsage, Engine, EngineOptions, FileInfo, FileKind, FileOwner, ImageUsage, PrunedVolumes, ReadFiles,
+    WaitCondition, directory_bytes, remove_directory,
 };
 pub use error::EngineError;
 pub use event::{Event, EventKind, Recorder, VolumeEvent, VolumeEventKind};
 pub use health::{Health, HealthCheck, HealthRequest, HealthStatus, Probe};
 pub use idmapped::Remap;
+pub use layer_mounts::{LayerMounts, with_layer_mounts};
 pub use log::{Cursor, ForwardedLog, LogDriver, LogSettings, OpenLine, SequenceReader, log_drivers};
 pub use mounts::{MountPoint, MountPointSource};
 pub use paths::ContainerFiles;
@@ -90,6 +94,7 @@ pub use restart::{RestartPolicy, Restarts};
 pub use root::{Storage, StorageDriver};
 pub use set_aside::{SetAside, read_set_aside};
 pub use signal::{parse_signal, signal_name};
+pub use step::{StepLimits, StepMount, StepMountSource, StepRequest};
 pub use stream::{InputFrame, IoSession, LogEntry, LogStream, OutputFrame, StreamKind};
 pub use usage::Usage;
 pub use volume::{VolumeContent, VolumeInfo, VolumeRecord, VolumeRequest, VolumeSummary, VolumeUse, volume_drivers};

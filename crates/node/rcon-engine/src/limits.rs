@@ -71,3 +71,8 @@ pub(crate) const RESERVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long an inspection waits for a start that is under way.
 pub(crate) const START_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Most layers that a step of a build mounts, as in Docker. Their names must fit into the one page of options of mount(2).
+pub const BUILD_LAYERS: usize = 128;
+/// How much output of a step is read at a time.
+pub const STEP_OUTPUT_BYTES: usize = 32 << 10;

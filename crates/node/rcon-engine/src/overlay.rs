@@ -54,12 +54,20 @@ impl Overlay<'_> {
         if self.fleeting {
             forget_unsynced(self.work).map_err(EngineError::io("prepare", self.work))?;
         }
-        let mounted = match self.mount_as(if self.fleeting { VOLATILE } else { b"" }) {
+        self.mount_adding(b"").map_err(EngineError::io("mount the root file system on", self.merged))
+    }
+
+    /// Mounts it on new directories. The upper one becomes a layer, so it must not depend on an index in the work directory.
+    pub(crate) fn mount_for_build(&self) -> io::Result<()> {
+        self.mount_adding(b",index=off")
+    }
+
+    fn mount_adding(&self, more: &[u8]) -> io::Result<()> {
+        match self.mount_as(&[more, if self.fleeting { VOLATILE } else { b"" }].concat()) {
             // Before Linux 5.10 there was no such option.
-            Err(error) if self.fleeting && error.kind() == io::ErrorKind::InvalidInput => self.mount_as(b""),
+            Err(error) if self.fleeting && error.kind() == io::ErrorKind::InvalidInput => self.mount_as(more),
             other => other,
-        };
-        mounted.map_err(EngineError::io("mount the root file system on", self.merged))
+        }
     }
 
     fn mount_as(&self, more: &[u8]) -> io::Result<()> {

@@ -12,12 +12,17 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use rcon_oci::resolve_links;
+use rcon_oci::{
+    resolve_links,
+    user::{ResolvedUser, resolve_user},
+};
 use rcon_types::text::decode_lossy;
 use rustix::{
     fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, fstat, mkdirat, mknodat, open, openat, openat2, readlinkat, unlinkat},
     io::Errno,
 };
+
+use crate::{error::EngineError, limits::ACCOUNT_FILE_BYTES};
 
 /// A container's root file system.
 pub(crate) struct RootFs(OwnedFd);
@@ -54,6 +59,13 @@ impl RootFs {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         Ok(decode_lossy(&bytes))
+    }
+
+    /// Resolves `USER[:GROUP]` with its `/etc/passwd` and `/etc/group`.
+    pub(crate) fn user(&self, wanted: &str) -> Result<ResolvedUser, EngineError> {
+        let read = |path: &'static str| self.read_text(path, ACCOUNT_FILE_BYTES).map_err(EngineError::io("read the image's", path));
+        let resolved = resolve_user(wanted, &read("etc/passwd")?, &read("etc/group")?);
+        resolved.map_err(|error| EngineError::Invalid { what: "user", reason: error.to_string() })
     }
 
     /// A directory by its path inside; none where there is nothing, or something else.
@@ -99,6 +111,18 @@ impl RootFs {
             Some(PathBuf::from(OsString::from_vec(target.into_bytes())))
         };
         resolve_links(path, read_link).ok_or_else(|| Errno::LOOP.into())
+    }
+
+    /// What would have to be created for a path to exist, as paths without links, children first.
+    pub(crate) fn missing(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
+        let mut missing = Vec::new();
+        for path in self.resolve(path)?.ancestors() {
+            if self.find(path, false)?.is_some() {
+                break;
+            }
+            missing.push(path.to_owned());
+        }
+        Ok(missing)
     }
 
     /// Makes the directory that a path leads to and those above it, as root's with mode 755, where they are missing.

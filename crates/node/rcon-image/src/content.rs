@@ -86,6 +86,18 @@ impl ContentStore {
         Ok(BlobWriter { store: self, path, stays, inner: known.onto(file), room: Room::default() })
     }
 
+    /// Names several blobs durably, with one sync of the directory. The caller has pinned their digests.
+    pub(crate) fn name_all(&self, blobs: Vec<BlobWriter<'_>>) -> Result<(), ImageError> {
+        if blobs.is_empty() {
+            return Ok(());
+        }
+        for blob in blobs.into_iter().map(BlobWriter::sync).collect::<Result<Vec<_>, _>>()? {
+            let path = self.path(&blob.digest);
+            fs::rename(&blob.path, &path).map_err(ImageError::io("name", path))?;
+        }
+        sync_dir(&self.blobs).map_err(ImageError::io("sync", &self.blobs))
+    }
+
     /// Opens a blob.
     ///
     /// # Errors
@@ -189,6 +201,11 @@ impl<'store> BlobWriter<'store> {
     /// Bytes that are there.
     pub(crate) fn bytes(&self) -> u64 {
         self.inner.bytes()
+    }
+
+    /// The digest of the bytes written so far.
+    pub(crate) fn digest(&self) -> Digest {
+        self.inner.digest().0
     }
 
     /// Puts the bytes on disk.

@@ -13,7 +13,7 @@ pub(crate) fn make_private_dir(path: &Path) -> io::Result<()> {
 pub(crate) fn clear_dir(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
-        if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path())? } else { fs::remove_file(entry.path())? }
+        if entry.file_type()?.is_dir() { crate::remove_tree::remove_tree(&entry.path())? } else { fs::remove_file(entry.path())? }
     }
     Ok(())
 }

@@ -109,6 +109,23 @@ pub enum ImageError {
         #[source]
         source: RegistryError,
     },
+    /// A build step has left a file that a layer cannot hold.
+    #[error("cannot store `/{}` in a layer: {reason}", path.escape_debug())]
+    Unstorable {
+        /// The file's path, relative to the root of the layer.
+        path: String,
+        /// The rule or limit that it breaks.
+        reason: String,
+    },
+    /// A build step would exceed the limit on layers.
+    #[error("max depth exceeded: an image can have at most {LAYERS} layers")]
+    TooManyLayers,
+    /// The files of a cached build step no longer have their digest.
+    #[error("layer {0} of the build cache was modified or corrupted on disk")]
+    DamagedStep(Digest),
+    /// The build was cancelled while a layer was being stored.
+    #[error("the build was cancelled")]
+    Cancelled,
     /// The daemon is being shut down.
     #[error("rcond is shutting down")]
     Stopping,
@@ -194,6 +211,10 @@ impl ImageError {
                 Some("`load` takes an archive written by `save`; for a root file system use `rconctl image import`"),
             ),
             Self::Registry { source, .. } | Self::Pull { source, .. } => source.kind_and_hint(),
+            Self::Unstorable { .. } => (FailureKind::InvalidArgument, Some("remove or rename it in the step that creates it")),
+            Self::TooManyLayers => (FailureKind::InvalidArgument, Some("combine steps, or copy the result into a new stage")),
+            Self::DamagedStep(_) => (FailureKind::Internal, Some("it was dropped from the cache; build again")),
+            Self::Cancelled => (FailureKind::Unavailable, None),
             Self::Stopping => (FailureKind::Unavailable, Some("try again when rcond is back")),
             Self::Reference(_) => (FailureKind::InvalidArgument, Some("use a name such as `web`, `web:1.2` or `example.org/team/web:1.2`")),
             Self::Change(_) => (FailureKind::InvalidArgument, Some("use a change such as `CMD [\"httpd\", \"-f\"]` or `ENV KEY=VALUE`")),

@@ -1,16 +1,27 @@
 //! Unpacked layers: `<root>/<chain id>/fs`, beside a note of what it is.
 //!
-//! A layer is filled below `tmp/`, synced, and then renamed: what has a chain id's name is whole.
+//! A layer is filled below `tmp/`, synced, and then renamed: what has a chain id's name and a note is whole. The layers of build steps
+//! get their name first and their note later; see [`unsynced`].
+
+mod normalize;
+mod unsynced;
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
+use rcon_types::MutexExt;
 use serde::{Deserialize, Serialize};
 
+pub use self::unsynced::NewLayer;
+use self::unsynced::UnsyncedLayer;
 use crate::{
     digest::Digest,
     disk::{clear_dir, make_private_dir, sync_dir},
@@ -18,6 +29,9 @@ use crate::{
     limits::UnpackLimits,
     unpack::{UnpackError, UnpackReport, Unpacker},
 };
+
+/// The file that holds a [`LayerNote`].
+const NOTE: &str = "layer.json";
 
 /// What is known of an unpacked layer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +48,8 @@ pub(crate) struct LayerStore {
     unpacker: Unpacker,
     limits: UnpackLimits,
     next: AtomicU64,
+    /// The layers without a note that are known to be complete, by chain id. Locked while a layer gets its name or its note.
+    unsynced: Mutex<BTreeMap<Digest, UnsyncedLayer>>,
 }
 
 /// A layer that was unpacked but has no name yet. Dropped, nothing is left of it.
@@ -60,7 +76,7 @@ impl LayerStore {
         let temporary = root.join("tmp");
         make_private_dir(&temporary).map_err(ImageError::io("make", &temporary))?;
         clear_dir(&temporary).map_err(ImageError::io("clear", &temporary))?;
-        Ok(Self { root, temporary, unpacker, limits, next: AtomicU64::new(0) })
+        Ok(Self { root, temporary, unpacker, limits, next: AtomicU64::new(0), unsynced: Mutex::default() })
     }
 
     /// The directory that overlayfs stacks.
@@ -70,7 +86,7 @@ impl LayerStore {
 
     /// What is known of a layer; none when it is not there whole.
     pub(crate) fn note(&self, chain_id: &Digest) -> Option<LayerNote> {
-        let bytes = fs::read(self.root.join(chain_id.hex()).join("layer.json")).ok()?;
+        let bytes = fs::read(self.root.join(chain_id.hex()).join(NOTE)).ok()?;
         serde_json::from_slice(&bytes).ok()
     }
 
@@ -98,7 +114,7 @@ impl LayerStore {
             unpacked.report = self.unpacker.unpack_onto(archive, &root, &below, &self.limits)?;
         }
         let note = LayerNote { diff_id: unpacked.report.diff_id, size_bytes: unpacked.report.size_bytes };
-        let path = unpacked.dir.join("layer.json");
+        let path = unpacked.dir.join(NOTE);
         let text = serde_json::to_vec(&note).map_err(|error| UnpackError::Process(error.to_string()))?;
         fs::write(&path, text).map_err(ImageError::io("write", &path))?;
         // One sync of the file system instead of one of each file.
@@ -109,16 +125,15 @@ impl LayerStore {
 
     /// Gives an unpacked layer its name, durably. One that is there already is kept.
     pub(crate) fn commit(&self, unpacked: Unpacked, chain_id: &Digest) -> Result<(), ImageError> {
-        let target = self.root.join(chain_id.hex());
-        match fs::rename(&unpacked.dir, &target) {
-            Err(error) if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists) => return Ok(()),
-            other => other.map_err(ImageError::io("name", &target))?,
-        }
+        self.install(&unpacked.dir, chain_id, None)?;
+        // A build may have made the same layer.
+        self.sync(&[*chain_id])?;
         sync_dir(&self.root).map_err(ImageError::io("sync", &self.root))
     }
 
     /// Removes a layer; one that is not there is no error. It loses its name first, so that no half of it is ever seen.
     pub(crate) fn remove(&self, chain_id: &Digest) -> Result<(), ImageError> {
+        self.unsynced.locked().remove(chain_id);
         let source = self.root.join(chain_id.hex());
         let doomed = self.temporary.join(format!("gone-{}", self.next.fetch_add(1, Ordering::Relaxed)));
         // The directory may need another block for the new name.

@@ -27,6 +27,7 @@ mod pack;
 mod pins;
 mod platform;
 mod reference;
+pub mod remove_tree;
 mod repository;
 mod room;
 mod store;
@@ -39,6 +40,7 @@ pub use digest::{Digest, DigestWriter, ImageId, ParseDigestError, chain_id};
 pub use error::ImageError;
 pub use health::ImageHealth;
 pub use image::{Defaults, Image};
+pub use layers::NewLayer;
 pub use limits::UnpackLimits;
 pub use owners::act_as_root_of;
 pub use pack::{Compressor, PackError, PackStyle, Packer, Packing};
@@ -46,8 +48,8 @@ pub use platform::{ParsePlatformError, Platform};
 pub use reference::{ImageName, Reference, ReferenceError, RepositoryDigest, has_no_tag};
 pub use repository::Repository;
 pub use store::{
-    BuildContent, Collected, CommitRequest, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest, Imported, Loaded, Names,
-    PruneFilter, Pruned, Removed, Step, UnindexedImage, Usage, unindexed_images,
+    BuildContent, CachedStep, Chain, Collected, CommitRequest, FinishedStep, ImageDetails, ImageStore, ImageStoreOptions, ImportRequest,
+    Imported, Loaded, Names, ProtectedImage, PruneFilter, Pruned, Removed, Step, StepUsage, UnindexedImage, Usage, unindexed_images,
 };
 #[cfg(fuzzing)]
 pub use transfer::fuzzing;

@@ -14,6 +14,10 @@ use crate::digest::Digest;
 pub(crate) struct PinTable(Mutex<BTreeMap<Digest, usize>>);
 
 impl PinTable {
+    pub(crate) fn contains(&self, digest: &Digest) -> bool {
+        self.0.locked().contains_key(digest)
+    }
+
     /// All that is needed now.
     pub(crate) fn all(&self) -> BTreeSet<Digest> {
         self.0.locked().keys().copied().collect()

@@ -3,14 +3,11 @@
 use std::{fmt, str::FromStr};
 
 use oci_spec::image::{Descriptor, ImageConfiguration};
+use rcon_oci::platform::PlatformName;
 use thiserror::Error;
 
 /// Annotations of a manifest that describes another one, as BuildKit and containerd write them.
 const ATTESTATION_KEYS: [&str; 2] = ["vnd.docker.reference.type", "io.containerd.manifest.subject"];
-/// The values of Go's `GOOS` and `GOARCH`. A platform of one word must be one of them, as in Docker.
-const SYSTEMS: &str = "aix android darwin dragonfly freebsd hurd illumos ios js linux nacl netbsd openbsd plan9 solaris windows zos";
-const ARCHITECTURES: &str = "386 amd64 amd64p32 arm armbe arm64 arm64be loong64 mips mipsle mips64 mips64le mips64p32 mips64p32le ppc ppc64 \
-    ppc64le riscv riscv64 s390 s390x sparc sparc64 wasm";
 /// Added to the distance of a 32-bit image on a 64-bit host; more than any difference of levels.
 const OTHER_WIDTH: u16 = 256;
 
@@ -53,22 +50,12 @@ impl Platform {
         &self.variant
     }
 
-    /// The names that the world uses for one thing are one here (containerd's platforms package has the same table).
     fn normal(os: &str, architecture: &str, variant: &str) -> Self {
-        let (os, architecture, variant) = (os.to_lowercase(), architecture.to_lowercase(), variant.to_lowercase());
-        let (architecture, variant) = match (architecture.as_str(), variant.as_str()) {
-            ("x86_64" | "x86-64" | "amd64", "" | "v1") => ("amd64", ""),
-            ("x86_64" | "x86-64", variant) => ("amd64", variant),
-            ("i386" | "i486" | "i586" | "i686" | "x86", _) => ("386", ""),
-            ("aarch64" | "arm64", "" | "8" | "v8") => ("arm64", ""),
-            ("aarch64", variant) => ("arm64", variant),
-            ("armhf", _) | ("arm", "" | "7") => ("arm", "v7"),
-            ("armel", _) | ("arm", "6") => ("arm", "v6"),
-            ("arm", "5") => ("arm", "v5"),
-            ("powerpc64", _) => ("ppc64le", ""),
-            other => other,
-        };
-        Self { os, architecture: architecture.to_owned(), variant: variant.to_owned() }
+        Self::named(PlatformName::new(os, architecture, variant))
+    }
+
+    fn named(PlatformName { os, architecture, variant }: PlatformName) -> Self {
+        Self { os, architecture, variant }
     }
 
     /// What an image's configuration says that it is for.
@@ -174,18 +161,9 @@ impl FromStr for Platform {
 
     /// `linux/arm64`, `linux/arm/v7`, or a known system or architecture alone.
     fn from_str(text: &str) -> Result<Self, ParsePlatformError> {
-        let parts: Vec<&str> = text.split('/').collect();
-        if parts.iter().any(|part| part.is_empty() || !part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'))) {
-            return Err(ParsePlatformError(text.chars().take(64).collect()));
-        }
-        let is_in = |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
-        match parts[..] {
-            [os] if is_in(SYSTEMS, os) => Ok(Self::normal(os, std::env::consts::ARCH, "")),
-            [word] if is_in(ARCHITECTURES, &Self::normal("linux", word, "").architecture) => Ok(Self::normal("linux", word, "")),
-            [os, architecture] => Ok(Self::normal(os, architecture, "")),
-            [os, architecture, variant] => Ok(Self::normal(os, architecture, variant)),
-            _ => Err(ParsePlatformError(text.chars().take(64).collect())),
-        }
+        PlatformName::parse(text, std::env::consts::ARCH)
+            .map(Self::named)
+            .ok_or_else(|| ParsePlatformError(text.chars().take(64).collect()))
     }
 }
 

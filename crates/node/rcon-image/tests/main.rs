@@ -1,5 +1,6 @@
 //! The integration tests of `rcon-image`, as one program: each file beside this one is a module.
 
+mod build;
 mod layers;
 mod store;
 mod unpack;

@@ -20,6 +20,7 @@ mod spec;
 mod sysctl;
 
 pub mod log;
+pub mod platform;
 pub mod rules;
 pub mod seccomp;
 pub mod shim;

@@ -2,7 +2,8 @@
 //!
 //! Roles by the first argument: `run` (the shim: lives as long as its container), `oci` (an OCI runtime's command line: lives
 //! milliseconds) and `init` (process 1 of a container that was asked to have one). Small, static, one thread; the first two run from a
-//! sealed copy of the file in memory, so that no container can reach it (CVE-2019-5736).
+//! sealed copy of the file in memory, so that no container can reach it (CVE-2019-5736). So does `step`, which supervises a `RUN` step
+//! of a build.
 
 mod cgroup;
 mod descriptor;
@@ -18,6 +19,7 @@ use std::{ffi::OsString, io::Write, process::ExitCode};
 const STATIC_INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/init"));
 
 const USAGE: &str = "usage: rcon-shim run --id ID --bundle DIR --run-dir DIR [--log FILE] [--runtime FILE] [--stdin] [--stdin-once]
+       rcon-shim step --id ID --bundle DIR --run-dir DIR [--runtime FILE]
        rcon-shim oci [--root DIR] [--log FILE] create|start|state|kill|delete|exec … ID
        rcon-shim init -- COMMAND…
        rcon-shim export-init";
@@ -28,6 +30,7 @@ fn main() -> ExitCode {
     let rest: Vec<OsString> = args.collect();
     match role.as_ref().and_then(|role| role.to_str()) {
         Some("run") => sealed(|| run::main(rest)),
+        Some(rcon_oci::shim::STEP_ROLE) => sealed(|| run::step::main(rest)),
         Some("oci") => sealed(|| oci::main(rest)),
         // As the container's init it is called with `--` and the command, see `rcon_oci::INIT_DESTINATION`.
         Some("init" | "--") => init::main(rest),

@@ -11,7 +11,13 @@ use crate::compatibility::releases::fixtures;
 
 /// Runs each recorded command on its host, and panics unless the output contains the recorded one.
 pub fn assert_as_recorded(cluster: &Cluster, file: &Path) {
-    let records: Vec<Value> = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    assert_as_recorded_except(cluster, file, |_| false);
+}
+
+/// The same, without the records of data that an upgrade removes on purpose.
+pub fn assert_as_recorded_except(cluster: &Cluster, file: &Path, is_removed: fn(&Value) -> bool) {
+    let mut records: Vec<Value> = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
+    records.retain(|record| !is_removed(record));
     assert!(!records.is_empty(), "{} is empty", file.display());
     for record in records {
         let [host, command] = ["host", "command"].map(|key| record[key].as_str().unwrap());

@@ -6,7 +6,7 @@ use rcon_tests::Cluster;
 
 use super::{
     boot_from, data_of, eventually_prints,
-    expected::{assert_as_recorded, run},
+    expected::{assert_as_recorded_except, run},
     quoted,
 };
 use crate::compatibility::releases::releases_since_level_6;
@@ -16,30 +16,34 @@ const START_COLLECTOR: &str = "setsid --fork busybox nc -ll -p 5140 -e sh -c 'ca
 const COLLECTED: &str = "grep -aoE '(syslog|gelf|fluentd|removed)-run-[0-9]' /run/collected | sort | xargs";
 
 const READ_CACHE_MOUNT: &str = "mkdir /run/context && cd /run/context && cp /bin/busybox . && echo 'FROM base:1
-    RUN --mount=type=bind,src=busybox,dst=/bin/busybox --mount=type=cache,dst=/cache cat /cache/file' >Dockerfile &&
+    RUN --mount=type=bind,src=busybox,dst=/bin/busybox --mount=type=cache,dst=/cache echo found /cache/*' >Dockerfile &&
     rconctl build --network none . 2>&1";
 
 #[test]
-fn a_released_build_cache_is_used_logs_resume_at_their_cursors_and_gpus_are_found() {
+fn a_buildah_cache_is_removed_logs_resume_at_their_cursors_and_gpus_are_found() {
     for data in data_of(releases_since_level_6) {
         let cluster = Cluster::hosts(1);
         boot_from(&cluster, "h1", &data.join("host.tar.gz"));
         run(&cluster, "h1", &format!("install -D {} /run/cdi/gpu.json && {START_COLLECTOR}", quoted(&data.join("cdi-spec.json")))).unwrap();
-        assert_as_recorded(&cluster, &data.join("host.json"));
-        assert_build_cache_is_used(&cluster, &data);
+        assert_as_recorded_except(&cluster, &data.join("host.json"), |record| record["json"].get("BuildCache").is_some());
+        assert_build_cache_is_replaced(&cluster, &data);
         assert_logs_resume(&cluster);
         assert_eq!(run(&cluster, "h1", "rconctl start --attach gpu").unwrap(), "0");
         eventually_prints(&cluster, "h1", "rconctl service exec model.1 sh -c 'echo $GPU'", "0");
     }
 }
 
-fn assert_build_cache_is_used(cluster: &Cluster, data: &Path) {
+fn assert_build_cache_is_replaced(cluster: &Cluster, data: &Path) {
     let shell = |command: &str| run(cluster, "h1", command).unwrap();
+    let leftovers = "echo left: $(ls $(rconctl info --format {{.DockerRootDir}})/build | grep -vx work)";
+    eventually_prints(cluster, "h1", leftovers, "left:");
+    assert_eq!(shell("rconctl system df --verbose --format '{{len .BuildCache}}'"), "0");
+    shell("rconctl save built:1 >/dev/null");
     // A step that ran again would give the image another creation time.
-    let rebuilt = shell(&format!("rconctl build --quiet --network none - <{}", quoted(&data.join("build-context.tar.gz"))));
-    assert_eq!(rebuilt, shell("rconctl image inspect --format {{.Id}} built:1"));
+    let build = format!("rconctl build --quiet --network none - <{}", quoted(&data.join("build-context.tar.gz")));
+    assert_eq!(shell(&build), shell(&build));
     let output = shell(READ_CACHE_MOUNT);
-    assert!(output.contains("kept in the cache"), "{output}");
+    assert!(output.lines().any(|line| line == "found /cache/*"), "{output}");
     shell("rconctl builder prune --force");
     assert_eq!(shell("rconctl system df --verbose --format '{{len .BuildCache}}'"), "0");
 }

@@ -1,27 +1,16 @@
-//! Whether this host can build images. One that cannot is still fit to run them.
+//! What builds need of the host: nothing but Git, and that only for Git sources.
 
-use std::path::Path;
+use std::env;
 
-use rcon_agent::operations::{BuildSettings, Buildah};
+use super::judge::Finding;
 
-use super::judge::{Finding, Verdict};
-
-const SUBJECT: &str = "builds";
-
-/// Runs the configured builder, as a build does first.
-pub fn finding(program: &Path) -> Finding {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return Finding::unknown(SUBJECT, format!("could not run `{}`: {error}", program.display())),
-    };
-    match runtime.block_on(Buildah::find(program.to_owned())) {
-        Ok(buildah) => Finding::ok(SUBJECT, format!("Buildah {} builds images", buildah.version)),
-        Err(failure) => Finding {
-            subject: SUBJECT,
-            // Buildah is optional, unless the configuration names one.
-            verdict: if program == BuildSettings::default().program { Verdict::Ok } else { Verdict::Warning },
-            message: format!("{}: {}", failure.message, failure.causes.join(": ")),
-            fix: failure.hint,
-        },
-    }
+/// Never a warning, as a host builds images either way.
+pub fn finding(names_builder: bool) -> Finding {
+    let has_git = env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|directory| directory.join("git").is_file()));
+    let notes = [
+        Some("rcond builds images itself"),
+        names_builder.then_some("the setting `builder` is ignored"),
+        (!has_git).then_some("`ADD` of a Git repository needs `git`, which is not installed"),
+    ];
+    Finding::ok("builds", notes.into_iter().flatten().collect::<Vec<_>>().join("; "))
 }

@@ -115,7 +115,7 @@ fn examine_with(mut config: Config, is_named: bool, socket: Option<&Path>) -> Ve
         findings.push(Finding::unknown("disk", message));
     }
     findings.push(conntrack::finding());
-    findings.push(builder::finding(&config.builds.program));
+    findings.push(builder::finding(config.names_builder));
     for finding in daemon.findings() {
         // The daemon warns of a firewall once for each network.
         if findings.iter().all(|known| known.message != finding.message) {

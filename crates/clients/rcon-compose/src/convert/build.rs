@@ -9,7 +9,7 @@ use rcon_compat::container::names::stored_host;
 use rcon_proto::v1::{self, SecretKind};
 
 use super::{Converter, field::Field, security};
-use crate::{Build, Building, Dockerfile, build::BuildSecret, path, schema::parse_flag};
+use crate::{Build, Building, Dockerfile, build::BuildSecret, is_remote_context, path, schema::parse_flag};
 
 impl<'a> Converter<'a> {
     /// The name of the image that is built for a service; `None` if none is built.
@@ -30,7 +30,6 @@ impl<'a> Converter<'a> {
 
     /// `platform` is that of the service, if it names one.
     pub(super) fn build(&mut self, build: Field<'a>, image: String, platform: Option<&String>) -> Build {
-        refuse_unsupported(build);
         let context = self.context(build.get("context"));
         let head = v1::BuildHead {
             tags: std::iter::once(image.clone()).chain(list(build.get("tags")).into_iter().map(Field::string)).collect(),
@@ -51,14 +50,56 @@ impl<'a> Converter<'a> {
             ..Default::default()
         };
         let secrets = list(build.get("secrets")).into_iter().filter_map(|item| self.build_secret(item)).collect();
-        Build { position: build.position.clone(), image, dockerfile: dockerfile(build, &context), context, head, secrets }
+        let mut converted = Build {
+            position: build.position.clone(),
+            image,
+            dockerfile: dockerfile(build, &context),
+            context,
+            directories: BTreeMap::new(),
+            built_contexts: BTreeMap::new(),
+            ssh: self.ssh(build.get("ssh")),
+            head,
+            secrets,
+        };
+        self.additional_contexts(build.get("additional_contexts"), &mut converted);
+        converted
+    }
+
+    fn additional_contexts(&self, contexts: Field<'a>, build: &mut Build) {
+        for (name, (source, field)) in named_values(contexts) {
+            if source.is_empty() {
+                field.error("the context has no source", "write NAME=DIRECTORY, NAME=docker-image://IMAGE or NAME=service:SERVICE");
+            } else if let Some(key) = source.strip_prefix("service:") {
+                let service = self.root.get("services").get(key);
+                if service.peek("build").is_none() {
+                    field.error(format!("there is no service `{key}` with `build`"), "enable its profile, or write docker-image://IMAGE");
+                }
+                let built = self.built_image(key, service);
+                build.built_contexts.extend(built.clone().map(|image| (name.to_owned(), image)));
+                let image = built.unwrap_or_else(|| service.get("image").string());
+                build.head.contexts.insert(name.to_owned(), format!("docker-image://{image}"));
+            } else if is_remote_context(source) {
+                build.head.contexts.insert(name.to_owned(), source.to_owned());
+            } else {
+                build.directories.insert(name.to_owned(), self.build_path(field, source));
+            }
+        }
+    }
+
+    fn ssh(&self, agents: Field<'a>) -> BTreeMap<String, Option<PathBuf>> {
+        let agents = named_values(agents).into_iter();
+        agents.map(|(id, (path, field))| (id.to_owned(), (!path.is_empty()).then(|| self.build_path(field, path)))).collect()
     }
 
     fn context(&self, field: Field<'a>) -> PathBuf {
         let text = field.text().filter(|text| !text.is_empty()).unwrap_or(".");
-        if text.contains("://") || text.starts_with("git@") {
+        if is_remote_context(text) {
             field.error("a context cannot be a URL", "clone or download it, and name the directory");
         }
+        self.build_path(field, text)
+    }
+
+    fn build_path(&self, field: Field<'a>, text: &str) -> PathBuf {
         path::resolve(self.host, field.position, text).unwrap_or_else(|problem| {
             field.error(problem.message, problem.hint);
             PathBuf::new()
@@ -86,18 +127,6 @@ impl<'a> Converter<'a> {
             return None;
         }
         Some(BuildSecret { id, position: definition.position.clone(), source: self.source(definition, SecretKind::Secret)? })
-    }
-}
-
-/// Without these a build would fail, or worse, take an image of the same name from a registry.
-fn refuse_unsupported(build: Field<'_>) {
-    for (key, hint) in [
-        ("additional_contexts", "widen `context` to a directory that has all files, or name an image in `COPY --from`"),
-        ("ssh", "pass a deploy key under `secrets`, and mount it with `RUN --mount=type=secret`"),
-    ] {
-        if build.peek(key).is_some() {
-            build.get(key).error("it is not supported", hint);
-        }
     }
 }
 
@@ -141,6 +170,24 @@ fn list(field: Field<'_>) -> Vec<Field<'_>> {
         field.error("expected a list", "start each item with `- `");
     }
     if field.text().is_some() { vec![field] } else { field.items().collect() }
+}
+
+/// A mapping, or a list of `NAME[=VALUE]` in which the last of a name counts. A missing value is empty.
+fn named_values(field: Field<'_>) -> BTreeMap<&str, (&str, Field<'_>)> {
+    let mut values: BTreeMap<_, _> = field.entries().map(|(name, value)| (name, (value.text().unwrap_or_default(), value))).collect();
+    for item in field.text().map(|_| field).into_iter().chain(field.items()) {
+        let text = item.text().unwrap_or_default();
+        let (name, value) = text.split_once('=').unwrap_or((text, ""));
+        values.insert(name, (value, item));
+    }
+    values.retain(|name, (_, item)| {
+        let is_valid = !name.is_empty() && item.node().is_some_and(|node| node.is_null() || node.text().is_some());
+        if !is_valid {
+            item.error("expected a name with one value", "write `- NAME=VALUE` or `NAME: VALUE`");
+        }
+        is_valid
+    });
+    values
 }
 
 fn flag(field: Field<'_>) -> bool {

@@ -80,6 +80,7 @@ impl Project {
         }
         converter.ignore_unused("volumes");
         let stack = Stack { name: name.to_owned(), networks: converter.networks(), secrets: converter.secrets(), services };
+        stack.check_build_order(diagnostics);
         ignored::warn(&self.root, &record);
         crate::misplaced_routes::warn(&self.root, &stack, diagnostics);
         let mut found = record.diagnostics.take();

@@ -17,6 +17,7 @@ use rcon_compat::image::api::{AuthConfig, Name, platform_text};
 use rcon_proto::v1;
 use rcon_types::FailureKind;
 
+pub(crate) use self::transfer::pull_error;
 use crate::{
     Api,
     http::{ApiError, ApiResult, ApiVersion, Query},

@@ -51,7 +51,7 @@ pub(super) async fn pull(call: &Call) -> ApiResult {
 }
 
 /// Clients match these messages, for example to decide on a login or a build.
-fn pull_error(name: &Name, failure: Failure) -> ApiError {
+pub(crate) fn pull_error(name: &Name, failure: Failure) -> ApiError {
     let reason = failure.causes.last().unwrap_or(&failure.message).clone();
     match failure.kind {
         FailureKind::NotFound if failure.causes.is_empty() => ApiError::not_found(format!("no matching manifest: {reason}")),

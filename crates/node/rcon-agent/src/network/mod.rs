@@ -29,6 +29,6 @@ pub mod stored_policy;
 #[cfg(test)]
 mod test_worlds;
 pub mod tunnel_watch;
-mod turns;
+pub(crate) mod turns;
 pub mod underlay;
 pub mod view;

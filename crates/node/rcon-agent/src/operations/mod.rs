@@ -32,7 +32,7 @@ use rcon_types::Failure;
 
 pub use archive::Upload;
 pub(crate) use build::BuildParts;
-pub use build::{BuildSettings, Buildah, Builds, builder_main};
+pub use build::{BuildFailure, BuildFailureCause, BuildSettings, Builds, Session, Source};
 pub(crate) use containers::tasks::SERVICE_NAME_LABEL;
 pub use containers::tasks::{TaskContainer, TaskRun};
 pub use containers::{Containers, origin::Origin};

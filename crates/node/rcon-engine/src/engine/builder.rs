@@ -1,4 +1,4 @@
-//! What an image builder borrows from the engine: its OCI runtime, a cgroup, and the safe handling of untrusted trees of files.
+//! What an image builder borrows from the engine: a cgroup, and the safe handling of untrusted trees of files.
 
 use std::{
     io,
@@ -11,26 +11,12 @@ use crate::{
     cgroup,
     engine::Engine,
     host::{CGROUP_ROOT, cgroup_version},
+    limits::KILL_DEADLINE,
     remove_tree::remove_tree,
     volume::size_of,
 };
 
-/// The OCI runtime of this engine's containers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum OciRuntime {
-    /// `rcon-shim oci`. The path leads to the sealed copy in this process, so it ends with the process.
-    BuiltIn(PathBuf),
-    /// The configured program.
-    Other(PathBuf),
-}
-
 impl Engine {
-    /// The runtime for the steps of a build.
-    #[must_use]
-    pub fn oci_runtime(&self) -> OciRuntime {
-        self.inner.options.runtime.clone().map_or_else(|| OciRuntime::BuiltIn(self.inner.shim.path()), OciRuntime::Other)
-    }
-
     /// Who unpacks archives.
     #[must_use]
     pub fn unpacker(&self) -> Unpacker {
@@ -43,12 +29,12 @@ impl Engine {
         self.inner.options.cgroup_parent.join(format!("build-{build}"))
     }
 
-    /// Removes the cgroup that a killed step has left. Blocks.
+    /// Removes the cgroup of a build. The steps of a killed daemon may still be exiting, and are waited for. Blocks.
     ///
     /// # Errors
     /// When a process is still in it.
     pub fn remove_build_cgroup(&self, build: &str) -> io::Result<()> {
-        cgroup::remove(&cgroup::directories(Path::new(CGROUP_ROOT), cgroup_version(), &self.build_cgroup(build)))
+        cgroup::remove_when_empty(&cgroup::directories(Path::new(CGROUP_ROOT), cgroup_version(), &self.build_cgroup(build)), KILL_DEADLINE)
     }
 }
 

@@ -14,7 +14,6 @@ use crate::{
     archive::{ArchiveInput, ArchiveOutput, PieceWriter, output, unpack},
     engine::{
         Engine,
-        start::user,
         view::{Sight, View},
     },
     error::EngineError,
@@ -154,7 +153,7 @@ impl Engine {
             if view.root.directory(&into).map_err(EngineError::io("open", &into))?.is_none() {
                 return Err(EngineError::NoFile(into));
             }
-            let found = (owner == FileOwner::ContainerUser).then(|| user(&view.root, &record.user)).transpose()?;
+            let found = (owner == FileOwner::ContainerUser).then(|| view.root.user(&record.user)).transpose()?;
             let (keep_owners, owner) = (owner == FileOwner::Archive, found.map_or((0, 0), |found| (found.user.uid, found.user.gid)));
             unpack(&unpacker, Purpose::Copy { into, keep_owners, owner, ids: view.ids }, archive, &view.path, &UnpackLimits::NONE)
         };

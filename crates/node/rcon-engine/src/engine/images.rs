@@ -92,6 +92,14 @@ impl Engine {
         self.with_usage(move |images, usage| Ok(images.prune(&filter, usage)?)).await
     }
 
+    /// Removes the blobs and layers that no image, container or cached build step uses. Returns their size in bytes.
+    ///
+    /// # Errors
+    /// When something cannot be removed.
+    pub async fn collect_image_garbage(&self) -> Result<u64, EngineError> {
+        self.with_usage(|images, usage| Ok(images.collect_garbage(usage.layers)?.bytes)).await
+    }
+
     /// Does what may take content away, while no container comes to be.
     async fn with_usage<T: Send + 'static>(
         &self,

@@ -26,6 +26,7 @@ mod set_aside;
 mod sockets;
 mod start;
 mod stats;
+mod step;
 mod stop;
 mod streams;
 mod table;
@@ -70,7 +71,7 @@ use crate::{
 
 pub use images::ArchiveStream;
 
-pub use builder::{OciRuntime, directory_bytes, remove_directory};
+pub use builder::{directory_bytes, remove_directory};
 pub use commit::CommitRequest;
 use container::Container;
 pub use files::{FileInfo, FileKind, FileOwner, ReadFiles};

@@ -13,7 +13,7 @@ use rcon_oci::{
     log::JOURNAL_SOCKET,
     runtime_spec,
     shim::{JournalOptions, LogTarget, Request, Response, RunDirectory, ShimOptions},
-    user::{ResolvedUser, resolve_user},
+    user::resolve_user,
 };
 use rcon_spawn::BoxFuture;
 use rcon_types::ContainerId;
@@ -255,7 +255,7 @@ impl Preparation {
             }
         }
         let root = RootFs::open(&merged).map_err(EngineError::io("open", &merged))?;
-        let mut user = user(&root, &record.user)?;
+        let mut user = root.user(&record.user)?;
         if let Some(home) = mounted_home(&record, user.user.uid) {
             user.home = home;
         }
@@ -299,18 +299,9 @@ fn mounted_home(record: &ContainerRecord, uid: u32) -> Option<String> {
     resolve_user(&uid.to_string(), &passwd, "").ok().map(|found| found.home)
 }
 
-/// Who a text means in a root file system.
-pub(super) fn user(root: &RootFs, wanted: &str) -> Result<ResolvedUser, EngineError> {
-    let read = |path: &'static str| root.read_text(path, ACCOUNT_FILE_BYTES).map_err(EngineError::io("read the image's", path));
-    resolve_user(wanted, &read("etc/passwd")?, &read("etc/group")?).map_err(|error| invalid("user", &error))
-}
-
 /// Writes `/etc/hosts` and `/etc/resolv.conf` of a container.
 pub(super) fn write_network_files(paths: &ContainerPaths, network: &NetworkFiles) -> Result<(), EngineError> {
-    // A host without these files has no name servers, and no names.
-    let of_host = |path: &str| files::read(path.as_ref()).unwrap_or_default();
-    let hosts = files::hosts(network, &if network.of_host { of_host("/etc/hosts") } else { String::new() });
-    let resolvers = files::resolv_conf(network, &of_host("/etc/resolv.conf"));
+    let (hosts, resolvers) = files::network_texts(network);
     for (path, text) in [(paths.hosts(), hosts), (paths.resolv_conf(), resolvers)] {
         files::write_in_place(&path, &text).map_err(EngineError::io("write", path))?;
     }

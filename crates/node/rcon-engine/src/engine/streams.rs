@@ -7,7 +7,7 @@ use rcon_types::ContainerId;
 
 use crate::{
     confine::groups,
-    engine::{Engine, Inner, blocking, container::PendingAttachment, start::user},
+    engine::{Engine, Inner, blocking, container::PendingAttachment},
     error::EngineError,
     log::{self, LogDriver},
     record::{ContainerRecord, ContainerState},
@@ -54,7 +54,7 @@ impl Engine {
             return Ok(());
         }
         let (merged, wanted) = (self.inner.paths(id).merged(), wanted.to_owned());
-        blocking(move || user(&RootFs::open(&merged).map_err(EngineError::io("open", &merged))?, &wanted).map(drop)).await
+        blocking(move || RootFs::open(&merged).map_err(EngineError::io("open", &merged))?.user(&wanted).map(drop)).await
     }
 
     /// Ends the attachments that wait for a container's start, because that has failed before it reached the engine.
@@ -139,7 +139,7 @@ impl Inner {
                 let further = record.security.group_add.clone();
                 let resolve = move || {
                     let root = RootFs::open(&merged).map_err(EngineError::io("open", &merged))?;
-                    let mut found = user(&root, &wanted)?;
+                    let mut found = root.user(&wanted)?;
                     found.user.additional_gids.extend(groups(&root, &further)?);
                     Ok(found)
                 };

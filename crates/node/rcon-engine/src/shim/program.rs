@@ -97,13 +97,8 @@ impl ShimProgram {
         }
     }
 
-    /// Where another process finds the sealed copy.
-    pub(crate) fn path(&self) -> std::path::PathBuf {
-        format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd()).into()
-    }
-
     /// A command that runs the sealed copy.
-    pub(super) fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(format!("/proc/self/fd/{}", self.0.as_raw_fd()));
         command.arg0("rcon-shim").env_clear().env("PATH", PATH).current_dir("/").stdin(Stdio::null());
         command

@@ -12,11 +12,11 @@ use std::{
 };
 
 use rustix::{
-    fs::{AtFlags, FileType, Mode, Stat, fgetxattr, fstat, mkdirat, mknodat, openat, statat, unlinkat},
+    fs::{AtFlags, FileType, Mode, Stat, XattrFlags, fgetxattr, fsetxattr, fstat, mkdirat, mknodat, openat, statat, unlinkat},
     io::Errno,
 };
 
-use super::copy::{Copier, DIRECTORY, copy_attributes, names};
+use super::copy::{Copier, DIRECTORY, copy_attributes, copy_content, names};
 use crate::{error::EngineError, limits::TREE_DEPTH};
 
 /// How overlayfs marks a directory that hides its namesakes below (Documentation/filesystems/overlayfs.rst).
@@ -30,6 +30,27 @@ pub(crate) fn copy_layer(layer: BorrowedFd<'_>, to: &Path) -> Result<(), EngineE
 /// Copies what a container has changed of its image, as the upper directory of an overlay would have it.
 pub(crate) fn copy_changes(root: BorrowedFd<'_>, image: BorrowedFd<'_>, to: &Path) -> Result<(), EngineError> {
     on_tree(to, |copier, upper| changes(copier, Pair { now: root, before: Some(image) }, upper).map(drop))
+}
+
+/// Copies the upper directory of an overlay into an empty directory, with its whiteouts and opaque directories.
+pub(crate) fn copy_upper(upper: BorrowedFd<'_>, to: &Path) -> Result<(), EngineError> {
+    // This also bounds the depth.
+    copy_content(upper, to)?;
+    on_tree(to, |_, copy| copy_opaque_marks(upper, copy))
+}
+
+fn copy_opaque_marks(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> Result<(), Errno> {
+    if is_opaque(from) {
+        // Nothing shows through further down either.
+        return fsetxattr(to, OPAQUE, b"y", XattrFlags::empty());
+    }
+    for name in names(from)? {
+        if is_directory(&statat(from, &name, AtFlags::SYMLINK_NOFOLLOW)?) {
+            let open = |parent: BorrowedFd<'_>| openat(parent, &name, DIRECTORY, Mode::empty());
+            copy_opaque_marks(open(from)?.as_fd(), open(to)?.as_fd())?;
+        }
+    }
+    Ok(())
 }
 
 /// Room that a container's changes take, bytes.

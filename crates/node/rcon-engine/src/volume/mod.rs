@@ -20,7 +20,7 @@ pub(crate) use copy::copy_content;
 pub(crate) use driver::Driver;
 pub use driver::volume_drivers;
 pub(crate) use filter::Filters;
-pub(crate) use layered::{changed_bytes, copy_changes, copy_layer};
+pub(crate) use layered::{changed_bytes, copy_changes, copy_layer, copy_upper};
 pub(crate) use marks::Marks;
 pub(crate) use paths::{VolumePaths, is_empty, remove as remove_files};
 pub(crate) use record::LOCAL;

@@ -70,7 +70,7 @@ pub struct Packer<W: Write> {
     ids: Option<IdMap>,
 }
 
-const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+pub(crate) const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 fn unreadable(path: &[u8]) -> impl Fn(Errno) -> PackError + '_ {
     move |error| PackError::Read { path: String::from_utf8_lossy(path).into_owned(), source: error.into() }
@@ -209,7 +209,9 @@ impl<W: Write> Packer<W> {
     fn whiteout(&mut self, path: &[u8], stat: &Stat) -> Result<(), PackError> {
         let at = path.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
         let path = [&path[..at], b".wh.", &path[at..]].concat();
-        let entry = Entry { size: 0, ..self.entry(Kind::File, &path, stat, Vec::new()) };
+        // Unpacking does not restore the metadata of a whiteout, and the unpacked layer must pack to the same bytes.
+        let modified = Timespec { tv_sec: 0, tv_nsec: 0 };
+        let entry = Entry { size: 0, mode: 0, uid: 0, gid: 0, modified, ..self.entry(Kind::File, &path, stat, Vec::new()) };
         self.write(&header::encode(&entry, None))
     }
 
@@ -261,6 +263,10 @@ impl<W: Write> Packer<W> {
         if let Some(ids) = self.ids {
             crate::acl::map_ids(&mut attributes, |user| ids.users.inside(user), |group| ids.groups.inside(group));
         }
+        if self.style == PackStyle::Layer {
+            // Each file system lists them in its own order.
+            attributes.sort();
+        }
         let exact = self.style == PackStyle::Exact;
         let nanoseconds = if exact { i64::try_from(stat.st_mtime_nsec).unwrap_or(0) } else { 0 };
         let travels = |name: &[u8]| {
@@ -289,7 +295,7 @@ enum CopyError {
 }
 
 /// The names in a directory, in order: the same tree is the same stream.
-fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
+pub(crate) fn names(directory: BorrowedFd<'_>) -> Result<Vec<CString>, Errno> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;
@@ -321,7 +327,7 @@ fn attributes(file: BorrowedFd<'_>) -> Result<Attributes, Errno> {
 }
 
 /// A directory that hides its namesakes below (Documentation/filesystems/overlayfs.rst).
-fn is_opaque(directory: BorrowedFd<'_>) -> bool {
+pub(crate) fn is_opaque(directory: BorrowedFd<'_>) -> bool {
     let mut value = [0; 1];
     fgetxattr(directory, "trusted.overlay.opaque", &mut value[..]).is_ok_and(|length| length == 1 && value == *b"y")
 }

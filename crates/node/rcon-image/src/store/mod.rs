@@ -10,6 +10,7 @@ mod describe;
 mod import;
 mod layer_blobs;
 mod load;
+mod protect;
 mod publish;
 mod remove;
 mod reuse;
@@ -26,13 +27,15 @@ use std::{
 
 use rcon_types::{MutexExt, RwLockExt};
 
-pub use build::BuildContent;
+use build::StepRecords;
+pub use build::{BuildContent, CachedStep, Chain, FinishedStep, StepUsage};
 pub use commit::CommitRequest;
 pub(crate) use compress::gzipped_layer;
 pub use describe::{ImageDetails, Step};
 pub use import::{ImportRequest, Imported};
 pub use load::Loaded;
 pub(crate) use load::is_index;
+pub use protect::ProtectedImage;
 pub use publish::Names;
 pub use remove::{Collected, PruneFilter, Pruned, Removed, Usage};
 pub use unindexed::{UnindexedImage, unindexed_images};
@@ -58,7 +61,7 @@ use crate::{
 /// Where a store is and how it unpacks.
 #[derive(Debug, Clone)]
 pub struct ImageStoreOptions {
-    /// The daemon's data directory; `content/`, `layers/` and `images.json` are kept there.
+    /// The daemon's data directory; `content/`, `layers/`, `build/steps/` and `images.json` are kept there.
     pub data_dir: PathBuf,
     /// Who unpacks archives.
     pub unpacker: Unpacker,
@@ -84,6 +87,10 @@ pub struct ImageStore {
     /// Shared for the moment in which content gets its name and is pinned; taken alone by what removes content.
     sweep: RwLock<()>,
     pins: Arc<PinTable>,
+    /// The ids of images that no prune removes.
+    protected: Arc<PinTable>,
+    /// The cached build steps. Garbage collection keeps their layers.
+    steps: StepRecords,
     /// Layers being unpacked, by chain id.
     unpacking: Turns<Mutex<()>>,
     /// Stored blobs, each with the digest that it was found to have after decompression.
@@ -131,6 +138,8 @@ impl ImageStore {
             intents,
             sweep: RwLock::new(()),
             pins: Arc::default(),
+            protected: Arc::default(),
+            steps: StepRecords::load(data_dir.join("build/steps")),
             unpacking: Turns::default(),
             verified: Mutex::default(),
         })

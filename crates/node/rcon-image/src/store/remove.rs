@@ -143,7 +143,7 @@ impl ImageStore {
     pub fn prune(&self, filter: &PruneFilter, usage: &Usage<'_>) -> Result<Pruned, ImageError> {
         let _sweep = self.sweep.write_locked();
         let mut images = self.images();
-        let is_unused = |image: &Image| filter.takes(image) && (usage.users)(&image.id).is_empty();
+        let is_unused = |image: &Image| filter.takes(image) && !self.is_protected(&image.id) && (usage.users)(&image.id).is_empty();
         let is_allowed = |image: &Image| filter.only.as_ref().is_none_or(|only| only.contains(&image.id));
         let goes = |image: &Image| is_allowed(image) && is_unused(image);
         let spared = images.values().filter(|image| !is_allowed(image) && is_unused(image)).map(|image| image.id).collect();
@@ -200,6 +200,7 @@ impl ImageStore {
         let mut used_blobs: BTreeSet<Digest> = self.pins.all();
         let mut used_layers = used_blobs.clone();
         used_layers.extend(keep);
+        used_layers.extend(self.steps.layers());
         let mut visited = BTreeSet::new();
         for image in images.values() {
             used_blobs.extend([image.id, image.manifest]);
@@ -227,7 +228,7 @@ impl ImageStore {
             collected.blobs.push(blob);
         }
         for layer in self.layers.list()?.into_iter().filter(|layer| !used_layers.contains(layer)) {
-            collected.bytes += self.layers.note(&layer).map_or(0, |note| note.size_bytes);
+            collected.bytes += self.layers.bytes(&layer);
             self.layers.remove(&layer)?;
             collected.layers.push(layer);
         }

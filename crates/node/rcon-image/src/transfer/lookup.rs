@@ -1,5 +1,7 @@
 //! Requests to registries and web servers that store nothing.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use reqwest::Url;
 
@@ -67,12 +69,21 @@ impl Transfers {
     /// # Errors
     /// When the URL is invalid, or its server cannot be reached or refuses.
     pub async fn download(&self, url: &str) -> Result<BlobStream, ImageError> {
+        Ok(self.download_file(url, None).await?.0)
+    }
+
+    /// The body of a URL and the time of its last modification, if the server states one. `authorization` is the value of that header,
+    /// and does not follow a redirect to another origin.
+    ///
+    /// # Errors
+    /// As [`Transfers::download`].
+    pub async fn download_file(&self, url: &str, authorization: Option<&str>) -> Result<(BlobStream, Option<SystemTime>), ImageError> {
         let invalid = || ImageError::registry("download", "the archive", RegistryError::Other("its URL is invalid".to_owned()));
         let url = url.parse::<Url>().ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(invalid)?;
         // Without the user and password, which errors must not show.
         let host = url.authority().rsplit('@').next().unwrap_or_default().to_owned();
         let server = self.inner.web_servers(&host).await?.into_iter().next().ok_or_else(invalid)?;
-        server.download(url).await.map_err(|error| ImageError::registry("download from", host, error))
+        server.download(url, authorization).await.map_err(|error| ImageError::registry("download from", host, error))
     }
 }
 

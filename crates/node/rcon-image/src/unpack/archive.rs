@@ -21,6 +21,12 @@ const BLOCK: usize = 512;
 /// Extensions before one entry; real archives have up to three.
 const EXTENSIONS: usize = 16;
 
+/// Whether a stream starts with a valid tar header, after decompression if it is compressed. An archive without entries does not.
+pub fn is_archive(input: impl std::io::Read) -> bool {
+    let limits = UnpackLimits::default();
+    Source::new(input, limits).is_ok_and(|source| matches!(Archive::new(source, &limits).header(), Ok(Some(_))))
+}
+
 /// A tar archive.
 pub(super) struct Archive<'input> {
     source: Source<'input>,

@@ -73,7 +73,7 @@ pub(super) fn marker(name: &[u8]) -> Result<Option<Marker<'_>>, &'static str> {
 
 /// Whether an extended attribute of an archive may be set: file capabilities, access control lists and the user's own, but
 /// none that overlayfs takes for its own.
-pub(super) fn is_allowed_attribute(name: &[u8]) -> bool {
+pub fn is_allowed_attribute(name: &[u8]) -> bool {
     name == b"security.capability" || crate::acl::is_acl(name) || (name.starts_with(b"user.") && !name.starts_with(b"user.overlay."))
 }
 

@@ -4,15 +4,16 @@ use std::{
     fs::File,
     io::{Read, Seek, SeekFrom, Write},
     os::{
-        fd::{AsFd, BorrowedFd, OwnedFd},
+        fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
         unix::fs::FileExt,
     },
 };
 
 use rustix::{
     fs::{
-        AtFlags, FileType, Gid, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, Uid, XattrFlags, chownat, fchmod, fchown, fgetxattr,
-        flistxattr, fremovexattr, fsetxattr, fstat, ftruncate, futimens, linkat, makedev, mknodat, openat, statat, symlinkat, utimensat,
+        AtFlags, FileType, Gid, Mode, OFlags, Timespec, Timestamps, UTIME_OMIT, Uid, XattrFlags, chmodat, chownat, fchmod, fchown,
+        fgetxattr, flistxattr, fremovexattr, fsetxattr, fstat, ftruncate, futimens, linkat, lremovexattr, makedev, mknodat, openat, statat,
+        symlinkat, utimensat,
     },
     io::Errno,
 };
@@ -41,7 +42,7 @@ const REMEMBERED_BYTES: usize = 64 * 1024 * 1024;
 const ENTRY_BYTES: u64 = 4096;
 static ZEROS: [u8; COPY_BYTES] = [0; COPY_BYTES];
 
-/// Unpacks an archive into a directory, which is empty but for [`Purpose::Copy`].
+/// Unpacks an archive into a directory, which is empty but for [`Purpose::Copy`] and [`Purpose::Add`].
 ///
 /// Owners, modes (set-user-id included), times, device nodes and allowed extended attributes are kept, whiteouts become
 /// those of overlayfs. The caller has set the umask to 0.
@@ -59,7 +60,7 @@ pub(super) fn extract(
     let media_type = source.compression().media_type().to_owned();
     let mut archive = Archive::new(source, limits);
     archive.may_be_empty = matches!(purpose, Purpose::Copy { .. });
-    let reach = if matches!(purpose, Purpose::Copy { .. }) { Reach::Inhabited } else { Reach::Fresh };
+    let reach = if purpose.merges() { Reach::Inhabited } else { Reach::Fresh };
     let tree = Tree::new(root, reach).map_err(|error| UnpackError::write("open", b"/", error.into()))?;
     let mut extractor = Extractor {
         purpose,
@@ -80,7 +81,10 @@ pub(super) fn extract(
     }
     extractor.set_directory_times()?;
     let (entries, size_bytes) = (archive.entries(), extractor.size_bytes);
-    Ok(UnpackReport { diff_id: archive.into_source().finish()?, size_bytes, entries, media_type })
+    let source = archive.into_source();
+    // Some tar programs pad the compressed stream, which a decoder rejects. `ADD` stops at the end marker, as in Docker.
+    let diff_id = if matches!(purpose, Purpose::Add { .. }) { source.stop() } else { source.finish()? };
+    Ok(UnpackReport { diff_id, size_bytes, entries, media_type })
 }
 
 struct Extractor<'task> {
@@ -354,7 +358,17 @@ impl Extractor<'_> {
         self.tree.clear(place.parent, place.name)?;
         let parent = self.tree.directory(place.parent)?;
         mknodat(parent, place.name, file_type, Mode::from_raw_mode(entry.mode), device)?;
-        set_owner_and_time(parent, place.name, entry)
+        set_owner_and_time(parent, place.name, entry)?;
+        // The calls below go by name, which is safe only in a tree that nobody else writes to.
+        if *self.purpose != Purpose::Layer {
+            return Ok(());
+        }
+        if self.has_default_acls {
+            // It fails where the node has inherited no list.
+            let _ = lremovexattr([format!("/proc/self/fd/{}/", parent.as_raw_fd()).as_bytes(), place.name].concat(), acl::ACCESS);
+        }
+        // An inherited list masks the mode, and a change of owner clears set-user-id.
+        chmodat(parent, place.name, Mode::from_raw_mode(entry.mode), AtFlags::empty())
     }
 
     /// overlayfs hides a name by a character device 0:0 (Documentation/filesystems/overlayfs.rst, "whiteouts and opaque directories").

@@ -18,6 +18,8 @@ mod source;
 mod sparse;
 mod tree;
 
+pub use archive::is_archive;
+pub use entry::is_allowed_attribute;
 pub use error::UnpackError;
 pub use purpose::Purpose;
 pub use role::unpack_main;

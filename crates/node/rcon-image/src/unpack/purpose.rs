@@ -29,6 +29,11 @@ pub enum Purpose {
         /// The numbers that the users of the tree have here; absent: their own.
         ids: Option<IdMap>,
     },
+    /// `ADD` of a Dockerfile, into a directory that may have files. An entry replaces whatever has its name, but directories are merged.
+    Add {
+        /// The user and group of every entry; absent: those of the archive.
+        owner: Option<(u32, u32)>,
+    },
 }
 
 impl Purpose {
@@ -41,15 +46,20 @@ impl Purpose {
         }
     }
 
+    /// Whether the directory may already have files.
+    pub(super) fn merges(&self) -> bool {
+        matches!(self, Self::Copy { .. } | Self::Add { .. })
+    }
+
     /// Whether an entry is the directory that is unpacked into, whose own attributes are not the archive's to set.
     pub(super) fn is_foreign_root(&self, path: &[u8]) -> bool {
-        matches!(self, Self::Copy { .. }) && clean(path).is_ok_and(|path| path.is_empty())
+        self.merges() && clean(path).is_ok_and(|path| path.is_empty())
     }
 
     /// Whose an entry is.
     pub(super) fn owner(&self, entry: &Entry) -> (u32, u32) {
         let (user, group) = match self {
-            Self::Copy { keep_owners: false, owner, .. } => *owner,
+            Self::Copy { keep_owners: false, owner, .. } | Self::Add { owner: Some(owner) } => *owner,
             _ => (entry.uid, entry.gid),
         };
         match self {

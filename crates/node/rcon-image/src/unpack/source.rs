@@ -90,6 +90,11 @@ impl<'input> Source<'input> {
         }
     }
 
+    /// Returns the digest of what was read, and ignores the rest.
+    pub(super) fn stop(self) -> Digest {
+        self.digest.finish().1
+    }
+
     fn take(&mut self, read: usize, bytes: &[u8]) -> Result<(), UnpackError> {
         // A sink takes everything.
         let _ = io::Write::write_all(&mut self.digest, bytes);

@@ -40,3 +40,6 @@ pub const SEAL_ATTEMPTS: usize = 20;
 
 /// The argument for which a shim prints a static init for containers; a shim that is static itself prints nothing.
 pub const EXPORT_INIT: &str = "export-init";
+
+/// The role in which a shim runs a step of a build in the foreground, until the step ends or standard input closes.
+pub const STEP_ROLE: &str = "step";

@@ -57,7 +57,6 @@ fn create_from(arguments: &Arguments, create: &CreateArguments, private: &Privat
     let mut confinement = Confinement::take(process, seccomp);
     confinement.missing_workdir = mount_points::resolve(spec).map_err(|reason| OciError::Mount { reason })?;
     confinement.mounts = SharedMounts::take(spec).map_err(|reason| OciError::Mount { reason })?;
-    give_pipes_to_user(spec);
     let mut given = spec.clone();
     confinement.cgroups = CgroupMounts::take(&mut given, &arguments.id).map_err(|reason| OciError::Mount { reason })?;
     confinement.dev = DevMounts::take(&mut given);
@@ -93,21 +92,6 @@ fn create_from(arguments: &Arguments, create: &CreateArguments, private: &Privat
         // The failure is what the caller must know; a shim removes what is left anyway.
         let _ = delete(arguments, true);
     })
-}
-
-/// Buildah leaves the pipes of a step to root, and another user could not open `/dev/stdout`. Our shim has given its own away already.
-fn give_pipes_to_user(spec: &Spec) {
-    use std::os::unix::fs::{FileTypeExt, MetadataExt, fchown};
-
-    let is_mapped = spec.linux().as_ref().and_then(|linux| linux.uid_mappings().as_ref()).is_some_and(|mappings| !mappings.is_empty());
-    let Some(process) = spec.process().as_ref().filter(|process| !is_mapped && process.terminal() != Some(true)) else { return };
-    for stream in [io::stdin().as_fd(), io::stdout().as_fd(), io::stderr().as_fd()] {
-        let metadata = stream.try_clone_to_owned().and_then(|copy| fs::File::from(copy).metadata());
-        if metadata.is_ok_and(|file| file.file_type().is_fifo() && file.uid() == 0) {
-            // The descriptor works either way.
-            let _ = fchown(stream, Some(process.user().uid()), None);
-        }
-    }
 }
 
 /// Lets the program start.
@@ -268,7 +252,7 @@ fn load(arguments: &Arguments, action: &'static str) -> Result<Container, OciErr
 }
 
 /// libcontainer fails if the first process is reaped while it reads its entry in `/proc`. That happens once, so a second look finds it
-/// stopped. Buildah asks for the state just when a step ends.
+/// stopped.
 fn across_exit<T>(mut look: impl FnMut() -> Result<T, LibcontainerError>) -> Result<T, LibcontainerError> {
     match look() {
         Err(LibcontainerError::Procfs(_)) => look(),

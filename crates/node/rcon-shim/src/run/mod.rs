@@ -22,6 +22,7 @@ mod process;
 mod remains;
 mod requests;
 mod runtime;
+pub mod step;
 mod streams;
 mod terminal;
 

@@ -27,6 +27,8 @@ chown -R 1000:1000 src private
 ln -s src/main.c link
 ln -s missing src/dangling
 ln -s ../README.md docs/readme
-tar -cf plain.tar --owner 7 --group 8 --numeric-owner docs/guide.md private
-tar -czf packed.tar.gz --numeric-owner src/lib
+tar -cf plain.tar --sort name --mtime @0 --owner 7 --group 8 --numeric-owner docs/guide.md private
+tar -czf packed.tar.gz --sort name --mtime @0 --numeric-owner src/lib
 echo 'not an archive' | gzip -n >text.gz
+xz -0 --keep plain.tar
+bzip2 --keep plain.tar

@@ -1,52 +1,62 @@
 //! What an image contains, read from the archive of `save` without any engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::hash::{DefaultHasher, Hasher};
-use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::io::{self, Read};
 use std::path::Path;
-use std::process::Command;
 
+use flate2::read::MultiGzDecoder;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
+use tar::EntryType;
 
-use crate::command;
-use crate::error::LabError;
-
-/// The keys of `config` that Docker's classic builder fills with details of its own containers.
-const NOT_COMPARED: [&str; 3] = ["Image", "Hostname", "ArgsEscaped"];
 /// A file up to this size is described by its text, a larger one by a hash.
-const QUOTED_BYTES: usize = 200;
+const QUOTED_BYTES: usize = 32 << 10;
+/// How many of the differing lines of one file are reported.
+const REPORTED_LINES: usize = 8;
 /// Compose labels the images that it builds.
 const COMPOSE_LABELS: &str = "com.docker.compose.";
 const WHITEOUT: &str = ".wh.";
 const OPAQUE: &str = ".wh..wh..opq";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// What engines make of a directory that a layer has only as the parent of an entry.
+const IMPLIED_DIRECTORY: &str = "Directory 0755 0:0";
 
 /// The files and the configuration of an image. Times, history and the division into layers are left out.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// By path, or by the key of a setting.
     facts: BTreeMap<String, String>,
 }
 
+/// Flattened layers.
+#[derive(Default)]
+struct Tree {
+    /// Indices into `inodes`.
+    paths: BTreeMap<String, usize>,
+    inodes: Vec<String>,
+}
+
 impl Description {
-    /// Reads an unpacked archive of one image, and unpacks its layers in that directory.
-    pub(super) fn of_saved(directory: &Path) -> Result<Self, LabError> {
-        let json = |name: &str| {
-            let path = directory.join(name);
-            fs::read(&path)
-                .and_then(|bytes| Ok(serde_json::from_slice::<Value>(&bytes)?))
-                .map_err(|error| LabError::file("read", &path, error))
-        };
-        let manifest = json("manifest.json")?;
-        let mut description = Self::default();
-        description.add_configuration(&json(manifest[0]["Config"].as_str().unwrap_or_default())?);
-        for (number, layer) in manifest[0]["Layers"].as_array().into_iter().flatten().filter_map(Value::as_str).enumerate() {
-            let root = directory.join(format!("layer-{number}"));
-            fs::create_dir(&root).map_err(|error| LabError::file("make", &root, error))?;
-            command::run(Command::new("tar").args(["--numeric-owner", "-xpf"]).arg(directory.join(layer)).arg("-C").arg(&root))?;
-            description.add_layer(&root, "").map_err(|error| LabError::file("read", &root, error))?;
+    /// Reads the archive of one image.
+    pub(super) fn of_saved(archive: &[u8]) -> io::Result<Self> {
+        let mut members = BTreeMap::new();
+        for entry in tar::Archive::new(io::Cursor::new(archive)).entries_with_seek()? {
+            let entry = entry?;
+            let start = entry.raw_file_position() as usize;
+            members.insert(entry.path()?.into_owned(), archive.get(start..start + entry.size() as usize));
         }
+        let member = |name: &Value| {
+            let found = name.as_str().and_then(|name| *members.get(Path::new(name))?);
+            found.ok_or_else(|| io::Error::other(format!("the archive lacks {name}")))
+        };
+        let manifest: Value = serde_json::from_slice(member(&"manifest.json".into())?)?;
+        let mut tree = Tree::default();
+        for layer in manifest[0]["Layers"].as_array().into_iter().flatten() {
+            tree.apply(member(layer)?)?;
+        }
+        let mut description = tree.describe();
+        description.add_configuration(&serde_json::from_slice(member(&manifest[0]["Config"])?)?);
         Ok(description)
     }
 
@@ -55,99 +65,149 @@ impl Description {
         let keys: BTreeSet<&String> = self.facts.keys().chain(reference.facts.keys()).collect();
         let line = |key: &String| {
             let [ours, theirs] = [self, reference].map(|image| image.facts.get(key).map_or("absent", String::as_str));
-            (ours != theirs).then(|| format!("{key}: {ours}, in Docker {theirs}"))
+            (ours != theirs).then(|| format!("{key}: {:?}, expected {:?}", extra_lines(ours, theirs), extra_lines(theirs, ours)))
         };
         keys.into_iter().filter_map(line).collect()
     }
 
     fn add_configuration(&mut self, image: &Value) {
         let settings = image["config"].as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value));
-        for (key, value) in settings.chain(["architecture", "os", "author"].map(|key| (key, &image[key]))) {
+        for (key, value) in settings.chain(["architecture", "variant", "os", "author"].map(|key| (key, &image[key]))) {
             let mut value = value.clone();
-            // The order of variables means nothing.
-            if let ("Env", Some(variables)) = (key, value.as_array_mut()) {
-                variables.sort_by_key(Value::to_string);
-            }
             if let ("Labels", Some(labels)) = (key, value.as_object_mut()) {
                 labels.retain(|name, _| !name.starts_with(COMPOSE_LABELS));
             }
+            value.sort_all_objects();
             let text = value.to_string();
-            // BuildKit and Buildah write the default that the classic builder leaves out.
-            let is_default = (key, text.as_str()) == ("WorkingDir", "\"/\"");
-            if !NOT_COMPARED.contains(&key) && !is_default && !["null", "false", "\"\"", "[]", "{}"].contains(&text.as_str()) {
+            if !["null", "false", "\"\"", "[]", "{}"].contains(&text.as_str()) {
                 self.facts.insert(key.to_owned(), text);
             }
         }
     }
+}
 
-    /// Applies the directory of a layer that is at `parent` in the image.
-    fn add_layer(&mut self, directory: &Path, parent: &str) -> io::Result<()> {
-        if directory.join(OPAQUE).exists() {
-            self.remove_below(parent);
-        }
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            let (name, metadata) = (entry.file_name().to_string_lossy().into_owned(), entry.metadata()?);
-            let path = format!("{parent}/{}", name.trim_start_matches(WHITEOUT));
-            if !metadata.is_dir() {
-                self.remove_below(&path);
+impl Tree {
+    fn apply(&mut self, layer: &[u8]) -> io::Result<()> {
+        let reader: Box<dyn Read + '_> =
+            if layer.starts_with(&GZIP_MAGIC) { Box::new(MultiGzDecoder::new(layer)) } else { Box::new(layer) };
+        // Kept apart until the end, as whiteouts apply only to lower layers.
+        let mut added = BTreeMap::new();
+        for entry in tar::Archive::new(reader).entries()? {
+            let mut entry = entry?;
+            let (path, kind) = (absolute(&entry.path_bytes()), entry.header().entry_type());
+            let Some((parent, name)) = path.rsplit_once('/') else { continue };
+            for (end, _) in path.match_indices('/').skip(1) {
+                added.entry(path[..end].to_owned()).or_insert_with(|| self.add_inode(IMPLIED_DIRECTORY.to_owned()));
             }
-            if name.starts_with(WHITEOUT) {
-                self.facts.remove(&path);
-                continue;
-            }
-            let content = if metadata.is_dir() {
-                self.add_layer(&entry.path(), &path)?;
-                String::new()
-            } else if metadata.is_symlink() {
-                format!(" -> {}", fs::read_link(entry.path())?.display())
-            } else if metadata.is_file() {
-                format!(" links={} {}", metadata.nlink(), content(&fs::read(entry.path())?))
+            if name == OPAQUE {
+                self.remove_below(parent);
+            } else if let Some(name) = name.strip_prefix(WHITEOUT) {
+                let hidden = format!("{parent}/{name}");
+                self.remove_below(&hidden);
+                self.paths.remove(&hidden);
             } else {
-                format!(" device={}", metadata.rdev())
-            };
-            self.facts.insert(path, format!("{:06o} {}:{}{content}", metadata.mode(), metadata.uid(), metadata.gid()));
+                if !kind.is_dir() {
+                    self.remove_below(&path);
+                }
+                let inode = if kind.is_hard_link() {
+                    let target = absolute(&entry.link_name_bytes().unwrap_or_default());
+                    *added.get(&target).ok_or_else(|| io::Error::other(format!("`{path}` links to `{target}`, which its layer lacks")))?
+                } else {
+                    self.add_inode(describe_inode(&mut entry)?)
+                };
+                added.insert(path, inode);
+            }
         }
+        self.paths.extend(added);
         Ok(())
     }
 
+    fn add_inode(&mut self, description: String) -> usize {
+        self.inodes.push(description);
+        self.inodes.len() - 1
+    }
+
     fn remove_below(&mut self, directory: &str) {
-        let start = format!("{directory}/");
-        self.facts.retain(|path, _| !path.starts_with(&start));
+        // `0` is the character after `/`.
+        self.paths.extract_if(format!("{directory}/")..format!("{directory}0"), |_, _| true).for_each(drop);
+    }
+
+    fn describe(&self) -> Description {
+        let mut first_names = BTreeMap::new();
+        let facts = self.paths.iter().map(|(path, &inode)| {
+            let first = *first_names.entry(inode).or_insert(path);
+            let link = if first == path { String::new() } else { format!("hard link to {first}\n") };
+            (path.clone(), link + &self.inodes[inode])
+        });
+        Description { facts: facts.collect() }
     }
 }
 
-fn content(bytes: &[u8]) -> String {
-    if bytes.len() <= QUOTED_BYTES {
-        return format!("\"{}\"", bytes.escape_ascii());
+/// Empty for the root.
+fn absolute(path: &[u8]) -> String {
+    String::from_utf8_lossy(path).split('/').filter(|name| !matches!(*name, "" | ".")).flat_map(|name| ["/", name]).collect()
+}
+
+fn describe_inode(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<String> {
+    let header = entry.header().clone();
+    let mut lines = vec![format!("{:?} {:04o} {}:{}", header.entry_type(), header.mode()? & 0o7777, header.uid()?, header.gid()?)];
+    for extension in entry.pax_extensions()?.into_iter().flatten() {
+        let extension = extension?;
+        if let Some(name) = extension.key_bytes().strip_prefix(b"SCHILY.xattr.") {
+            lines.push(format!("xattr {}={}", name.escape_ascii(), extension.value_bytes().escape_ascii()));
+        }
     }
-    let mut hasher = DefaultHasher::new();
-    hasher.write(bytes);
-    format!("{} bytes, hash {:x}", bytes.len(), hasher.finish())
+    lines[1..].sort();
+    match header.entry_type() {
+        EntryType::Symlink => lines.push(format!("-> {}", entry.link_name_bytes().unwrap_or_default().escape_ascii())),
+        EntryType::Char | EntryType::Block => lines.push(format!("device {:?}", header.device_major()?.zip(header.device_minor()?))),
+        EntryType::Regular => {
+            let mut bytes = vec![0; entry.size() as usize];
+            entry.read_exact(&mut bytes)?;
+            lines.push(match str::from_utf8(&bytes) {
+                Ok(text) if text.len() <= QUOTED_BYTES && !text.contains('\0') => text.to_owned(),
+                _ => format!("{} bytes, sha256:{}", bytes.len(), hex::encode(Sha256::digest(&bytes))),
+            });
+        }
+        _ => {}
+    }
+    Ok(lines.join("\n"))
+}
+
+/// The first lines that `text` has more often than `other`.
+fn extra_lines<'a>(text: &'a str, other: &str) -> Vec<&'a str> {
+    let mut others: Vec<&str> = other.split('\n').collect();
+    let is_extra = |line: &&str| others.iter().position(|other| other == line).map(|index| others.remove(index)).is_none();
+    text.split('\n').filter(is_extra).take(REPORTED_LINES).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::Case;
     use super::*;
 
-    fn image(layers: &[&[(&str, &str)]]) -> Description {
-        let mut description = Description::default();
+    /// Each layer is a list of files in the format of a case.
+    fn image(layers: &[&[&str]]) -> Description {
+        let (mut tree, directory) = (Tree::default(), tempfile::tempdir().unwrap());
         for files in layers {
-            let root = tempfile::tempdir().unwrap();
-            for (name, text) in *files {
-                fs::create_dir_all(root.path().join(name).parent().unwrap()).unwrap();
-                fs::write(root.path().join(name), text).unwrap();
-            }
-            description.add_layer(root.path(), "").unwrap();
+            let text: String = files.iter().flat_map(|file| ["\n--- layer.tgz//", *file]).collect();
+            Case::parse(&text).unwrap().write(directory.path()).unwrap();
+            tree.apply(&std::fs::read(directory.path().join("layer.tgz")).unwrap()).unwrap();
         }
-        description
+        tree.describe()
     }
 
     #[test]
     fn layers_are_flattened_and_a_difference_is_named() {
-        let layered = image(&[&[("a/old", ""), ("b/gone", ""), ("c", "1")], &[("a/.wh..wh..opq", ""), ("a/new", ""), (".wh.b", "")]]);
-        assert_eq!(layered, image(&[&[("a/new", ""), ("c", "1")]]));
-        let differences = layered.differences(&image(&[&[("a/new", ""), ("c", "2")]]));
-        assert!(matches!(&differences[..], [only] if only.starts_with("/c: ") && only.ends_with("\"2\"")), "{differences:?}");
+        let layered = image(&[&["a/old", "b/gone", "c\n1"], &["a/new", "a/.wh..wh..opq", ".wh.b"]]);
+        assert_eq!(layered, image(&[&["a/", "a/new", "c\n1"]]));
+        assert_eq!(layered.differences(&image(&[&["a/new", "c\n2"]])), [r#"/c: ["1"], expected ["2"]"#]);
+    }
+
+    #[test]
+    fn kinds_modes_owners_and_links_all_count() {
+        let variants = ["b", "b/", "b mode=4644", "b owner=1", "b symlink=a", "b symlink=./a", "b hardlink=a"];
+        let images: BTreeSet<_> = variants.iter().map(|file| image(&[&["a", *file]]).facts).collect();
+        assert_eq!(images.len(), variants.len());
     }
 }

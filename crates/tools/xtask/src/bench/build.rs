@@ -1,4 +1,5 @@
-//! `build`: whether built images equal a real Engine's, and how long a changed file takes to run on three nodes, beside Docker Swarm.
+//! `build`: whether built images equal BuildKit's, how long a build takes beside it, and how long a changed file takes to run on three
+//! nodes, beside Docker Swarm.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -6,8 +7,7 @@ use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use rcon_lab::dockerfiles::{self, ImageBuilder};
-use rcon_lab::{Binaries, Daemon, DockerEngine, HostOptions, rootfs};
+use rcon_lab::{DockerEngine, rootfs};
 
 use super::images::{Server, registry};
 use super::services::seconds_until;
@@ -34,9 +34,9 @@ struct Runs {
     megabytes: Vec<f64>,
 }
 
-/// Measures both rows, and the traffic of the redeploy.
+/// Measures all rows, and the traffic of the redeploy.
 pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
-    let mut rows = Vec::from_iter(same()?);
+    let mut rows = super::buildkit::run(effort)?;
     let ours = redeploy_ours(effort)?;
     let docker = redeploy_docker(effort).inspect_err(|error| eprintln!("peer docker: no number: {error:#}")).unwrap_or_default();
     let what = format!("one changed file on a base of {} MB, until three nodes run it, median", base_megabytes(effort));
@@ -46,39 +46,12 @@ pub fn run(effort: Effort) -> anyhow::Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// A host whose daemon has the current Buildah that `./dev` fetches, or else the installed one.
-fn building_host() -> anyhow::Result<HostOptions> {
-    let current = Binaries::find()?.directory().with_file_name("buildah").join("bin/buildah");
-    let program = if current.is_file() { current.display().to_string() } else { "buildah".to_owned() };
-    Ok(HostOptions { daemon: Daemon::Rcond { arguments: vec![format!("--builder={program}")] }, ..HostOptions::default() })
-}
-
-fn same() -> anyhow::Result<Option<Row>> {
-    let site = Site::cluster_of(vec![building_host()?, HostOptions { daemon: Daemon::Nothing, ..HostOptions::default() }], 1)?;
-    let Some(engine) = DockerEngine::start_with_networks(&site.lab, "h2")? else {
-        eprintln!("build.same: no number: docker is not installed");
-        return Ok(None);
-    };
-    let (ours, docker) = (ImageBuilder::new(&site.lab, "h1", "rconctl")?, ImageBuilder::new(&site.lab, "h2", engine.client())?);
-    let (cases, mut equal) = (dockerfiles::cases(), 0);
-    for case in &cases {
-        let reference = docker.build_reference(case).and_then(|()| docker.take(case)).with_context(|| format!("docker: {}", case.name))?;
-        match ours.build(case).and_then(|()| ours.take(case)) {
-            Ok(image) if image == reference => equal += 1,
-            Ok(image) => eprintln!("{} differs:\n  {}", case.name, image.differences(&reference).join("\n  ")),
-            Err(error) => eprintln!("{} failed: {error}", case.name),
-        }
-    }
-    let what = format!("of {} Dockerfiles, those whose files, owners and configuration equal a real Engine's", cases.len());
-    Ok(Some(Row::new("build.same", &what, "images", vec![f64::from(equal)])))
-}
-
 fn base_megabytes(effort: Effort) -> usize {
     effort.of(BASE_MEGABYTES, BASE_MEGABYTES / 20)
 }
 
 fn redeploy_ours(effort: Effort) -> anyhow::Result<Runs> {
-    let site = Site::cluster_of(vec![building_host()?; HOSTS.len()], HOSTS.len())?;
+    let site = Site::managers(HOSTS.len())?;
     write_project(&site, "build: app", effort)?;
     redeploy(&site, "rconctl", "rconctl stack deploy --build -c compose.yaml bench", effort)
 }

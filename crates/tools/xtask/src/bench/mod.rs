@@ -6,6 +6,7 @@
 mod api;
 mod attach;
 mod build;
+mod buildkit;
 mod contest;
 mod crowd;
 mod engine;

@@ -1,14 +1,17 @@
-//! One call of `Builds.Build`: sends the context while it shows the output.
+//! One call of `Builds.BuildSession`, or of `Build` on an older daemon: sends the contexts while it shows the output.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, io, mem::take};
 
 use rcon_proto::v1::{self, build_request::Part, build_update::Update};
-use rcon_rpc::{status::is_unknown_method, tonic::Status};
+use rcon_rpc::{
+    status::is_unknown_method,
+    tonic::{Status, Streaming},
+};
 use rcon_types::{Failure, FailureKind};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{context::Context, logins};
+use super::{inputs::Inputs, logins, ssh::Forwarder, upload::Upload};
 use crate::{
     connect::Agent,
     credentials,
@@ -16,25 +19,42 @@ use crate::{
     reference::parse_pairs,
     report::{Report, local},
     stdio::{Output, Target},
-    verb::{
-        container::cp::pieces::{PieceWriter, WAITING},
-        image::progress::{Screen, To},
-    },
+    verb::image::progress::{Screen, To},
 };
 
 /// How much of the end of a quiet build's output is kept, to be shown if the build fails.
 const QUIET_TAIL_BYTES: usize = 64 << 10;
+/// Messages that may wait in each direction.
+const QUEUE: usize = 4;
+
+/// A finished build. With `hold_image`, no prune removes its image until this is dropped.
+pub struct Built {
+    /// The image.
+    pub done: v1::BuildDone,
+    _response: Streaming<v1::BuildUpdate>,
+}
+
+/// A call whose head is sent.
+struct Call {
+    requests: mpsc::Sender<v1::BuildRequest>,
+    updates: Streaming<v1::BuildUpdate>,
+    is_session: bool,
+}
 
 /// Builds an image, with the output on standard error. Adds the user's logins and proxies to `head`.
-pub async fn build(agent: &Agent, mut head: v1::BuildHead, context: Context, is_quiet: bool) -> Result<v1::BuildDone, Report> {
+pub async fn build(agent: &Agent, mut head: v1::BuildHead, mut inputs: Inputs, is_quiet: bool) -> Result<Built, Report> {
     for (name, proxy) in parse_pairs::<Vec<_>>(&credentials::proxies()) {
         head.build_args.entry(name).or_insert(proxy);
     }
+    inputs.announce(&mut head);
     head.credentials = logins::for_build(&head).await?;
-    let (requests, stream) = mpsc::channel(2);
+    let mut ssh = Box::pin(Forwarder::start(take(&mut inputs.ssh))).await?;
+    let uses_fingerprints = !head.no_cache;
+    let Call { requests, mut updates, is_session } = Box::pin(open(agent, head)).await?;
+    let (requested, file_requests) = mpsc::channel(QUEUE);
+    let upload = Upload { requests: requests.clone(), file_requests, uses_fingerprints };
     let (output, mut tail) = (Output::start(), VecDeque::<u8>::new());
     let follow = async {
-        let mut updates = agent.builds().build(ReceiverStream::new(stream)).await.map_err(explain)?.into_inner();
         let mut pulls = Screen::new(if is_quiet { To::Nobody } else { To::Stderr });
         while let Some(message) = updates.message().await? {
             match message.update {
@@ -45,6 +65,8 @@ pub async fn build(agent: &Agent, mut head: v1::BuildHead, context: Context, is_
                 Some(Update::Output(text)) => show(&output, text).await,
                 Some(Update::Warning(text)) => warnings(&[text]),
                 Some(Update::Pull(update)) => drop(pulls.update(update)),
+                Some(Update::FileRequests(files)) => drop(requested.send(files).await),
+                Some(Update::SshRequest(request)) => ssh.forward(request, requests.clone()).await,
                 Some(Update::Done(done)) => return Ok(done),
                 None => {}
             }
@@ -53,13 +75,13 @@ pub async fn build(agent: &Agent, mut head: v1::BuildHead, context: Context, is_
         Err(Report::from(failure.hint("build again: finished steps are cached")))
     };
     // The first failure drops the other half. That cancels the build, or ends the packing.
-    let outcome = tokio::try_join!(biased; Box::pin(send(head, context, requests)), Box::pin(follow));
+    let outcome = tokio::try_join!(biased; Box::pin(send(inputs, upload, is_session)), Box::pin(follow));
     if outcome.is_err() {
         show(&output, Vec::from(tail).into()).await;
     }
     // A log that cannot be written does not undo the build.
     let _ = output.finish().await;
-    outcome.map(|((), done)| done)
+    outcome.map(|((), done)| Built { done, _response: updates })
 }
 
 /// The failure of a call to `Builds`.
@@ -76,22 +98,45 @@ async fn show(output: &Output, text: rcon_proto::Bytes) {
     }
 }
 
-/// Fails only if the context cannot be read. A daemon that stops reading says why in its response.
-async fn send(head: v1::BuildHead, context: Context, requests: mpsc::Sender<v1::BuildRequest>) -> Result<(), Report> {
-    let is_sent = async |part| requests.send(v1::BuildRequest { part: Some(part) }).await.is_ok();
-    if !is_sent(Part::Head(head)).await {
-        return Ok(());
+async fn open(agent: &Agent, mut head: v1::BuildHead) -> Result<Call, Report> {
+    let begin = |head| {
+        let (requests, stream) = mpsc::channel(QUEUE);
+        // A new channel has room.
+        let _ = requests.try_send(v1::BuildRequest { part: Some(Part::Head(head)) });
+        (requests, ReceiverStream::new(stream))
+    };
+    let (requests, stream) = begin(head.clone());
+    match agent.builds().build_session(stream).await {
+        Err(status) if is_unknown_method(&status) => drop(requests),
+        response => return Ok(Call { requests, updates: response?.into_inner(), is_session: true }),
     }
-    let (writer, mut pieces) = mpsc::channel(WAITING);
-    let packer = tokio::task::spawn_blocking(move || context.write(PieceWriter::new(writer)));
-    while let Some(piece) = pieces.recv().await {
-        if !is_sent(Part::Data(piece?)).await {
-            return Ok(());
+    // This daemon would ignore what it does not know, and take a context's name for that of an image.
+    for (is_used, feature) in [(!head.contexts.is_empty(), "additional build contexts"), (!head.ssh_ids.is_empty(), "SSH agents in builds")]
+    {
+        if is_used {
+            let failure = Failure::new(FailureKind::Unimplemented, format!("this daemon does not support {feature}"));
+            return Err(failure.hint("upgrade rcond on the node that builds, and restart it").into());
         }
     }
-    packer.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())).map_err(|error| {
-        local("could not read the build context", &error).with_hint("make it readable, or exclude it in .dockerignore".to_owned())
-    })?;
-    is_sent(Part::End(true)).await;
-    Ok(())
+    head.directories.clear();
+    let wants_hold = take(&mut head.hold_image);
+    let (requests, stream) = begin(head);
+    let updates = agent.builds().build(stream).await.map_err(explain)?.into_inner();
+    if wants_hold {
+        warnings(
+            &["this daemon cannot protect the image from a prune during the deploy; upgrade rcond on the node that builds".to_owned()],
+        );
+    }
+    Ok(Call { requests, updates, is_session: false })
+}
+
+/// Fails only if a context cannot be read. A daemon that stops reading says why in its response.
+async fn send(inputs: Inputs, mut upload: Upload, is_session: bool) -> Result<(), Report> {
+    let sender = tokio::task::spawn_blocking(move || inputs.send(&mut upload, is_session));
+    match sender.await.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(local("could not read the build context", &error).with_hint("make it readable, or exclude it in .dockerignore".to_owned()))
+        }
+        _ => Ok(()),
+    }
 }

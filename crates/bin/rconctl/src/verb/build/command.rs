@@ -1,6 +1,7 @@
 //! `rconctl build`
 
 use std::{
+    collections::BTreeMap,
     env, fs,
     io::{self, IsTerminal},
     path::{Path, PathBuf},
@@ -9,11 +10,11 @@ use std::{
 
 use clap::Args as ClapArgs;
 use rcon_build::limits::DOCKERFILE_BYTES;
-use rcon_compose::Dockerfile;
+use rcon_compose::{Dockerfile, is_remote_context};
 use rcon_proto::v1;
 use rcon_types::{ByteSize, text::read_bytes};
 
-use super::{client, context::Context, secret};
+use super::{client, context::Context, inputs::Inputs, secret, ssh};
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
@@ -50,6 +51,12 @@ pub struct Args {
     /// Secret for RUN --mount=type=secret: id=ID,src=FILE or id=ID,env=VARIABLE (repeatable)
     #[arg(long, value_name = "SECRET")]
     secret: Vec<String>,
+    /// SSH agent or keys for RUN --mount=type=ssh and Git: default, ID=SOCKET or ID=KEY[,KEY] (repeatable)
+    #[arg(long, value_name = "ID[=PATH]")]
+    ssh: Vec<String>,
+    /// Additional context for FROM and --from: a directory, docker-image://IMAGE, or a URL (repeatable)
+    #[arg(long, value_name = "NAME=SOURCE")]
+    build_context: Vec<String>,
     /// Network of the RUN steps: a name, none or host
     #[arg(long, default_value = "")]
     network: String,
@@ -118,9 +125,10 @@ struct StepLimits {
 
 /// Runs the verb. It exits with 125 if the command line names nothing to build, and with 1 if the build fails.
 pub async fn run(args: Args, builder: &Agent, connected: &Agent) -> Outcome {
-    let (head, context) = args.prepare().map_err(Report::of_run)?;
+    let (mut head, context) = args.prepare().map_err(Report::of_run)?;
+    let inputs = args.inputs(context, &mut head).map_err(Report::of_run)?;
     let is_quiet = args.quiet || matches!(args.progress.as_deref(), Some("quiet" | "none"));
-    let done = Box::pin(client::build(builder, head, context, is_quiet)).await?;
+    let done = Box::pin(client::build(builder, head, inputs, is_quiet)).await?.done;
     warnings(&hidden_tags(connected, &done).await);
     if let Some(path) = &args.iidfile {
         fs::write(path, &done.id).map_err(|error| local(format!("could not write the image's id to `{}`", path.display()), &error))?;
@@ -167,7 +175,7 @@ impl Args {
             let context = Context::of_stream(io::stdin(), &mut head)?;
             return Ok((head, context));
         }
-        if self.path.to_str().is_some_and(|path| path.contains("://") || path.starts_with("git@")) && !self.path.exists() {
+        if self.path.to_str().is_some_and(is_remote_context) && !self.path.exists() {
             let hint = "clone it and name the directory, or pipe an archive into `rconctl build -`";
             return Err(invalid("a build context cannot be a URL").with_hint(hint.to_owned()));
         }
@@ -180,6 +188,22 @@ impl Args {
         };
         let context = Context::of_directory(&self.path, &dockerfile, &mut head)?;
         Ok((head, context))
+    }
+
+    fn inputs(&self, context: Context, head: &mut v1::BuildHead) -> Result<Inputs, Report> {
+        let mut inputs = Inputs::new(context);
+        let malformed = || invalid("--build-context: expected NAME=SOURCE").with_hint("for example, lib=../lib".to_owned());
+        let pairs =
+            self.build_context.iter().map(|flag| flag.split_once('=').filter(|(name, source)| !name.is_empty() && !source.is_empty()));
+        for (name, source) in pairs.collect::<Option<BTreeMap<_, _>>>().ok_or_else(malformed)? {
+            if is_remote_context(source) {
+                head.contexts.insert(name.to_owned(), source.to_owned());
+            } else {
+                inputs.add_directory(name, Path::new(source))?;
+            }
+        }
+        self.ssh.iter().map(|flag| ssh::parse(flag)).try_for_each(|(id, paths)| inputs.add_ssh(id, paths))?;
+        Ok(inputs)
     }
 
     fn head(&self) -> Result<v1::BuildHead, Report> {

@@ -1,17 +1,17 @@
 //! The build context on this machine: its Dockerfile, its `.dockerignore`, and the tar stream of what that leaves.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read, Write},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use rcon_build::limits::DOCKERFILE_BYTES;
-use rcon_compat::dockerignore::{IgnoreRules, Verdict};
 use rcon_compose::Dockerfile;
 use rcon_proto::v1;
-use rcon_types::text::{Comments, FILE_LIMIT_BYTES, read_bytes, read_text};
+use rcon_types::text::read_bytes;
 
+use super::directory::Directory;
 use crate::{
     report::{Report, invalid, local},
     verb::container::cp::pack::Packer,
@@ -25,7 +25,7 @@ const ARCHIVE_MAGIC: [(usize, &[u8]); 5] = [(257, b"ustar"), (0, b"\x1f\x8b"), (
 /// The files that a build can copy.
 pub enum Context {
     /// A directory, without what the rules exclude.
-    Directory(PathBuf, IgnoreRules),
+    Directory(Directory),
     /// A tar archive, which is sent as it is.
     Archive(Box<dyn Read + Send>),
     /// No files.
@@ -35,11 +35,6 @@ pub enum Context {
 impl Context {
     /// Reads the ignore file of a directory, and the Dockerfile into `head`.
     pub fn of_directory(directory: &Path, dockerfile: &Dockerfile, head: &mut v1::BuildHead) -> Result<Self, Report> {
-        fs::read_dir(directory).map_err(|error| {
-            local(format!("could not read the build context `{}`", directory.display()), &error)
-                .with_hint("name a directory of the machine where rconctl runs".to_owned())
-        })?;
-        let mut ignore_files = vec![directory.join(".dockerignore")];
         let path = match dockerfile {
             Dockerfile::Text(text) => {
                 head.dockerfile_text = Some(text.clone().into());
@@ -51,6 +46,7 @@ impl Context {
                 Some(if !usual.exists() && lower_case.exists() { lower_case } else { usual })
             }
         };
+        let directory = Directory::open(directory, path.as_ref().map(|path| path.with_added_extension("dockerignore")))?;
         if let Some(path) = path {
             let text = File::open(&path).and_then(|file| read_bytes(file, DOCKERFILE_BYTES)).map_err(|error| {
                 local(format!("could not read the Dockerfile `{}`", path.display()), &error)
@@ -58,9 +54,8 @@ impl Context {
             })?;
             head.dockerfile_text = Some(text.into());
             head.dockerfile = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            ignore_files.insert(0, path.with_added_extension("dockerignore"));
         }
-        Ok(Self::Directory(directory.to_owned(), first_rules(&ignore_files)?))
+        Ok(Self::Directory(directory))
     }
 
     /// Takes an archive as the context. Anything else is a Dockerfile without a context, and is read into `head`.
@@ -83,82 +78,19 @@ impl Context {
     /// Writes the context as a tar stream. Blocks.
     pub fn write(self, mut output: impl Write) -> io::Result<()> {
         match self {
-            Self::Directory(directory, rules) => pack(&directory, &rules, output),
+            Self::Directory(directory) => directory.pack(output),
             Self::Archive(mut archive) => io::copy(&mut archive, &mut output).and_then(|_| output.flush()),
             Self::Empty => Packer::owned_by_root(output).finish(),
         }
     }
 }
 
-/// The rules of the first of these files that exists.
-fn first_rules(paths: &[PathBuf]) -> Result<IgnoreRules, Report> {
-    for path in paths {
-        let what = format!("could not read `{}`", path.display());
-        match File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::WholeLine)) {
-            Ok(text) => return Ok(IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(local(what, &error)),
-        }
-    }
-    Ok(IgnoreRules::default())
-}
-
-/// Packs in the order of the names, and follows no link. What is excluded is not opened, so it need not be readable.
-fn pack(root: &Path, rules: &IgnoreRules, output: impl Write) -> io::Result<()> {
-    let mut packer = Packer::owned_by_root(output);
-    let named = |name: &Path, error: io::Error| io::Error::new(error.kind(), format!("`{}`: {error}", root.join(name).display()));
-    let mut waiting = entries(root, Path::new(""), rules, &Verdict::default()).map_err(|error| named(Path::new(""), error))?;
-    // The excluded directories above the current entry. They are packed only if something in them is.
-    let mut unpacked: Vec<PathBuf> = Vec::new();
-    while let Some(Entry { name, is_directory, verdict }) = waiting.pop() {
-        unpacked.retain(|directory| name.starts_with(directory));
-        if verdict.is_excluded {
-            unpacked.push(name.clone());
-        } else {
-            for name in unpacked.drain(..).chain([name.clone()]) {
-                let path = root.join(&name);
-                fs::symlink_metadata(&path)
-                    .and_then(|metadata| packer.add(&path, &name, &metadata))
-                    .map_err(|error| named(&name, error))?;
-            }
-        }
-        if is_directory {
-            match entries(root, &name, rules, &verdict) {
-                Ok(found) => waiting.extend(found),
-                // Such as a database's volume, in a project with an exception like `!**/*.example`.
-                Err(error) if verdict.is_excluded && error.kind() == io::ErrorKind::PermissionDenied => {}
-                Err(error) => return Err(named(&name, error)),
-            }
-        }
-    }
-    packer.finish()
-}
-
-struct Entry {
-    /// Relative to the context.
-    name: PathBuf,
-    is_directory: bool,
-    verdict: Verdict,
-}
-
-/// The entries of a directory that are included or may contain something that is, the last name first.
-fn entries(root: &Path, directory: &Path, rules: &IgnoreRules, parent: &Verdict) -> io::Result<Vec<Entry>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(root.join(directory))? {
-        let entry = entry?;
-        let (name, is_directory) = (directory.join(entry.file_name()), entry.file_type()?.is_dir());
-        let verdict = rules.judge(&name.to_string_lossy(), parent);
-        if !verdict.is_excluded || (is_directory && rules.may_include_below(&name.to_string_lossy())) {
-            found.push(Entry { name, is_directory, verdict });
-        }
-    }
-    found.sort_by(|a, b| b.name.cmp(&a.name));
-    Ok(found)
-}
-
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{lchown, symlink};
+    use std::{
+        fs,
+        os::unix::fs::{lchown, symlink},
+    };
 
     use super::*;
 
@@ -221,7 +153,7 @@ mod tests {
     fn a_stream_is_an_archive_or_a_dockerfile() {
         let directory = directory_with(&[("Dockerfile", "FROM scratch")]);
         let (mut archive, mut head) = (Vec::new(), v1::BuildHead::default());
-        pack(directory.path(), &IgnoreRules::default(), &mut archive).unwrap();
+        Directory::open(directory.path(), None).unwrap().pack(&mut archive).unwrap();
         assert_eq!(packed(Context::of_stream(io::Cursor::new(archive), &mut head).unwrap()), "Dockerfile");
         assert_eq!(head.dockerfile_text, None);
         let text = "FROM scratch\n".repeat(100);

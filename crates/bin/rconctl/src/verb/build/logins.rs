@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rcon_build::{Plan, Version};
+use rcon_build::{Planned, Planner, syntax};
 use rcon_proto::v1;
-use rcon_types::{registry::registry_host, text::decode_lossy};
+use rcon_types::registry::registry_host;
 
 use crate::{credentials, report::Report};
 
 /// The platform of the node is not known here, and a registry is not named after it.
 const ANY_PLATFORM: &str = "linux/amd64";
-/// Whether the node's Buildah is recent enough is for the daemon to say.
-const ANY_VERSION: Version = Version(u32::MAX, 0);
 
 /// The user's logins for the registries that the Dockerfile names. If that is inside an archive, all logins, as Docker's client sends them.
 pub async fn for_build(head: &v1::BuildHead) -> Result<BTreeMap<String, v1::RegistryCredentials>, Report> {
@@ -29,8 +27,9 @@ pub async fn for_build(head: &v1::BuildHead) -> Result<BTreeMap<String, v1::Regi
 
 /// None for a malformed Dockerfile, which the daemon refuses.
 fn named_registries(dockerfile: &[u8], head: &v1::BuildHead) -> BTreeSet<String> {
-    let plan = Plan::new(&decode_lossy(dockerfile), head, ANY_PLATFORM, ANY_VERSION);
-    plan.iter().flat_map(|plan| &plan.images).map(|image| registry_host(&image.name).to_owned()).collect()
+    let planned = || Planner::new(&syntax::decode(dockerfile).ok()?, head, ANY_PLATFORM).ok()?.plan().ok();
+    let Some(Planned::Needs(images)) = planned() else { return BTreeSet::new() };
+    images.iter().map(|needed| registry_host(&needed.image.name).to_owned()).collect()
 }
 
 #[cfg(test)]

@@ -3,9 +3,14 @@
 pub mod client;
 pub mod command;
 pub mod context;
+mod directory;
+mod fingerprint;
+pub mod inputs;
 mod logins;
 mod prune;
 mod secret;
+mod ssh;
+mod upload;
 
 use clap::Subcommand;
 

@@ -1,5 +1,7 @@
 //! The image builds of a deploy. They are checked first, run before the first write, and their results pin the services.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use rcon_build::limits::SECRET_BYTES;
 use rcon_compose::{Build, Building, Diagnostics, Stack};
@@ -12,7 +14,11 @@ use crate::{
     output::line,
     report::Report,
     verb::{
-        build::{client, context::Context},
+        build::{
+            client::{self, Built},
+            context::Context,
+            inputs::Inputs,
+        },
         service::image::{Image, with_default_tag},
     },
 };
@@ -35,16 +41,18 @@ impl BuildFlags {
     }
 }
 
-/// The builds of a stack, in the order in which they run.
+/// The builds of a stack, in the order in which they run. Their images are safe from prunes until this is dropped.
 pub struct Builds(Vec<Job>);
 
 struct Job {
     /// The first of its tags.
     image: String,
     head: v1::BuildHead,
+    /// The additional contexts that earlier builds make, with the names of their images.
+    built_contexts: BTreeMap<String, String>,
     /// Taken when the build runs.
-    context: Option<Context>,
-    done: Option<v1::BuildDone>,
+    inputs: Option<Inputs>,
+    built: Option<Built>,
 }
 
 impl Builds {
@@ -54,16 +62,25 @@ impl Builds {
         // After an error, a context may be no path at all.
         for build in if diagnostics.errors.is_empty() { stack.builds() } else { Vec::new() } {
             let mut head = build.head(&ThisMachine, SECRET_BYTES, diagnostics);
-            let context = match Context::of_directory(&build.context, &build.dockerfile, &mut head) {
-                Ok(context) => context,
+            let inputs = match inputs(build, &mut head) {
+                Ok(inputs) => inputs,
                 Err(report) => {
                     diagnostics.errors.insert(build.position.refusal(report.failure()));
                     continue;
                 }
             };
             match prepared.iter().find(|(_, other)| head.tags.iter().any(|tag| other.makes(tag))) {
-                None => prepared.push((build, Job { image: build.image.clone(), head, context: Some(context), done: None })),
-                Some((other, job)) if other.context == build.context && job.head == head => {}
+                None => prepared.push((
+                    build,
+                    Job {
+                        image: build.image.clone(),
+                        head,
+                        built_contexts: build.built_contexts.clone(),
+                        inputs: Some(inputs),
+                        built: None,
+                    },
+                )),
+                Some((other, job)) if other.has_inputs_of(build) && job.head == head => {}
                 Some((other, _)) => {
                     let message = format!("another service builds `{}` in another way, under a name that this build has too", other.image);
                     diagnostics.errors.insert(build.position.problem(message, "give each build an `image` and `tags` of its own"));
@@ -85,7 +102,7 @@ impl Builds {
 
     /// The built image of that name, pinned to its digest.
     pub fn result(&self, image: &str) -> Option<Image> {
-        let done = self.0.iter().find(|job| job.makes(image))?.done.as_ref()?;
+        let done = &self.0.iter().find(|job| job.makes(image))?.built.as_ref()?.done;
         let reference = format!("{}@{}", with_default_tag(image), done.digest);
         Some(Image { reference, platforms: vec![done.platform.clone()], is_local_build: true, ..Image::default() })
     }
@@ -101,12 +118,17 @@ impl Builds {
             Some(node) => agent.on(node).await?,
             None => agent.clone(),
         };
-        for job in &mut self.0 {
-            let Some(context) = job.context.take() else { continue };
+        for index in 0..self.0.len() {
+            let Some(inputs) = self.0[index].inputs.take() else { continue };
+            let job = &self.0[index];
+            let mut head = v1::BuildHead { hold_image: true, ..job.head.clone() };
+            // By digest: the tag may be another image at a registry.
+            let pinned = job.built_contexts.iter().filter_map(|(name, image)| Some((name, self.result(image)?.reference)));
+            head.contexts.extend(pinned.map(|(name, image)| (name.clone(), format!("docker-image://{image}"))));
             line(format_args!("Building image {}", job.image))?;
-            let done = Box::pin(client::build(&builder, job.head.clone(), context, is_quiet)).await;
+            let done = Box::pin(client::build(&builder, head, inputs, is_quiet)).await;
             let what = format!("could not build image `{}`; the stack was not changed", job.image);
-            job.done = Some(done.map_err(|report| report.failure().clone().during(what))?);
+            self.0[index].built = Some(done.map_err(|report| report.failure().clone().during(what))?);
         }
         Ok(())
     }
@@ -117,4 +139,12 @@ impl Job {
         let wanted = ImageParts::of(image);
         wanted.digest.is_none() && self.head.tags.iter().any(|tag| ImageParts::of(tag).has_tag_of(&wanted))
     }
+}
+
+/// Reads the Dockerfile into `head`.
+fn inputs(build: &Build, head: &mut v1::BuildHead) -> Result<Inputs, Report> {
+    let mut inputs = Inputs::new(Context::of_directory(&build.context, &build.dockerfile, head)?);
+    build.directories.iter().try_for_each(|(name, path)| inputs.add_directory(name, path))?;
+    build.ssh.iter().try_for_each(|(id, path)| inputs.add_ssh(id, Vec::from_iter(path.clone())))?;
+    Ok(inputs)
 }

@@ -58,7 +58,7 @@ fn cache_summary(records: &[v1::BuildCacheRecord]) -> Value {
         total: records.len(),
         active: records.len() - unused().count(),
         bytes: records.iter().map(|record| record.size_bytes).sum(),
-        reclaimable: unused().map(|record| record.size_bytes).sum(),
+        reclaimable: unused().filter(|record| !record.is_shared).map(|record| record.size_bytes).sum(),
     };
     cache.row()
 }
@@ -72,6 +72,7 @@ fn cache_details(record: &v1::BuildCacheRecord) -> Value {
         "CreatedSince": age_text(record.created_ms),
         "LastUsedSince": age_text(record.last_used_ms),
         "InUse": record.in_use.to_string(),
+        "Shared": record.is_shared.to_string(),
     })
 }
 

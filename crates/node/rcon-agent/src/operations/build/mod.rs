@@ -1,38 +1,50 @@
-//! Image builds, with the host's Buildah.
+//! Image builds.
 //!
-//! A build is one task that owns a [`workspace`] and ends with it, also when its client has gone. Buildah runs in a [`sandbox`]: PID and
-//! mount namespaces that take its processes, mounts and secrets with them. What stays is the build [`cache`].
+//! A build is one task that owns a [`workspace`] and ends with it, also when its client has gone. It receives its [`context`], gets the
+//! [`bases`] that `rcon-build` needs for a graph of steps, and gives the graph to the [`executor`]. What stays is the image and the [`cache`].
 
 mod bases;
 mod cache;
+mod client;
 mod context;
-mod init;
+mod exec;
+mod executor;
 mod network;
-mod program;
+mod remote;
 mod run;
-mod sandbox;
+mod ssh;
 mod storage;
 mod workspace;
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{io, path::Path, sync::Arc};
 
-use futures::StreamExt;
-use rcon_build::{Plan, Version, limits};
+use futures::{StreamExt, TryStreamExt, stream::BoxStream};
+pub use rcon_build::{BuildFailure, Cause as BuildFailureCause};
+use rcon_build::{Planner, limits, syntax};
 use rcon_engine::Engine;
-use rcon_image::{Platform, Reference};
-use rcon_proto::v1::{self, build_update::Update};
+use rcon_image::{BuildContent, ImageError, Platform, Reference, Transfers};
+use rcon_proto::v1;
 use rcon_types::{Failure, FailureKind};
-use tokio::sync::{Mutex, RwLock, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 
-pub use self::{init::builder_main, program::Buildah};
-use self::{run::Run, storage::Storage, workspace::Workspace};
+pub use self::context::{Session, Source};
+use self::{
+    cache::Cache,
+    context::Received,
+    exec::{Runner, RunnerParts},
+    executor::{Resources, SelectionDigests},
+    remote::{RemoteParts, Remotes},
+    run::Run,
+    storage::Storage,
+    workspace::Workspace,
+};
 use super::{Images, Messages, Upload, images};
-use crate::{events::EventLog, network::networking::Networking};
+use crate::{
+    events::EventLog,
+    network::{attachments::Notes, networking::Networking},
+};
 
 /// Builds that run at the same time. Further ones wait before they send their context.
 const CONCURRENT_BUILDS: usize = 16;
@@ -42,8 +54,6 @@ const UPDATES: usize = 16;
 /// The daemon's settings for builds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BuildSettings {
-    /// Buildah: a path, or a name on the PATH.
-    pub program: PathBuf,
     /// The largest context, uncompressed.
     pub context_bytes: u64,
     /// The size that the cache is reduced to after a build.
@@ -52,7 +62,7 @@ pub struct BuildSettings {
 
 impl Default for BuildSettings {
     fn default() -> Self {
-        Self { program: "buildah".into(), context_bytes: limits::CONTEXT_BYTES, cache_bytes: limits::CACHE_BYTES }
+        Self { context_bytes: limits::CONTEXT_BYTES, cache_bytes: limits::CACHE_BYTES }
     }
 }
 
@@ -60,6 +70,7 @@ impl Default for BuildSettings {
 pub(crate) struct BuildParts {
     pub engine: Engine,
     pub images: Images,
+    pub transfers: Transfers,
     pub networking: Arc<Networking>,
     pub events: Arc<EventLog>,
 }
@@ -73,81 +84,107 @@ struct Shared {
     settings: BuildSettings,
     storage: Storage,
     slots: Arc<Semaphore>,
-    /// Shared by the builds that use the storage; exclusive while something is removed from it.
-    storage_use: Arc<RwLock<()>>,
-    /// Held while a base image is copied into the storage, so that builds with the same base copy it once.
-    importing: Mutex<()>,
+    cache: Cache,
+    digests: Arc<SelectionDigests>,
 }
 
 impl Builds {
-    /// Starts no process and makes no directory. Builds wait until what an earlier daemon has left is removed.
+    /// The [`Failure::field`] of a fault in the Dockerfile. The last cause has Docker's wording.
+    pub const DOCKERFILE_FIELD: &str = "dockerfile";
+
+    /// Starts no process and makes no directory. What the builds of an earlier daemon have left is removed in the background.
     pub(crate) fn new(parts: BuildParts, settings: BuildSettings, data_dir: &Path) -> Self {
-        let builds = Self(Arc::new(Shared {
-            parts,
-            settings,
-            storage: Storage::new(data_dir.join("build")),
-            slots: Arc::new(Semaphore::new(CONCURRENT_BUILDS)),
-            storage_use: Arc::default(),
-            importing: Mutex::default(),
-        }));
-        builds.recover();
-        builds
+        let storage = Storage::new(data_dir.join("build"));
+        workspace::remove_all(&storage, parts.engine.clone());
+        let cache = Cache::open(storage.clone(), parts.engine.clone(), settings.cache_bytes);
+        let slots = Arc::new(Semaphore::new(CONCURRENT_BUILDS));
+        Self(Arc::new(Shared { parts, settings, storage, slots, cache, digests: Arc::default() }))
     }
 
     /// Receives the context and starts the build. Dropping the stream cancels it.
     ///
     /// # Errors
-    /// When the request, the context or the Dockerfile is bad, or there is no Buildah. `context` may then have unread pieces.
-    pub async fn start(&self, mut head: v1::BuildHead, context: &mut Upload) -> Result<Messages<v1::BuildUpdate>, Failure> {
-        let Shared { parts, settings, storage, slots, storage_use, .. } = &*self.0;
+    /// When the request, the context or the Dockerfile is bad. `context` may then have unread pieces.
+    pub async fn start(&self, head: v1::BuildHead, context: &mut Upload) -> Result<Messages<v1::BuildUpdate>, Failure> {
+        self.start_from(head, Source::Archive(context)).await
+    }
+
+    /// As [`Builds::start`], with any source of contexts.
+    pub async fn start_from(&self, head: v1::BuildHead, source: Source<'_>) -> Result<Messages<v1::BuildUpdate>, Failure> {
+        Ok(rcon_spawn::boxed(self.start_with_causes(head, source)).await?.map_err(|failed| *failed.failure).boxed())
+    }
+
+    /// As [`Builds::start_from`], for a front end that words failures itself.
+    pub async fn start_with_causes(
+        &self,
+        mut head: v1::BuildHead,
+        source: Source<'_>,
+    ) -> Result<BoxStream<'static, Result<v1::BuildUpdate, BuildFailure>>, Failure> {
+        let Shared { parts, slots, .. } = &*self.0;
         rcon_build::check(&head)?;
         let tags = tags(&head)?;
         head.platform = images::platform(&head.platform)?.map(|platform| platform.to_string()).unwrap_or_default();
         let mut notes = network::requested(&parts.engine, &head)?;
         parts.networking.check(&mut notes.networks).await?;
-        let buildah = Buildah::find(settings.program.clone()).await?;
         let slot = slots.clone().acquire_owned().await.map_err(internal("could not wait for the other builds"))?;
-        // Recovery removes every workspace that it finds.
-        drop(storage_use.read().await);
-        if buildah.version < Version::PREFERS_LATEST_STEP {
-            self.remove_superseded().await;
-        }
-        let workspace = Workspace::create(storage, parts.engine.clone())?;
-        context::receive(context, &workspace, parts.engine.unpacker(), settings.context_bytes).await?;
-        let name = if head.dockerfile.is_empty() { "Dockerfile".to_owned() } else { head.dockerfile.clone() };
-        let text = match &head.dockerfile_text {
-            Some(bytes) => rcon_types::text::decode_lossy(bytes),
-            None => context::take_dockerfile(&workspace.context(), &name)?,
-        };
-        let plan = Plan::new(&text, &head, &Platform::host().to_string(), buildah.version);
-        let plan = plan.map_err(|failure| failure.during(format!("could not read `{name}`")))?;
+        let resources = rcon_spawn::boxed(self.prepare(head, source, notes)).await?;
+        let (planner, resources) = blocking(move || Ok((parse(&resources).map_err(unreadable(&resources.head))?, resources))).await?;
         let (updates, receiver) = mpsc::channel(UPDATES);
-        let run = Run { builds: self.clone(), head, tags, notes, plan, buildah, workspace, client: Client(updates) };
-        rcon_spawn::task(async move {
-            Box::pin(run.finish()).await;
-            drop(slot);
-        });
+        rcon_spawn::task(Run { builds: self.clone(), tags, resources, slot }.finish(planner, updates));
         Ok(ReceiverStream::new(receiver).boxed())
+    }
+
+    /// Receives the contexts, and sets up what the steps use.
+    async fn prepare(&self, head: v1::BuildHead, source: Source<'_>, notes: Notes) -> Result<Arc<Resources>, Failure> {
+        let Shared { parts: BuildParts { engine, networking, transfers, .. }, settings, storage, cache, digests, .. } = &*self.0;
+        let (cache, cancel, limit_bytes) = (cache.session(head.no_cache).await, CancellationToken::new(), settings.context_bytes);
+        let workspace = Workspace::create(storage, engine.clone())?;
+        let Received { contexts, ssh } = context::receive(source, &head, &workspace, &cache, limit_bytes).await?;
+        let remote_parts = RemoteParts {
+            transfers: transfers.clone(),
+            scratch: workspace.path("remote"),
+            ssh: ssh.clone(),
+            limit_bytes,
+            cancel: cancel.clone(),
+        };
+        let runner_parts = RunnerParts {
+            engine: engine.clone(),
+            networking: networking.clone(),
+            notes,
+            build: workspace.id(),
+            scratch: workspace.scratch(),
+            ssh,
+        };
+        let (remotes, runner) = (Remotes::new(remote_parts, &head), Runner::new(runner_parts, &head)?);
+        let content = Arc::new(BuildContent::new(engine.images()));
+        Ok(Arc::new(Resources { head, cancel, runner, remotes, contexts, digests: digests.clone(), content, cache, workspace }))
     }
 }
 
-/// The way to a build's client.
-#[derive(Clone)]
-struct Client(mpsc::Sender<Result<v1::BuildUpdate, Failure>>);
-
-impl Client {
-    async fn send(&self, update: Update) -> Result<(), Failure> {
-        self.0.send(Ok(v1::BuildUpdate { update: Some(update) })).await.map_err(|_| cancelled())
+fn parse(Resources { head, contexts, .. }: &Resources) -> Result<Planner, Failure> {
+    if contexts.dockerfile().is_empty() {
+        // Docker's wording, which clients match.
+        return Err(Failure::new(FailureKind::InvalidArgument, format!("the Dockerfile ({}) cannot be empty", dockerfile_name(head))));
     }
+    Planner::new(&syntax::decode(contexts.dockerfile())?, head, &Platform::host().to_string())
+}
 
-    /// Runs work that may be dropped at any point, until the client goes away.
-    async fn unless_gone<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        tokio::select! {
-            biased;
-            () = self.0.closed() => Err(cancelled()),
-            outcome = work => outcome,
-        }
-    }
+fn dockerfile_name(head: &v1::BuildHead) -> &str {
+    if head.dockerfile.is_empty() { "Dockerfile" } else { &head.dockerfile }
+}
+
+/// For a fault in the Dockerfile.
+fn unreadable(head: &v1::BuildHead) -> impl FnOnce(Failure) -> Failure {
+    |failure| failure.during(format!("could not read `{}`", dockerfile_name(head))).field(Builds::DOCKERFILE_FIELD)
+}
+
+/// Awaits work that may be dropped at any point.
+async fn unless_cancelled<T>(cancel: &CancellationToken, work: impl Future<Output = T>) -> Result<T, Failure> {
+    cancel.run_until_cancelled(work).await.ok_or_else(cancelled)
+}
+
+fn store_error(error: ImageError) -> Failure {
+    error.failure()
 }
 
 fn cancelled() -> Failure {
@@ -156,8 +193,9 @@ fn cancelled() -> Failure {
 
 fn tags(head: &v1::BuildHead) -> Result<Vec<Reference>, Failure> {
     let parse = |tag: &String| {
-        tag.parse::<Reference>()
-            .map_err(|error| Failure::from_error(FailureKind::InvalidArgument, &error).during(format!("invalid tag `{tag}`")))
+        tag.parse::<Reference>().map_err(|error| {
+            Failure::from_error(FailureKind::InvalidArgument, &error).during(format!("invalid tag `{tag}`")).field("--tag")
+        })
     };
     let mut tags = head.tags.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     tags.sort();

@@ -1,17 +1,27 @@
-//! The network of a build's `RUN` steps: a namespace like that of a container, held for the whole build.
+//! The networks of a build's `RUN` steps.
+//!
+//! Each running step has a namespace like that of a container to itself, so parallel steps may listen on the same port. Joining a network
+//! takes longer than a small step does, so later steps of the build reuse the namespaces.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    net::Ipv4Addr,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
 
-use rcon_build::command::Network;
-use rcon_engine::Engine;
+use futures::future::join_all;
+use rcon_build::graph::Network;
+use rcon_engine::{Engine, NetworkFiles};
 use rcon_proto::v1;
-use rcon_types::{ContainerId, ContainerName, Failure, FailureKind};
+use rcon_types::{ContainerId, ContainerName, Failure, FailureKind, MutexExt};
 
-use super::{internal, text};
+use super::internal;
 use crate::{
     network::{
         attachments::{NetworkMode, Notes},
-        networking::{Guest, Networking},
+        networking::{Guest, Networking, SetUp},
+        turns::Turn,
     },
     operations::places,
 };
@@ -29,21 +39,94 @@ pub fn requested(engine: &Engine, head: &v1::BuildHead) -> Result<Notes, Failure
     Ok(notes)
 }
 
-/// Joins the network, and returns it with the warnings for the user. The caller holds the lock of `id` until it has torn it down,
-/// which keeps the periodic cleanup away. After a crash, that cleanup removes it.
-pub async fn join(networking: &Networking, id: ContainerId, notes: &Notes) -> Result<(Network, Vec<String>), Failure> {
-    let name: ContainerName = format!("build-{}", id.short()).parse().map_err(internal("could not name the build"))?;
-    let guest =
-        Guest { id, name: &name, hostname: name.as_str(), names: &notes.names, sysctls: &BTreeMap::new(), policy: notes.policy.as_ref() };
-    let (set_up, namespace, base_hosts) = if notes.mode == NetworkMode::Host {
-        (networking.in_host(guest).await, "host".to_owned(), std::fs::read("/etc/hosts").unwrap_or_default())
-    } else {
-        let set_up = Box::pin(networking.set_up(guest, &notes.networks, &[], None)).await?;
-        let namespace = text(&set_up.namespace.path);
-        (set_up, namespace, Vec::new())
-    };
-    let files = set_up.files;
-    let network =
-        Network { namespace, nameservers: files.nameservers, search: files.search, options: files.options, base_hosts, hosts: files.hosts };
-    Ok((network, set_up.warnings))
+/// The namespaces of one build: of each kind, as many as its steps have used at the same time.
+pub struct NetworkPool {
+    networking: Arc<Networking>,
+    notes: Notes,
+    idle: Mutex<Vec<StepNetwork>>,
+}
+
+/// The network of one step. If it is dropped, or the daemon is killed, the periodic cleanup of networks removes it.
+pub struct StepNetwork {
+    id: ContainerId,
+    kind: Network,
+    set_up: SetUp,
+    /// Keeps that cleanup away.
+    _lock: Turn,
+}
+
+impl NetworkPool {
+    pub fn new(networking: Arc<Networking>, notes: Notes) -> Self {
+        Self { networking, notes, idle: Mutex::default() }
+    }
+
+    /// Takes an idle namespace, or creates one.
+    pub async fn acquire(&self, wanted: Network) -> Result<StepNetwork, Failure> {
+        let kind = if wanted == Network::Default && self.notes.mode == NetworkMode::Host { Network::Host } else { wanted };
+        match self.take_idle(kind) {
+            Some(network) => Ok(network),
+            None => self.create(kind).await,
+        }
+    }
+
+    /// Takes back a namespace in which no process is left.
+    pub fn release(&self, network: StepNetwork) {
+        self.idle.locked().push(network);
+    }
+
+    /// Removes the idle namespaces.
+    pub async fn close(&self) {
+        let mut idle = std::mem::take(&mut *self.idle.locked());
+        idle.retain(|network| network.kind != Network::Host);
+        let removals: Vec<_> = idle.iter().map(|network| self.networking.tear_down(network.id)).collect();
+        join_all(removals).await;
+    }
+
+    fn take_idle(&self, kind: Network) -> Option<StepNetwork> {
+        let mut idle = self.idle.locked();
+        let index = idle.iter().position(|network| network.kind == kind)?;
+        Some(idle.remove(index))
+    }
+
+    async fn create(&self, kind: Network) -> Result<StepNetwork, Failure> {
+        let Self { networking, notes, .. } = self;
+        let mut bytes = [0; 32];
+        getrandom::fill(&mut bytes).map_err(|error| Failure::new(FailureKind::Internal, format!("no random numbers: {error}")))?;
+        let id = ContainerId::from_bytes(bytes);
+        let name: ContainerName = format!("build-{}", id.short()).parse().map_err(internal("could not name the build"))?;
+        let guest = Guest {
+            id,
+            name: &name,
+            hostname: name.as_str(),
+            names: &notes.names,
+            sysctls: &BTreeMap::new(),
+            policy: notes.policy.as_ref(),
+        };
+        let lock = networking.turns.take(id).await;
+        let set_up = match kind {
+            Network::Default => Box::pin(networking.set_up(guest, &notes.networks, &[], None)).await?,
+            Network::None => Box::pin(networking.set_up(guest, &[], &[], None)).await?,
+            Network::Host => networking.in_host(guest).await,
+        };
+        Ok(StepNetwork { id, kind, set_up, _lock: lock })
+    }
+}
+
+impl StepNetwork {
+    /// The file that holds the namespace; none for the host's.
+    pub fn namespace(&self) -> Option<PathBuf> {
+        (self.kind != Network::Host).then(|| self.set_up.namespace.path.clone())
+    }
+
+    /// As in BuildKit, the host name resolves to loopback, so `/etc/hosts` is the same in every namespace.
+    pub fn files(&self, hostname: &str) -> NetworkFiles {
+        let mut files = self.set_up.files.clone();
+        files.hosts.retain(|(_, names)| *names != files.own_names);
+        files.hosts.push((Ipv4Addr::LOCALHOST.into(), vec![hostname.to_owned()]));
+        files
+    }
+
+    pub fn warnings(&self) -> &[String] {
+        &self.set_up.warnings
+    }
 }

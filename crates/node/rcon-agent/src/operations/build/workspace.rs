@@ -1,9 +1,9 @@
-//! The directory and the cgroup of one build. They go with its last handle, or at the next start of the daemon.
+//! The temporary directory of one build. It goes with its last handle, or at the next start of the daemon.
 
 use std::{
     fs::{self, DirBuilder},
-    os::unix::fs::{DirBuilderExt, symlink},
-    path::PathBuf,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -13,16 +13,13 @@ use tracing::warn;
 
 use super::{file_error, storage::Storage};
 
-/// Locked by the sandbox's first process for as long as Buildah has working containers.
-pub const BUSY: &str = "busy";
-
 /// A handle of a workspace.
 #[derive(Clone)]
 pub struct Workspace(Arc<Directory>);
 
 struct Directory {
     id: ContainerId,
-    storage: Storage,
+    path: PathBuf,
     engine: Engine,
 }
 
@@ -30,27 +27,18 @@ impl Workspace {
     pub fn create(storage: &Storage, engine: Engine) -> Result<Self, Failure> {
         let mut bytes = [0; 32];
         getrandom::fill(&mut bytes).map_err(|error| Failure::new(FailureKind::Internal, format!("no random numbers: {error}")))?;
-        let workspace = Self(Arc::new(Directory { id: ContainerId::from_bytes(bytes), storage: storage.clone(), engine }));
-        // Contexts and layers have setuid files of any owner.
-        let temporary = workspace.path("tmp");
-        DirBuilder::new().recursive(true).mode(0o700).create(&temporary).map_err(file_error("create", &temporary))?;
-        for directory in [workspace.context(), workspace.path("private")] {
-            fs::create_dir(&directory).map_err(file_error("create", &directory))?;
-        }
-        // Buildah keeps cache mounts in its temporary directory, under one of these names.
-        for link in ["buildah-cache", "buildah-cache-0"].map(|name| temporary.join(name)) {
-            symlink(storage.mounts(), &link).map_err(file_error("create", &link))?;
-        }
+        let id = ContainerId::from_bytes(bytes);
+        let workspace = Self(Arc::new(Directory { id, path: storage.work().join(id.short()), engine }));
+        let (scratch, context) = (workspace.scratch(), workspace.context());
+        // Contexts have setuid files of any owner.
+        DirBuilder::new().recursive(true).mode(0o700).create(&scratch).map_err(file_error("create", &scratch))?;
+        fs::create_dir(&context).map_err(file_error("create", &context))?;
         Ok(workspace)
     }
 
-    /// The id under which the build is on its network.
+    /// The id of the build.
     pub fn id(&self) -> ContainerId {
         self.0.id
-    }
-
-    pub fn storage(&self) -> &Storage {
-        &self.0.storage
     }
 
     pub fn engine(&self) -> &Engine {
@@ -58,43 +46,48 @@ impl Workspace {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.0.storage.work().join(self.0.id.short()).join(name)
+        self.0.path.join(name)
     }
 
+    /// For a context that arrives as an archive.
     pub fn context(&self) -> PathBuf {
         self.path("context")
     }
 
-    pub fn cgroup(&self) -> PathBuf {
-        self.0.engine.build_cgroup(&self.0.id.short())
+    /// For the mount points and runtime files of steps.
+    pub fn scratch(&self) -> PathBuf {
+        self.path("tmp")
     }
 
-    /// Removes it now, instead of in the background.
-    pub async fn remove(self) {
-        let (storage, engine, name) = (self.0.storage.clone(), self.0.engine.clone(), self.0.id.short());
-        // A panic there has been logged.
-        let _ = rcon_spawn::blocking(move || remove(&storage, &engine, &name)).await;
+    /// Removes it now, instead of in the background. Blocks.
+    pub fn remove(self) {
+        remove(&self.0.engine, &self.0.path);
     }
 }
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        let (storage, engine, name) = (self.storage.clone(), self.engine.clone(), self.id.short());
-        // A daemon that is stopping leaves it to its successor: the sandbox may still be cleaning up.
         if let Ok(runtime) = tokio::runtime::Handle::try_current()
-            && !storage.work().join(&name).join(BUSY).exists()
+            && self.path.exists()
         {
-            runtime.spawn_blocking(move || remove(&storage, &engine, &name));
+            let (engine, path) = (self.engine.clone(), self.path.clone());
+            runtime.spawn_blocking(move || remove(&engine, &path));
         }
     }
 }
 
-/// Removes a workspace whose sandbox has ended. Blocks.
-pub fn remove(storage: &Storage, engine: &Engine, name: &str) {
-    let directory = storage.work().join(name);
-    // It is there only if the sandbox was killed, or the host went down.
-    let _ = fs::rename(directory.join(BUSY), storage.damage_marker());
-    if let Err(error) = engine.remove_build_cgroup(name).and_then(|()| remove_directory(&directory)) {
-        warn!(build = name, %error, "could not remove what a build has left; the next start of rcond tries again");
+/// Removes the workspaces that exist now, in the background.
+pub fn remove_all(storage: &Storage, engine: Engine) {
+    let paths: Vec<PathBuf> = fs::read_dir(storage.work()).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    if !paths.is_empty() {
+        drop(rcon_spawn::blocking(move || paths.iter().for_each(|path| remove(&engine, path))));
+    }
+}
+
+/// The directory goes last, as its name is the only record of the cgroup.
+fn remove(engine: &Engine, path: &Path) {
+    let build = path.file_name().unwrap_or_default().to_string_lossy();
+    if let Err(error) = engine.remove_build_cgroup(&build).and_then(|()| remove_directory(path)) {
+        warn!(%build, %error, "could not remove what a build has left; the next start of rcond tries again");
     }
 }

@@ -31,7 +31,10 @@ impl Images {
 
     /// Prunes what no service needs, and says what was kept. Without an answer from a manager, only what a registry has is removed.
     pub(super) async fn prune_unneeded(&self, filter: PruneFilter) -> Result<(Pruned, String), Failure> {
-        let candidates: Vec<Arc<Image>> = self.engine.images().list().into_iter().filter(|image| filter.takes(image)).collect();
+        let store = self.engine.images();
+        // Checked before the manager is asked: a deploy may write its services and end between the answer and the removal.
+        let candidates: Vec<Arc<Image>> =
+            store.list().into_iter().filter(|image| filter.takes(image) && !store.is_protected(&image.id)).collect();
         let needed = self.needed(&candidates).await;
         let is_unneeded = |image: &Image| needed.as_ref().map_or_else(|_| is_replaceable(image), |needed| !needed.contains_key(&image.id));
         let only = candidates.iter().filter(|image| is_unneeded(image)).map(|image| image.id).collect();

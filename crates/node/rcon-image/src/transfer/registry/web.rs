@@ -1,11 +1,17 @@
 //! Requests outside the distribution specification: searches, and downloads of archives.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
-use reqwest::{Method, Url};
+use reqwest::{
+    Method, Url,
+    header::{HeaderValue, LAST_MODIFIED},
+};
+use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 
 use super::{
     BlobStream,
-    http::{Http, body_stream, read_body},
+    http::{Http, body_stream, header, read_body},
 };
 use crate::{
     limits::DOCUMENT_BYTES,
@@ -42,9 +48,13 @@ impl WebServer {
         read_body(self.http.success(response).await?, DOCUMENT_BYTES).await
     }
 
-    /// The body of a URL.
-    pub(crate) async fn download(&self, url: Url) -> Result<BlobStream, RegistryError> {
-        let response = self.http.follow(self.http.request(Method::GET, url, None)).await.map_err(|failed| failed.error)?;
-        Ok(body_stream(self.http.success(response).await?))
+    /// The body of a URL, and the time of its `Last-Modified` header.
+    pub(crate) async fn download(&self, url: Url, authorization: Option<&str>) -> Result<(BlobStream, Option<SystemTime>), RegistryError> {
+        let authorization = authorization.map(HeaderValue::from_str).transpose();
+        let authorization = authorization.map_err(|_| RegistryError::Other("the credentials contain a control character".to_owned()))?;
+        let request = self.http.request(Method::GET, url, authorization.as_ref());
+        let response = self.http.success(self.http.follow(request).await.map_err(|failed| failed.error)?).await?;
+        let modified = header(&response, LAST_MODIFIED.as_str()).and_then(|text| OffsetDateTime::parse(text, &Rfc2822).ok());
+        Ok((body_stream(response), modified.map(SystemTime::from)))
     }
 }

@@ -6,7 +6,7 @@ export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 
 # The package lists of a new host are empty or outdated. A host without network access may have all that it needs.
 update_lists() {
-    { has nft && has buildah; } || apt_get update || true
+    has nft || apt_get update || true
 }
 
 require_version() {
@@ -57,8 +57,6 @@ install_tarball() {
     require_version "$(cat tree/usr/share/rcon/version 2>/dev/null || echo "${program#* }")"
     ! has apt-get || update_lists
     has nft || install_dependency nftables || fail "nftables is missing, and could not be installed"
-    # Only builds need it, and the doctor reports its absence.
-    has buildah || install_dependency buildah || true
     is_first=$([ -e /usr/bin/rcond ] && [ ! -e "$unpacking" ] || echo yes)
     touch "$unpacking"
     sync "$unpacking"

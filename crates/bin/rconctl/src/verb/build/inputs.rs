@@ -1,0 +1,62 @@
+//! What a build reads on this machine while it runs.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
+
+use rcon_build::transfer::LOCAL;
+use rcon_proto::v1;
+
+use super::{context::Context, directory::Directory, ssh::Keys, upload::Upload};
+use crate::report::{Report, invalid};
+
+/// The contexts and SSH keys of a build.
+pub struct Inputs {
+    main: Context,
+    /// The additional contexts that are directories, by name.
+    named: BTreeMap<String, Directory>,
+    /// By id.
+    pub ssh: BTreeMap<String, Keys>,
+}
+
+impl Inputs {
+    /// Only the main context.
+    pub const fn new(main: Context) -> Self {
+        Self { main, named: BTreeMap::new(), ssh: BTreeMap::new() }
+    }
+
+    /// Adds a directory as an additional context. Its own `.dockerignore` applies.
+    pub fn add_directory(&mut self, name: &str, path: &Path) -> Result<(), Report> {
+        self.named.insert(name.to_owned(), Directory::open(path, None)?);
+        Ok(())
+    }
+
+    /// Adds the socket of an SSH agent, key files, or without paths the user's agent.
+    pub fn add_ssh(&mut self, id: &str, paths: Vec<PathBuf>) -> Result<(), Report> {
+        match self.ssh.insert(id.to_owned(), Keys::find(id, paths)?) {
+            Some(_) => Err(invalid(format!("SSH id `{id}` is given twice")).with_hint(format!("list its keys together: {id}=KEY,KEY"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Names them in a request.
+    pub fn announce(&self, head: &mut v1::BuildHead) {
+        if let Context::Directory(main) = &self.main {
+            head.directories.push(main.describe(""));
+        }
+        head.directories.extend(self.named.iter().map(|(name, directory)| directory.describe(name)));
+        head.contexts.extend(self.named.keys().map(|name| (name.clone(), LOCAL.to_owned())));
+        head.ssh_ids = self.ssh.keys().cloned().collect();
+    }
+
+    /// Sends the contexts in the order in which they were announced. Blocks.
+    pub fn send(self, upload: &mut Upload, is_session: bool) -> io::Result<()> {
+        match self.main {
+            Context::Directory(main) if is_session => upload.directory(&main)?,
+            main => upload.archive(main)?,
+        }
+        self.named.values().try_for_each(|directory| upload.directory(directory))
+    }
+}

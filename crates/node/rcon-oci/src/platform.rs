@@ -1,0 +1,64 @@
+//! The names of platforms, `OS/ARCHITECTURE[/VARIANT]`, in Go's spelling as the image specification requires.
+
+use std::fmt;
+
+/// The values of Go's `GOOS` and `GOARCH`. A platform of one word must be one of them, as in Docker.
+const SYSTEMS: &str = "aix android darwin dragonfly freebsd hurd illumos ios js linux nacl netbsd openbsd plan9 solaris windows zos";
+const ARCHITECTURES: &str = "386 amd64 amd64p32 arm armbe arm64 arm64be loong64 mips mipsle mips64 mips64le mips64p32 mips64p32le ppc ppc64 \
+    ppc64le riscv riscv64 s390 s390x sparc sparc64 wasm";
+
+/// The canonical name of a platform.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlatformName {
+    /// Such as `linux`.
+    pub os: String,
+    /// Such as `amd64`.
+    pub architecture: String,
+    /// Such as `v7`; empty where the architecture needs none.
+    pub variant: String,
+}
+
+impl PlatformName {
+    /// Replaces aliases such as `x86_64`, as containerd's platforms package does.
+    #[must_use]
+    pub fn new(os: &str, architecture: &str, variant: &str) -> Self {
+        let (os, architecture, variant) = (os.to_lowercase(), architecture.to_lowercase(), variant.to_lowercase());
+        let (architecture, variant) = match (architecture.as_str(), variant.as_str()) {
+            ("x86_64" | "x86-64" | "amd64", "" | "v1") => ("amd64", ""),
+            ("x86_64" | "x86-64", variant) => ("amd64", variant),
+            ("i386" | "i486" | "i586" | "i686" | "x86", _) => ("386", ""),
+            ("aarch64" | "arm64", "" | "8" | "v8") => ("arm64", ""),
+            ("aarch64", variant) => ("arm64", variant),
+            ("armhf", _) | ("arm", "" | "7") => ("arm", "v7"),
+            ("armel", _) | ("arm", "6") => ("arm", "v6"),
+            ("arm", "5") => ("arm", "v5"),
+            ("powerpc64", _) => ("ppc64le", ""),
+            other => other,
+        };
+        Self { os, architecture: architecture.to_owned(), variant: variant.to_owned() }
+    }
+
+    /// Reads `linux/arm64`, `linux/arm/v7`, or a known system or architecture alone.
+    #[must_use]
+    pub fn parse(text: &str, default_architecture: &str) -> Option<Self> {
+        let parts: Vec<&str> = text.split('/').collect();
+        if parts.iter().any(|part| part.is_empty() || !part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'))) {
+            return None;
+        }
+        let is_in = |list: &str, word: &str| list.split(' ').any(|known| known.eq_ignore_ascii_case(word));
+        match parts[..] {
+            [os] if is_in(SYSTEMS, os) => Some(Self::new(os, default_architecture, "")),
+            [word] => Some(Self::new("linux", word, "")).filter(|name| is_in(ARCHITECTURES, &name.architecture)),
+            [os, architecture] => Some(Self::new(os, architecture, "")),
+            [os, architecture, variant] => Some(Self::new(os, architecture, variant)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for PlatformName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.os, self.architecture)?;
+        if self.variant.is_empty() { Ok(()) } else { write!(f, "/{}", self.variant) }
+    }
+}

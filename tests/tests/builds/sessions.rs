@@ -1,0 +1,138 @@
+//! What `rconctl` provides to a build: the changed files of its directories, additional contexts and SSH agents.
+
+use std::{fs, process::Command};
+
+use rcon_lab::Binaries;
+use rcon_tests::{Cluster, Docker, Programs, older_build};
+
+/// Prints all that an image keeps of a directory, but times and owners.
+const DESCRIBE: &str = r#"cd "$1"; for f in $(find . -mindepth 1 | LC_ALL=C sort); do
+    echo $f $(stat -c %f $f) $(readlink $f) $([ -f $f ] && [ ! -L $f ] && stat -c %h $f && md5sum <$f)
+done"#;
+
+fn sh(cluster: &Cluster, script: &str) -> String {
+    Docker::rcon(&cluster.lab, "h1").sh(&format!("cd {}\n{script}", cluster.lab.directory().display())).unwrap()
+}
+
+/// The output of a command that must exit with `code`.
+fn fail(cluster: &Cluster, command: &str, code: u8) -> String {
+    let output = sh(cluster, &format!("{command} 2>&1 || echo exit $?"));
+    assert!(output.ends_with(&format!("exit {code}")), "{output}");
+    output
+}
+
+fn start(files: &[(&str, &str)]) -> Option<Cluster> {
+    let cluster = Cluster::hosts_with(vec![super::host(&[])?]);
+    cluster.import_image("h1");
+    for (name, text) in files {
+        let path = cluster.lab.directory().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    Some(cluster)
+}
+
+#[test]
+fn only_changed_files_are_sent_and_the_kept_context_is_never_stale() {
+    let files = [("Copy", "FROM busybox\nCOPY . /app"), ("app/describe", DESCRIBE), ("app/a", "one"), ("app/d/e/f", ""), ("app/d.x", "")];
+    let Some(cluster) = start(&files) else { return };
+    for (change, sent) in [
+        // Files get their fingerprints two seconds after their last change.
+        ("head -c 700000 /dev/urandom >big; until (($(date +%s) >= $(stat -c %Z big) + 2)); do sleep 0.1; done", "5 of 5"),
+        ("true", "0 of 5"),
+        ("touch -r a ../time; printf two >a; touch -r ../time a", "1 of 5"),
+        ("printf six >a; touch -r ../time a", "1 of 5"),
+        ("touch big; chmod 4750 a; chmod 700 d; ln a hard; mkfifo pipe", "0 of 5"),
+        ("mv d moved; ln -s moved d; printf ten >a", "2 of 5"),
+        ("rm d hard pipe d.x; mkdir d d.x; cp a hard; echo >d/e", "2 of 6"),
+        ("rconctl system df --verbose | grep source.local; rconctl builder prune --force", "6 of 6"),
+    ] {
+        let output = sh(&cluster, &format!("cd app; {change}; rconctl build -t app -f ../Copy . 2>&1"));
+        assert!(output.contains(&format!("sent {sent} files")), "{change}: {output}");
+        let built = sh(&cluster, "rconctl run --rm --network none app sh /app/describe /app");
+        assert_eq!(built, sh(&cluster, "sh app/describe app"), "{change}");
+    }
+
+    // The first build reads the file after the second has sent a later version.
+    let overlapping = r"
+        printf 'FROM busybox\nRUN --mount=target=/app --mount=type=cache,target=/c echo waiting; until [ -e /c/go ]; do sleep 0.1; done; cp /app/a /a' >First
+        printf 'FROM busybox\nRUN --mount=target=/app --mount=type=cache,target=/c cp /app/a /a; touch /c/go' >Second
+        rconctl build -t first -f First app >log 2>&1 & first=$!
+        until grep -qsx waiting log; do kill -0 $first; sleep 0.1; done
+        printf new >app/a; rconctl build -t second -f Second app >&2; wait $first
+        for image in first second; do rconctl run --rm --network none $image cat /a; done";
+    assert_eq!(sh(&cluster, overlapping), "tennew");
+}
+
+#[test]
+fn additional_contexts_come_from_flags_and_compose_and_an_excluded_file_is_named() {
+    let compose = "services:
+  app: {build: {context: app, additional_contexts: {lib: lib, os: 'service:os'}}, deploy: {replicas: 0}}
+  os: {build: {context: lib, dockerfile_inline: \"FROM busybox\\nCOPY kept /os\"}, deploy: {replicas: 0}}";
+    let dockerfile = "FROM os\nARG FILE=kept\nCOPY --from=lib $FILE /file";
+    let files =
+        [("compose.yaml", compose), ("app/Dockerfile", dockerfile), ("lib/kept", "x"), ("lib/key", ""), ("lib/.dockerignore", "key")];
+    let Some(cluster) = start(&files) else { return };
+    let build = "rconctl build -q --build-context lib=lib --build-context os=docker-image://busybox";
+    for command in [format!("{build} app"), format!("tar -cC app . | {build} -")] {
+        assert_eq!(sh(&cluster, &format!("rconctl run --rm --network none $({command}) cat /file")), "x");
+    }
+    for (file, is_excluded) in [("./key", true), ("absent", false)] {
+        let output = fail(&cluster, &format!("{build} --build-arg FILE={file} app"), 1);
+        assert_eq!(output.contains("is excluded by .dockerignore"), is_excluded, "{output}");
+    }
+    assert!(fail(&cluster, "rconctl build --build-context lib=absent app", 125).contains("`absent`"));
+    cluster.init();
+    assert_eq!(sh(&cluster, "rconctl stack deploy -c compose.yaml shop >&2; rconctl run --rm --network none shop_app cat /os /file"), "xx");
+}
+
+#[test]
+fn a_step_signs_with_a_forwarded_agent_or_key_and_cannot_change_the_agent() {
+    if Command::new("ssh-agent").arg("-?").output().is_err() {
+        return eprintln!("SKIPPED: OpenSSH's client is not installed");
+    }
+    let dockerfile =
+        "FROM busybox\nCOPY . /\nUSER 5\nRUN --mount=type=ssh,required,uid=5 /ssh-add -T /key.pub && ! /ssh-add -D && /ssh-add -l";
+    let Some(cluster) = start(&[("app/Dockerfile", dockerfile)]) else { return };
+    sh(&cluster, "ssh-keygen -q -t ed25519 -N '' -C deploy-key -f key; cp key.pub $(command -v ssh-add) app");
+    sh(&cluster, "cp -L --parents $(ldd app/ssh-add | grep -o '/[^ ]*') app");
+    assert!(fail(&cluster, "SSH_AUTH_SOCK= rconctl build --ssh default app", 125).contains("SSH_AUTH_SOCK"));
+    assert!(fail(&cluster, "TMPDIR=$PWD rconctl build --ssh default=key.pub app", 1).contains("could not load the SSH key"));
+    for build in [
+        "TMPDIR=$PWD rconctl build --ssh default=key app",
+        "ssh-agent -a $PWD/agent sh -c 'ssh-add -q key && rconctl build --no-cache --ssh default app'",
+    ] {
+        let output = sh(&cluster, &format!("{build} 2>&1"));
+        assert!(output.contains("deploy-key (ED25519)"), "{output}");
+    }
+}
+
+#[test]
+fn an_older_client_builds_and_an_older_daemon_is_not_sent_the_options_that_it_would_ignore() {
+    let Some(release) = older_build("0265ab6c") else { return };
+    let Some(host) = super::host(&[]) else { return };
+    let older = Programs::of(&release);
+    let cluster = Cluster::hosts_with(vec![older.host(), host]);
+    cluster.init();
+    cluster.join("h2", "worker");
+    sh(&cluster, r"mkdir app; printf 'FROM scratch\nCOPY . /' >app/Dockerfile");
+    let [old, new] = [&*release, Binaries::find().unwrap().directory()].map(|programs| format!("{}/rconctl build -q", programs.display()));
+    assert_eq!(sh(&cluster, &format!("{old} --node h2 app")), sh(&cluster, &format!("{new} --node h2 --build-context lib=app app")));
+    assert!(fail(&cluster, &format!("{new} --build-context lib=app app"), 1).contains("does not support additional build contexts"));
+    let _agent = std::os::unix::net::UnixListener::bind(cluster.lab.directory().join("agent")).unwrap();
+    assert!(fail(&cluster, &format!("{new} --ssh default=agent app"), 1).contains("does not support SSH agents"));
+    if Command::new("buildah").arg("--version").output().is_err() {
+        return eprintln!("SKIPPED: a build on the older daemon, which needs Buildah");
+    }
+    assert!(sh(&cluster, &format!("{new} app")).starts_with("sha256:"));
+}
+
+#[test]
+#[ignore = "waits a minute for the deadline; `./dev test --all` runs it"]
+fn a_stalled_upload_fails() {
+    let Some(cluster) = start(&[("Dockerfile", "FROM scratch")]) else { return };
+    // The FIFO is open for writing too, so it never ends.
+    let script = r#"cd "$0"; mkfifo pipe; exec <>pipe; tar -c Dockerfile >pipe; timeout 90 rconctl build -"#;
+    let output = cluster.lab.command("h1", "sh").unwrap().args(["-c", script]).arg(cluster.lab.directory()).output().unwrap();
+    assert!(output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains("stalled for 60 s"), "{output:?}");
+}
