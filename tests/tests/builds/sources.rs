@@ -93,7 +93,7 @@ fn repositories_are_checked_out_and_cached(site: &Site) {
     let listing = site.build(
         "",
         &steps,
-        "cat head/version head/library/name tag/.git/HEAD; ls tag/.git/refs/tags; find . -name .git; stat -c %a docs/* head/version",
+        "cat head/version head/library/name tag/.git/shallow; ls tag/.git/refs/tags; find . -name .git; stat -c %a docs/* head/version",
     );
     assert_eq!(listing, format!("2 library {tagged} v1 ./tag/.git 755 644"));
     // Listing the references takes two requests.

@@ -90,7 +90,7 @@ impl<'a> Repository<'a> {
         self.git.run(tree, &["remote", "add", "--", "origin", &self.remote]).await?;
         let refspec = name.as_ref().map_or_else(|| object.clone(), |name| format!("+{object}:{name}"));
         let fetch = ["fetch", "--quiet", "--update-head-ok", "--no-write-fetch-head", "origin"];
-        match self.git.run(tree, &[&fetch[..], &["--depth=1", &refspec]].concat()).await {
+        match self.git.run(tree, &[&fetch[..], &["--depth=1", "--no-tags", &refspec]].concat()).await {
             // Some servers give neither a shallow history nor an object that no reference points to.
             Err(failure) if failure.kind == FailureKind::InvalidArgument => {
                 let refspec = name.as_ref().map_or_else(|| "--tags".to_owned(), |name| format!("+{name}:{name}"));
