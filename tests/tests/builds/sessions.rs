@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use rcon_lab::Binaries;
-use rcon_tests::{Cluster, Docker, Programs, older_build};
+use rcon_tests::{Cluster, DOCKER_SOCKET, Docker, Programs, older_build};
 
 /// Prints all that an image keeps of a directory, but times and owners.
 const DESCRIBE: &str = r#"cd "$1"; for f in $(find . -mindepth 1 | LC_ALL=C sort); do
@@ -82,8 +82,32 @@ fn additional_contexts_come_from_flags_and_compose_and_an_excluded_file_is_named
         assert_eq!(output.contains("is excluded by .dockerignore"), is_excluded, "{output}");
     }
     assert!(fail(&cluster, "rconctl build --build-context lib=absent app", 125).contains("`absent`"));
+    assert!(fail(&cluster, &format!("{build} --sbom=true app"), 125).contains("docker buildx build --sbom"));
+    let output = sh(&cluster, &format!("{build} --sbom=false --cache-to type=inline app 2>&1"));
+    assert!(output.contains("docker buildx build --cache-to"), "{output}");
     cluster.init();
     assert_eq!(sh(&cluster, "rconctl stack deploy -c compose.yaml shop >&2; rconctl run --rm --network none shop_app cat /os /file"), "xx");
+}
+
+#[test]
+fn a_secret_in_the_context_gets_a_warning_and_leaves_the_node_once_it_is_ignored() {
+    let Some(cluster) = start(&[("app/Dockerfile", "FROM busybox"), ("app/token", "hunter2")]) else { return };
+    let build = "rconctl build --secret id=a,src=app/token app 2>&1; find $(rconctl info --format '{{.DockerRootDir}}')/build -name token";
+    let exposed = sh(&cluster, build);
+    assert!(exposed.contains("`app/token` is also in the build context") && exposed.ends_with("/token"), "{exposed}");
+    let ignored = sh(&cluster, &format!("echo token >app/.dockerignore; {build}"));
+    assert!(ignored.contains("sent 1 of 2 files") && !ignored.contains("token"), "{ignored}");
+}
+
+#[test]
+fn an_archive_keeps_its_owners_on_standard_input_but_not_through_the_docker_api() {
+    let Some(cluster) = start(&[("app/Dockerfile", "FROM busybox\nCOPY f /f\nRUN stat -c %u:%g:%a /f"), ("app/f", "")]) else { return };
+    let post = format!("curl -sS --unix-socket {DOCKER_SOCKET} --data-binary @- http://localhost/build");
+    for (client, expected) in [("rconctl build -", "1234:1234:4755"), (&post, "0:0:4755")] {
+        // With a megabyte of padding after the end marker.
+        let output = sh(&cluster, &format!("tar -cC app -b 2048 --owner 1234 --group 1234 --mode 4755 . | {client} 2>&1"));
+        assert!(output.contains(expected), "{output}");
+    }
 }
 
 #[test]

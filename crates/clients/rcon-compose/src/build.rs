@@ -67,6 +67,11 @@ impl Build {
         (&self.context, &self.directories, &self.ssh) == (&other.context, &other.directories, &other.ssh)
     }
 
+    /// The files that its secrets are read from.
+    pub fn secret_files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.secrets.iter().filter_map(|secret| if let Source::File(file) = &secret.source { Some(file) } else { None })
+    }
+
     fn needs(&self, other: &Self) -> bool {
         self.built_contexts.values().any(|image| *image == other.image)
     }

@@ -6,7 +6,8 @@ use crate::node::Node;
 /// Keys, separated by spaces; why they are ignored; and what to do instead.
 const REASONS: &[(&str, &str, &str)] = &[
     ("build", "the service has an `image`, which is used as it is", "to build it, deploy with --build"),
-    ("cache_from cache_to", "the build cache is that of the node that builds", ""),
+    ("cache_from cache_to", "the build cache is that of the node that builds", "to share one, use `docker buildx bake`"),
+    ("provenance sbom", "rcon attaches no attestations", "use `docker buildx build --provenance=true --sbom=true`"),
     ("no_cache_filter", "the cache is used for all stages or for none", "set `no_cache`"),
     ("container_name", "containers are named after their tasks", "for a name in DNS, add `aliases` under the service's `networks`"),
     ("expose", "all ports are open to the services on the same network", ""),

@@ -46,6 +46,7 @@ pub async fn build(agent: &Agent, mut head: v1::BuildHead, mut inputs: Inputs, i
     for (name, proxy) in parse_pairs::<Vec<_>>(&credentials::proxies()) {
         head.build_args.entry(name).or_insert(proxy);
     }
+    warnings(&inputs.warnings());
     inputs.announce(&mut head);
     head.credentials = logins::for_build(&head).await?;
     let mut ssh = Box::pin(Forwarder::start(take(&mut inputs.ssh))).await?;

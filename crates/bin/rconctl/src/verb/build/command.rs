@@ -14,7 +14,7 @@ use rcon_compose::{Dockerfile, is_remote_context};
 use rcon_proto::v1;
 use rcon_types::{ByteSize, text::read_bytes};
 
-use super::{client, context::Context, inputs::Inputs, secret, ssh};
+use super::{buildx::BuildxFlags, client, context::Context, inputs::Inputs, secret, ssh};
 use crate::{
     connect::{Agent, answer},
     output::{line, warnings},
@@ -87,6 +87,8 @@ pub struct Args {
     /// Accepted for compatibility: no container is ever left
     #[arg(long = "rm", alias = "force-rm", hide = true)]
     _rm: bool,
+    #[command(flatten)]
+    buildx: BuildxFlags,
     #[command(flatten)]
     limits: StepLimits,
 }
@@ -162,6 +164,7 @@ impl Args {
         if let Some(path) = self.iidfile.as_ref().filter(|path| fs::symlink_metadata(path).is_ok_and(|found| found.is_file())) {
             fs::remove_file(path).map_err(|error| local(format!("could not remove `{}`", path.display()), &error))?;
         }
+        warnings(&self.buildx.check()?);
         let mut head = self.head()?;
         let is_file_piped = self.file.as_deref() == Some(Path::new(STDIN));
         if self.path == Path::new(STDIN) {
@@ -192,6 +195,8 @@ impl Args {
 
     fn inputs(&self, context: Context, head: &mut v1::BuildHead) -> Result<Inputs, Report> {
         let mut inputs = Inputs::new(context);
+        let secrets = self.secret.iter().map(|flag| secret::read(flag, |name| env::var_os(name), &mut inputs.private_files));
+        head.secrets = secrets.collect::<Result<_, _>>()?;
         let malformed = || invalid("--build-context: expected NAME=SOURCE").with_hint("for example, lib=../lib".to_owned());
         let pairs =
             self.build_context.iter().map(|flag| flag.split_once('=').filter(|(name, source)| !name.is_empty() && !source.is_empty()));
@@ -217,7 +222,6 @@ impl Args {
             target: self.target.clone(),
             build_args: self.build_arg.iter().filter_map(argument).collect(),
             labels: parse_pairs(&self.label),
-            secrets: self.secret.iter().map(|flag| secret::read(flag, |name| env::var_os(name))).collect::<Result<_, _>>()?,
             network: self.network.clone(),
             extra_hosts: self.add_host.clone(),
             no_cache: self.no_cache,

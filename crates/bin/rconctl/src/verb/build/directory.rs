@@ -20,6 +20,8 @@ use crate::{
 pub struct Directory {
     /// Absolute, without links.
     pub root: PathBuf,
+    /// Selects the copy on the node.
+    key: String,
     rules: IgnoreRules,
     rules_text: String,
 }
@@ -38,23 +40,38 @@ impl Directory {
             local(format!("could not read the build context `{}`", path.display()), &error)
                 .with_hint("name a directory of the machine where rconctl runs".to_owned())
         })?;
+        let mut key = format!("{}:{}", nix::unistd::gethostname().unwrap_or_default().display(), root.display());
+        // Dockerfiles with their own ignore files would otherwise remove each other's files from the copy.
+        if let Some(file) = ignore_file.as_ref().and_then(|file| file.canonicalize().ok()) {
+            key = format!("{key} ({})", file.strip_prefix(&root).unwrap_or(&file).display());
+        }
         for path in ignore_file.into_iter().chain([path.join(".dockerignore")]) {
             let what = format!("could not read `{}`", path.display());
             match File::open(path).and_then(|file| read_text(file, FILE_LIMIT_BYTES, Comments::WholeLine)) {
                 Ok(text) => {
-                    return Ok(Self { root, rules: IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?, rules_text: text });
+                    return Ok(Self {
+                        root,
+                        key,
+                        rules: IgnoreRules::parse(&text).map_err(|failure| failure.during(what))?,
+                        rules_text: text,
+                    });
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(local(what, &error)),
             }
         }
-        Ok(Self { root, rules: IgnoreRules::default(), rules_text: String::new() })
+        Ok(Self { root, key, rules: IgnoreRules::default(), rules_text: String::new() })
     }
 
     /// What a request says of it. `name` is empty for the main context.
     pub fn describe(&self, name: &str) -> v1::BuildDirectory {
-        let key = format!("{}:{}", nix::unistd::gethostname().unwrap_or_default().display(), self.root.display());
-        v1::BuildDirectory { name: name.to_owned(), key, ignore_rules: self.rules_text.clone() }
+        v1::BuildDirectory { name: name.to_owned(), key: self.key.clone(), ignore_rules: self.rules_text.clone() }
+    }
+
+    /// Whether a file of this machine is sent with it.
+    pub fn includes(&self, file: &Path) -> bool {
+        let is_included = |name: &Path| !rcon_build::is_ignored(&self.rules_text, &name.to_string_lossy());
+        file.is_file() && file.canonicalize().is_ok_and(|file| file.strip_prefix(&self.root).is_ok_and(is_included))
     }
 
     /// Writes it as a tar stream.

@@ -1,7 +1,7 @@
 //! What a build reads on this machine while it runs.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
 };
@@ -19,12 +19,14 @@ pub struct Inputs {
     named: BTreeMap<String, Directory>,
     /// By id.
     pub ssh: BTreeMap<String, Keys>,
+    /// The files of secrets and SSH keys.
+    pub private_files: BTreeSet<PathBuf>,
 }
 
 impl Inputs {
     /// Only the main context.
     pub const fn new(main: Context) -> Self {
-        Self { main, named: BTreeMap::new(), ssh: BTreeMap::new() }
+        Self { main, named: BTreeMap::new(), ssh: BTreeMap::new(), private_files: BTreeSet::new() }
     }
 
     /// Adds a directory as an additional context. Its own `.dockerignore` applies.
@@ -35,10 +37,19 @@ impl Inputs {
 
     /// Adds the socket of an SSH agent, key files, or without paths the user's agent.
     pub fn add_ssh(&mut self, id: &str, paths: Vec<PathBuf>) -> Result<(), Report> {
+        self.private_files.extend(paths.iter().cloned());
         match self.ssh.insert(id.to_owned(), Keys::find(id, paths)?) {
             Some(_) => Err(invalid(format!("SSH id `{id}` is given twice")).with_hint(format!("list its keys together: {id}=KEY,KEY"))),
             None => Ok(()),
         }
+    }
+
+    /// A warning for each private file that is sent with a context.
+    pub fn warnings(&self) -> Vec<String> {
+        let main = if let Context::Directory(main) = &self.main { Some(main) } else { None };
+        let sent = self.private_files.iter().filter(|file| self.named.values().chain(main).any(|directory| directory.includes(file)));
+        let remedy = "so the node's build cache keeps a copy; add it to .dockerignore";
+        sent.map(|file| format!("the secret `{}` is also in the build context, {remedy}", file.display())).collect()
     }
 
     /// Names them in a request.

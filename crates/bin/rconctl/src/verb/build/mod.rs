@@ -1,5 +1,6 @@
 //! `rconctl build` and `rconctl builder`: image builds on a node, from files of this machine.
 
+mod buildx;
 pub mod client;
 pub mod command;
 pub mod context;

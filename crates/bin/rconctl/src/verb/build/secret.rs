@@ -1,6 +1,6 @@
 //! `--secret` of a build.
 
-use std::{ffi::OsString, fs::File, os::unix::ffi::OsStringExt};
+use std::{collections::BTreeSet, ffi::OsString, fs::File, os::unix::ffi::OsStringExt, path::PathBuf};
 
 use rcon_build::limits::SECRET_BYTES;
 use rcon_proto::Bytes;
@@ -11,7 +11,8 @@ use crate::report::{Report, invalid, local};
 const FORMS: &str = "write id=ID,src=FILE or id=ID,env=VARIABLE";
 
 /// The id and the data of `id=ID[,src=FILE|,env=VARIABLE][,type=file|env]`. An id alone names a variable if that is set, else a file.
-pub fn read(flag: &str, variable: impl Fn(&str) -> Option<OsString>) -> Result<(String, Bytes), Report> {
+/// A file that is read is added to `files`.
+pub fn read(flag: &str, variable: impl Fn(&str) -> Option<OsString>, files: &mut BTreeSet<PathBuf>) -> Result<(String, Bytes), Report> {
     // The flag is never quoted: somebody may have put the secret itself there.
     let refuse = |why: &str| invalid(format!("--secret: {why}")).with_hint(FORMS.to_owned());
     let (mut id, mut source, mut is_variable) = (None, None, None);
@@ -31,6 +32,7 @@ pub fn read(flag: &str, variable: impl Fn(&str) -> Option<OsString>) -> Result<(
     let data = if is_variable.unwrap_or_else(|| source.is_none() && variable(id).is_some()) {
         variable(name).ok_or_else(|| refuse(&format!("the variable of secret `{id}` is not set")))?.into_vec()
     } else {
+        files.insert(name.into());
         let data = File::open(name).and_then(|file| read_bytes(file, SECRET_BYTES));
         data.map_err(|error| local(format!("could not read the file of secret `{id}`"), &error).with_hint(FORMS.to_owned()))?
     };
@@ -46,7 +48,11 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "from file\r\n").unwrap();
         let secret = |flag: &str| {
-            read(&flag.replace("PATH", file.path().to_str().unwrap()), |name| (name == "TOKEN").then(|| "from variable".into()))
+            read(
+                &flag.replace("PATH", file.path().to_str().unwrap()),
+                |name| (name == "TOKEN").then(|| "from variable".into()),
+                &mut BTreeSet::new(),
+            )
         };
         for (flag, id, data) in [
             ("id=a,src=PATH", "a", "from file\r\n"),

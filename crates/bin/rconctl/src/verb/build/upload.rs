@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     ffi::OsStr,
     fs::{self, File, Metadata},
-    io::{self, BufWriter, Read, Seek, Write},
+    io::{self, BufReader, BufWriter, Read, Seek, Write},
     mem::take,
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
     path::Path,
@@ -42,7 +42,11 @@ pub struct Upload {
 impl Upload {
     /// Sends a context as a tar stream.
     pub fn archive(&mut self, context: Context) -> io::Result<()> {
-        context.write(BufWriter::with_capacity(MESSAGE_BYTES, &mut *self))?;
+        match context {
+            // Sent as it is read, so that a slow producer does not look stalled.
+            Context::Archive(archive) => drop(io::copy(&mut BufReader::with_capacity(MESSAGE_BYTES, archive), self)?),
+            packed => packed.write(BufWriter::with_capacity(MESSAGE_BYTES, &mut *self))?,
+        }
         self.send(Part::End(true))
     }
 

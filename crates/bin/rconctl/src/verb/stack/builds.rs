@@ -144,6 +144,7 @@ impl Job {
 /// Reads the Dockerfile into `head`.
 fn inputs(build: &Build, head: &mut v1::BuildHead) -> Result<Inputs, Report> {
     let mut inputs = Inputs::new(Context::of_directory(&build.context, &build.dockerfile, head)?);
+    inputs.private_files.extend(build.secret_files().cloned());
     build.directories.iter().try_for_each(|(name, path)| inputs.add_directory(name, path))?;
     build.ssh.iter().try_for_each(|(id, path)| inputs.add_ssh(id, Vec::from_iter(path.clone())))?;
     Ok(inputs)

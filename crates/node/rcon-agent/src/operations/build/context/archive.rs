@@ -5,9 +5,14 @@ use std::{
     io,
     os::fd::OwnedFd,
     path::{Component, Path, PathBuf},
+    pin::pin,
 };
 
-use futures::{StreamExt, stream::BoxStream};
+use futures::{
+    StreamExt,
+    future::{Either, select},
+    stream::BoxStream,
+};
 use rcon_build::{limits::DOCKERFILE_BYTES, transfer::too_large};
 use rcon_image::{Purpose, UnpackLimits, unpack::UnpackError};
 use rcon_proto::Bytes;
@@ -21,27 +26,39 @@ use crate::operations::build::{blocking, file_error, internal, workspace::Worksp
 const IGNORE_FILE: &str = ".dockerignore";
 
 /// Unpacks the context as it arrives.
-pub async fn receive(upload: &mut BoxStream<'_, io::Result<Bytes>>, workspace: &Workspace, limit_bytes: u64) -> Result<(), Failure> {
+pub async fn receive(
+    upload: &mut BoxStream<'_, io::Result<Bytes>>,
+    workspace: &Workspace,
+    purpose: Purpose,
+    limit_bytes: u64,
+) -> Result<(), Failure> {
     let (mut writer, reader) = pipe::pipe().map_err(internal("could not create a pipe"))?;
     let reader = File::from(reader.into_blocking_fd().map_err(internal("could not create a pipe"))?);
     // With a handle of its own, so that the directory goes only after the last file is written.
     let (workspace, unpacker) = (workspace.clone(), workspace.engine().unpacker());
     let unpacking = blocking(move || {
         let limits = UnpackLimits { unpacked_bytes: limit_bytes, ..UnpackLimits::default() };
-        unpacker.unpack_for(Purpose::Volume, reader, &workspace.context(), &limits).map_err(|error| refused(&error, limit_bytes))
+        unpacker.unpack_for(purpose, reader, &workspace.context(), &limits).map_err(|error| refused(&error, limit_bytes))
     });
     let copying = async move {
+        let mut unread_bytes = 0;
         while let Some(piece) = unless_stalled(upload.next()).await? {
-            // If the unpacking has stopped, its result says why.
-            if writer.write_all(&piece.map_err(|error| interrupted(&error))?).await.is_err() {
-                break;
+            let piece = piece.map_err(|error| interrupted(&error))?;
+            // The unpacking has failed, or has stopped at the archive's end marker. The upload must still be completed.
+            if writer.write_all(&piece).await.is_err() {
+                unread_bytes += piece.len() as u64;
+            }
+            if unread_bytes > limit_bytes {
+                return Err(too_large(limit_bytes));
             }
         }
-        Ok::<(), Failure>(())
+        Ok(())
     };
-    let (copied, unpacked) = tokio::join!(copying, unpacking);
-    copied?;
-    unpacked.map(drop)
+    match select(pin!(copying), pin!(unpacking)).await {
+        Either::Left((copied, unpacking)) => copied.and(unpacking.await.map(drop)),
+        Either::Right((Ok(_), copying)) => copying.await,
+        Either::Right((Err(failure), _)) => Err(failure),
+    }
 }
 
 fn refused(error: &UnpackError, limit_bytes: u64) -> Failure {

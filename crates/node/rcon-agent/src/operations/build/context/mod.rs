@@ -14,6 +14,7 @@ use std::{
 
 use rcon_build::transfer::{self, STALL_TIMEOUT};
 use rcon_build_files::{KnownDigests, Tree};
+use rcon_image::Purpose;
 use rcon_proto::{Bytes, v1};
 use rcon_types::{ByteSize, Failure, FailureKind};
 
@@ -68,10 +69,12 @@ pub async fn receive(
     transfer::check(head, matches!(source, Source::Session(_)))?;
     let (mut named, mut ssh) = (BTreeMap::new(), SshAgents::default());
     match source {
-        Source::Archive(upload) => archive::receive(upload, workspace, limit_bytes).await?,
+        // Docker's SDKs send the owners of the user's files, which its classic builder ignores.
+        Source::Archive(upload) => archive::receive(upload, workspace, Purpose::Add { owner: Some((0, 0)) }, limit_bytes).await?,
         Source::Session(mut session) => {
             if head.directories.iter().all(|directory| !directory.name.is_empty()) {
-                archive::receive(&mut session.archive(), workspace, limit_bytes).await?;
+                // BuildKit keeps the owners of an archive on standard input.
+                archive::receive(&mut session.archive(), workspace, Purpose::Volume, limit_bytes).await?;
             }
             for directory in &head.directories {
                 named.insert(directory.name.clone(), Box::pin(session.directory(directory, cache, limit_bytes)).await?);

@@ -97,8 +97,7 @@ impl Session {
 }
 
 async fn lease(directory: &v1::BuildDirectory, cache: &CacheSession) -> Result<Lease, Failure> {
-    // Dockerfiles with different ignore files would otherwise remove each other's files from the mirror.
-    let key = format!("{}\0{}", directory.key, rcon_image::Digest::of(directory.ignore_rules.as_bytes()));
+    let key = directory.key.clone();
     let request = DirectoryRequest {
         kind: DirectoryKind::Context,
         key,
