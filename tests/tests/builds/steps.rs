@@ -66,7 +66,8 @@ fn confinement_is_that_of_a_container(site: &Site) {
 
 fn mounts_leave_no_trace(site: &Site) {
     let instructions = r"
-RUN mkdir -m 751 /covered && echo kept > /kept && ln -sf /absent/resolv.conf /etc/resolv.conf
+RUN mkdir -m 751 /covered && echo kept > /kept
+COPY etc /etc
 RUN --mount=source=link,target=/kept,rw --mount=source=dir,target=/new/bind,rw --mount=target=/new/context \
     --mount=type=tmpfs,target=/covered --mount=type=tmpfs,target=/new/tmp,size=1m --mount=type=cache,target=/new/bind/cache \
     --mount=type=secret,id=token,target=/used/token,uid=5,gid=6,mode=0440,env=TOKEN --mount=type=secret,id=absent --mount=type=ssh <<END
@@ -76,6 +77,7 @@ for file in /new/context/file /used/token /etc/hosts; do if touch $file; then ex
 if head -c 2000000 /dev/zero > /new/tmp/large; then exit 1; fi
 echo $(cat /kept /new/context/dir/file /used/token) $TOKEN $(stat -c %a:%u:%g /covered /new/tmp /used /used/token) > /used/seen
 END";
+    site.sh("mkdir context/etc; ln -s /absent/resolv.conf context/etc/").unwrap();
     site.build("", instructions).unwrap();
     assert_eq!(site.show("cat /used/seen /kept"), "sent changed sent hunter2 hunter2 751:0:0 1777:0:0 755:0:0 440:5:6\nkept");
     let layer = "rconctl save app > app.tar; tar -xOf app.tar manifest.json";
