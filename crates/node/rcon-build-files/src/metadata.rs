@@ -55,24 +55,18 @@ pub fn set_owner(file: impl AsFd, owner: Owner) -> Result<()> {
 
 /// The extended attributes of a file that a layer can hold.
 pub fn attributes(file: impl AsFd) -> Result<Attributes> {
-    let names = match read_sized(|buffer| fs::flistxattr(&file, buffer)) {
-        Err(Errno::NOTSUP) => Vec::new(),
-        other => other?,
+    let mut names = match fs::flistxattr_query(&file) {
+        Ok(0) | Err(Errno::NOTSUP) => return Ok(Vec::new()),
+        length => vec![0_u8; length?],
     };
+    let length = fs::flistxattr(&file, &mut names[..])?;
     let mut attributes = Vec::new();
-    for name in names.split(|byte| *byte == 0).filter(|name| is_allowed_attribute(name)) {
-        attributes.push((name.to_vec(), read_sized(|buffer| fs::fgetxattr(&file, name, buffer))?));
+    for name in names[..length].split(|byte| *byte == 0).filter(|name| is_allowed_attribute(name)) {
+        let mut value = vec![0_u8; fs::fgetxattr_query(&file, name)?];
+        let length = fs::fgetxattr(&file, name, &mut value[..])?;
+        value.truncate(length);
+        attributes.push((name.to_vec(), value));
     }
     attributes.sort_unstable();
     Ok(attributes)
-}
-
-/// Makes a call that returns the size of its result when it is given no buffer.
-fn read_sized(call: impl Fn(&mut [u8]) -> Result<usize>) -> Result<Vec<u8>> {
-    let mut buffer = vec![0; call(&mut [])?];
-    if !buffer.is_empty() {
-        let length = call(&mut buffer)?;
-        buffer.truncate(length);
-    }
-    Ok(buffer)
 }
