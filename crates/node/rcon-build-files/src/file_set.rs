@@ -26,6 +26,8 @@ pub(crate) struct Match {
     pub location: Vec<u8>,
     /// The file or directory itself.
     pub top: Entry,
+    /// Depth first and by name, each directory before its content.
+    pub below: Vec<Entry>,
 }
 
 #[derive(Debug)]
@@ -54,8 +56,6 @@ pub(crate) enum Kind {
         device: u64,
     },
     Directory {
-        /// Sorted by name.
-        children: Vec<Entry>,
         /// It is not selected itself, but something below it is.
         is_implied: bool,
     },
@@ -68,9 +68,9 @@ impl FileSet {
     /// When a file cannot be read, or on cancellation.
     pub fn digest(&self, cancel: &Cancel<'_>) -> Result<Digest, Error> {
         let mut hash = Hash(Context::new(&SHA256));
-        for Match { name, location, top } in &self.matches {
-            hash.bytes(name);
-            self.hash_entry(&mut hash, location, top, cancel)?;
+        for Match { name, location, top, below } in &self.matches {
+            hash.bytes(name).number(below.len() as u64);
+            std::iter::once(top).chain(below).try_for_each(|entry| self.hash_entry(&mut hash, location, entry, cancel))?;
         }
         let mut bytes = [0; 32];
         bytes.copy_from_slice(hash.0.finish().as_ref());
@@ -91,10 +91,7 @@ impl FileSet {
             Kind::HardLink { first } => _ = hash.number(b'h').bytes(first),
             Kind::Symlink { target } => _ = hash.number(b'l').bytes(target),
             Kind::Special { file_type, device } => _ = hash.number(b's').number(file_type.as_raw_mode()).number(*device),
-            Kind::Directory { children, is_implied } => {
-                hash.number(b'd').number(*is_implied).number(children.len() as u64);
-                children.iter().try_for_each(|child| self.hash_entry(hash, location, child, cancel))?;
-            }
+            Kind::Directory { is_implied } => _ = hash.number(b'd').number(*is_implied),
         }
         Ok(())
     }

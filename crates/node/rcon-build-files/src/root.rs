@@ -119,12 +119,12 @@ impl Root {
         let writer = Writer { tree: &set.tree, source: &found.location, root: &self.directory, target: &target, overrides, cancel };
         // BuildKit copies the content of a directory, but a checkout as a whole if the destination is a new name.
         let is_whole = set.is_literal && !destination.path.ends_with('/') && self.directory.file_type(&target) == Err(Errno::NOENT);
-        let (Kind::Directory { children, .. }, false) = (&found.top.kind, is_whole) else {
+        if is_whole || !matches!(found.top.kind, Kind::Directory { .. }) {
             let (directory, target) = self.place_file(&found.name, destination)?;
-            return Writer { target: &target, ..writer }.write(&directory, &found.top);
-        };
+            return Writer { target: &target, ..writer }.write_all(&directory, std::iter::once(&found.top).chain(&found.below));
+        }
         let directory = self.create_directories(&target, overrides)?;
-        children.iter().try_for_each(|child| writer.write(&directory, child))?;
+        writer.write_all(&directory, &found.below)?;
         // Of the source directory itself, only the time is copied.
         fs::futimens(&directory, &found.top.metadata.times()).map_err(Error::io("set the time of", &target))
     }

@@ -90,8 +90,15 @@ struct Place<'a> {
     name: &'a [u8],
     /// Relative to the match.
     path: Vec<u8>,
-    depth: usize,
     decision: Decision,
+}
+
+/// A directory that is being listed.
+struct Level {
+    directory: OwnedFd,
+    path: Vec<u8>,
+    decision: Decision,
+    remaining: std::vec::IntoIter<Vec<u8>>,
 }
 
 impl Walk<'_> {
@@ -104,19 +111,23 @@ impl Walk<'_> {
         let name: &[u8] = if name.is_empty() { b"." } else { name };
         self.location.clone_from(&location);
         self.inodes.clear();
-        let top = self.entry(Place { parent, name, path: Vec::new(), depth: 0, decision: Decision::default() }, &stat)?;
-        Ok(Match { name: path::split(path).1.to_vec(), location, top })
+        let (top, level) = self.entry(Place { parent, name, path: Vec::new(), decision: Decision::default() }, &stat)?;
+        Ok(Match { name: path::split(path).1.to_vec(), location, top, below: self.descend(level)? })
     }
 
-    fn entry(&mut self, place: Place<'_>, stat: &Stat) -> Result<Entry, Error> {
+    /// Records one name, and opens it if it is a directory.
+    fn entry(&mut self, place: Place<'_>, stat: &Stat) -> Result<(Entry, Option<Level>), Error> {
         let location = path::join(&self.location, &place.path);
         cancel::check(self.cancel).map_err(Error::io("read", &location))?;
         let failed = &Error::io::<Errno>("read", &location);
+        let mut level = None;
         let (kind, attributes) = match FileType::from_raw_mode(stat.st_mode) {
             FileType::Directory => {
                 let directory = open_child(place.parent, place.name, OFlags::DIRECTORY).map_err(failed)?;
-                let children = self.children(&directory, &place, &location)?;
-                (Kind::Directory { children, is_implied: !place.decision.is_selected() }, attributes(&directory).map_err(failed)?)
+                let found = (Kind::Directory { is_implied: !place.decision.is_selected() }, attributes(&directory).map_err(failed)?);
+                let remaining = names(&directory).map_err(failed)?.into_iter();
+                level = Some(Level { directory, path: place.path.clone(), decision: place.decision, remaining });
+                found
             }
             FileType::RegularFile if self.tree.known.contains_key(&location) => (self.file(&place.path, stat), Vec::new()),
             FileType::RegularFile => {
@@ -133,28 +144,33 @@ impl Walk<'_> {
         self.bytes += location.len() + attributes.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
         within(self.entries, ENTRIES, "files")?;
         within(self.bytes, RECORD_BYTES, "bytes of paths and attributes")?;
-        Ok(Entry { path: place.path, kind, metadata: Metadata::new(stat, attributes) })
+        Ok((Entry { path: place.path, kind, metadata: Metadata::new(stat, attributes) }, level))
     }
 
-    fn children(&mut self, directory: &OwnedFd, place: &Place<'_>, location: &[u8]) -> Result<Vec<Entry>, Error> {
-        within(place.depth, DEPTH, "levels of directories")?;
-        let mut children = Vec::new();
-        for name in names(directory).map_err(Error::io("read", location))? {
-            let path = path::join(&place.path, &name);
-            let decision = self.filter.decide(&path, &place.decision);
-            let is_selected = decision.is_selected();
-            if !is_selected && !self.filter.may_select_below(&path, &decision) {
+    /// Records what is selected below a directory.
+    fn descend(&mut self, top: Option<Level>) -> Result<Vec<Entry>, Error> {
+        let (mut levels, mut entries) = (Vec::from_iter(top), Vec::<Entry>::new());
+        while let Some(level) = levels.last_mut() {
+            let Some(name) = level.remaining.next() else {
+                // It was entered only to look for selected files, and has none.
+                entries.pop_if(|last| last.path == level.path && !level.decision.is_selected());
+                levels.pop();
+                continue;
+            };
+            let path = path::join(&level.path, &name);
+            let decision = self.filter.decide(&path, &level.decision);
+            if !decision.is_selected() && !self.filter.may_select_below(&path, &decision) {
                 continue;
             }
-            let stat = statat(directory, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW).map_err(Error::io("read", location))?;
-            if is_selected || FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
-                let child = self.entry(Place { parent: directory, name: &name, path, depth: place.depth + 1, decision }, &stat)?;
-                if !matches!(&child.kind, Kind::Directory { children, is_implied: true } if children.is_empty()) {
-                    children.push(child);
-                }
+            let stat = statat(&level.directory, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW).map_err(Error::io("read", &self.location))?;
+            if decision.is_selected() || FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
+                let (entry, below) = self.entry(Place { parent: &level.directory, name: &name, path, decision }, &stat)?;
+                entries.push(entry);
+                levels.extend(below);
+                within(levels.len() - 1, DEPTH, "levels of directories")?;
             }
         }
-        Ok(children)
+        Ok(entries)
     }
 
     fn file(&mut self, path: &[u8], stat: &Stat) -> Kind {

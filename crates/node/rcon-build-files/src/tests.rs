@@ -127,6 +127,8 @@ fn failures_name_the_path_as_the_dockerfile_sees_it() {
     ] {
         assert_eq!(site.add(arguments).unwrap_err().to_string(), expected);
     }
+    site.add("deep/1 /").unwrap();
+    site.sh("test -d to/$(seq -s/ 2 257)");
 }
 
 #[test]

@@ -46,23 +46,45 @@ pub struct Writer<'a> {
     pub cancel: &'a Cancel<'a>,
 }
 
+/// A directory that gets its attributes after its content, which would change its time.
+struct Unfinished<'a> {
+    entry: &'a Entry,
+    directory: OwnedFd,
+    is_new: bool,
+}
+
 impl Writer<'_> {
-    /// Writes an entry, and all that is below it, to its directory.
-    pub fn write(&self, parent: &OwnedFd, entry: &Entry) -> Result<(), Error> {
+    /// Writes entries in their recorded order. `directory` is the parent of the first.
+    pub fn write_all<'e>(&self, directory: &OwnedFd, entries: impl IntoIterator<Item = &'e Entry>) -> Result<(), Error> {
+        let mut open = Vec::<Unfinished<'e>>::new();
+        for entry in entries {
+            while let Some(complete) = open.pop_if(|last| last.entry.path != path::split(&entry.path).0) {
+                self.finish(complete)?;
+            }
+            let entered = self.write(open.last().map_or(directory, |last| &last.directory), entry)?;
+            open.extend(entered);
+        }
+        open.into_iter().rev().try_for_each(|complete| self.finish(complete))
+    }
+
+    fn finish(&self, Unfinished { entry, directory, is_new }: Unfinished<'_>) -> Result<(), Error> {
+        let finished = match entry.kind {
+            // As in BuildKit, an existing directory that only leads to selected files keeps its owner and ignores `--chmod`.
+            Kind::Directory { is_implied: true } if !is_new => fs::fchmod(&directory, Mode::from_raw_mode(entry.metadata.mode)),
+            _ => self.overrides.apply(&entry.metadata, true).set(&directory),
+        };
+        finished.map_err(Error::io("set the attributes of", &path::join(self.target, &entry.path)))
+    }
+
+    fn write<'e>(&self, parent: &OwnedFd, entry: &'e Entry) -> Result<Option<Unfinished<'e>>, Error> {
         let target = &path::join(self.target, &entry.path);
         cancel::check(self.cancel).map_err(Error::io("write", target))?;
         let name = path::split(target).1;
-        let metadata = self.overrides.apply(&entry.metadata, matches!(entry.kind, Kind::Directory { .. }));
+        let metadata = self.overrides.apply(&entry.metadata, false);
         let finished = match &entry.kind {
-            Kind::Directory { children, is_implied } => {
+            Kind::Directory { .. } => {
                 let (directory, is_new) = ensure_directory(parent, target)?;
-                children.iter().try_for_each(|child| self.write(&directory, child))?;
-                // As in BuildKit, an existing directory that only leads to selected files keeps its owner and ignores `--chmod`.
-                if *is_implied && !is_new {
-                    fs::fchmod(&directory, Mode::from_raw_mode(entry.metadata.mode))
-                } else {
-                    metadata.set(&directory)
-                }
+                return Ok(Some(Unfinished { entry, directory, is_new }));
             }
             Kind::File { size } => {
                 let (source, file) = (self.tree.file(&path::join(self.source, &entry.path))?, create_file(parent, target)?);
@@ -73,7 +95,7 @@ impl Writer<'_> {
                 let first = path::join(self.target, first);
                 let (directory, first) = path::split(&first);
                 let link = || fs::linkat(self.root.open(directory, OFlags::PATH)?, first, parent, name, AtFlags::empty());
-                return replace(parent, target, link);
+                return replace(parent, target, link).map(|()| None);
             }
             Kind::Symlink { target: content } => {
                 replace(parent, target, || fs::symlinkat(content.as_slice(), parent, name))?;
@@ -87,7 +109,7 @@ impl Writer<'_> {
                 metadata.set_owner_and_time_at(parent, name).and_then(|()| fs::chmodat(parent, name, mode, AtFlags::empty()))
             }
         };
-        finished.map_err(Error::io("set the attributes of", target))
+        finished.map(|()| None).map_err(Error::io("set the attributes of", target))
     }
 }
 
