@@ -4,8 +4,12 @@
 //! depend on that: the kernel opens the result, and refuses any link or `..` that is left in it.
 
 use std::{
-    os::fd::{AsFd, OwnedFd},
-    path::Path,
+    ffi::OsStr,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::ffi::OsStrExt,
+    },
+    path::{Path, PathBuf},
 };
 
 use rustix::{
@@ -13,7 +17,7 @@ use rustix::{
     io::{Errno, Result},
 };
 
-use crate::{Error, limits::SYMLINKS, path};
+use crate::Error;
 
 #[derive(Debug)]
 pub struct Directory(OwnedFd);
@@ -26,28 +30,13 @@ impl Directory {
 
     /// The clean path without symbolic links that `path` leads to. It need not exist.
     pub fn resolve(&self, path: &[u8]) -> Result<Vec<u8>> {
-        let reversed = |path: &[u8]| path.rsplit(|byte| *byte == b'/').map(<[u8]>::to_vec).collect::<Vec<_>>();
-        let (mut resolved, mut pending, mut links) = (Vec::new(), reversed(path), 0);
-        while let Some(name) = pending.pop() {
-            match name.as_slice() {
-                b"" | b"." => {}
-                b".." => resolved.truncate(path::split(&resolved).0.len()),
-                name => match self.open(&resolved, OFlags::PATH).and_then(|parent| readlinkat(parent, name, Vec::new())) {
-                    Ok(_) if links == SYMLINKS => return Err(Errno::LOOP),
-                    Ok(target) => {
-                        links += 1;
-                        if target.as_bytes().starts_with(b"/") {
-                            resolved.clear();
-                        }
-                        pending.extend(reversed(target.as_bytes()));
-                    }
-                    // It is not a link.
-                    Err(Errno::INVAL | Errno::NOENT) => resolved = path::join(&resolved, name),
-                    Err(error) => return Err(error),
-                },
-            }
-        }
-        Ok(resolved)
+        let relative = |absolute: &Path| absolute.as_os_str().as_bytes()[1..].to_vec();
+        // An error recurs when the result is opened.
+        let read_link = |link: &Path| {
+            let link = self.open(&relative(link), OFlags::PATH | OFlags::NOFOLLOW).ok()?;
+            Some(PathBuf::from(OsStr::from_bytes(readlinkat(link, "", Vec::new()).ok()?.as_bytes())))
+        };
+        rcon_oci::resolve_links(Path::new(OsStr::from_bytes(path)), read_link).as_deref().map(relative).ok_or(Errno::LOOP)
     }
 
     /// Opens a resolved path.

@@ -8,8 +8,6 @@ pub const RECORD_BYTES: usize = 512 << 20;
 pub const DEPTH: usize = 256;
 /// The longest path or pattern: `PATH_MAX`.
 pub const PATH_BYTES: usize = 4096;
-/// The most symbolic links in the resolution of one path.
-pub const SYMLINKS: usize = 255;
 /// The largest `/etc/passwd` or `/etc/group`.
 pub const ACCOUNTS_BYTES: usize = 10 << 20;
 /// How much of a file is read between two checks for cancellation.
