@@ -1,4 +1,4 @@
-"""Serves the current directory and its Git repositories on 127.0.0.1:8000, in the background.
+"""Serves the current directory and its Git repositories on 127.0.0.1:8000, and with TLS on port 8443, in the background.
 
 Paths below /private/ need the token `sesame`. A request below /stall/ gets no answer, and the file `stalled` exists while it is open.
 """
@@ -6,7 +6,9 @@ Paths below /private/ need the token `sesame`. A request below /stall/ gets no a
 import base64
 import http.server
 import os
+import ssl
 import subprocess
+import threading
 
 TOKENS = ["Bearer sesame"] + [f"{scheme} " + base64.b64encode(b"x-access-token:sesame").decode() for scheme in ("basic", "Basic")]
 
@@ -43,5 +45,10 @@ class Handler(http.server.SimpleHTTPRequestHandler):
 
 
 server = http.server.ThreadingHTTPServer(("127.0.0.1", 8000), Handler)
+tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+tls.load_cert_chain("../server.crt", "../server.key")
+secure = http.server.ThreadingHTTPServer(("127.0.0.1", 8443), Handler)
+secure.socket = tls.wrap_socket(secure.socket, server_side=True)
 if os.fork() == 0:
+    threading.Thread(target=secure.serve_forever).start()
     server.serve_forever()

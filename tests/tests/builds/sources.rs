@@ -8,6 +8,7 @@ use rcon_tests::{Cluster, Docker, IMAGE, Laptop, eventually};
 const SERVER: &str = "http://127.0.0.1:8000";
 const GIT: &str = "git() { command git -c user.name=Test -c user.email=test@example.invalid -c protocol.file.allow=always \"$@\"; }";
 const FILES: &str = "mkdir context www; echo sesame >token; cd www; ln -s . private; ln -s . old
+    openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 -keyout ../server.key -out ../server.crt
     echo first >page; touch -d @86400 page; tar -czf page.tgz page; head -c 2M /dev/zero >large
     git init -qb main library.git; (cd library.git; echo library >name; git add .; git commit -qm 1)
     git init -qb main app.git; cd app.git; mkdir docs; echo guide >docs/guide; chmod +x docs/guide; ln -s docs link
@@ -81,6 +82,8 @@ fn downloads_are_verified_and_cached(site: &Site) {
     assert_eq!(site.build("", &format!("ADD --checksum=sha512:{checksum} $S/page pinned"), "cat pinned"), "other");
     assert_eq!(site.requests_of_rebuild(), 0);
     site.assert_fails(&format!("ADD --checksum=sha512:{checksum} $S/page.tgz ."), "digest mismatch");
+    // A registry on loopback would be trusted.
+    site.assert_fails("ADD https://127.0.0.1:8443/page .", "unknown authority");
     site.assert_fails("ADD $S/none .", "not found");
     site.assert_fails("ADD $S/large .", "build_context_limit");
 }

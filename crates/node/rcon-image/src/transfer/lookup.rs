@@ -69,22 +69,37 @@ impl Transfers {
     /// # Errors
     /// When the URL is invalid, or its server cannot be reached or refuses.
     pub async fn download(&self, url: &str) -> Result<BlobStream, ImageError> {
-        Ok(self.download_file(url, None).await?.0)
+        let (url, host) = web_url(url)?;
+        let server = self.inner.web_servers(&host).await?.into_iter().next().ok_or_else(invalid_url)?;
+        Ok(server.download(url, None).await.map_err(|error| ImageError::registry("download from", host, error))?.0)
     }
 
     /// The body of a URL and the time of its last modification, if the server states one. `authorization` is the value of that header,
-    /// and does not follow a redirect to another origin.
+    /// and does not follow a redirect to another origin. The certificate is verified even if the host is an insecure registry.
     ///
     /// # Errors
     /// As [`Transfers::download`].
     pub async fn download_file(&self, url: &str, authorization: Option<&str>) -> Result<(BlobStream, Option<SystemTime>), ImageError> {
-        let invalid = || ImageError::registry("download", "the archive", RegistryError::Other("its URL is invalid".to_owned()));
-        let url = url.parse::<Url>().ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(invalid)?;
-        // Without the user and password, which errors must not show.
-        let host = url.authority().rsplit('@').next().unwrap_or_default().to_owned();
-        let server = self.inner.web_servers(&host).await?.into_iter().next().ok_or_else(invalid)?;
-        server.download(url, authorization).await.map_err(|error| ImageError::registry("download from", host, error))
+        let (url, host) = web_url(url)?;
+        let (settings, name) = (self.inner.settings.clone(), host.clone());
+        let server = blocking(move || {
+            let mut endpoint = settings.endpoints(&name)?.into_iter().find(|endpoint| !endpoint.mirror).ok_or_else(invalid_url)?;
+            endpoint.verify = true;
+            WebServer::new(endpoint).map_err(|error| ImageError::registry("prepare for", name.as_str(), error))
+        });
+        server.await?.download(url, authorization).await.map_err(|error| ImageError::registry("download from", host, error))
     }
+}
+
+/// An `http` or `https` URL, and its host without the user and password, which errors must not show.
+fn web_url(text: &str) -> Result<(Url, String), ImageError> {
+    let url = text.parse::<Url>().ok().filter(|url| matches!(url.scheme(), "http" | "https")).ok_or_else(invalid_url)?;
+    let host = url.authority().rsplit('@').next().unwrap_or_default().to_owned();
+    Ok((url, host))
+}
+
+fn invalid_url() -> ImageError {
+    ImageError::registry("download", "the archive", RegistryError::Other("its URL is invalid".to_owned()))
 }
 
 impl Inner {

@@ -43,7 +43,9 @@ async fn receive(
     let authorization = remotes.credentials.for_download(address).filter(|_| address.login.is_none());
     let (mut body, modified) = remotes.parts.transfers.download_file(&source.url, authorization.as_deref()).await.map_err(|error| {
         // The hints of that error are about registries.
-        error.failure().hint("check the URL, and that the node reaches it; the secret `HTTP_AUTH_TOKEN_<host>` is sent as a bearer token")
+        error
+            .failure()
+            .hint("check the URL, and that the node reaches and trusts it; the secret `HTTP_AUTH_TOKEN_<host>` is sent as a bearer token")
     })?;
     let (name, algorithm) = match source.checksum.as_deref().and_then(|checksum| checksum.split_once(':')) {
         Some((name @ "sha384", _)) => (name, &SHA384),
